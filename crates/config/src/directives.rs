@@ -53,7 +53,7 @@ pub enum DirectiveSupport {
     /// Supported. The text describes the directive and its default.
     Works(&'static str),
     /// Ignored without loss of function. The text gives the reason.
-    Needless(&'static str),
+    Ignored(&'static str),
     /// Ignored, and the requested feature is unavailable. The text names that feature.
     Missing(&'static str),
     /// Rejected with an error. The text gives the alternative.
@@ -84,7 +84,7 @@ impl Directive {
     pub fn text(&self) -> &'static str {
         match self.effect {
             DirectiveSupport::Works(text)
-            | DirectiveSupport::Needless(text)
+            | DirectiveSupport::Ignored(text)
             | DirectiveSupport::Missing(text)
             | DirectiveSupport::Refused(text) => text,
         }
@@ -104,8 +104,8 @@ pub fn directive(name: &str) -> Option<&'static Directive> {
 const fn works(name: &'static str, form: ValueSyntax, example: &'static str, what: &'static str) -> Directive {
     Directive { name, form, effect: DirectiveSupport::Works(what), example }
 }
-const fn needless(name: &'static str, form: ValueSyntax, example: &'static str, why: &'static str) -> Directive {
-    Directive { name, form, effect: DirectiveSupport::Needless(why), example }
+const fn ignored(name: &'static str, form: ValueSyntax, example: &'static str, why: &'static str) -> Directive {
+    Directive { name, form, effect: DirectiveSupport::Ignored(why), example }
 }
 const fn missing(name: &'static str, form: ValueSyntax, example: &'static str, what: &'static str) -> Directive {
     Directive { name, form, effect: DirectiveSupport::Missing(what), example }
@@ -286,68 +286,68 @@ pub const DIRECTIVES: &[Directive] = &[
         "autojoin none",
         "nodes cannot join automatically; set `autojoin none` and list every node in a `node` line",
     ),
-    needless("use_logd", ValueSyntax::Boolean, "use_logd off", LOGD),
-    needless("conn_logd_time", ValueSyntax::Time, "conn_logd_time 60", LOGD),
-    needless("syslogmsgfmt", ValueSyntax::Boolean, "syslogmsgfmt on", "log files always use the syslog format"),
-    needless(
+    ignored("use_logd", ValueSyntax::Boolean, "use_logd off", LOGD),
+    ignored("conn_logd_time", ValueSyntax::Time, "conn_logd_time 60", LOGD),
+    ignored("syslogmsgfmt", ValueSyntax::Boolean, "syslogmsgfmt on", "log files always use the syslog format"),
+    ignored(
         "log_badpack",
         ValueSyntax::Boolean,
         "log_badpack on",
         "rejected packets are always counted and logged, with a rate limit",
     ),
-    needless(
+    ignored(
         "apiauth",
         ValueSyntax::Line,
         "apiauth cl_status uid=hacluster",
         "access to the control socket is always limited to root and the group haclient",
     ),
-    needless(
+    ignored(
         "msgfmt",
         ValueSyntax::Only(&["classic", "netstring"]),
         "msgfmt netstring",
         "both message formats are always accepted",
     ),
-    needless("compression", ValueSyntax::Only(&["zlib", "bz2"]), "compression zlib", COMPRESSION),
-    needless("compression_threshold", ValueSyntax::Number(u32::MAX), "compression_threshold 2", COMPRESSION),
-    needless("traditional_compression", ValueSyntax::Boolean, "traditional_compression off", COMPRESSION),
-    needless(
+    ignored("compression", ValueSyntax::Only(&["zlib", "bz2"]), "compression zlib", COMPRESSION),
+    ignored("compression_threshold", ValueSyntax::Number(u32::MAX), "compression_threshold 2", COMPRESSION),
+    ignored("traditional_compression", ValueSyntax::Boolean, "traditional_compression off", COMPRESSION),
+    ignored(
         "max_rexmit_delay",
         ValueSyntax::Number(u32::MAX),
         "max_rexmit_delay 250",
         "this directive is not needed: lost packets are requested again immediately",
     ),
-    needless(
+    ignored(
         "hbgenmethod",
         ValueSyntax::Only(&["file", "time"]),
         "hbgenmethod file",
         "this directive is not needed: the restart counter in heartbeats always increases, even if its file is \
          lost or the clock is reset",
     ),
-    needless(
+    ignored(
         "uuidfrom",
         ValueSyntax::Only(&["file", "nodename"]),
         "uuidfrom file",
         "the node's UUID is always stored in the state directory",
     ),
-    needless(
+    ignored(
         "memreserve",
         ValueSyntax::Number(u32::MAX),
         "memreserve 6500",
         "memory is allocated and locked at startup",
     ),
-    needless("coredumps", ValueSyntax::Boolean, "coredumps on", CORES),
-    needless("coreroot", ValueSyntax::Path, "coreroot /var/lib/heartbeat/cores", CORES),
-    needless("cluster", ValueSyntax::Line, "cluster linux-ha", "neither Systole nor Heartbeat uses the cluster name"),
-    needless("hopfudge", ValueSyntax::Number(255), "hopfudge 1", "nodes do not forward each other's messages"),
-    needless(
+    ignored("coredumps", ValueSyntax::Boolean, "coredumps on", CORES),
+    ignored("coreroot", ValueSyntax::Path, "coreroot /var/lib/heartbeat/cores", CORES),
+    ignored("cluster", ValueSyntax::Line, "cluster linux-ha", "neither Systole nor Heartbeat uses the cluster name"),
+    ignored("hopfudge", ValueSyntax::Number(255), "hopfudge 1", "nodes do not forward each other's messages"),
+    ignored(
         "use_apphbd",
         ValueSyntax::Boolean,
         "use_apphbd off",
         "Systole has no application heartbeat daemon (apphbd)",
     ),
-    needless("crm_daemon_dir", ValueSyntax::Path, "crm_daemon_dir /usr/lib/pacemaker", PACEMAKER),
-    needless("crmd_spawns_pengine", ValueSyntax::Boolean, "crmd_spawns_pengine off", PACEMAKER),
-    needless("record_config_changes", ValueSyntax::Boolean, "record_config_changes on", PACEMAKER),
-    needless("record_pengine_inputs", ValueSyntax::Boolean, "record_pengine_inputs on", PACEMAKER),
-    needless("enable_config_writes", ValueSyntax::Boolean, "enable_config_writes on", PACEMAKER),
+    ignored("crm_daemon_dir", ValueSyntax::Path, "crm_daemon_dir /usr/lib/pacemaker", PACEMAKER),
+    ignored("crmd_spawns_pengine", ValueSyntax::Boolean, "crmd_spawns_pengine off", PACEMAKER),
+    ignored("record_config_changes", ValueSyntax::Boolean, "record_config_changes on", PACEMAKER),
+    ignored("record_pengine_inputs", ValueSyntax::Boolean, "record_pengine_inputs on", PACEMAKER),
+    ignored("enable_config_writes", ValueSyntax::Boolean, "enable_config_writes on", PACEMAKER),
 ];

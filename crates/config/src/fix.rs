@@ -63,13 +63,13 @@ pub(crate) fn keep_names_apart(found: &mut [Diagnostic]) {
 }
 
 /// Applies fixes until none is left. Idempotent.
-pub fn fix(sources: &ConfigSources, around: &HostFacts) -> FixResult {
+pub fn fix(sources: &ConfigSources, facts: &HostFacts) -> FixResult {
     let before = sources.plain();
-    let odd = read(sources, around).diagnostics;
-    let mut now = before.clone();
+    let original_diagnostics = read(sources, facts).diagnostics;
+    let mut current = before.clone();
     let mut assumptions: Vec<String> = Vec::new();
     let mut chmod = Vec::new();
-    if let Ok(keys) = &mut now.authkeys
+    if let Ok(keys) = &mut current.authkeys
         && keys.mode & 0o077 != 0
     {
         keys.mode = 0o600;
@@ -77,17 +77,17 @@ pub fn fix(sources: &ConfigSources, around: &HostFacts) -> FixResult {
     }
     let mut settled = false;
     for _ in 0..ROUNDS_MAX {
-        let reading = read(&now, around);
+        let parsed = read(&current, facts);
         let mut changed = false;
         for kind in [FileKind::HaCf, FileKind::Haresources, FileKind::Authkeys] {
-            if let Some(file) = of_kind(&mut now, kind) {
-                changed |= round(file, kind, &reading.diagnostics, &mut assumptions);
+            if let Some(file) = of_kind(&mut current, kind) {
+                changed |= round(file, kind, &parsed.diagnostics, &mut assumptions);
             }
         }
         if !changed {
             // Joining lines can make CR the dominant line ending, so that a CR inside a comment would start a new line.
             // Discard the fixes in that case.
-            settled = !reading
+            settled = !parsed
                 .diagnostics
                 .iter()
                 .any(|found| encoding::has_encoding_problem(std::slice::from_ref(found), found.file));
@@ -95,10 +95,10 @@ pub fn fix(sources: &ConfigSources, around: &HostFacts) -> FixResult {
         }
     }
     if !settled {
-        restore_texts(&mut now, &before);
+        restore_texts(&mut current, &before);
         assumptions.clear();
     }
-    if read(&now, around).diagnostics.iter().any(|d| d.code == "crc") {
+    if read(&current, facts).diagnostics.iter().any(|d| d.code == "crc") {
         assumptions.push(
             "crc was left in authkeys, because all nodes need the same key; replace it with `systole keys rotate`"
                 .into(),
@@ -108,18 +108,19 @@ pub fn fix(sources: &ConfigSources, around: &HostFacts) -> FixResult {
         .into_iter()
         .filter_map(|kind| {
             let old = of_kind(&mut before.clone(), kind).map(|f| f.text.clone());
-            let after = of_kind(&mut now, kind)
-                .filter(|f| encoding::has_encoding_problem(&odd, kind) || Some(&f.text) != old.as_ref())?;
+            let after = of_kind(&mut current, kind).filter(|f| {
+                encoding::has_encoding_problem(&original_diagnostics, kind) || Some(&f.text) != old.as_ref()
+            })?;
             Some(FixedFile { kind, path: after.path.clone(), text: after.text.clone() })
         })
         .collect();
-    FixResult { files, chmod, assumptions, sources: now }
+    FixResult { files, chmod, assumptions, sources: current }
 }
 
 /// Restores the original texts, but keeps the corrected permissions.
-fn restore_texts(now: &mut ConfigSources, sources: &ConfigSources) {
+fn restore_texts(current: &mut ConfigSources, sources: &ConfigSources) {
     for kind in [FileKind::HaCf, FileKind::Haresources, FileKind::Authkeys] {
-        if let (Some(file), Some(before)) = (of_kind(now, kind), of_kind(&mut sources.clone(), kind)) {
+        if let (Some(file), Some(before)) = (of_kind(current, kind), of_kind(&mut sources.clone(), kind)) {
             file.text.clone_from(&before.text);
         }
     }

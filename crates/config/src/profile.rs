@@ -36,7 +36,7 @@ impl TimingProfile {
     ];
 
     /// Returns the profile's name in ha.cf.
-    pub fn word(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         TimingProfile::ALL.iter().find(|(_, profile)| *profile == self).map_or("?", |(word, _)| word)
     }
 
@@ -84,31 +84,32 @@ impl TimingProfile {
 /// Reports directives that override the profile, unmet requirements, and a deadtime shorter than observed heartbeat
 /// gaps.
 pub(crate) fn check(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     file: &HaCf,
     timing: &Timing,
-    around: &HostFacts,
+    facts: &HostFacts,
     found: &mut Vec<Diagnostic>,
 ) {
-    silences(page, file, timing, around, found);
+    check_observed_gaps(source, file, timing, facts, found);
     let Some(Spanned { value: profile, span }) = &file.profile else { return };
     for name in ["keepalive", "warntime", "deadtime", "initdead"] {
-        let (Some(given), Some(usual)) = (file.times.get(name), profile.time(name)) else { continue };
-        if given.value != usual {
+        let (Some(given), Some(preset)) = (file.times.get(name), profile.time(name)) else { continue };
+        if given.value != preset {
             let message = format!("`{name} {}` overrides the profile", show(given.value));
-            let diagnostic = page.at(Severity::Note, "profile-overridden", &given.span, message);
-            found.push(diagnostic.label(format!("the profile sets {}", with_unit(usual))));
+            let diagnostic = source.at(Severity::Note, "profile-overridden", &given.span, message);
+            found.push(diagnostic.label(format!("the profile sets {}", with_unit(preset))));
         }
     }
     if !matches!(profile, TimingProfile::Fast | TimingProfile::Fastest) {
         return;
     }
-    let word = profile.word();
-    let fit = file.media.iter().map(|medium| &medium.value).filter(|medium| keeps_up(medium, 0, timing));
+    let word = profile.name();
+    let fit =
+        file.links.iter().map(|link_config| &link_config.value).filter(|link_config| keeps_up(link_config, 0, timing));
     let links: BTreeSet<LinkName> = fit.map(LinkConfig::link).collect();
     if links.len() < 2 {
         let message = format!("`#@ profile {word}` requires two independent links that are fast enough for it");
-        let diagnostic = page.at(Severity::Error, "profile-needs-links", span, message);
+        let diagnostic = source.at(Severity::Error, "profile-needs-links", span, message);
         found.push(
             diagnostic
                 .label("with one link, a 30 ms interruption declares the peer dead")
@@ -117,7 +118,7 @@ pub(crate) fn check(
     }
     if !file.realtime.enabled {
         let message = format!("`#@ profile {word}` requires real-time scheduling, but `realtime off` is set");
-        let diagnostic = page.at(Severity::Error, "profile-needs-realtime", span, message);
+        let diagnostic = source.at(Severity::Error, "profile-needs-realtime", span, message);
         found.push(diagnostic.label("CPU load could cause a false failover").note("set `realtime on`"));
     }
 }
@@ -131,9 +132,15 @@ pub struct LongestSilence {
 }
 
 /// Warns if a heartbeat gap from the last week would cause a false failover with this deadtime.
-fn silences(page: SourceText<'_>, file: &HaCf, timing: &Timing, around: &HostFacts, found: &mut Vec<Diagnostic>) {
+fn check_observed_gaps(
+    source: SourceText<'_>,
+    file: &HaCf,
+    timing: &Timing,
+    facts: &HostFacts,
+    found: &mut Vec<Diagnostic>,
+) {
     let known = |node: &str| file.nodes.iter().any(|n| n.value.as_str() == node);
-    let longest = around.silences.iter().filter(|(node, _)| known(node)).max_by_key(|(_, silence)| silence.length);
+    let longest = facts.longest_gaps.iter().filter(|(node, _)| known(node)).max_by_key(|(_, silence)| silence.length);
     let Some((node, silence)) = longest else { return };
     let lateness = silence.length.saturating_sub(silence.keepalive.unwrap_or(timing.keepalive()));
     let worst = lateness.saturating_add(timing.keepalive());
@@ -149,9 +156,9 @@ fn silences(page: SourceText<'_>, file: &HaCf, timing: &Timing, around: &HostFac
     );
     let diagnostic = match place {
         Some(span) => {
-            page.at(Severity::Warning, "deadtime-below-silences", span, message).label("deadtime is too short")
+            source.at(Severity::Warning, "deadtime-below-silences", span, message).label("deadtime is too short")
         }
-        None => Diagnostic::of_file(Severity::Warning, "deadtime-below-silences", page.file, page.path, message),
+        None => Diagnostic::of_file(Severity::Warning, "deadtime-below-silences", source.file, source.path, message),
     };
     let wanted = show(Duration::from_secs((worst.as_secs() + 1) * 2));
     found.push(

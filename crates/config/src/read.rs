@@ -44,56 +44,64 @@ pub fn read_authkeys(file: &SourceFile, my_uid: u32) -> (Vec<Diagnostic>, Option
     let mut found = Vec::new();
     let keys = encoding::plain(file, FileKind::Authkeys, &mut found)
         .and_then(|file| authkeys::parse(&file, my_uid, &mut found));
-    let sound = !found.iter().any(|d| d.severity == Severity::Error);
-    (found, if sound { keys } else { None })
+    let is_valid = !found.iter().any(|d| d.severity == Severity::Error);
+    (found, if is_valid { keys } else { None })
 }
 
 /// Parses all three files. The result depends only on the arguments.
-pub fn read(sources: &ConfigSources, around: &HostFacts) -> ParseResult {
-    let split = read_with(sources, around, NodeLines::Split);
+pub fn read(sources: &ConfigSources, facts: &HostFacts) -> ParseResult {
+    let split = read_with(sources, facts, NodeLines::Split);
     let is_cluster = split.configuration.as_ref().is_some_and(|configuration| configuration.core.nodes.len() > 1);
     if is_cluster || !split.diagnostics.iter().any(|found| found.code == ha_cf::LINE_END_MISSING) {
         return split;
     }
     // A word that looked like a directive after a lost line break may be a node name, so retry without splitting.
-    Some(read_with(sources, around, NodeLines::Whole)).filter(|whole| whole.configuration.is_some()).unwrap_or(split)
+    Some(read_with(sources, facts, NodeLines::Whole)).filter(|whole| whole.configuration.is_some()).unwrap_or(split)
 }
 
-fn read_with(sources: &ConfigSources, around: &HostFacts, node_lines: NodeLines) -> ParseResult {
+fn read_with(sources: &ConfigSources, facts: &HostFacts, node_lines: NodeLines) -> ParseResult {
     let mut found = Vec::new();
     let ha_cf = plain(&sources.ha_cf, FileKind::HaCf, &mut found);
     let haresources = plain(&sources.haresources, FileKind::Haresources, &mut found);
     let authkeys = plain(&sources.authkeys, FileKind::Authkeys, &mut found);
     // Hide the service addresses that this node currently has, so that active node and standby get the same result.
-    let moving = haresources.as_ref().map(|file| haresources::addresses(&file.text)).unwrap_or_default();
-    let around = &HostFacts { interfaces: around.hiding(|own| moving.contains(&own)), ..around.clone() };
-    let main = ha_cf.as_ref().map(|file| check_ha_cf(file, around, node_lines, &mut found));
+    let service_addresses = haresources.as_ref().map(|file| haresources::addresses(&file.text)).unwrap_or_default();
+    let facts = &HostFacts { interfaces: facts.hiding(|own| service_addresses.contains(&own)), ..facts.clone() };
+    let main = ha_cf.as_ref().map(|file| check_ha_cf(file, facts, node_lines, &mut found));
     let names = main.as_ref().map(|m| m.nodes.clone()).unwrap_or_default();
     let groups = haresources.as_ref().map(|file| {
-        let page = SourceText { file: FileKind::Haresources, path: &file.path, text: &file.text };
-        writable(page, file, &mut found);
-        let entries = haresources::parse(page, &names, &around.catalogue, &mut found);
+        let source_text = SourceText { file: FileKind::Haresources, path: &file.path, text: &file.text };
+        writable(source_text, file, &mut found);
+        let entries = haresources::parse(source_text, &names, &facts.catalogue, &mut found);
         let guards = main.as_ref().map(|main| ReplicaGuards {
             arbiter: main.file.witness.is_some() || !main.file.fences.is_empty(),
             witness: main.file.witness.is_some(),
             fence: !main.file.fences.is_empty(),
             dopd: main.file.dopd,
         });
-        groups::make(page, &entries, &names, guards.unwrap_or_default(), around, &mut found)
+        groups::build(source_text, &entries, &names, guards.unwrap_or_default(), facts, &mut found)
     });
     if let (Some(source), Some(CheckedHaCf { file, timing: Some(timing), .. })) = (&ha_cf, &main) {
-        let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
-        serial_speed::check(page, file, groups.as_ref().map_or(0, |groups| groups.core.len()), timing, &mut found);
-        links::check_names(page, file, around, &mut found);
-        found.extend(groups.iter().flat_map(|groups| links::unwatched_interfaces(page, file, &groups.core, around)));
-        service_address::check(page, file, &moving, &mut found);
+        let source_text = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
+        serial_speed::check(
+            source_text,
+            file,
+            groups.as_ref().map_or(0, |groups| groups.core.len()),
+            timing,
+            &mut found,
+        );
+        links::check_names(source_text, file, facts, &mut found);
+        found.extend(
+            groups.iter().flat_map(|groups| links::unwatched_interfaces(source_text, file, &groups.core, facts)),
+        );
+        service_address::check(source_text, file, &service_addresses, &mut found);
         if groups.as_ref().is_some_and(BuiltGroups::have_services) {
-            nodes::resolved(page, &file.nodes, around, &mut found);
+            nodes::check_host_name(source_text, &file.nodes, facts, &mut found);
         }
     }
-    let keys = authkeys.as_ref().and_then(|file| authkeys::parse(file, around.my_uid, &mut found));
-    directory::check(path_of(&sources.authkeys), around, &mut found);
-    check_host(path_of(&sources.ha_cf), around, &mut found);
+    let keys = authkeys.as_ref().and_then(|file| authkeys::parse(file, facts.my_uid, &mut found));
+    directory::check(path_of(&sources.authkeys), facts, &mut found);
+    check_host(path_of(&sources.ha_cf), facts, &mut found);
     let files = [(&ha_cf, FileKind::HaCf), (&haresources, FileKind::Haresources), (&authkeys, FileKind::Authkeys)];
     for (file, kind) in files {
         if let Some(file) = file {
@@ -103,9 +111,9 @@ fn read_with(sources: &ConfigSources, around: &HostFacts, node_lines: NodeLines)
     fence::hide(&mut found);
     fix::keep_names_apart(&mut found);
     found.sort_by_key(|d| (d.file, d.place.as_ref().map_or(0, |p| p.span.start)));
-    let sound = !found.iter().any(|d| d.severity == Severity::Error);
+    let is_valid = !found.iter().any(|d| d.severity == Severity::Error);
     let (configuration, authkeys) = match (main, groups, keys) {
-        (Some(main), Some(groups), Some(keys)) if sound => match assemble(main, groups, path_of(&sources.ha_cf)) {
+        (Some(main), Some(groups), Some(keys)) if is_valid => match assemble(main, groups, path_of(&sources.ha_cf)) {
             Some(configuration) => {
                 let protection = keys.protection();
                 let idle_fence_lines = fencing::idle_lines(&found);
@@ -120,10 +128,11 @@ fn read_with(sources: &ConfigSources, around: &HostFacts, node_lines: NodeLines)
 
 /// Reports mistyped `#@` markers, and explains the errors that a word processor has caused.
 fn typing_errors(file: &SourceFile, kind: FileKind, found: &mut Vec<Diagnostic>) {
-    let page = SourceText { file: kind, path: &file.path, text: &file.text };
-    mistyped::check(page, found);
+    let source_text = SourceText { file: kind, path: &file.path, text: &file.text };
+    mistyped::check(source_text, found);
     if kind != FileKind::Authkeys {
-        *found = found.drain(..).map(|d| if d.file == kind { typography::explain(page, d) } else { d }).collect();
+        *found =
+            found.drain(..).map(|d| if d.file == kind { typography::explain(source_text, d) } else { d }).collect();
     }
 }
 
@@ -137,14 +146,14 @@ struct CheckedHaCf {
 }
 
 /// Reports problems of the host that are independent of the configuration.
-fn check_host(ha_cf: &Path, around: &HostFacts, found: &mut Vec<Diagnostic>) {
+fn check_host(ha_cf: &Path, facts: &HostFacts, found: &mut Vec<Diagnostic>) {
     let warning = |code, message: &str| Diagnostic::of_file(Severity::Warning, code, FileKind::HaCf, ha_cf, message);
-    if around.enabled_units.iter().any(|unit| unit == "heartbeat") {
+    if facts.enabled_units.iter().any(|unit| unit == "heartbeat") {
         let message = "the legacy heartbeat service is enabled at boot; it would compete with Systole for the UDP port \
              and service addresses";
         found.push(warning("heartbeat-enabled", message).note("systemctl disable --now heartbeat"));
     }
-    if let Some(release) = &around.old_kernel {
+    if let Some(release) = &facts.old_kernel {
         let message = format!(
             "pidfd_open is not available on this kernel ({release}), so the `apache` resource cannot be \
                  monitored or stopped"
@@ -156,71 +165,73 @@ fn check_host(ha_cf: &Path, around: &HostFacts, found: &mut Vec<Diagnostic>) {
 
 fn check_ha_cf(
     source: &SourceFile,
-    around: &HostFacts,
+    facts: &HostFacts,
     node_lines: NodeLines,
     found: &mut Vec<Diagnostic>,
 ) -> CheckedHaCf {
-    let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
-    writable(page, source, found);
-    let file = ha_cf::parse_with(page, around, node_lines, found);
+    let source_text = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
+    writable(source_text, source, found);
+    let file = ha_cf::parse_with(source_text, facts, node_lines, found);
     let nodes: Vec<NodeName> = file.nodes.iter().map(|n| n.value.clone()).collect();
-    let me = nodes::own(page, &file.nodes, around, found);
+    let me = nodes::local_node(source_text, &file.nodes, facts, found);
     if let Some(extra) = file.nodes.get(NODES_MAX) {
         let message = format!("too many nodes; the limit is {NODES_MAX}");
-        found.push(page.at(Severity::Error, "too-many-nodes", &extra.span, message).label("over the limit"));
+        found.push(source_text.at(Severity::Error, "too-many-nodes", &extra.span, message).label("over the limit"));
     }
     if let [only] = &file.nodes[..] {
         let message = "the cluster has only one node, so failover is not possible";
-        found.push(page.at(Severity::Warning, "one-node", &only.span, message).label("add a second node"));
+        found.push(source_text.at(Severity::Warning, "one-node", &only.span, message).label("add a second node"));
     }
     if file.failback.is_none() {
         let message = "`auto_failback` is not set; the default is `legacy`, which behaves like `on`";
         found.push(
-            Diagnostic::of_file(Severity::Note, "no-failback", page.file, page.path, message)
+            Diagnostic::of_file(Severity::Note, "no-failback", source_text.file, source_text.path, message)
                 .suggest("auto_failback on"),
         );
     }
-    if file.media.is_empty() && !file.media_tried {
-        found.push(no_link(page, around));
-    } else if file.media.is_empty() && !found.iter().any(|d| d.severity == Severity::Error) {
+    if file.links.is_empty() && !file.has_link_directive {
+        found.push(no_link(source_text, facts));
+    } else if file.links.is_empty() && !found.iter().any(|d| d.severity == Severity::Error) {
         let message = "ha.cf defines no heartbeat link that this node can use";
-        let diagnostic = Diagnostic::of_file(Severity::Error, "no-medium", page.file, page.path, message);
+        let diagnostic = Diagnostic::of_file(Severity::Error, "no-medium", source_text.file, source_text.path, message);
         found.push(diagnostic.note("every `ucast` line has this node's own address; add one with the peer's address"));
     }
-    let timing = timing::check(page, &file, found);
+    let timing = timing::check(source_text, &file, found);
     if let Some(timing) = &timing {
-        profile::check(page, &file, timing, around, found);
+        profile::check(source_text, &file, timing, facts, found);
     }
-    quorum::check(page, &file, timing.as_ref(), found);
-    found.extend(quorum::check_host(page, &file, me.as_ref(), around));
-    fencing::check(source, &file.fences, (&nodes, me.as_ref()), around, found);
-    let deadping = timing.map(|timing| timing::deadping(page, &file, &timing, found)).unwrap_or_default();
+    quorum::check(source_text, &file, timing.as_ref(), found);
+    found.extend(quorum::check_host(source_text, &file, me.as_ref(), facts));
+    fencing::check(source, &file.fences, (&nodes, me.as_ref()), facts, found);
+    let deadping = timing.map(|timing| timing::deadping(source_text, &file, &timing, found)).unwrap_or_default();
     CheckedHaCf { file, nodes, me, timing, deadping }
 }
 
-fn no_link(page: SourceText<'_>, around: &HostFacts) -> Diagnostic {
+fn no_link(source_text: SourceText<'_>, facts: &HostFacts) -> Diagnostic {
     let message = "ha.cf defines no heartbeat link, so the nodes cannot communicate";
-    let diagnostic = Diagnostic::of_file(Severity::Error, "no-medium", page.file, page.path, message)
+    let diagnostic = Diagnostic::of_file(Severity::Error, "no-medium", source_text.file, source_text.path, message)
         .note("add a bcast, mcast, mcast6, ucast, ucast6 or serial line; two independent links are recommended");
-    let Some(device) = around.interfaces.iter().find(|i| i.reaches_other_hosts && i.has_broadcast).map(|i| &i.name)
+    let Some(device) = facts.interfaces.iter().find(|i| i.reaches_other_hosts && i.has_broadcast).map(|i| &i.name)
     else {
         let alone = "no interface on this node can currently broadcast to another host";
-        let diagnostic = if around.interfaces.is_empty() { diagnostic } else { diagnostic.note(alone) };
+        let diagnostic = if facts.interfaces.is_empty() { diagnostic } else { diagnostic.note(alone) };
         return diagnostic.suggest("bcast eth0");
     };
-    let end = page.text.len();
-    let newline = if page.text.ends_with(b"\n") || end == 0 { "" } else { "\n" };
+    let end = source_text.text.len();
+    let newline = if source_text.text.ends_with(b"\n") || end == 0 { "" } else { "\n" };
     let edits = vec![(end..end, format!("{newline}bcast {device}\n"))];
-    page.fixed(diagnostic, edits, format!("heartbeats should be broadcast on {device}"))
+    source_text
+        .fixed(diagnostic, edits, format!("heartbeats should be broadcast on {device}"))
         .suggest(format!("bcast {device}"))
 }
 
 /// Warns if other users can write the file, because root runs the programs that it names.
-fn writable(page: SourceText<'_>, file: &SourceFile, found: &mut Vec<Diagnostic>) {
+fn writable(source_text: SourceText<'_>, file: &SourceFile, found: &mut Vec<Diagnostic>) {
     if file.mode & 0o022 != 0 {
         let message =
             format!("{} is writable by other users, who could use it to run commands as root", file.path.display());
-        let diagnostic = Diagnostic::of_file(Severity::Warning, "writable-by-others", page.file, page.path, message);
+        let diagnostic =
+            Diagnostic::of_file(Severity::Warning, "writable-by-others", source_text.file, source_text.path, message);
         found.push(diagnostic.note(format!("chmod go-w {}", file.path.display())));
     }
 }
@@ -229,8 +240,8 @@ fn writable(page: SourceText<'_>, file: &SourceFile, found: &mut Vec<Diagnostic>
 fn apply_defaults(file: &HaCf, groups: &mut BuiltGroups) {
     groups.core.iter_mut().filter(|g| g.probe == ArpProbeMode::On).for_each(|g| g.probe = file.probe);
     let retries = file.services.retries.unwrap_or_default();
-    let said = |g: &GroupSettings| groups.retries.contains(&g.id);
-    groups.core.iter_mut().filter(|g| !said(g)).for_each(|g| g.retries = retries);
+    let has_own_limit = |g: &GroupSettings| groups.retries.contains(&g.id);
+    groups.core.iter_mut().filter(|g| !has_own_limit(g)).for_each(|g| g.retries = retries);
 }
 
 fn assemble(head: CheckedHaCf, mut groups: BuiltGroups, path: &Path) -> Option<Configuration> {
@@ -245,7 +256,7 @@ fn assemble(head: CheckedHaCf, mut groups: BuiltGroups, path: &Path) -> Option<C
         WitnessConfig::Machine { name, host, port } => {
             WitnessConfig::Machine { name, host, port: port.or(Some(file.port)) }
         }
-        folder @ WitnessConfig::Store(_) => folder,
+        store @ WitnessConfig::Store(_) => store,
     });
     let third = quorum::of(witness.as_ref(), &nodes, &timing);
     let digest_with = |timing: &Timing| digest(&nodes, &groups, timing, failback, &pings, witness.as_ref());
@@ -253,8 +264,8 @@ fn assemble(head: CheckedHaCf, mut groups: BuiltGroups, path: &Path) -> Option<C
     let digest = digest_with(&timing);
     // `fastdead` may differ between nodes, so it is not part of the digest.
     let timing = timing.with_fastdead(file.fastdead);
-    let media: Vec<_> = file.media.into_iter().map(|m| m.value).collect();
-    let links = media.iter().map(|m| m.link()).collect();
+    let link_configs: Vec<_> = file.links.into_iter().map(|m| m.value).collect();
+    let links = link_configs.iter().map(|m| m.link()).collect();
     let fences = fencing::of(&file.fences, &nodes, &me);
     let fenced = nodes.iter().filter(|node| fences.iter().any(|fence| fence.node == **node)).cloned().collect();
     let core = ClusterSettings {
@@ -276,7 +287,7 @@ fn assemble(head: CheckedHaCf, mut groups: BuiltGroups, path: &Path) -> Option<C
     };
     Some(Configuration {
         core,
-        links: media,
+        links: link_configs,
         pings,
         groups: groups.groups,
         logging: file.logging,
@@ -292,7 +303,7 @@ fn assemble(head: CheckedHaCf, mut groups: BuiltGroups, path: &Path) -> Option<C
         idle_fence_lines: Vec::new(),
         web: file.web,
         notify: file.notify,
-        watching: file.services.watching,
+        service_defaults: file.services.options,
     })
 }
 
@@ -323,12 +334,12 @@ fn digest(
     });
     // Optional features add text only when used, so that the digest matches that of versions without them.
     for group in &groups.groups {
-        for resource in group.resources.iter().filter(|r| r.watching.warm == Some(true)) {
+        for resource in group.resources.iter().filter(|r| r.options.warm == Some(true)) {
             text.push_str(&format!("\nwarm {} {}", group.key, resource.word));
         }
     }
     for resource in groups.groups.iter().flat_map(|group| &group.resources) {
-        text.extend(resource.watching.alone.map(|alone| format!("\nalone {} {alone}", resource.word)));
+        text.extend(resource.options.alone.map(|alone| format!("\nalone {} {alone}", resource.word)));
     }
     for (group, follow) in groups.groups.iter().filter_map(|group| Some((group, group.follow.as_ref()?))) {
         text.push_str(&format!("\nfollow {} {follow}", group.key));

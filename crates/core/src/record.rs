@@ -74,7 +74,7 @@ impl Cluster {
         let mut refusals = Vec::new();
         for group in &self.groups {
             let current = group.explanation.refusal.as_ref();
-            let earlier = group.explanation.told.recent(self.clock.now).filter(|text| Some(*text) != current);
+            let earlier = group.explanation.reported.recent(self.clock.now).filter(|text| Some(*text) != current);
             refusals.extend(current.into_iter().chain(earlier).map(|text| (group.settings.id, text.clone())));
         }
         refusals
@@ -83,8 +83,8 @@ impl Cluster {
     /// Replaces the text of a logged refusal, for replaying a snapshot of a version that worded it differently.
     pub fn reword_refusal(&mut self, group: GroupId, old: &str, new: &str) {
         let Some(index) = self.index_of(group) else { return };
-        let account = &mut self.groups[index].explanation;
-        for text in account.refusal.iter_mut().chain(account.told.values_mut()) {
+        let explanation = &mut self.groups[index].explanation;
+        for text in explanation.refusal.iter_mut().chain(explanation.reported.values_mut()) {
             if text.as_str() == old {
                 new.clone_into(text);
             }

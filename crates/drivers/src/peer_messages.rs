@@ -9,7 +9,7 @@ use systole_types::{ClusterSettings, GroupId, MessageBody, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// The request number that marks `Lines` as unsolicited. No request uses it.
-const UNASKED: u64 = 0;
+const UNSOLICITED: u64 = 0;
 /// The pause before a message is repeated, as any may be lost.
 const AGAIN: Duration = Duration::from_secs(1);
 
@@ -60,12 +60,12 @@ impl PeerMessage {
             PeerMessage::Cleanup(None) => "cleanup".to_owned(),
             PeerMessage::Probe(all) => format!("probe {}", serde_json::to_string(all).unwrap_or_default()),
         };
-        MessageBody::Lines { number: UNASKED, part: 0, parts: 1, text }
+        MessageBody::Lines { number: UNSOLICITED, part: 0, parts: 1, text }
     }
 
     /// Parses a message. Returns `None` if it is unknown or not an unsolicited message.
     pub fn of(body: &MessageBody) -> Option<PeerMessage> {
-        let MessageBody::Lines { number: UNASKED, text, .. } = body else { return None };
+        let MessageBody::Lines { number: UNSOLICITED, text, .. } = body else { return None };
         if let Some(all) = text.strip_prefix("told ") {
             let all = all.split(' ').map(|one| u32::from_str_radix(one, 16).ok());
             return all.collect::<Option<_>>().map(PeerMessage::Notified);
@@ -111,19 +111,19 @@ impl PeerSender {
     }
 
     /// Sends a message to every peer. Does nothing once the heart process has exited.
-    pub fn send(&self, aside: &PeerMessage) {
+    pub fn send(&self, message: &PeerMessage) {
         for to in &self.nodes {
-            let _ = self.to_heart.send(ToHeart::Lines { to: to.clone(), body: aside.body() });
+            let _ = self.to_heart.send(ToHeart::Lines { to: to.clone(), body: message.body() });
         }
     }
 
     /// Sends a message to every peer, and repeats it after a short delay.
-    pub fn send_twice(&self, aside: PeerMessage) {
+    pub fn send_twice(&self, message: PeerMessage) {
         let others = self.clone();
         tokio::spawn(async move {
-            others.send(&aside);
+            others.send(&message);
             tokio::time::sleep(AGAIN).await;
-            others.send(&aside);
+            others.send(&message);
         });
     }
 }
@@ -131,7 +131,7 @@ impl PeerSender {
 #[cfg(test)]
 #[test]
 fn messages_round_trip_and_unknown_ones_are_ignored() {
-    for aside in [
+    for message in [
         PeerMessage::Newest(17),
         PeerMessage::Notified(vec![1, u32::MAX]),
         PeerMessage::ArpRequested { number: 3, sender: [192, 0, 2, 2].into(), target: [192, 0, 2, 80].into() },
@@ -147,8 +147,8 @@ fn messages_round_trip_and_unknown_ones_are_ignored() {
         }]),
         PeerMessage::Cleanup(Some(GroupId(7))),
     ] {
-        assert_eq!(PeerMessage::of(&aside.body()), Some(aside));
+        assert_eq!(PeerMessage::of(&message.body()), Some(message));
     }
-    let later = MessageBody::Lines { number: UNASKED, part: 0, parts: 1, text: "a later word".into() };
+    let later = MessageBody::Lines { number: UNSOLICITED, part: 0, parts: 1, text: "a later word".into() };
     assert_eq!(PeerMessage::of(&later), None);
 }

@@ -8,7 +8,7 @@ use tokio::sync::{oneshot, watch};
 /// A request for the main loop.
 #[derive(Debug)]
 pub struct HeartRequest {
-    pub ask: ClusterRequest,
+    pub request: ClusterRequest,
     /// The requester, for the log.
     pub who: String,
     pub reply: oneshot::Sender<ClusterResponse>,
@@ -27,28 +27,28 @@ pub struct PendingRequests {
     next: u64,
     status: Option<RequestId>,
     status_waiters: Vec<oneshot::Sender<ClusterResponse>>,
-    acts: BTreeMap<RequestId, oneshot::Sender<ClusterResponse>>,
+    actions: BTreeMap<RequestId, oneshot::Sender<ClusterResponse>>,
     /// Text to append to a response, describing what the hands process did for the request.
     additions: BTreeMap<RequestId, Vec<&'static str>>,
-    known: watch::Sender<CachedStatus>,
+    cached_status: watch::Sender<CachedStatus>,
 }
 
 impl PendingRequests {
     /// Creates the tracker. Request ids start with `pid`, so that responses to a previous hands process cannot match.
-    pub fn new(pid: u32, known: watch::Sender<CachedStatus>) -> PendingRequests {
+    pub fn new(pid: u32, cached_status: watch::Sender<CachedStatus>) -> PendingRequests {
         PendingRequests {
             next: u64::from(pid) << 32 | 1,
             status: None,
             status_waiters: Vec::new(),
-            acts: BTreeMap::new(),
+            actions: BTreeMap::new(),
             additions: BTreeMap::new(),
-            known,
+            cached_status,
         }
     }
 
     /// Registers a request. Returns what to send to the heart process, if anything.
     pub fn take(&mut self, request: HeartRequest) -> Option<(RequestId, ClusterRequest)> {
-        let HeartRequest { ask, reply, .. } = request;
+        let HeartRequest { request: ask, reply, .. } = request;
         if ask == ClusterRequest::Status {
             self.status_waiters.retain(|waiter| !waiter.is_closed());
             self.status_waiters.push(reply);
@@ -59,14 +59,14 @@ impl PendingRequests {
             self.status = Some(id);
             return Some((id, ask));
         }
-        if self.acts.len() >= ACTIONS_MAX {
+        if self.actions.len() >= ACTIONS_MAX {
             let why = format!("systoled is overloaded: {ACTIONS_MAX} requests are already waiting; try again later");
             // The client may have disconnected.
             let _ = reply.send(ClusterResponse::Refused { why });
             return None;
         }
         let id = self.number();
-        self.acts.insert(id, reply);
+        self.actions.insert(id, reply);
         Some((id, ask))
     }
 
@@ -83,14 +83,14 @@ impl PendingRequests {
         if self.status == Some(id) {
             self.status = None;
             if let ClusterResponse::Status(status) = &answer {
-                self.known.send_replace(Some((Instant::now(), status.clone())));
+                self.cached_status.send_replace(Some((Instant::now(), status.clone())));
             }
             for waiter in self.status_waiters.drain(..) {
                 let _ = waiter.send(answer.clone());
             }
             return true;
         }
-        match self.acts.remove(&id) {
+        match self.actions.remove(&id) {
             Some(waiter) => {
                 let _ = waiter.send(answer);
                 true
@@ -102,7 +102,7 @@ impl PendingRequests {
     /// Fails all pending requests, after the heart process has died.
     pub fn refuse_all(&mut self, why: &str) {
         self.status = None;
-        let waiters = self.status_waiters.drain(..).chain(std::mem::take(&mut self.acts).into_values());
+        let waiters = self.status_waiters.drain(..).chain(std::mem::take(&mut self.actions).into_values());
         for waiter in waiters {
             let _ = waiter.send(ClusterResponse::Refused { why: why.to_owned() });
         }

@@ -17,9 +17,11 @@ pub(super) struct IncarnationRecord {
     /// The arrival time of the newest message, moved forward by the stalls of this node.
     pub(super) at: Moment,
     /// The sequence number of the newest heartbeat.
-    said: u64,
+    #[serde(rename = "said")]
+    newest_heartbeat: u64,
     claims: Vec<(GroupId, ClaimState)>,
-    halves: LegacyHoldings,
+    #[serde(rename = "halves")]
+    legacy: LegacyHoldings,
 }
 
 /// The groups that a legacy peer reports running: those whose home is this node (`ours`), and the rest (`theirs`).
@@ -30,28 +32,33 @@ struct LegacyHoldings {
     /// The groups that the peer has offered to hand over, but not yet stopped.
     offered: Option<LegacyGroupSet>,
     /// The peer has acknowledged a message of this incarnation, so its reports are not replayed ones.
-    answers: bool,
+    #[serde(rename = "answers")]
+    has_acknowledged: bool,
 }
 
 impl IncarnationRecord {
     /// Starts the record of an incarnation. Returns `None` unless the message is a heartbeat.
-    pub(super) fn begun(message: &Message, number: (Generation, Sequence), now: Moment) -> Option<IncarnationRecord> {
+    pub(super) fn from_heartbeat(
+        message: &Message,
+        number: (Generation, Sequence),
+        now: Moment,
+    ) -> Option<IncarnationRecord> {
         if !matches!(message.body, MessageBody::Status { .. }) {
             return None;
         }
-        let life = number.0;
+        let generation = number.0;
         let top = number.1.0;
-        let mut word = IncarnationRecord {
-            generation: life,
+        let mut record = IncarnationRecord {
+            generation,
             top,
             seen: 0,
             at: now,
-            said: top,
+            newest_heartbeat: top,
             claims: Vec::new(),
-            halves: LegacyHoldings::default(),
+            legacy: LegacyHoldings::default(),
         };
-        word.advance(message, top, now);
-        Some(word)
+        record.advance(message, top, now);
+        Some(record)
     }
 
     /// Records a message with a new highest sequence number.
@@ -63,11 +70,11 @@ impl IncarnationRecord {
         self.at = now;
         match &message.body {
             MessageBody::Status { beat, .. } => {
-                self.said = number;
+                self.newest_heartbeat = number;
                 self.claim(beat.as_deref());
             }
-            MessageBody::Resource { hold, full, .. } => self.halves.report(*hold, *full),
-            MessageBody::AskResources { hold, info } => self.halves.hand_over(*hold, info),
+            MessageBody::Resource { hold, full, .. } => self.legacy.report(*hold, *full),
+            MessageBody::AskResources { hold, info } => self.legacy.hand_over(*hold, info),
             _ => {}
         }
     }
@@ -91,16 +98,16 @@ impl IncarnationRecord {
     /// Takes the claims of a late heartbeat if no newer heartbeat has arrived. The peer's timeout is not restarted.
     pub(super) fn supplement(&mut self, message: &Message, number: u64) {
         if let MessageBody::Status { beat: Some(beat), .. } = &message.body
-            && number > self.said
+            && number > self.newest_heartbeat
         {
-            self.said = number;
+            self.newest_heartbeat = number;
             self.claim(Some(beat));
         }
     }
 
     /// Marks a late message as received, and returns whether it is a duplicate. A number older than the bitmap counts
     /// as new.
-    pub(super) fn was_heard(&mut self, number: u64) -> bool {
+    pub(super) fn mark_received(&mut self, number: u64) -> bool {
         let back = u32::try_from(self.top.saturating_sub(number)).unwrap_or(u32::MAX);
         let Some(bit) = 1_u128.checked_shl(back) else { return false };
         let before = self.seen & bit != 0;
@@ -109,23 +116,23 @@ impl IncarnationRecord {
     }
 
     /// Returns how many of the last 128 sequence numbers were received.
-    pub(super) fn heard(&self) -> u32 {
+    pub(super) fn received_count(&self) -> u32 {
         self.seen.count_ones()
     }
 
     /// Records that the peer has acknowledged a message of our current incarnation.
     pub(super) fn answers(&mut self) {
-        self.halves.answers = true;
+        self.legacy.has_acknowledged = true;
     }
 
     /// Returns the state of a group on the peer, according to its latest report.
-    pub(super) fn state(&self, group: GroupId, at_home: bool, judges_halves: bool) -> ClaimState {
+    pub(super) fn state(&self, group: GroupId, at_home: bool, reads_legacy_reports: bool) -> ClaimState {
         if let Some((_, state)) = self.claims.iter().find(|(g, _)| *g == group) {
             return *state;
         }
-        let half = if at_home { self.halves.ours } else { self.halves.theirs };
-        let told = judges_halves && self.claims.is_empty() && self.halves.answers && half;
-        if told { ClaimState::Running } else { ClaimState::Idle }
+        let held = if at_home { self.legacy.ours } else { self.legacy.theirs };
+        let reported = reads_legacy_reports && self.claims.is_empty() && self.legacy.has_acknowledged && held;
+        if reported { ClaimState::Running } else { ClaimState::Idle }
     }
 }
 

@@ -47,9 +47,11 @@ struct GuardedGroup {
     at_home: bool,
     /// Running the group on two nodes at once would corrupt its data.
     #[serde(default)]
-    once: bool,
+    #[serde(rename = "once")]
+    has_data: bool,
     /// The group was started here and not stopped since, so another start is a restart and not a takeover.
-    kept: bool,
+    #[serde(rename = "kept")]
+    started: bool,
     /// Resources may still be running: the group has not been inspected, or its stop has not succeeded.
     unstopped: bool,
     job: Option<(JobId, JobKind)>,
@@ -62,54 +64,59 @@ pub struct Guard {
     timing: Timing,
     /// The cluster is not a pair and has no quorum, so no peer may be declared dead before deadtime.
     #[serde(default)]
-    several: bool,
+    #[serde(rename = "several")]
+    waits_for_deadtime: bool,
     /// Whether a legacy peer's `local` and `foreign` resource reports can be interpreted. That needs a pair.
-    judges_halves: bool,
+    #[serde(rename = "judges_halves")]
+    reads_legacy_reports: bool,
     groups: Vec<GuardedGroup>,
     peers: Vec<GuardedPeer>,
-    said: SentDigests,
+    #[serde(rename = "said")]
+    sent: SentDigests,
     /// The index of the sender, if the current input is a duplicate or outdated message that must have no effect.
     repeated: Option<usize>,
     /// Recently reported violations. Snapshots omit them, so a replay reports them once more.
     #[serde(skip)]
-    told: RepeatFilter<(Assertion, u64)>,
+    reported: RepeatFilter<(Assertion, u64)>,
     /// The time of the last input.
     #[serde(default)]
-    noted: Moment,
+    #[serde(rename = "noted")]
+    last_input_at: Moment,
 }
 
 impl Guard {
     /// Creates the guard. `known` has the last message received from each peer before this daemon started.
     pub fn new(settings: &ClusterSettings, known: &[(NodeName, Generation, Sequence)]) -> Guard {
-        let hold = |g: &systole_types::settings::GroupSettings| GuardedGroup {
+        let guarded = |g: &systole_types::settings::GroupSettings| GuardedGroup {
             id: g.id,
             key: g.key.clone(),
             at_home: g.home() == Some(&settings.me),
-            once: g.has_data,
-            kept: false,
+            has_data: g.has_data,
+            started: false,
             unstopped: true,
             job: None,
         };
-        let floor = |n: &NodeName| known.iter().find(|(k, ..)| k == n).map(|(_, life, number)| (*life, *number));
+        let floor =
+            |n: &NodeName| known.iter().find(|(k, ..)| k == n).map(|(_, generation, number)| (*generation, *number));
         let others = settings.nodes.iter().filter(|n| **n != settings.me);
         Guard {
             me: settings.me.clone(),
             timing: settings.timing,
-            several: !settings.is_pair() && settings.third.is_none(),
-            judges_halves: settings.is_pair() && settings.failback != Failback::Legacy,
-            groups: settings.groups.iter().map(hold).collect(),
+            waits_for_deadtime: !settings.is_pair() && settings.third.is_none(),
+            reads_legacy_reports: settings.is_pair() && settings.failback != Failback::Legacy,
+            groups: settings.groups.iter().map(guarded).collect(),
             peers: others.map(|n| GuardedPeer::new(n.clone(), floor(n).unwrap_or_default())).collect(),
-            said: SentDigests::default(),
+            sent: SentDigests::default(),
             repeated: None,
-            told: RepeatFilter::default(),
-            noted: Moment::default(),
+            reported: RepeatFilter::default(),
+            last_input_at: Moment::default(),
         }
     }
 
     /// Records an input before the core acts on it.
-    pub fn note(&mut self, now: Moment, input: &Input) {
+    pub fn record_input(&mut self, now: Moment, input: &Input) {
         self.repeated = None;
-        let passed = now.since(std::mem::replace(&mut self.noted, now));
+        let passed = now.since(std::mem::replace(&mut self.last_input_at, now));
         match input {
             Input::Received { message, .. } => self.record_message(message, now),
             Input::Stalled { for_ms } => {
@@ -120,11 +127,11 @@ impl Guard {
             }
             Input::Gaps { node, observed } => {
                 let early = self.timing.adaptive_timeout(*observed, 0.0);
-                self.peers.iter_mut().filter(|p| p.name == *node).for_each(|p| p.early = early);
+                self.peers.iter_mut().filter(|p| p.name == *node).for_each(|p| p.adaptive_timeout = early);
             }
             Input::Unreachable { .. } => {
                 let early = Some(self.timing.closed_port_timeout());
-                self.peers.iter_mut().for_each(|p| p.refused = early);
+                self.peers.iter_mut().for_each(|p| p.closed_port_timeout = early);
             }
             Input::Reply(NetworkResponse::HostChecked { node, result: host_probe }) => {
                 let lifetime = || self.timing.address_lifetime_s().map(|seconds| Duration::from_secs(seconds.into()));
@@ -137,8 +144,8 @@ impl Guard {
                 let limit = limit.map(|limit| limit.min(self.timing.deadtime()));
                 for peer in self.peers.iter_mut().filter(|p| p.name == *node) {
                     // The peer may be probed twice. Keep the shorter timeout, unless the peer has answered this probe.
-                    let previous = if *host_probe == HostCheckResult::Beats { None } else { peer.examined };
-                    peer.examined = previous.into_iter().chain(limit).min();
+                    let previous = if *host_probe == HostCheckResult::Beats { None } else { peer.probe_timeout };
+                    peer.probe_timeout = previous.into_iter().chain(limit).min();
                 }
             }
             Input::HandsDown => self.groups.iter_mut().for_each(|g| g.job = None),
@@ -155,8 +162,8 @@ impl Guard {
 
     fn record_message(&mut self, message: &Message, now: Moment) {
         let Some(index) = self.peers.iter().position(|p| p.name == message.from) else { return };
-        let said = self.said.acknowledgeable_range();
-        if self.peers[index].record_message(message, now, self.timing.deadtime(), said) {
+        let sent_range = self.sent.acknowledgeable_range();
+        if self.peers[index].record_message(message, now, self.timing.deadtime(), sent_range) {
             self.repeated = Some(index);
         }
     }
@@ -167,9 +174,9 @@ impl Guard {
         group.job = None;
         match (kind, outcome) {
             (JobKind::Stop | JobKind::Yield, JobOutcome::Done) => group.unstopped = false,
-            (JobKind::Start, JobOutcome::Failed { .. }) => group.kept = false,
+            (JobKind::Start, JobOutcome::Failed { .. }) => group.started = false,
             (JobKind::Start, JobOutcome::Stuck { .. } | JobOutcome::Cancelled | JobOutcome::Found(_)) => {
-                group.kept = false;
+                group.started = false;
                 group.unstopped = true;
             }
             _ => {}
@@ -185,10 +192,10 @@ impl Guard {
         match job.kind {
             JobKind::Start => {
                 self.check_start(&self.groups[index], now)?;
-                self.groups[index].kept = true;
+                self.groups[index].started = true;
             }
             JobKind::Stop | JobKind::Yield => {
-                self.groups[index].kept = false;
+                self.groups[index].started = false;
                 self.groups[index].unstopped = true;
             }
             // These jobs take nothing over, so they are safe on any node.
@@ -202,10 +209,10 @@ impl Guard {
     ///
     /// # Errors
     /// Returns the assertion that the adoption would violate.
-    pub fn keep(&mut self, group: GroupId, now: Moment) -> Result<(), GuardViolation> {
+    pub fn allow_adoption(&mut self, group: GroupId, now: Moment) -> Result<(), GuardViolation> {
         let Some(index) = self.groups.iter().position(|g| g.id == group) else { return Ok(()) };
         self.check_peers(&self.groups[index], now)?;
-        self.groups[index].kept = true;
+        self.groups[index].started = true;
         self.groups[index].unstopped = false;
         Ok(())
     }
@@ -213,7 +220,7 @@ impl Guard {
     fn check_start(&self, group: &GuardedGroup, now: Moment) -> Result<(), GuardViolation> {
         let me = &self.me;
         let key = &group.key;
-        if group.kept {
+        if group.started {
             return Ok(());
         }
         if group.unstopped {
@@ -224,17 +231,17 @@ impl Guard {
     }
 
     fn check_peers(&self, group: &GuardedGroup, now: Moment) -> Result<(), GuardViolation> {
-        let broken = |rule, what| Err(GuardViolation { rule, what, about: u64::from(group.id.0), withhold: true });
+        let violation = |rule, what| Err(GuardViolation { rule, what, about: u64::from(group.id.0), withhold: true });
         let me = &self.me;
         let key = &group.key;
         for peer in &self.peers {
-            let examined = if group.once { None } else { peer.examined };
-            let early = [examined, peer.refused, peer.early].into_iter().flatten().min();
+            let probe_timeout = if group.has_data { None } else { peer.probe_timeout };
+            let early = [probe_timeout, peer.closed_port_timeout, peer.adaptive_timeout].into_iter().flatten().min();
             let dead = match early {
-                Some(early) if !self.several => early,
+                Some(early) if !self.waits_for_deadtime => early,
                 _ => self.timing.deadtime(),
             };
-            let Some((state, ago)) = peer.claim(group.id, group.at_home, self.judges_halves, now, dead) else {
+            let Some((state, ago)) = peer.claim(group.id, group.at_home, self.reads_legacy_reports, now, dead) else {
                 continue;
             };
             let name = &peer.name;
@@ -243,11 +250,11 @@ impl Guard {
                 ClaimState::Idle | ClaimState::Want => {}
                 ClaimState::Stopping => {
                     let what = format!("{me} tried to start {key}, which {name} was still stopping {ago} ms ago");
-                    return broken(Assertion::S7, what);
+                    return violation(Assertion::S7, what);
                 }
                 ClaimState::Starting | ClaimState::Running | ClaimState::Blocked => {
                     let what = format!("{me} tried to start {key}, which {name} reported as {state:?} {ago} ms ago");
-                    return broken(Assertion::S4, what);
+                    return violation(Assertion::S4, what);
                 }
             }
         }
@@ -258,10 +265,10 @@ impl Guard {
     pub fn check_output(&mut self, output: &Output) -> Option<GuardViolation> {
         match output {
             Output::Send(message) => {
-                let again = self.said.is_retransmission(message);
-                let broken = self.said.check(message);
+                let again = self.sent.is_retransmission(message);
+                let violation = self.sent.check(message);
                 // A retransmitted heartbeat carries old acknowledgements, so do not check them.
-                broken.or_else(|| if again { None } else { self.check_acks(message) })
+                violation.or_else(|| if again { None } else { self.check_acks(message) })
             }
             Output::PersistPeer { node, generation, sequence, .. } => {
                 let peer = self.peers.iter_mut().find(|p| p.name == *node)?;
@@ -278,10 +285,10 @@ impl Guard {
     fn check_acks(&mut self, message: &Message) -> Option<GuardViolation> {
         let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return None };
         let mut found = None;
-        for hears in &beat.acks {
-            let Some(peer) = self.peers.iter_mut().find(|p| p.name == hears.node) else { continue };
-            if let Err(error) = peer.record_ack((hears.generation, hears.sequence)) {
-                let what = format!("acknowledged a wrong sequence number of {}: {error}", hears.node);
+        for ack in &beat.acks {
+            let Some(peer) = self.peers.iter_mut().find(|p| p.name == ack.node) else { continue };
+            if let Err(error) = peer.record_ack((ack.generation, ack.sequence)) {
+                let what = format!("acknowledged a wrong sequence number of {}: {error}", ack.node);
                 found = Some(GuardViolation { rule: Assertion::S12, what, about: 1, withhold: false });
             }
         }
@@ -304,8 +311,8 @@ impl Guard {
     }
 
     /// Returns whether to report a violation. Repeats are rate-limited.
-    pub fn should_report(&mut self, broken: &GuardViolation, now: Moment) -> bool {
-        self.told.should_report((broken.rule, broken.about), now)
+    pub fn should_report(&mut self, violation: &GuardViolation, now: Moment) -> bool {
+        self.reported.should_report((violation.rule, violation.about), now)
     }
 }
 

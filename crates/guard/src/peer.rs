@@ -47,20 +47,26 @@ pub(super) struct GuardedPeer {
     current: Option<IncarnationRecord>,
     /// Candidates: other generations, or numbers far ahead. They are tracked separately, as some may be replayed or
     /// forged.
-    next: Vec<IncarnationRecord>,
+    #[serde(rename = "next")]
+    candidates: Vec<IncarnationRecord>,
     /// Our heartbeats have acknowledged the peer's newest message since its incarnation began.
     settled: bool,
-    named: GuardedNumber,
-    remembered: GuardedNumber,
+    #[serde(rename = "named")]
+    acknowledged: GuardedNumber,
+    #[serde(rename = "remembered")]
+    persisted: GuardedNumber,
     /// The shortest failure timeout that the observed heartbeat gaps allow.
-    pub(super) early: Option<Duration>,
+    #[serde(rename = "early")]
+    pub(super) adaptive_timeout: Option<Duration>,
     /// The shortest failure timeout allowed while the peer is silent and its host reports the heartbeat port as closed.
     #[serde(default)]
-    pub(super) refused: Option<Duration>,
+    #[serde(rename = "refused")]
+    pub(super) closed_port_timeout: Option<Duration>,
     /// The shortest failure timeout allowed after a host probe. If the host answered, it is the lifetime of its
     /// addresses.
     #[serde(default, alias = "powerless")]
-    pub(super) examined: Option<Duration>,
+    #[serde(rename = "examined")]
+    pub(super) probe_timeout: Option<Duration>,
 }
 
 impl GuardedPeer {
@@ -71,13 +77,13 @@ impl GuardedPeer {
             floor,
             highest: floor,
             current: None,
-            next: Vec::new(),
+            candidates: Vec::new(),
             settled: false,
-            named: nothing,
-            remembered: nothing,
-            early: None,
-            refused: None,
-            examined: None,
+            acknowledged: nothing,
+            persisted: nothing,
+            adaptive_timeout: None,
+            closed_port_timeout: None,
+            probe_timeout: None,
         }
     }
 
@@ -88,11 +94,11 @@ impl GuardedPeer {
         message: &Message,
         now: Moment,
         deadtime: Duration,
-        said: Option<(Sequence, Sequence)>,
+        sent: Option<(Sequence, Sequence)>,
     ) -> bool {
         let Some(generation) = message.generation else { return false };
         let Some(sequence) = message.sequence else {
-            self.record_unsequenced(message, generation, said);
+            self.record_unsequenced(message, generation, sent);
             return false;
         };
         let number = (generation, sequence);
@@ -101,39 +107,39 @@ impl GuardedPeer {
         }
         let before = self.highest;
         self.highest = before.max(number);
-        let Some(word) = &mut self.current else {
-            self.current = IncarnationRecord::begun(message, number, now);
-            if let Some(word) = &mut self.current
+        let Some(record) = &mut self.current else {
+            self.current = IncarnationRecord::from_heartbeat(message, number, now);
+            if let Some(record) = &mut self.current
                 && before.0 == generation
             {
                 // Later messages may have arrived before this first heartbeat. Everything below their numbers counts as
                 // late.
-                word.overtake(before.1.0, FAR);
+                record.overtake(before.1.0, FAR);
             }
             return false;
         };
-        if generation < word.generation {
-            let known = generation <= self.named.0;
+        if generation < record.generation {
+            let known = generation <= self.acknowledged.0;
             if !known {
                 // The higher generation may have been forged. Track both until our heartbeats acknowledge one.
                 self.record_candidate(message, number, now);
             }
             return known;
         }
-        if generation == word.generation && sequence.0 <= word.top {
-            if word.was_heard(sequence.0) {
+        if generation == record.generation && sequence.0 <= record.top {
+            if record.mark_received(sequence.0) {
                 return true;
             }
-            word.supplement(message, sequence.0);
+            record.supplement(message, sequence.0);
             return false;
         }
-        let fresh = now.since(word.at) < deadtime;
-        if generation == word.generation && (!fresh || sequence.0 - word.top <= FAR) {
-            word.advance(message, sequence.0, now);
+        let fresh = now.since(record.at) < deadtime;
+        if generation == record.generation && (!fresh || sequence.0 - record.top <= FAR) {
+            record.advance(message, sequence.0, now);
             // Only a new message of the current incarnation proves that the daemon is up. An older one may be replayed.
-            self.refused = None;
-            self.examined = None;
-            self.next.clear();
+            self.closed_port_timeout = None;
+            self.probe_timeout = None;
+            self.candidates.clear();
             return false;
         }
         self.settled = false;
@@ -145,51 +151,52 @@ impl GuardedPeer {
     }
 
     /// Makes the first candidate that matches the predicate the current incarnation.
-    fn promote_candidate(&mut self, it: impl Fn(&IncarnationRecord) -> bool) {
-        if let Some(place) = self.next.iter().position(it) {
-            let word = self.next.swap_remove(place);
-            self.next.retain(|next| next.generation > word.generation);
-            self.current = Some(word);
+    fn promote_candidate(&mut self, predicate: impl Fn(&IncarnationRecord) -> bool) {
+        if let Some(place) = self.candidates.iter().position(predicate) {
+            let record = self.candidates.swap_remove(place);
+            self.candidates.retain(|next| next.generation > record.generation);
+            self.current = Some(record);
         }
     }
 
     fn record_candidate(&mut self, message: &Message, number: GuardedNumber, now: Moment) {
         let sequence = number.1.0;
         // Match candidates by sequence number too: a message far ahead within the same generation may be forged.
-        if let Some(next) = self.next.iter_mut().find(|next| is_near(next, number)) {
+        if let Some(next) = self.candidates.iter_mut().find(|next| is_near(next, number)) {
             if sequence > next.top {
                 next.advance(message, sequence, now);
             } else {
                 // A shutdown notice may have overtaken the heartbeat that releases the groups.
                 next.supplement(message, sequence);
             }
-        } else if let Some(begun) = IncarnationRecord::begun(message, number, now) {
-            self.next.push(begun);
+        } else if let Some(begun) = IncarnationRecord::from_heartbeat(message, number, now) {
+            self.candidates.push(begun);
             // Evict the candidate with the fewest messages: a real incarnation sends many consecutive ones.
-            if self.next.len() > CANDIDATES_MAX
-                && let Some((least, _)) = self.next.iter().enumerate().min_by_key(|(_, next)| next.heard())
+            if self.candidates.len() > CANDIDATES_MAX
+                && let Some((least, _)) =
+                    self.candidates.iter().enumerate().min_by_key(|(_, next)| next.received_count())
             {
-                self.next.remove(least);
+                self.candidates.remove(least);
             }
         }
     }
 
-    fn record_unsequenced(&mut self, message: &Message, generation: Generation, said: Option<(Sequence, Sequence)>) {
+    fn record_unsequenced(&mut self, message: &Message, generation: Generation, sent: Option<(Sequence, Sequence)>) {
         let addressed = message.to.is_some() || message.to_uuid.is_some();
-        let (MessageBody::Ack { sequence }, Some((above, up_to))) = (&message.body, said) else { return };
-        if let Some(word) = self.current.as_mut().filter(|w| w.generation == generation)
+        let (MessageBody::Ack { sequence }, Some((above, up_to))) = (&message.body, sent) else { return };
+        if let Some(record) = self.current.as_mut().filter(|w| w.generation == generation)
             && addressed
             && *sequence > above
             && *sequence <= up_to
         {
-            word.answers();
+            record.answers();
         }
     }
 
     /// Discounts a stall of this node, during which it could not receive anything.
     pub(super) fn discount_stall(&mut self, now: Moment, stall: Duration) {
-        for word in self.current.iter_mut().chain(&mut self.next) {
-            word.at = (word.at + stall).min(now);
+        for record in self.current.iter_mut().chain(&mut self.candidates) {
+            record.at = (record.at + stall).min(now);
         }
     }
 
@@ -199,14 +206,15 @@ impl GuardedPeer {
         &self,
         group: GroupId,
         at_home: bool,
-        judges_halves: bool,
+        reads_legacy_reports: bool,
         now: Moment,
         deadtime: Duration,
     ) -> Option<(ClaimState, Duration)> {
-        let ago = |word: &IncarnationRecord| Some(now.since(word.at)).filter(|ago| *ago < deadtime);
-        let says = |word: &IncarnationRecord| Some((word.state(group, at_home, judges_halves), ago(word)?));
-        let known = self.current.as_ref().and_then(says);
-        let mut next = self.next.iter().filter_map(says);
+        let ago = |record: &IncarnationRecord| Some(now.since(record.at)).filter(|ago| *ago < deadtime);
+        let fresh_claim =
+            |record: &IncarnationRecord| Some((record.state(group, at_home, reads_legacy_reports), ago(record)?));
+        let known = self.current.as_ref().and_then(fresh_claim);
+        let mut next = self.candidates.iter().filter_map(fresh_claim);
         match known {
             Some((state, _)) if !state.is_held() => known,
             _ => next.clone().find(|(state, _)| !state.is_held()).or(known).or_else(|| next.next()),
@@ -223,10 +231,10 @@ impl GuardedPeer {
     /// # Errors
     /// Fails if `number` is above the highest one received, or below the previous one.
     pub(super) fn record_ack(&mut self, number: GuardedNumber) -> Result<(), SequenceError> {
-        let before = std::mem::replace(&mut self.named, number);
+        let before = std::mem::replace(&mut self.acknowledged, number);
         // `top` may exceed `number`: only heartbeats are acknowledged, and other messages may have followed.
         self.promote_candidate(|next| is_near(next, number) && next.top >= number.1.0);
-        self.settled |= number == self.highest && self.next.is_empty();
+        self.settled |= number == self.highest && self.candidates.is_empty();
         self.in_order(before, number)
     }
 
@@ -235,8 +243,8 @@ impl GuardedPeer {
     /// # Errors
     /// Fails in the same cases as [`GuardedPeer::record_ack`].
     pub(super) fn record_persisted(&mut self, number: GuardedNumber) -> Result<(), SequenceError> {
-        let before = self.remembered.max(self.floor);
-        self.remembered = before.max(number);
+        let before = self.persisted.max(self.floor);
+        self.persisted = before.max(number);
         self.in_order(before, number)
     }
 
@@ -252,6 +260,6 @@ impl GuardedPeer {
 }
 
 /// Returns whether a message has the candidate's generation and a sequence number close to its newest one.
-fn is_near(next: &IncarnationRecord, (life, sequence): GuardedNumber) -> bool {
-    next.generation == life && next.top.abs_diff(sequence.0) <= FAR
+fn is_near(next: &IncarnationRecord, (generation, sequence): GuardedNumber) -> bool {
+    next.generation == generation && next.top.abs_diff(sequence.0) <= FAR
 }

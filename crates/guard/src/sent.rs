@@ -56,13 +56,13 @@ impl SentDigests {
             Some(_) if number.0 == self.newest.0 => "the sequence number was already used for a different message",
             _ => "the number is out of order",
         };
-        let life = number.0.0;
+        let generation = number.0.0;
         let last = sequence.0;
-        let newest_life = self.newest.0.0;
+        let newest_generation = self.newest.0.0;
         let newest = self.newest.1.0;
         let what = format!(
-            "{} tried to send message {last} of generation {life} after message {newest} of generation \
-             {newest_life}: {what}",
+            "{} tried to send message {last} of generation {generation} after message {newest} of generation \
+             {newest_generation}: {what}",
             message.from
         );
         Some(GuardViolation { rule: Assertion::S11, what, about: 0, withhold: true })
@@ -70,9 +70,9 @@ impl SentDigests {
 }
 
 fn digest(message: &Message) -> u64 {
-    let mut folding = WordHasher(0xcbf2_9ce4_8422_2325);
-    message.hash(&mut folding);
-    folding.finish()
+    let mut hasher = WordHasher(0xcbf2_9ce4_8422_2325);
+    message.hash(&mut hasher);
+    hasher.finish()
 }
 
 /// FNV-1a over 64-bit words. It needs no collision resistance, because it only compares our own messages.

@@ -7,7 +7,7 @@ use systole_types::message::{LegacyGroupSet, NodeState};
 use systole_types::{GroupSettings, LinkName, Timing};
 
 const KEY: &str = "IPaddr2::192.0.2.36/24/eth0";
-const LIFE: u64 = 7;
+const GENERATION: u64 = 7;
 
 fn name(text: &str) -> NodeName {
     NodeName::new(text).unwrap()
@@ -50,7 +50,7 @@ fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
         fenced: Vec::new(),
     };
     let mut guard = Guard::new(&settings, known);
-    guard.note(at(0), &Input::HandsUp { found: vec![(GroupId::of_key(KEY), GroupCondition::Stopped)] });
+    guard.record_input(at(0), &Input::HandsUp { found: vec![(GroupId::of_key(KEY), GroupCondition::Stopped)] });
     guard
 }
 
@@ -60,17 +60,17 @@ fn message(from: &str, life: u64, number: Option<u64>, body: MessageBody) -> Mes
     Message { from: name(from), uuid: None, to: None, to_uuid: None, generation, sequence, body }
 }
 
-fn beat(from: &str, life: u64, number: u64, state: ClaimState, hears: &[(u64, u64)]) -> Message {
+fn beat(from: &str, generation: u64, number: u64, state: ClaimState, acks: &[(u64, u64)]) -> Message {
     let claim = Claim { group: GroupId::of_key(KEY), state, epoch: 1, fitness: Fitness::Fit, to: None };
-    let named = |(life, number): &(u64, u64)| PeerAck {
+    let named = |(generation, number): &(u64, u64)| PeerAck {
         node: name("a"),
-        generation: Generation(*life),
+        generation: Generation(*generation),
         sequence: Sequence(*number),
     };
     let beat = Beat {
         version: 1,
         configuration: 7,
-        acks: hears.iter().map(named).collect(),
+        acks: acks.iter().map(named).collect(),
         claims: vec![claim],
         ..Beat::default()
     };
@@ -80,31 +80,31 @@ fn beat(from: &str, life: u64, number: u64, state: ClaimState, hears: &[(u64, u6
         flow_control: true,
         beat: Some(std::sync::Arc::new(beat)),
     };
-    message(from, life, Some(number), body)
+    message(from, generation, Some(number), body)
 }
 
-fn hears(guard: &mut Guard, ms: u64, message: Message) {
-    guard.note(at(ms), &Input::Received { link: LinkName("eth0".into()), message });
+fn receive(guard: &mut Guard, ms: u64, message: Message) {
+    guard.record_input(at(ms), &Input::Received { link: LinkName("eth0".into()), message });
 }
 
 fn start(guard: &mut Guard, ms: u64) -> Result<(), Assertion> {
-    give(guard, ms, 1, JobKind::Start)
+    issue_job(guard, ms, 1, JobKind::Start)
 }
 
-fn give(guard: &mut Guard, ms: u64, id: u64, kind: JobKind) -> Result<(), Assertion> {
+fn issue_job(guard: &mut Guard, ms: u64, id: u64, kind: JobKind) -> Result<(), Assertion> {
     let job = Job { id: JobId(id), group: GroupId::of_key(KEY), kind, with: None, addresses_first: false };
-    guard.allow(&job, at(ms)).map_err(|broken| broken.rule)
+    guard.allow(&job, at(ms)).map_err(|violation| violation.rule)
 }
 
 fn ended(guard: &mut Guard, ms: u64, id: u64, outcome: JobOutcome) {
-    guard.note(at(ms), &Input::JobDone { id: JobId(id), group: GroupId::of_key(KEY), outcome });
+    guard.record_input(at(ms), &Input::JobDone { id: JobId(id), group: GroupId::of_key(KEY), outcome });
 }
 
 #[test]
 fn s4_no_start_while_a_peers_claim_is_fresh() {
     for state in [ClaimState::Starting, ClaimState::Running, ClaimState::Blocked] {
         let mut guard = guard(&[]);
-        hears(&mut guard, 0, beat("a", LIFE, 1, state, &[]));
+        receive(&mut guard, 0, beat("a", GENERATION, 1, state, &[]));
         assert_eq!(start(&mut guard, 9999), Err(Assertion::S4));
         assert_eq!(start(&mut guard, 10_000), Ok(()));
     }
@@ -113,8 +113,8 @@ fn s4_no_start_while_a_peers_claim_is_fresh() {
 #[test]
 fn s4_counts_own_running_time_only() {
     let mut guard = guard(&[]);
-    hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
-    guard.note(at(8000), &Input::Stalled { for_ms: 3000 });
+    receive(&mut guard, 0, beat("a", GENERATION, 1, ClaimState::Running, &[]));
+    guard.record_input(at(8000), &Input::Stalled { for_ms: 3000 });
     assert_eq!(start(&mut guard, 12_999), Err(Assertion::S4));
     assert_eq!(start(&mut guard, 13_000), Ok(()));
 }
@@ -123,9 +123,9 @@ fn s4_counts_own_running_time_only() {
 #[test]
 fn s4_suspend_does_not_refresh_an_old_claim() {
     let mut guard = guard(&[]);
-    hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
-    guard.note(at(9000), &Input::Tick);
-    guard.note(at(9001), &Input::Stalled { for_ms: 20_000 });
+    receive(&mut guard, 0, beat("a", GENERATION, 1, ClaimState::Running, &[]));
+    guard.record_input(at(9000), &Input::Tick);
+    guard.record_input(at(9001), &Input::Stalled { for_ms: 20_000 });
     assert_eq!(start(&mut guard, 10_000), Err(Assertion::S4));
     assert_eq!(start(&mut guard, 10_001), Ok(()));
 }
@@ -133,13 +133,13 @@ fn s4_suspend_does_not_refresh_an_old_claim() {
 #[test]
 fn s4_closed_port_shortens_the_timeout_until_the_next_heartbeat() {
     let refused = Input::Unreachable { link: LinkName("eth0".into()) };
-    for (life, word) in [(LIFE - 1, Ok(())), (LIFE, Err(Assertion::S4))] {
+    for (generation, word) in [(GENERATION - 1, Ok(())), (GENERATION, Err(Assertion::S4))] {
         let mut guard = guard(&[]);
-        hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
-        guard.note(at(1000), &refused);
+        receive(&mut guard, 0, beat("a", GENERATION, 1, ClaimState::Running, &[]));
+        guard.record_input(at(1000), &refused);
         // A message of an older generation may be replayed, so it proves nothing.
-        hears(&mut guard, 1100, beat("a", life, 2, ClaimState::Running, &[]));
-        assert_eq!(start(&mut guard, 4000), word, "life {life}");
+        receive(&mut guard, 1100, beat("a", generation, 2, ClaimState::Running, &[]));
+        assert_eq!(start(&mut guard, 4000), word, "life {generation}");
     }
 }
 
@@ -148,59 +148,59 @@ fn s4_closed_port_shortens_the_timeout_until_the_next_heartbeat() {
 #[test]
 fn s7_reordered_shutdown_notice_refreshes_the_claim() {
     let mut guard = guard(&[]);
-    hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Idle, &[]));
-    let goodbye = Message { body: MessageBody::ShutDone, ..beat("a", LIFE, 66, ClaimState::Idle, &[]) };
-    hears(&mut guard, 14_000, goodbye);
-    hears(&mut guard, 14_001, beat("a", LIFE, 65, ClaimState::Idle, &[]));
-    hears(&mut guard, 15_000, beat("a", LIFE + 1, 1, ClaimState::Stopping, &[]));
+    receive(&mut guard, 0, beat("a", GENERATION, 1, ClaimState::Idle, &[]));
+    let goodbye = Message { body: MessageBody::ShutDone, ..beat("a", GENERATION, 66, ClaimState::Idle, &[]) };
+    receive(&mut guard, 14_000, goodbye);
+    receive(&mut guard, 14_001, beat("a", GENERATION, 65, ClaimState::Idle, &[]));
+    receive(&mut guard, 15_000, beat("a", GENERATION + 1, 1, ClaimState::Stopping, &[]));
     assert_eq!(start(&mut guard, 15_020), Ok(()));
 }
 
 #[test]
-fn s4_what_was_kept_through_a_restart_of_hands_is_no_takeover() {
+fn s4_start_after_a_restart_of_hands_is_no_takeover() {
     let mut guard = guard(&[]);
     assert_eq!(start(&mut guard, 0), Ok(()));
-    hears(&mut guard, 1, beat("a", LIFE, 1, ClaimState::Running, &[]));
-    guard.note(at(2), &Input::HandsDown);
-    guard.note(at(3), &Input::HandsUp { found: vec![(GroupId::of_key(KEY), GroupCondition::Partial)] });
+    receive(&mut guard, 1, beat("a", GENERATION, 1, ClaimState::Running, &[]));
+    guard.record_input(at(2), &Input::HandsDown);
+    guard.record_input(at(3), &Input::HandsUp { found: vec![(GroupId::of_key(KEY), GroupCondition::Partial)] });
     assert_eq!(start(&mut guard, 4), Ok(()));
-    assert_eq!(give(&mut guard, 5, 2, JobKind::Stop), Ok(()));
+    assert_eq!(issue_job(&mut guard, 5, 2, JobKind::Stop), Ok(()));
     ended(&mut guard, 6, 2, JobOutcome::Done);
     assert_eq!(start(&mut guard, 7), Err(Assertion::S4));
 }
 
 #[test]
-fn s4_goes_by_what_a_heartbeat_says_once_it_has_answered_us() {
+fn s4_trusts_a_legacy_peer_after_its_acknowledgement() {
     let mut guard = guard(&[]);
     let status = MessageBody::Status { state: NodeState::Active, deadtime_ms: None, flow_control: true, beat: None };
     let holds = |hold| MessageBody::Resource { hold, full: true, stable: Some(true), info: None };
     assert!(guard.check_output(&Output::Send(beat("b", 1, 100, ClaimState::Idle, &[]))).is_none());
-    hears(&mut guard, 0, message("a", LIFE, Some(1), status));
-    hears(&mut guard, 1, message("a", LIFE, Some(2), holds(LegacyGroupSet::Local)));
+    receive(&mut guard, 0, message("a", GENERATION, Some(1), status));
+    receive(&mut guard, 1, message("a", GENERATION, Some(2), holds(LegacyGroupSet::Local)));
     assert!(guard.check_start(&guard.groups[0], at(2)).is_ok(), "it may be a recording");
-    let mut answer = message("a", LIFE, None, MessageBody::Ack { sequence: Sequence(100) });
+    let mut answer = message("a", GENERATION, None, MessageBody::Ack { sequence: Sequence(100) });
     answer.to = Some(name("b"));
-    hears(&mut guard, 2, answer);
+    receive(&mut guard, 2, answer);
     assert_eq!(start(&mut guard, 3), Err(Assertion::S4));
     let word = |info: &str| MessageBody::AskResources { hold: LegacyGroupSet::Local, info: info.into() };
-    hears(&mut guard, 4, message("a", LIFE, Some(3), word("me")));
+    receive(&mut guard, 4, message("a", GENERATION, Some(3), word("me")));
     assert_eq!(start(&mut guard, 5), Err(Assertion::S4));
-    hears(&mut guard, 6, message("a", LIFE, Some(4), word("done")));
+    receive(&mut guard, 6, message("a", GENERATION, Some(4), word("done")));
     assert_eq!(start(&mut guard, 7), Ok(()));
 }
 
 #[test]
-fn s7_the_giver_has_stopped_and_so_have_we() {
+fn s7_start_needs_a_completed_stop_on_both_nodes() {
     let mut guard = guard(&[]);
-    hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
-    hears(&mut guard, 1, beat("a", LIFE, 2, ClaimState::Stopping, &[]));
+    receive(&mut guard, 0, beat("a", GENERATION, 1, ClaimState::Running, &[]));
+    receive(&mut guard, 1, beat("a", GENERATION, 2, ClaimState::Stopping, &[]));
     assert_eq!(start(&mut guard, 2), Err(Assertion::S7));
-    hears(&mut guard, 3, beat("a", LIFE, 3, ClaimState::Idle, &[]));
-    assert_eq!(give(&mut guard, 4, 2, JobKind::Stop), Ok(()));
+    receive(&mut guard, 3, beat("a", GENERATION, 3, ClaimState::Idle, &[]));
+    assert_eq!(issue_job(&mut guard, 4, 2, JobKind::Stop), Ok(()));
     assert_eq!(start(&mut guard, 5), Err(Assertion::S7), "our own stop is under way");
     ended(&mut guard, 6, 2, JobOutcome::Stuck { why: "it hangs".into() });
     assert_eq!(start(&mut guard, 7), Err(Assertion::S7), "and did not end well");
-    assert_eq!(give(&mut guard, 8, 3, JobKind::Stop), Ok(()));
+    assert_eq!(issue_job(&mut guard, 8, 3, JobKind::Stop), Ok(()));
     ended(&mut guard, 9, 2, JobOutcome::Done);
     assert_eq!(start(&mut guard, 10), Err(Assertion::S7), "that was another job");
     ended(&mut guard, 11, 3, JobOutcome::Done);
@@ -210,38 +210,38 @@ fn s7_the_giver_has_stopped_and_so_have_we() {
 #[test]
 fn s11_numbers_grow_and_repeats_are_as_they_were() {
     let mut guard = guard(&[]);
-    let mut say = |life, number, state| {
-        let broken = guard.check_output(&Output::Send(beat("b", life, number, state, &[])));
-        broken.map(|b| (b.rule, b.withhold))
+    let mut send = |generation, number, state| {
+        let violation = guard.check_output(&Output::Send(beat("b", generation, number, state, &[])));
+        violation.map(|b| (b.rule, b.withhold))
     };
     let bad = Some((Assertion::S11, true));
     for number in 5..600 {
-        assert_eq!(say(3, number, ClaimState::Idle), None);
+        assert_eq!(send(3, number, ClaimState::Idle), None);
     }
-    assert_eq!(say(3, 300, ClaimState::Idle), None, "an exact retransmission");
-    assert_eq!(say(3, 300, ClaimState::Running), bad, "different content");
-    assert_eq!(say(3, 599, ClaimState::Want), bad);
-    assert_eq!(say(3, 4, ClaimState::Idle), bad, "never sent");
-    assert_eq!(say(2, 700, ClaimState::Idle), bad, "an older generation");
-    assert_eq!(say(4, 1, ClaimState::Idle), None, "a newer one begins anywhere");
-    assert_eq!(say(3, 599, ClaimState::Idle), bad);
+    assert_eq!(send(3, 300, ClaimState::Idle), None, "an exact retransmission");
+    assert_eq!(send(3, 300, ClaimState::Running), bad, "different content");
+    assert_eq!(send(3, 599, ClaimState::Want), bad);
+    assert_eq!(send(3, 4, ClaimState::Idle), bad, "never sent");
+    assert_eq!(send(2, 700, ClaimState::Idle), bad, "an older generation");
+    assert_eq!(send(4, 1, ClaimState::Idle), None, "a newer one begins anywhere");
+    assert_eq!(send(3, 599, ClaimState::Idle), bad);
 }
 
 #[test]
 fn s12_an_old_or_repeated_beat_changes_nothing_that_is_known() {
-    let mut guard = guard(&[(name("a"), Generation(LIFE), Sequence(10))]);
+    let mut guard = guard(&[(name("a"), Generation(GENERATION), Sequence(10))]);
     let left = Output::Report(Event::PeerLeft { node: name("a") });
-    hears(&mut guard, 0, beat("a", LIFE, 10, ClaimState::Running, &[]));
+    receive(&mut guard, 0, beat("a", GENERATION, 10, ClaimState::Running, &[]));
     assert_eq!(start(&mut guard, 1), Ok(()), "a recording from before this node was started");
-    hears(&mut guard, 2, beat("a", LIFE, 12, ClaimState::Running, &[]));
-    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE, 12)]))).is_none());
-    for (life, number) in [(LIFE, 12), (LIFE, 12), (LIFE - 1, 900)] {
-        hears(&mut guard, 3, beat("a", life, number, ClaimState::Idle, &[]));
+    receive(&mut guard, 2, beat("a", GENERATION, 12, ClaimState::Running, &[]));
+    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(GENERATION, 12)]))).is_none());
+    for (generation, number) in [(GENERATION, 12), (GENERATION, 12), (GENERATION - 1, 900)] {
+        receive(&mut guard, 3, beat("a", generation, number, ClaimState::Idle, &[]));
         assert_eq!(guard.check_output(&left).map(|b| b.rule), Some(Assertion::S12));
     }
-    hears(&mut guard, 4, beat("a", LIFE, 11, ClaimState::Idle, &[]));
+    receive(&mut guard, 4, beat("a", GENERATION, 11, ClaimState::Idle, &[]));
     assert!(guard.check_output(&left).is_none(), "late, but heard for the first time");
-    assert_eq!(give(&mut guard, 5, 2, JobKind::Stop), Ok(()));
+    assert_eq!(issue_job(&mut guard, 5, 2, JobKind::Stop), Ok(()));
     ended(&mut guard, 6, 2, JobOutcome::Done);
     assert_eq!(start(&mut guard, 7), Err(Assertion::S4), "none of them withdrew the claim");
 }
@@ -249,48 +249,49 @@ fn s12_an_old_or_repeated_beat_changes_nothing_that_is_known() {
 #[test]
 fn s12_acknowledged_and_persisted_numbers_match_those_received() {
     let mut guard = guard(&[]);
-    hears(&mut guard, 0, beat("a", LIFE, 5, ClaimState::Idle, &[]));
-    let mut said = 0;
-    let mut says = |guard: &mut Guard, life, number| {
-        said += 1;
-        let broken = guard.check_output(&Output::Send(beat("b", 3, said, ClaimState::Idle, &[(life, number)])));
-        broken.map(|b| (b.rule, b.withhold))
+    receive(&mut guard, 0, beat("a", GENERATION, 5, ClaimState::Idle, &[]));
+    let mut sent = 0;
+    let mut acknowledge = |guard: &mut Guard, generation, number| {
+        sent += 1;
+        let violation =
+            guard.check_output(&Output::Send(beat("b", 3, sent, ClaimState::Idle, &[(generation, number)])));
+        violation.map(|b| (b.rule, b.withhold))
     };
-    assert_eq!(says(&mut guard, LIFE, 5), None);
-    assert_eq!(says(&mut guard, LIFE, 6), Some((Assertion::S12, false)));
-    assert_eq!(says(&mut guard, LIFE, 5), Some((Assertion::S12, false)), "less than was said before");
+    assert_eq!(acknowledge(&mut guard, GENERATION, 5), None);
+    assert_eq!(acknowledge(&mut guard, GENERATION, 6), Some((Assertion::S12, false)));
+    assert_eq!(acknowledge(&mut guard, GENERATION, 5), Some((Assertion::S12, false)), "less than was said before");
     let remember = |number| Output::PersistPeer {
         node: name("a"),
-        generation: Generation(LIFE),
+        generation: Generation(GENERATION),
         sequence: Sequence(number),
         unstopped: Default::default(),
     };
-    let mut look = |number| guard.check_output(&remember(number)).map(|b| (b.rule, b.withhold));
-    assert_eq!((look(5), look(4), look(6)), (None, Some((Assertion::S12, true)), Some((Assertion::S12, true))));
+    let mut check = |number| guard.check_output(&remember(number)).map(|b| (b.rule, b.withhold));
+    assert_eq!((check(5), check(4), check(6)), (None, Some((Assertion::S12, true)), Some((Assertion::S12, true))));
 }
 
 #[test]
 fn idle_candidate_incarnation_causes_no_violation() {
     let mut guard = guard(&[]);
-    hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
-    hears(&mut guard, 1, beat("a", LIFE + 1, 1, ClaimState::Idle, &[]));
+    receive(&mut guard, 0, beat("a", GENERATION, 1, ClaimState::Running, &[]));
+    receive(&mut guard, 1, beat("a", GENERATION + 1, 1, ClaimState::Idle, &[]));
     assert!(guard.check_start(&guard.groups[0], at(2)).is_ok());
-    hears(&mut guard, 3, beat("a", LIFE, 2, ClaimState::Running, &[]));
+    receive(&mut guard, 3, beat("a", GENERATION, 2, ClaimState::Running, &[]));
     assert_eq!(start(&mut guard, 4), Err(Assertion::S4), "the current incarnation continues");
-    hears(&mut guard, 5, beat("a", LIFE + 1, 2, ClaimState::Stopping, &[]));
+    receive(&mut guard, 5, beat("a", GENERATION + 1, 2, ClaimState::Stopping, &[]));
     assert_eq!(start(&mut guard, 10_004), Err(Assertion::S7), "the newer incarnation outlasts the older one");
 }
 
 #[test]
 fn forged_incarnation_does_not_hide_the_real_one() {
     let mut guard = guard(&[]);
-    hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
-    hears(&mut guard, 1, beat("a", LIFE + 1_000_000, 1, ClaimState::Running, &[]));
+    receive(&mut guard, 0, beat("a", GENERATION, 1, ClaimState::Running, &[]));
+    receive(&mut guard, 1, beat("a", GENERATION + 1_000_000, 1, ClaimState::Running, &[]));
     assert_eq!(guard.check_start(&guard.groups[0], at(2)).map_err(|b| b.rule), Err(Assertion::S4));
-    hears(&mut guard, 3, beat("a", LIFE + 1, 7, ClaimState::Idle, &[]));
+    receive(&mut guard, 3, beat("a", GENERATION + 1, 7, ClaimState::Idle, &[]));
     assert!(guard.check_start(&guard.groups[0], at(4)).is_ok());
-    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 1, 7)]))).is_none());
-    hears(&mut guard, 5, beat("a", LIFE + 1, 8, ClaimState::Running, &[]));
+    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(GENERATION + 1, 7)]))).is_none());
+    receive(&mut guard, 5, beat("a", GENERATION + 1, 8, ClaimState::Running, &[]));
     assert_eq!(start(&mut guard, 6), Err(Assertion::S4), "the acknowledged incarnation is current");
 }
 
@@ -298,11 +299,15 @@ fn forged_incarnation_does_not_hide_the_real_one() {
 #[test]
 fn candidates_shutdown_notice_does_not_hide_a_late_heartbeat() {
     let mut guard = guard(&[]);
-    hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
-    hears(&mut guard, 1000, beat("a", LIFE + 1, 50, ClaimState::Stopping, &[]));
-    hears(&mut guard, 1200, Message { body: MessageBody::ShutDone, ..beat("a", LIFE + 1, 52, ClaimState::Idle, &[]) });
+    receive(&mut guard, 0, beat("a", GENERATION, 1, ClaimState::Running, &[]));
+    receive(&mut guard, 1000, beat("a", GENERATION + 1, 50, ClaimState::Stopping, &[]));
+    receive(
+        &mut guard,
+        1200,
+        Message { body: MessageBody::ShutDone, ..beat("a", GENERATION + 1, 52, ClaimState::Idle, &[]) },
+    );
     assert_eq!(start(&mut guard, 1201), Err(Assertion::S4));
-    hears(&mut guard, 1202, beat("a", LIFE + 1, 51, ClaimState::Idle, &[]));
+    receive(&mut guard, 1202, beat("a", GENERATION + 1, 51, ClaimState::Idle, &[]));
     assert_eq!(start(&mut guard, 1203), Ok(()));
 }
 
@@ -310,14 +315,14 @@ fn candidates_shutdown_notice_does_not_hide_a_late_heartbeat() {
 #[test]
 fn forged_number_does_not_hide_a_candidates_messages() {
     let mut guard = guard(&[]);
-    hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
-    hears(&mut guard, 1, beat("a", LIFE + 1, 1_000_001, ClaimState::Running, &[]));
-    hears(&mut guard, 2, beat("a", LIFE + 1, 1, ClaimState::Running, &[]));
+    receive(&mut guard, 0, beat("a", GENERATION, 1, ClaimState::Running, &[]));
+    receive(&mut guard, 1, beat("a", GENERATION + 1, 1_000_001, ClaimState::Running, &[]));
+    receive(&mut guard, 2, beat("a", GENERATION + 1, 1, ClaimState::Running, &[]));
     assert_eq!(guard.check_start(&guard.groups[0], at(3)).map_err(|b| b.rule), Err(Assertion::S4));
-    hears(&mut guard, 4, beat("a", LIFE + 1, 2, ClaimState::Idle, &[]));
-    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 1, 2)]))).is_none());
+    receive(&mut guard, 4, beat("a", GENERATION + 1, 2, ClaimState::Idle, &[]));
+    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(GENERATION + 1, 2)]))).is_none());
     assert!(guard.check_start(&guard.groups[0], at(5)).is_ok());
-    hears(&mut guard, 6, beat("a", LIFE + 1, 3, ClaimState::Running, &[]));
+    receive(&mut guard, 6, beat("a", GENERATION + 1, 3, ClaimState::Running, &[]));
     assert_eq!(start(&mut guard, 7), Err(Assertion::S4), "the real incarnation continues");
 }
 
@@ -325,22 +330,26 @@ fn forged_number_does_not_hide_a_candidates_messages() {
 #[test]
 fn forged_messages_do_not_evict_the_real_candidate() {
     let mut guard = guard(&[]);
-    hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
-    (1..3).for_each(|n| hears(&mut guard, 1, beat("a", LIFE + 2, n, ClaimState::Idle, &[])));
-    (1..9).for_each(|n| hears(&mut guard, 2, beat("a", LIFE + 1, n * 1000, ClaimState::Running, &[])));
-    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 2, 2)]))).is_none());
-    hears(&mut guard, 3, beat("a", LIFE + 1, 9000, ClaimState::Running, &[]));
+    receive(&mut guard, 0, beat("a", GENERATION, 1, ClaimState::Running, &[]));
+    (1..3).for_each(|n| receive(&mut guard, 1, beat("a", GENERATION + 2, n, ClaimState::Idle, &[])));
+    (1..9).for_each(|n| receive(&mut guard, 2, beat("a", GENERATION + 1, n * 1000, ClaimState::Running, &[])));
+    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(GENERATION + 2, 2)]))).is_none());
+    receive(&mut guard, 3, beat("a", GENERATION + 1, 9000, ClaimState::Running, &[]));
     assert!(guard.check_start(&guard.groups[0], at(4)).is_ok(), "the newer incarnation is current");
 }
 
 #[test]
 fn acknowledged_candidate_becomes_current_despite_a_later_request() {
     let mut guard = guard(&[]);
-    hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
-    hears(&mut guard, 1, beat("a", LIFE + 1, 7, ClaimState::Idle, &[]));
-    hears(&mut guard, 2, Message { body: MessageBody::ReqNodes, ..beat("a", LIFE + 1, 8, ClaimState::Idle, &[]) });
-    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 1, 7)]))).is_none());
-    hears(&mut guard, 3, beat("a", LIFE, 2, ClaimState::Running, &[]));
+    receive(&mut guard, 0, beat("a", GENERATION, 1, ClaimState::Running, &[]));
+    receive(&mut guard, 1, beat("a", GENERATION + 1, 7, ClaimState::Idle, &[]));
+    receive(
+        &mut guard,
+        2,
+        Message { body: MessageBody::ReqNodes, ..beat("a", GENERATION + 1, 8, ClaimState::Idle, &[]) },
+    );
+    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(GENERATION + 1, 7)]))).is_none());
+    receive(&mut guard, 3, beat("a", GENERATION, 2, ClaimState::Running, &[]));
     assert!(guard.check_start(&guard.groups[0], at(4)).is_ok(), "the previous incarnation is ignored");
 }
 
@@ -348,10 +357,10 @@ fn acknowledged_candidate_becomes_current_despite_a_later_request() {
 #[test]
 fn overtaken_heartbeat_does_not_restart_the_timeout() {
     let mut guard = guard(&[]);
-    let question = Message { body: MessageBody::ReqNodes, ..beat("a", LIFE, 9, ClaimState::Idle, &[]) };
-    hears(&mut guard, 0, question);
-    hears(&mut guard, 1, beat("a", LIFE, 1, ClaimState::Idle, &[]));
-    hears(&mut guard, 100, beat("a", LIFE, 5, ClaimState::Running, &[]));
+    let question = Message { body: MessageBody::ReqNodes, ..beat("a", GENERATION, 9, ClaimState::Idle, &[]) };
+    receive(&mut guard, 0, question);
+    receive(&mut guard, 1, beat("a", GENERATION, 1, ClaimState::Idle, &[]));
+    receive(&mut guard, 100, beat("a", GENERATION, 5, ClaimState::Running, &[]));
     assert_eq!(guard.check_start(&guard.groups[0], at(10_000)).map_err(|b| b.rule), Err(Assertion::S4));
     assert!(guard.check_start(&guard.groups[0], at(10_001)).is_ok(), "a dead time after the last sign of life");
 }
@@ -359,9 +368,9 @@ fn overtaken_heartbeat_does_not_restart_the_timeout() {
 #[test]
 fn repeated_violation_is_rate_limited() {
     let mut guard = guard(&[]);
-    hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
-    let broken = guard.check_start(&guard.groups[0], at(1)).unwrap_err();
-    assert!(guard.should_report(&broken, at(1)));
-    assert!(!guard.should_report(&broken, at(2)));
-    assert!(guard.should_report(&broken, at(60_001)));
+    receive(&mut guard, 0, beat("a", GENERATION, 1, ClaimState::Running, &[]));
+    let violation = guard.check_start(&guard.groups[0], at(1)).unwrap_err();
+    assert!(guard.should_report(&violation, at(1)));
+    assert!(!guard.should_report(&violation, at(2)));
+    assert!(guard.should_report(&violation, at(60_001)));
 }

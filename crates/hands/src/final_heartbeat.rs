@@ -25,7 +25,7 @@ use systole_wire::{MessageStamp, WireSession};
 /// The time that the kernel may need to release the lock of a dead process.
 const DEAD_WITHIN: Duration = Duration::from_secs(1);
 /// The timeout for sending. Links that are slower are skipped.
-const SAID_WITHIN: Duration = Duration::from_secs(2);
+const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for opening the links, including name resolution.
 const OPEN_WITHIN: Duration = Duration::from_millis(500);
 /// Longer than the interval at which closed links are retried.
@@ -37,35 +37,35 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 ///
 /// # Errors
 /// Fails if a new heart process is running, the keys cannot be read, or no link opens.
-pub async fn send_goodbye(begin: &StartupMessage, messages: Vec<Message>, life: u64) -> anyhow::Result<()> {
-    let begin = begin.clone();
-    let said = tokio::task::spawn_blocking(move || {
-        ensure_heart_is_dead(&begin.run_dir)?;
+pub async fn send_goodbye(startup: &StartupMessage, messages: Vec<Message>, session_id: u64) -> anyhow::Result<()> {
+    let startup = startup.clone();
+    let task = tokio::task::spawn_blocking(move || {
+        ensure_heart_is_dead(&startup.run_dir)?;
         // The same file that heart read. If it has changed meanwhile, the peer refuses the goodbye, which
         // does no harm.
-        let keys = keys::of_file(&begin.configuration.directory.join("authkeys"))?;
-        let core = &begin.configuration.core;
+        let keys = keys::of_file(&startup.configuration.directory.join("authkeys"))?;
+        let core = &startup.configuration.core;
         send(
-            &begin,
-            WireSession::new(keys, &core.me, &core.nodes, life).for_final_messages(std::process::id()),
+            &startup,
+            WireSession::new(keys, &core.me, &core.nodes, session_id).for_final_messages(std::process::id()),
             &messages,
         )
     });
-    said.await?
+    task.await?
 }
 
 /// Keeps the unicast ports open for the lifetime of this process. Peers take a closed port as proof that this node runs
 /// nothing, so the ports must not close before all resources are stopped.
-pub fn hold_ports(begin: &StartupMessage) -> Vec<OpenPort> {
-    let port = |medium: &LinkConfig| match medium {
+pub fn hold_ports(startup: &StartupMessage) -> Vec<OpenPort> {
+    let port = |link: &LinkConfig| match link {
         LinkConfig::Ucast { port, .. } => Some((*port, false)),
         LinkConfig::Ucast6 { port, .. } => Some((*port, true)),
         _ => None,
     };
-    if !begin.configuration.is_unicast_only() {
+    if !startup.configuration.is_unicast_only() {
         return Vec::new();
     }
-    let ports: BTreeSet<(u16, bool)> = begin.configuration.links.iter().filter_map(port).collect();
+    let ports: BTreeSet<(u16, bool)> = startup.configuration.links.iter().filter_map(port).collect();
     ports.into_iter().filter_map(|(port, ipv6)| OpenPort::hold(port, ipv6).ok()).collect()
 }
 
@@ -88,12 +88,12 @@ fn ensure_heart_is_dead(run_dir: &Path) -> anyhow::Result<()> {
 }
 
 /// Tries each link until it opens or fails, which includes resolving `ucast` host names.
-fn open(media: &mut LinkSet, count: usize) -> anyhow::Result<()> {
+fn open(links: &mut LinkSet, count: usize) -> anyhow::Result<()> {
     let (mut now, end) = (wait::monotonic_ns(), Instant::now() + OPEN_WITHIN);
     let mut opened = 0;
     let mut failed = BTreeMap::new();
     while opened + failed.len() < count && Instant::now() < end {
-        for change in media.open_due(now) {
+        for change in links.open_due(now) {
             match change.open {
                 true => opened += 1,
                 false => drop(failed.insert(change.link.0, change.why)),
@@ -108,28 +108,29 @@ fn open(media: &mut LinkSet, count: usize) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn send(begin: &StartupMessage, mut session: WireSession, messages: &[Message]) -> anyhow::Result<()> {
-    let bell = WakeEvent::new()?;
-    let mut media = LinkSet::new(&begin.configuration, ResolverFallback::Stored(begin.state_dir.clone()), bell);
-    let end = Instant::now() + SAID_WITHIN;
-    open(&mut media, begin.configuration.links.len())?;
+fn send(startup: &StartupMessage, mut session: WireSession, messages: &[Message]) -> anyhow::Result<()> {
+    let wake_event = WakeEvent::new()?;
+    let mut links =
+        LinkSet::new(&startup.configuration, ResolverFallback::Stored(startup.state_dir.clone()), wake_event);
+    let end = Instant::now() + SEND_TIMEOUT;
+    open(&mut links, startup.configuration.links.len())?;
     let now = wait::monotonic_ns();
-    let ttl = u32::try_from(begin.configuration.core.nodes.len()).unwrap_or(u32::MAX).saturating_add(1);
+    let ttl = u32::try_from(startup.configuration.core.nodes.len()).unwrap_or(u32::MAX).saturating_add(1);
     let stamp = MessageStamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load: "0.00 0.00 0.00 1/1 1".into(), ttl };
     // Report the crash first, because the goodbye alone looks like a clean stop.
     let died =
         messages.first().map(|goodbye| Message { sequence: None, body: PeerMessage::Died.body(), ..goodbye.clone() });
-    let others = begin.configuration.core.nodes.iter().filter(|node| **node != begin.configuration.core.me);
+    let others = startup.configuration.core.nodes.iter().filter(|node| **node != startup.configuration.core.me);
     let to_each =
         died.iter().flat_map(|died| others.clone().map(|to| Message { to: Some(to.clone()), ..died.clone() }));
-    for said in &to_each.chain(messages.iter().cloned()).collect::<Vec<_>>() {
-        let written = session.write(said, &stamp, None, media.has_serial_link())?;
+    for message in &to_each.chain(messages.iter().cloned()).collect::<Vec<_>>() {
+        let written = session.write(message, &stamp, None, links.has_serial_link())?;
         // Do not send as a heartbeat: a serial link keeps only the newest of those.
-        media.send(written, QueueClass::Ordered, now);
+        links.send(written, QueueClass::Ordered, now);
     }
-    while !media.is_flushed() && Instant::now() < end {
+    while !links.is_flushed() && Instant::now() < end {
         std::thread::sleep(POLL_INTERVAL);
-        media.flush_all(wait::monotonic_ns());
+        links.flush_all(wait::monotonic_ns());
     }
     Ok(())
 }

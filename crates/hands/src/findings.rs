@@ -78,13 +78,13 @@ impl OpenFindings {
 
 #[cfg(test)]
 #[tokio::test(start_paused = true)]
-async fn a_start_is_told_once_it_takes_long_however_often_it_is_listed() {
-    let mut picture = OpenFindings::default();
+async fn relisting_a_slow_start_does_not_reset_its_age() {
+    let mut findings = OpenFindings::default();
     let group = systole_types::GroupId(1);
     let service = ServiceFinding { group, service: "shop".into(), state: Starting { for_ms: 0, unasked: false } };
     for expected in [None, Some("shop has been starting for 12 s")] {
-        picture.list(FindingSource::Job((group, 0)), vec![FindingDetail::Service(service.clone())]);
+        findings.list(FindingSource::Job((group, 0)), vec![FindingDetail::Service(service.clone())]);
         tokio::time::advance(std::time::Duration::from_secs(6)).await;
-        assert_eq!(picture.snapshot().findings.first().map(|finding| finding.text.as_str()), expected);
+        assert_eq!(findings.snapshot().findings.first().map(|finding| finding.text.as_str()), expected);
     }
 }

@@ -77,9 +77,9 @@ const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(120);
 /// The time after which the first inspections and checks have usually finished.
 const STARTUP_PERIOD: Duration = Duration::from_secs(5);
 /// The queue length for control requests.
-const REQUESTS: usize = 64;
+const REQUEST_QUEUE_LENGTH: usize = 64;
 /// The size limit of the start-up message. The configuration of a thousand groups exceeds 1 MiB.
-const BEGIN_MAX: usize = 8 << 20;
+const STARTUP_MESSAGE_MAX: usize = 8 << 20;
 
 /// Runs the hands process. Standard input is the socket to the heart process.
 pub fn main() -> ExitCode {
@@ -87,21 +87,21 @@ pub fn main() -> ExitCode {
     let _ = rustix::thread::set_name(c"systole-hands");
     // Drop the inherited protection from the OOM killer, so that services do not inherit it too.
     let _ = systole_sys::realtime::oom_score_adj(0);
-    let ended = bridge_from_stdin().context("cannot connect to the heart process").and_then(|bridge| {
+    let result = bridge_from_stdin().context("cannot connect to the heart process").and_then(|bridge| {
         bridge.set_nonblocking(true)?;
         // Start one blocking thread now and keep it alive. tokio panics if it has none and cannot create one.
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).build()?;
         drop(runtime.spawn_blocking(|| {}));
-        let ended = runtime.block_on(async {
+        let result = runtime.block_on(async {
             let bridge = UnixStream::from_std(bridge)?;
             run(bridge, executor).await
         });
         // A hung disk must not prevent the exit.
         runtime.shutdown_timeout(FLUSH_TIMEOUT);
-        ended
+        result
     });
-    match ended {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("systole hands: {error:#}");
@@ -111,91 +111,96 @@ pub fn main() -> ExitCode {
 }
 
 /// Makes the executor, which runs the resources.
-fn executor(begin: &StartupMessage, reports: mpsc::UnboundedSender<TaskReport>) -> executor::Executor {
-    let around = executor::ExecutorOptions { run_dir: Some(begin.run_dir.clone()), ..Default::default() };
-    executor::Executor::with(&begin.configuration, reports, &around)
+fn executor(startup: &StartupMessage, reports: mpsc::UnboundedSender<TaskReport>) -> executor::Executor {
+    let options = executor::ExecutorOptions { run_dir: Some(startup.run_dir.clone()), ..Default::default() };
+    executor::Executor::with(&startup.configuration, reports, &options)
 }
 
 /// Collects the state that the control socket needs.
-fn control_context(begin: &Arc<StartupMessage>, inbox: &Inbox) -> control::ControlContext {
+fn control_context(startup: &Arc<StartupMessage>, inbox: &Inbox) -> control::ControlContext {
     control::ControlContext {
-        proves: Some(Arc::clone(&inbox.proves)),
+        key_reloader: Some(Arc::clone(&inbox.key_reloader)),
         found: inbox.found.subscribe(),
         fences: inbox.fences.tested(),
         readiness: Some(inbox.readiness.clone()),
-        comparing: Some(Arc::clone(&inbox.comparing)),
-        ways: Some(inbox.notices.ways()),
+        peer_exchange: Some(Arc::clone(&inbox.peer_exchange)),
+        recipients: Some(inbox.notifications.recipients()),
         decisions: Some(Arc::clone(&inbox.decisions)),
-        safeguards: Some(Arc::new(begin.configuration.safeguards())),
-        called: Arc::new(systole_config::group_aliases(&begin.configuration.groups)),
-        services: Arc::new(systole_config::service_names(&begin.configuration.groups)),
+        safeguards: Some(Arc::new(startup.configuration.safeguards())),
+        group_aliases: Arc::new(systole_config::group_aliases(&startup.configuration.groups)),
+        services: Arc::new(systole_config::service_names(&startup.configuration.groups)),
         names: Arc::new(
-            begin.configuration.groups.iter().filter_map(|g| Some((g.key.clone(), g.name.clone()?))).collect(),
+            startup.configuration.groups.iter().filter_map(|g| Some((g.key.clone(), g.name.clone()?))).collect(),
         ),
-        nodes: begin.configuration.core.nodes.as_slice().into(),
-        page: Some(Arc::new(web_unit::StatusPageUnit::of(begin))),
+        nodes: startup.configuration.core.nodes.as_slice().into(),
+        page: Some(Arc::new(web_unit::StatusPageUnit::of(startup))),
     }
 }
 
 /// Runs the life cycle: read the configuration, take the lock, inspect the groups, execute jobs, shut down.
 async fn run<W: GroupExecutor + readiness::RunnerSource>(
     bridge: UnixStream,
-    make: impl FnOnce(&StartupMessage, mpsc::UnboundedSender<TaskReport>) -> W,
+    make_executor: impl FnOnce(&StartupMessage, mpsc::UnboundedSender<TaskReport>) -> W,
 ) -> anyhow::Result<()> {
-    let (reading, writing) = bridge.into_split();
-    let mut reading = BufReader::new(reading);
-    let begin = Arc::new(begin(&mut reading).await?);
+    let (reader, writer) = bridge.into_split();
+    let mut reader = BufReader::new(reader);
+    let startup = Arc::new(read_startup_message(&mut reader).await?);
     let (reporter, reports) = mpsc::unbounded_channel();
-    let mut work = make(&begin, reporter.clone());
-    let _ports = final_heartbeat::hold_ports(&begin);
-    let (mut inbox, asker, known) = build_inbox(&begin, reading, writing, reports, &reporter)?;
-    let waiting = || {
+    let mut group_executor = make_executor(&startup, reporter.clone());
+    let _ports = final_heartbeat::hold_ports(&startup);
+    let (mut inbox, request_sender, cached_status) = build_inbox(&startup, reader, writer, reports, &reporter)?;
+    let log_waiting = || {
         let text = "Waiting for the previous daemon to finish stopping its resources.".into();
         let _ = reporter.send(TaskReport::Log { level: LogLevel::Warn, text });
     };
-    let taken = inbox.dispatch_during(lock::take(&begin.run_dir, waiting)).await;
-    let (ended, _lock) = match taken {
+    let lock_result = inbox.dispatch_during(lock::take(&startup.run_dir, log_waiting)).await;
+    let (exit_event, _lock) = match lock_result {
         // This process has started nothing. The previous one stops whatever still runs.
-        Err(ended) => (ended, None),
+        Err(exit_event) => (exit_event, None),
         Ok(lock) => {
-            let lock = lock.with_context(|| format!("cannot create a lock file in {}", begin.run_dir.display()))?;
-            inbox.memory.begin();
-            periods::read(&begin.run_dir).into_iter().for_each(|kept| inbox.send_to_heart(ToHeart::Periods(kept)));
-            let shutdown = tokio::spawn(shutdown::hand_over(asker.clone()));
-            tokio::spawn(drill::roll_back(begin.run_dir.clone(), asker.clone(), reporter.clone()));
-            start_background_tasks(&begin, &inbox, &reporter);
-            let probing = inbox.readiness.start(&begin.configuration, work.runners(), asker.clone());
+            let lock = lock.with_context(|| format!("cannot create a lock file in {}", startup.run_dir.display()))?;
+            inbox.identities.begin();
+            periods::read(&startup.run_dir)
+                .into_iter()
+                .for_each(|stored| inbox.send_to_heart(ToHeart::Periods(stored)));
+            let shutdown = tokio::spawn(shutdown::hand_over(request_sender.clone()));
+            tokio::spawn(drill::roll_back(startup.run_dir.clone(), request_sender.clone(), reporter.clone()));
+            start_background_tasks(&startup, &inbox, &reporter);
+            let probing =
+                inbox.readiness.start(&startup.configuration, group_executor.runners(), request_sender.clone());
             let control = tokio::spawn(control::serve(
-                begin.run_dir.clone(),
-                asker,
-                known,
+                startup.run_dir.clone(),
+                request_sender,
+                cached_status,
                 reporter,
-                control_context(&begin, &inbox),
+                control_context(&startup, &inbox),
             ));
-            let ended = inspect_and_serve(&mut inbox, &mut work).await;
+            let exit_event = inspect_and_serve(&mut inbox, &mut group_executor).await;
             drop(probing);
-            if matches!(ended, InboxEvent::HeartDied) {
-                release(&mut inbox, &mut work, &begin).await;
+            if matches!(exit_event, InboxEvent::HeartDied) {
+                stop_after_heart_crash(&mut inbox, &mut group_executor, &startup).await;
             }
             control.abort();
             shutdown.abort();
-            let _ = std::fs::remove_file(control::path(&begin.run_dir));
-            if matches!(ended, InboxEvent::End) && work.spares_for().is_some() {
+            let _ = std::fs::remove_file(control::path(&startup.run_dir));
+            if matches!(exit_event, InboxEvent::End) && group_executor.spares_for().is_some() {
                 // Flush first: once the heart process exits, a new one may start and read the state.
                 inbox.flush_state().await;
-                inbox.send_to_heart(ToHeart::Stays);
+                inbox.send_to_heart(ToHeart::Detached);
                 while !matches!(inbox.next().await, InboxEvent::HeartDied) {}
-                if let AdoptionOutcome::Over { released } = await_adoption(&mut inbox, &mut work, &begin).await {
+                if let AdoptionOutcome::TimedOut { released } =
+                    await_adoption(&mut inbox, &mut group_executor, &startup).await
+                {
                     log_release(&mut inbox, released);
                 }
             }
-            (ended, Some(lock))
+            (exit_event, Some(lock))
         }
     };
-    if matches!(ended, InboxEvent::HeartDied) {
+    if matches!(exit_event, InboxEvent::HeartDied) {
         inbox.log.line(LogLevel::Crit, "Exiting, because the daemon's main process has died.");
     }
-    inbox.notices.close(FLUSH_TIMEOUT).await;
+    inbox.notifications.close(FLUSH_TIMEOUT).await;
     inbox.hooks.close(FLUSH_TIMEOUT).await;
     inbox.flush_state().await;
     inbox.drain_reports();
@@ -205,11 +210,11 @@ async fn run<W: GroupExecutor + readiness::RunnerSource>(
 }
 
 /// Starts the tasks that run until the process ends.
-fn start_background_tasks(begin: &Arc<StartupMessage>, inbox: &Inbox, reporter: &mpsc::UnboundedSender<TaskReport>) {
-    tokio::spawn(web_unit::serve(web_unit::StatusPageUnit::of(begin), reporter.clone()));
-    tokio::spawn(clocks::watch(Arc::clone(&inbox.comparing), reporter.clone()));
-    config_changes::begin(begin, reporter);
-    host_names::start(begin);
+fn start_background_tasks(startup: &Arc<StartupMessage>, inbox: &Inbox, reporter: &mpsc::UnboundedSender<TaskReport>) {
+    tokio::spawn(web_unit::serve(web_unit::StatusPageUnit::of(startup), reporter.clone()));
+    tokio::spawn(clocks::watch(Arc::clone(&inbox.peer_exchange), reporter.clone()));
+    config_changes::begin(startup, reporter);
+    host_names::start(startup);
     tokio::spawn(async {
         tokio::time::sleep(STARTUP_PERIOD).await;
         systole_sys::realtime::release_startup_code();
@@ -217,62 +222,64 @@ fn start_background_tasks(begin: &Arc<StartupMessage>, inbox: &Inbox, reporter: 
 }
 
 /// Inspects every group, sends `Ready`, then executes requests until the heart process exits.
-async fn inspect_and_serve<W: GroupExecutor>(inbox: &mut Inbox, work: &mut W) -> InboxEvent {
+async fn inspect_and_serve<W: GroupExecutor>(inbox: &mut Inbox, group_executor: &mut W) -> InboxEvent {
     // Apply stored maintenance now, because the heart process may crash again before it sends `Maintain`.
-    let pause = inbox.pauses.read();
-    if let Some(pause) = pause.as_ref().filter(|pause| pause.left_ms > 0) {
-        work.spare(&pause.groups, Duration::from_millis(pause.left_ms.into()));
+    let stored_maintenance = inbox.maintenance.read();
+    if let Some(stored_maintenance) =
+        stored_maintenance.as_ref().filter(|stored_maintenance| stored_maintenance.left_ms > 0)
+    {
+        group_executor.spare(&stored_maintenance.groups, Duration::from_millis(stored_maintenance.left_ms.into()));
     }
-    match inbox.dispatch_during(work.inspect_all()).await {
+    match inbox.dispatch_during(group_executor.inspect_all()).await {
         Ok(found) => {
             // Send the address placements before `Ready`, or the core could start a group that has no interface yet.
             inbox.drain_reports();
-            inbox.silences.all().into_iter().for_each(|known| inbox.send_to_heart(ToHeart::Input(known)));
-            if let Some(pause) = pause {
-                inbox.send_to_heart(ToHeart::Input(Input::MaintenanceLoaded { pause }));
+            inbox.gap_statistics.all().into_iter().for_each(|gaps| inbox.send_to_heart(ToHeart::Input(gaps)));
+            if let Some(stored_maintenance) = stored_maintenance {
+                inbox.send_to_heart(ToHeart::Input(Input::MaintenanceLoaded { pause: stored_maintenance }));
             }
             inbox.send_to_heart(ToHeart::Ready { found });
         }
-        Err(ended) => return ended,
+        Err(exit_event) => return exit_event,
     }
     loop {
-        let next = match inbox.held.pop_front() {
+        let next = match inbox.deferred.pop_front() {
             Some(operation) => InboxEvent::GroupRequest(operation),
             None => inbox.next().await,
         };
         match next {
-            InboxEvent::GroupRequest(operation) => work.carry_out(operation),
+            InboxEvent::GroupRequest(operation) => group_executor.carry_out(operation),
             InboxEvent::End | InboxEvent::HeartDied => return next,
         }
     }
 }
 
 /// Stops all resources after a crash of the heart process, which no longer renews this node's claims.
-async fn release<W: GroupExecutor>(inbox: &mut Inbox, work: &mut W, begin: &StartupMessage) {
-    let died = tokio::time::Instant::now();
+async fn stop_after_heart_crash<W: GroupExecutor>(inbox: &mut Inbox, group_executor: &mut W, startup: &StartupMessage) {
+    let died_at = tokio::time::Instant::now();
     // Heartbeat logs this exact line, and administrators search for it.
     inbox.log.line(LogLevel::Crit, "Emergency Shutdown: Master Control process died.");
     inbox.log.line(LogLevel::Crit, "The heart process exited unexpectedly; stopping all resources on this node.");
     // Nothing can interrupt this: the bridge is closed and signals are only logged.
-    let released = inbox.dispatch_during(work.release_everything()).await;
+    let released = inbox.dispatch_during(group_executor.release_everything()).await;
     inbox.drain_reports();
-    let released = match await_adoption(inbox, work, begin).await {
-        AdoptionOutcome::Needless => released.is_ok_and(|all| all),
-        AdoptionOutcome::Succeeded => return,
-        AdoptionOutcome::Over { released } => released,
+    let released = match await_adoption(inbox, group_executor, startup).await {
+        AdoptionOutcome::NotNeeded => released.is_ok_and(|all| all),
+        AdoptionOutcome::Adopted => return,
+        AdoptionOutcome::TimedOut { released } => released,
     };
     log_release(inbox, released);
     if !released {
         return;
     }
-    let (messages, life) = std::mem::take(&mut inbox.last_words);
+    let (messages, session) = std::mem::take(&mut inbox.crash_goodbye);
     // After `deadtime` the peers consider this node dead, and a goodbye would briefly revive it.
-    if !messages.is_empty() && died.elapsed() < begin.configuration.core.timing.deadtime() {
-        match final_heartbeat::send_goodbye(begin, messages, life).await {
+    if !messages.is_empty() && died_at.elapsed() < startup.configuration.core.timing.deadtime() {
+        match final_heartbeat::send_goodbye(startup, messages, session).await {
             Ok(()) => inbox.log.line(LogLevel::Crit, "Notified the peers that all resources on this node are stopped."),
-            Err(why) => inbox
+            Err(error) => inbox
                 .log
-                .line(LogLevel::Warn, &format!("Cannot notify the peers that all resources are stopped: {why:#}.")),
+                .line(LogLevel::Warn, &format!("Cannot notify the peers that all resources are stopped: {error:#}.")),
         }
     }
 }
@@ -289,41 +296,49 @@ fn log_release(inbox: &mut Inbox, released: bool) {
 /// The outcome of waiting for a new heart process to adopt the running groups.
 enum AdoptionOutcome {
     /// No group had to be kept running.
-    Needless,
+    NotNeeded,
     /// A new heart process adopted the groups.
-    Succeeded,
+    Adopted,
     /// No heart process started in time.
-    Over { released: bool },
+    TimedOut { released: bool },
 }
 
 /// Keeps groups running for a new heart process: until maintenance ends, or during a planned restart for as long as the
 /// peers wait. Then stops them, because a peer takes over and two nodes must not write to one disk.
-async fn await_adoption<W: GroupExecutor>(inbox: &mut Inbox, work: &mut W, begin: &StartupMessage) -> AdoptionOutcome {
-    let Some(left) = work.spares_for() else { return AdoptionOutcome::Needless };
-    let seconds = left.as_secs();
+async fn await_adoption<W: GroupExecutor>(
+    inbox: &mut Inbox,
+    group_executor: &mut W,
+    startup: &StartupMessage,
+) -> AdoptionOutcome {
+    let Some(remaining) = group_executor.spares_for() else { return AdoptionOutcome::NotNeeded };
+    let seconds = remaining.as_secs();
     let text = format!(
         "Services keep running without the daemon. They will be stopped unless systoled starts within {seconds} s."
     );
     inbox.log.line(LogLevel::Notice, &text);
-    let succeeded = maintenance::wait_for_new_heart(&begin.run_dir, inbox.heart, left);
+    let succeeded = maintenance::wait_for_new_heart(&startup.run_dir, inbox.heart_pid, remaining);
     if inbox.dispatch_during(succeeded).await.is_ok_and(|succeeded| succeeded) {
         inbox.log.line(LogLevel::Notice, "A new systoled has started and adopted the running services.");
-        return AdoptionOutcome::Succeeded;
+        return AdoptionOutcome::Adopted;
     }
-    work.spare(&[], Duration::ZERO);
-    let released = inbox.dispatch_during(work.release_everything()).await.is_ok_and(|all| all);
+    group_executor.spare(&[], Duration::ZERO);
+    let released = inbox.dispatch_during(group_executor.release_everything()).await.is_ok_and(|all| all);
     inbox.drain_reports();
-    AdoptionOutcome::Over { released }
+    AdoptionOutcome::TimedOut { released }
 }
 
 /// Reads the start-up message.
-async fn begin(reading: &mut BufReader<tokio::net::unix::OwnedReadHalf>) -> anyhow::Result<StartupMessage> {
-    let line = lines::next(reading, &mut Vec::new(), BEGIN_MAX).await.context("cannot read from the heart process")?;
+async fn read_startup_message(
+    reader: &mut BufReader<tokio::net::unix::OwnedReadHalf>,
+) -> anyhow::Result<StartupMessage> {
+    let line = lines::next(reader, &mut Vec::new(), STARTUP_MESSAGE_MAX)
+        .await
+        .context("cannot read from the heart process")?;
     let Some(line) = line else { bail!("the daemon's main process exited before sending the configuration") };
     match serde_json::from_slice(&line)
         .context("cannot parse the start-up message; the daemon's main process may be a different version")?
     {
-        ToHands::Begin(begin) => Ok(*begin),
+        ToHands::Begin(startup) => Ok(*startup),
         other => bail!("expected the start-up message from the daemon's main process, but received {other:?}"),
     }
 }
@@ -338,63 +353,68 @@ const SIGNALS: [(&str, SignalKind); 4] = [
 
 /// Builds the inbox. Also returns the channels for the control socket, which opens only once the lock is held.
 fn build_inbox(
-    begin: &StartupMessage,
-    reading: BufReader<tokio::net::unix::OwnedReadHalf>,
-    writing: tokio::net::unix::OwnedWriteHalf,
+    startup: &StartupMessage,
+    reader: BufReader<tokio::net::unix::OwnedReadHalf>,
+    writer: tokio::net::unix::OwnedWriteHalf,
     reports: mpsc::UnboundedReceiver<TaskReport>,
     reporter: &mpsc::UnboundedSender<TaskReport>,
 ) -> anyhow::Result<(Inbox, mpsc::Sender<requests::HeartRequest>, watch::Receiver<requests::CachedStatus>)> {
     let (to_heart, messages) = mpsc::unbounded_channel();
-    tokio::spawn(outbox::write(writing, messages));
-    let (asker, requests) = mpsc::channel(REQUESTS);
-    let (publish, known) = watch::channel(None);
+    tokio::spawn(outbox::write(writer, messages));
+    let (request_sender, requests) = mpsc::channel(REQUEST_QUEUE_LENGTH);
+    let (publish, cached_status) = watch::channel(None);
     // Install handlers instead of ignoring the signals, because child processes would inherit ignored ones.
     let signals = SIGNALS.into_iter().map(|(name, kind)| Ok((name, signal(kind)?)));
-    let history = history::EventHistory::open(begin, to_heart.clone(), reporter.clone());
-    let comparing = compare::PeerExchange::new(&begin.configuration, to_heart.clone(), Arc::clone(&history));
-    let ways = notify::Recipients::new(&begin.configuration, &native::mailto::Mailer::default());
-    let proves = keys::KeyReloader::new(begin.configuration.protection.clone(), to_heart.clone());
-    let found = watch::Sender::new(findings::OpenFindings::of(begin.found.clone()));
-    let others = peer_messages::PeerSender::of(&begin.configuration.core, to_heart.clone());
-    let split_brains = split_brain::SplitBrains::open(begin, others.clone(), found.clone(), reporter.clone());
-    let readiness = readiness::Readiness::open(begin, others.clone(), reporter.clone());
-    let arp_suppression = network::ArpSuppression::new(&begin.configuration, others.clone(), reporter.clone());
-    let reach =
-        notify::NotifyChannels { asker: asker.clone(), found: found.subscribe(), others, reports: reporter.clone() };
+    let history = history::EventHistory::open(startup, to_heart.clone(), reporter.clone());
+    let peer_exchange = compare::PeerExchange::new(&startup.configuration, to_heart.clone(), Arc::clone(&history));
+    let recipients = notify::Recipients::new(&startup.configuration, &native::mailto::Mailer::default());
+    let key_reloader = keys::KeyReloader::new(startup.configuration.protection.clone(), to_heart.clone());
+    let open_findings = watch::Sender::new(findings::OpenFindings::of(startup.findings.clone()));
+    let peer_sender = peer_messages::PeerSender::of(&startup.configuration.core, to_heart.clone());
+    let split_brains =
+        split_brain::SplitBrains::open(startup, peer_sender.clone(), open_findings.clone(), reporter.clone());
+    let readiness = readiness::Readiness::open(startup, peer_sender.clone(), reporter.clone());
+    let arp_suppression = network::ArpSuppression::new(&startup.configuration, peer_sender.clone(), reporter.clone());
+    let channels = notify::NotifyChannels {
+        request_sender: request_sender.clone(),
+        found: open_findings.subscribe(),
+        others: peer_sender,
+        reports: reporter.clone(),
+    };
     let inbox = Inbox {
-        heart: std::os::unix::process::parent_id(),
-        log: log::DaemonLog::open(begin),
-        words: events::EventFormatter::new(&begin.configuration),
-        asks: requests::PendingRequests::new(std::process::id(), publish),
-        hooks: hooks::Hooks::start(&begin.configuration, reporter.clone()),
-        memory: peers::IdentityPersister::new(begin, reporter.clone()),
-        silences: silences::GapStatistics::new(begin, reporter.clone()),
-        pauses: maintenance::MaintenanceFile::new(begin, reporter.clone()),
-        periods: periods::keeping(&begin.run_dir),
-        rule: rule::QuorumFiles::new(begin, reporter),
-        folder: witness_store::serve(&begin.configuration, reporter.clone()),
-        witness_host: witness_host::WitnessHost::start(&begin.configuration, reporter.clone()),
-        fences: fence::FenceManager::start(&begin.configuration, &begin.state_dir, &asker, reporter),
-        record: record::RecordingQueue::start(begin.record.clone(), reporter.clone()),
-        bridge: Some(reading),
-        unfinished: Vec::new(),
-        neighbours: network::NeighbourMonitor::new(&begin.configuration, to_heart.clone()),
+        heart_pid: std::os::unix::process::parent_id(),
+        log: log::DaemonLog::open(startup),
+        formatter: events::EventFormatter::new(&startup.configuration),
+        pending_requests: requests::PendingRequests::new(std::process::id(), publish),
+        hooks: hooks::Hooks::start(&startup.configuration, reporter.clone()),
+        identities: peers::IdentityPersister::new(startup, reporter.clone()),
+        gap_statistics: silences::GapStatistics::new(startup, reporter.clone()),
+        maintenance: maintenance::MaintenanceFile::new(startup, reporter.clone()),
+        periods: periods::start_writer(&startup.run_dir),
+        quorum_files: rule::QuorumFiles::new(startup, reporter),
+        witness_store: witness_store::serve(&startup.configuration, reporter.clone()),
+        witness_host: witness_host::WitnessHost::start(&startup.configuration, reporter.clone()),
+        fences: fence::FenceManager::start(&startup.configuration, &startup.state_dir, &request_sender, reporter),
+        record: record::RecordingQueue::start(startup.record.clone(), reporter.clone()),
+        bridge: Some(reader),
+        partial_line: Vec::new(),
+        neighbours: network::NeighbourMonitor::new(&startup.configuration, to_heart.clone()),
         to_heart,
         reports,
         arp_suppression,
         split_brains,
         readiness,
-        proves,
-        comparing: Arc::new(comparing),
+        key_reloader,
+        peer_exchange: Arc::new(peer_exchange),
         history,
-        notices: notify::Notifications::start(ways, reach),
-        found,
-        decisions: decisions::DecisionLog::open(begin.run_dir.clone()),
+        notifications: notify::Notifications::start(recipients, channels),
+        found: open_findings,
+        decisions: decisions::DecisionLog::open(startup.run_dir.clone()),
         requests,
         signals: signals.collect::<std::io::Result<_>>().context("cannot install signal handlers")?,
-        last_words: Default::default(),
-        died: Default::default(),
-        held: VecDeque::new(),
+        crash_goodbye: Default::default(),
+        crashed_peers: Default::default(),
+        deferred: VecDeque::new(),
     };
-    Ok((inbox, asker, known))
+    Ok((inbox, request_sender, cached_status))
 }

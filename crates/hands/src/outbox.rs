@@ -59,11 +59,11 @@ mod tests {
         let (near, far) = tokio::io::duplex(4096);
         let (sender, messages) = tokio::sync::mpsc::unbounded_channel();
         let to = |node| ToHeart::Lines { to: NodeName::new(node).unwrap(), body: PeerMessage::Died.body() };
-        [to("beta"), to("gamma"), ToHeart::Here].into_iter().for_each(|message| sender.send(message).unwrap());
+        [to("beta"), to("gamma"), ToHeart::Alive].into_iter().for_each(|message| sender.send(message).unwrap());
         tokio::spawn(write(near, messages));
         let mut lines = BufReader::new(far).lines();
         let begun = Instant::now();
-        for (message, is_late) in [(to("beta"), false), (ToHeart::Here, false), (to("gamma"), true)] {
+        for (message, is_late) in [(to("beta"), false), (ToHeart::Alive, false), (to("gamma"), true)] {
             let read: ToHeart = serde_json::from_str(&lines.next_line().await.unwrap().unwrap()).unwrap();
             assert_eq!((read, begun.elapsed() >= GAP), (message, is_late));
         }

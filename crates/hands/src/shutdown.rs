@@ -15,14 +15,14 @@ use zbus::proxy::{CacheProperties, MethodFlags};
 use zbus::{Connection, OwnedFd, Proxy};
 
 /// The reconnect interval. D-Bus and logind may start later than the daemon, or be restarted.
-const AGAIN: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Hands over whenever a shutdown is announced. Where there is no logind, systemd stops us and the services at once.
 pub async fn hand_over(requests: mpsc::Sender<HeartRequest>) {
     loop {
         // Without a bus or logind nothing is announced; that is no fault.
         let _ = listen(&requests).await;
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -36,7 +36,7 @@ async fn listen(requests: &mpsc::Sender<HeartRequest>) -> zbus::Result<()> {
         .build()
         .await?;
     let mut announced = logind.receive_signal("PrepareForShutdown").await?;
-    let mut delay = delay(&logind).await?;
+    let mut delay = inhibit_shutdown(&logind).await?;
     loop {
         let signal = poll_fn(|cx| Pin::new(&mut announced).poll_next(cx)).await;
         let Some(signal) = signal else {
@@ -45,7 +45,7 @@ async fn listen(requests: &mpsc::Sender<HeartRequest>) -> zbus::Result<()> {
         if signal.body().deserialize::<bool>()? {
             let (reply, answer) = oneshot::channel();
             let who = "logind (system shutdown)".to_owned();
-            let request = HeartRequest { ask: ClusterRequest::Standby { which: GroupSelection::All }, who, reply };
+            let request = HeartRequest { request: ClusterRequest::Standby { which: GroupSelection::All }, who, reply };
             if requests.send(request).await.is_ok() {
                 // Refused or done: there is nothing more to wait for.
                 let _ = answer.await;
@@ -53,16 +53,16 @@ async fn listen(requests: &mpsc::Sender<HeartRequest>) -> zbus::Result<()> {
             delay = None;
         } else if delay.is_none() {
             // The shutdown was called off.
-            delay = self::delay(&logind).await?;
+            delay = self::inhibit_shutdown(&logind).await?;
         }
     }
 }
 
 /// Takes an inhibitor lock, which delays a shutdown by at most `InhibitDelayMaxSec` while it is open.
-async fn delay(logind: &Proxy<'_>) -> zbus::Result<Option<OwnedFd>> {
-    let words = ("shutdown", "Systole", "Moving services to the peer node", "delay");
+async fn inhibit_shutdown(logind: &Proxy<'_>) -> zbus::Result<Option<OwnedFd>> {
+    let arguments = ("shutdown", "Systole", "Moving services to the peer node", "delay");
     // Do not auto-start logind: if it is not running, it announces no shutdown anyway.
-    let delay: Option<OwnedFd> = logind.call_with_flags("Inhibit", MethodFlags::NO_AUTO_START, &words).await?;
+    let delay: Option<OwnedFd> = logind.call_with_flags("Inhibit", MethodFlags::NO_AUTO_START, &arguments).await?;
     if let Some(delay) = &delay {
         // A service that inherits it would hold up the next shutdown.
         rustix::io::fcntl_setfd(delay, FdFlags::CLOEXEC).map_err(|e| zbus::Error::Failure(e.to_string()))?;

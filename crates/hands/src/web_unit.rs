@@ -20,9 +20,9 @@ const UNIT: &str = "systole-web.service";
 pub const TOKEN_FILE: &str = "webtoken";
 /// The file with one listen address per line. It is in the run directory, which outlives the daemon.
 const FILE: &str = "web";
-const WITHIN: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The retry interval.
-const AGAIN: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why the status page is not served.
 #[derive(Debug, thiserror::Error)]
@@ -56,36 +56,36 @@ pub fn listen_addresses(run_dir: &Path) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Returns true if other hosts can reach any of these addresses.
-pub fn is_open(places: &[SocketAddr]) -> bool {
-    places.iter().any(|place| !place.ip().is_loopback())
+pub fn is_open(addresses: &[SocketAddr]) -> bool {
+    addresses.iter().any(|address| !address.ip().is_loopback())
 }
 
 /// Applies the configuration, retrying until that succeeds.
-pub async fn serve(page: StatusPageUnit, notes: UnboundedSender<TaskReport>) {
+pub async fn serve(page: StatusPageUnit, reports: UnboundedSender<TaskReport>) {
     let about = FindingKind::WebPage;
     loop {
         match page.reconcile().await {
             Ok(done) => {
-                let _ = notes.send(TaskReport::Resolved(about.into()));
+                let _ = reports.send(TaskReport::Resolved(about.into()));
                 if let Some(text) = done {
-                    let _ = notes.send(TaskReport::Log { level: LogLevel::Info, text });
+                    let _ = reports.send(TaskReport::Log { level: LogLevel::Info, text });
                 }
                 return;
             }
             Err(why) => {
                 // Only a remark, because no service depends on the page.
                 let finding = Finding::new(about, format!("#@ web: cannot serve the status page: {why}"));
-                let _ = notes.send(TaskReport::Found(Finding { remark: true, ..finding }));
+                let _ = reports.send(TaskReport::Found(Finding { remark: true, ..finding }));
             }
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
 /// The unit of the status page and its configuration.
 #[derive(Debug)]
 pub struct StatusPageUnit {
-    places: Vec<SocketAddr>,
+    addresses: Vec<SocketAddr>,
     run_dir: PathBuf,
     config_dir: PathBuf,
     unit: SystemdUnit,
@@ -93,11 +93,11 @@ pub struct StatusPageUnit {
 
 impl StatusPageUnit {
     /// Takes the addresses and directories from the start-up message.
-    pub fn of(begin: &StartupMessage) -> StatusPageUnit {
+    pub fn of(startup: &StartupMessage) -> StatusPageUnit {
         StatusPageUnit {
-            places: begin.configuration.web.clone(),
-            run_dir: begin.run_dir.clone(),
-            config_dir: begin.configuration.directory.clone(),
+            addresses: startup.configuration.web.clone(),
+            run_dir: startup.run_dir.clone(),
+            config_dir: startup.configuration.directory.clone(),
             unit: SystemdUnit::new(UNIT, SystemdBus::default()),
         }
     }
@@ -107,7 +107,7 @@ impl StatusPageUnit {
     /// # Errors
     /// Fails if the token is missing or the unit cannot be configured or started.
     pub async fn reconcile(&self) -> Result<Option<String>, StatusPageError> {
-        if self.places.is_empty() {
+        if self.addresses.is_empty() {
             if std::fs::remove_file(self.run_dir.join(FILE)).is_err() {
                 return Ok(None);
             }
@@ -122,19 +122,19 @@ impl StatusPageUnit {
                 "#@ web was removed from ha.cf: the status page is no longer served at that address.".to_owned(),
             ));
         }
-        let mut word = Vec::new();
-        if is_open(&self.places) {
+        let mut token = Vec::new();
+        if is_open(&self.addresses) {
             let file = self.config_dir.join(TOKEN_FILE);
-            word = std::fs::read(&file).map_err(|error| StatusPageError::NoToken { file, error })?;
+            token = std::fs::read(&file).map_err(|error| StatusPageError::NoToken { file, error })?;
         }
         if !Path::new("/run/systemd/system").exists() {
             return Err(StatusPageError::NoSystemd);
         }
-        let lines: Vec<String> = self.places.iter().map(SocketAddr::to_string).collect();
-        let said = self
-            .write_file(TOKEN_FILE, &word)
-            .and_then(|word| Ok(self.write_file(FILE, lines.join("\n").as_bytes())? || word));
-        if said.map_err(|error| StatusPageError::Write(self.run_dir.clone(), error))? {
+        let lines: Vec<String> = self.addresses.iter().map(SocketAddr::to_string).collect();
+        let changed = self
+            .write_file(TOKEN_FILE, &token)
+            .and_then(|token| Ok(self.write_file(FILE, lines.join("\n").as_bytes())? || token));
+        if changed.map_err(|error| StatusPageError::Write(self.run_dir.clone(), error))? {
             self.act(AgentAction::Stop).await?;
         }
         self.act(AgentAction::Start).await?;
@@ -155,7 +155,7 @@ impl StatusPageUnit {
     }
 
     async fn act(&self, action: AgentAction) -> Result<(), StatusPageError> {
-        let limits = ActionTimeouts { start: WITHIN, stop: WITHIN, monitor: WITHIN };
+        let limits = ActionTimeouts { start: TIMEOUT, stop: TIMEOUT, monitor: TIMEOUT };
         self.unit.act(action, &limits).await.map(drop).map_err(StatusPageError::Unit)
     }
 }

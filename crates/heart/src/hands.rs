@@ -14,13 +14,13 @@ use systole_types::Generation;
 /// A child with this many unread bytes is considered hung, and is restarted.
 const UNREAD_MAX: usize = 8 << 20;
 /// The restart delay after an early exit, which prevents a tight crash loop.
-const PAUSE_NS: u64 = 1_000_000_000;
+const RESTART_DELAY_NS: u64 = 1_000_000_000;
 /// The polling interval while waiting for a killed child to exit.
 const REAP_NS: u64 = 10_000_000;
 
 /// The child process and the buffers of the bridge.
 pub struct HandsProcess {
-    begin: StartupMessage,
+    startup: StartupMessage,
     child: Option<Child>,
     socket: Option<UnixStream>,
     outgoing: Vec<u8>,
@@ -37,16 +37,16 @@ pub struct HandsProcess {
 
 /// The result of reading from the child.
 pub enum HandsInput {
-    Lines(Vec<ToHeart>),
+    Messages(Vec<ToHeart>),
     /// The child has exited or sent a malformed message.
     Gone,
 }
 
 impl HandsProcess {
     /// Creates the handle without starting the child.
-    pub fn new(begin: StartupMessage) -> HandsProcess {
+    pub fn new(startup: StartupMessage) -> HandsProcess {
         HandsProcess {
-            begin,
+            startup,
             child: None,
             socket: None,
             outgoing: Vec::new(),
@@ -71,14 +71,14 @@ impl HandsProcess {
         self.start_again_at_ns = None;
         if let Err(e) = self.try_start() {
             self.note = Some(format!("An earlier attempt to start the process that runs the resources failed: {e}."));
-            self.start_again_at_ns = Some(now_ns + PAUSE_NS);
+            self.start_again_at_ns = Some(now_ns + RESTART_DELAY_NS);
             return;
         }
-        let begin = ToHands::Begin(Box::new(self.begin.clone()));
-        self.begin.again = true;
+        let startup = ToHands::Begin(Box::new(self.startup.clone()));
+        self.startup.restarted = true;
         self.outgoing.clear();
         self.incoming.clear();
-        self.queue(&begin);
+        self.queue(&startup);
         if let Some(text) = self.note.take() {
             self.log(LogLevel::Error, text);
         }
@@ -106,12 +106,12 @@ impl HandsProcess {
 
     /// Returns the state directory.
     pub fn state_dir(&self) -> &Path {
-        &self.begin.state_dir
+        &self.startup.state_dir
     }
 
     /// Returns true if recording is enabled.
     pub fn is_recording(&self) -> bool {
-        self.begin.record.is_some()
+        self.startup.record.is_some()
     }
 
     /// Returns the socket to poll, if a child is connected.
@@ -135,25 +135,25 @@ impl HandsProcess {
     }
 
     /// Reports a finding, which also survives restarts of the hands process.
-    pub fn found(&mut self, finding: Finding) {
+    pub fn report_finding(&mut self, finding: Finding) {
         self.queue(&ToHands::Found(finding));
     }
 
     /// Queues a message for the next [`HandsProcess::send`], so that all output for one input arrives together. Without a
     /// child the message is dropped; the next child gets the current state instead.
-    pub fn queue(&mut self, line: &ToHands) {
+    pub fn queue(&mut self, message: &ToHands) {
         // Keep the start-up message current for the next child.
-        match line {
-            ToHands::Remember { generation } => self.begin.life.1 = Generation(*generation),
-            ToHands::Keys { read: Ok(protection) } => self.begin.configuration.protection.clone_from(protection),
-            ToHands::Resolved { about } => self.begin.found.retain(|finding| finding.about != *about),
-            ToHands::Found(finding) => self.begin.found.push(finding.clone()),
+        match message {
+            ToHands::PersistGeneration { generation } => self.startup.identity.1 = Generation(*generation),
+            ToHands::Keys { read: Ok(protection) } => self.startup.configuration.protection.clone_from(protection),
+            ToHands::Resolved { about } => self.startup.findings.retain(|finding| finding.about != *about),
+            ToHands::Found(finding) => self.startup.findings.push(finding.clone()),
             _ => {}
         }
         if self.socket.is_none() {
             return;
         }
-        match serde_json::to_vec(line) {
+        match serde_json::to_vec(message) {
             Ok(mut bytes) => {
                 bytes.push(b'\n');
                 self.outgoing.extend_from_slice(&bytes);
@@ -224,7 +224,7 @@ impl HandsProcess {
 
     /// Reads all available messages.
     pub fn receive(&mut self) -> HandsInput {
-        let Some(socket) = &mut self.socket else { return HandsInput::Lines(Vec::new()) };
+        let Some(socket) = &mut self.socket else { return HandsInput::Messages(Vec::new()) };
         let mut chunk = [0_u8; 16 * 1024];
         loop {
             match socket.read(&mut chunk) {
@@ -238,15 +238,15 @@ impl HandsProcess {
                 break;
             }
         }
-        take_lines(&mut self.incoming).map_or(HandsInput::Gone, HandsInput::Lines)
+        take_lines(&mut self.incoming).map_or(HandsInput::Gone, HandsInput::Messages)
     }
 
     /// Disposes of a dead or broken child and schedules the restart.
     pub fn gone(&mut self, now_ns: u64) {
         self.kill();
         self.socket = None;
-        let early = now_ns.saturating_sub(self.started_at_ns) < PAUSE_NS;
-        self.start_again_at_ns = Some(if early { now_ns + PAUSE_NS } else { now_ns });
+        let early = now_ns.saturating_sub(self.started_at_ns) < RESTART_DELAY_NS;
+        self.start_again_at_ns = Some(if early { now_ns + RESTART_DELAY_NS } else { now_ns });
     }
 
     /// Detaches the child, so that it can outlive this process.

@@ -22,7 +22,7 @@ pub struct InterfaceTracker {
     known: BTreeMap<u32, (String, bool)>,
     listing: Option<BackgroundWork<Vec<Interface>, io::Error>>,
     /// True if an event arrived during the listing, which may therefore be out of date.
-    overtaken: bool,
+    listing_is_stale: bool,
 }
 
 impl InterfaceTracker {
@@ -30,10 +30,10 @@ impl InterfaceTracker {
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub fn list(&mut self, bell: &WakeEvent) -> io::Result<()> {
+    pub fn list(&mut self, wake_event: &WakeEvent) -> io::Result<()> {
         let list = || Netlink::open().and_then(|mut netlink| netlink.interfaces());
-        self.overtaken = false;
-        self.listing = Some(BackgroundWork::begin(Some(bell), list)?);
+        self.listing_is_stale = false;
+        self.listing = Some(BackgroundWork::begin(Some(wake_event), list)?);
         Ok(())
     }
 
@@ -41,25 +41,25 @@ impl InterfaceTracker {
     ///
     /// # Errors
     /// Fails if the netlink request failed or cannot be repeated.
-    pub fn listed(&mut self, bell: &WakeEvent) -> io::Result<Vec<InterfaceChange>> {
+    pub fn listed(&mut self, wake_event: &WakeEvent) -> io::Result<Vec<InterfaceChange>> {
         let Some(listed) = self.listing.as_ref().and_then(BackgroundWork::take) else { return Ok(Vec::new()) };
         self.listing = None;
         let listed = listed?;
-        if self.overtaken {
-            self.list(bell)?;
+        if self.listing_is_stale {
+            self.list(wake_event)?;
             return Ok(Vec::new());
         }
-        let left = |index: &&u32| !listed.iter().any(|i| i.index == **index);
-        let left: Vec<u32> = self.known.keys().filter(left).copied().collect();
-        let mut changes: Vec<InterfaceChange> = left.into_iter().flat_map(|index| self.gone(index)).collect();
+        let removed = |index: &&u32| !listed.iter().any(|i| i.index == **index);
+        let removed: Vec<u32> = self.known.keys().filter(removed).copied().collect();
+        let mut changes: Vec<InterfaceChange> = removed.into_iter().flat_map(|index| self.gone(index)).collect();
         changes.extend(listed.into_iter().flat_map(|i| self.changed(i.index, i.name, i.carrier && i.up)));
-        self.overtaken = false;
+        self.listing_is_stale = false;
         Ok(changes)
     }
 
     /// Applies an event for a new or changed interface.
     pub fn changed(&mut self, index: u32, name: String, carrier: bool) -> Vec<InterfaceChange> {
-        self.overtaken = true;
+        self.listing_is_stale = true;
         let before = self.known.insert(index, (name.clone(), carrier)).map(|(name, _)| name);
         let mut changes = Vec::new();
         if before.as_ref() != Some(&name) {
@@ -72,7 +72,7 @@ impl InterfaceTracker {
 
     /// Applies an event for a removed interface.
     pub fn gone(&mut self, index: u32) -> Option<InterfaceChange> {
-        self.overtaken = true;
+        self.listing_is_stale = true;
         self.known.remove(&index).map(|(name, _)| InterfaceChange::Gone(name))
     }
 
@@ -90,13 +90,13 @@ mod tests {
     fn a_name_belongs_to_the_interface_that_has_it_now() {
         let mut links = InterfaceTracker::default();
         let gone = |name: &str| InterfaceChange::Gone(name.into());
-        let come = |name: &str| InterfaceChange::Appeared(name.into());
+        let appeared = |name: &str| InterfaceChange::Appeared(name.into());
         let carrier = |name: &str, is| InterfaceChange::Carrier(name.into(), is);
-        assert_eq!(links.changed(2, "eth0".into(), true), [come("eth0"), carrier("eth0", true)]);
+        assert_eq!(links.changed(2, "eth0".into(), true), [appeared("eth0"), carrier("eth0", true)]);
         assert_eq!(links.changed(2, "eth0".into(), false), [carrier("eth0", false)]);
         assert!(!links.has_carrier("eth0") && links.has_carrier("eth1"));
-        assert_eq!(links.changed(2, "lan0".into(), true), [gone("eth0"), come("lan0"), carrier("lan0", true)]);
-        assert_eq!(links.changed(3, "eth0".into(), true), [come("eth0"), carrier("eth0", true)]);
+        assert_eq!(links.changed(2, "lan0".into(), true), [gone("eth0"), appeared("lan0"), carrier("lan0", true)]);
+        assert_eq!(links.changed(3, "eth0".into(), true), [appeared("eth0"), carrier("eth0", true)]);
         assert_eq!((links.gone(3), links.gone(3)), (Some(gone("eth0")), None));
     }
 }

@@ -50,12 +50,12 @@ pub struct HeartOptions {
     /// The files that the configuration was read from.
     pub accepted: ConfigSources,
     /// Set if the last valid configuration is used as a fallback: the reason and the fix.
-    pub instead: Option<String>,
+    pub fallback_reason: Option<String>,
 }
 
 /// Runs the node until shutdown. Returns 0 after a clean exit, and 1 if it cannot start.
-pub fn run(start: HeartOptions) -> ExitCode {
-    match begin(start) {
+pub fn run(options: HeartOptions) -> ExitCode {
+    match initialise(options) {
         Ok(mut heart) => heart.run(),
         Err(why) => {
             eprintln!("systoled: {why:#}");
@@ -64,48 +64,48 @@ pub fn run(start: HeartOptions) -> ExitCode {
     }
 }
 
-fn begin(start: HeartOptions) -> anyhow::Result<event_loop::Heart> {
-    let lock = running::lock(&start.paths.run_dir)?;
-    let (identity, warning) =
-        identity::load(&start.paths.state_dir).context("cannot generate a node UUID from /dev/urandom")?;
-    let life = new_session_id();
-    let unkept = accepted::save(&start.paths.state_dir, &start.accepted).err();
+fn initialise(options: HeartOptions) -> anyhow::Result<event_loop::Heart> {
+    let lock = running::lock(&options.paths.run_dir)?;
+    let (identity, warnings) =
+        identity::load(&options.paths.state_dir).context("cannot generate a node UUID from /dev/urandom")?;
+    let session_id = new_session_id();
+    let save_error = accepted::save(&options.paths.state_dir, &options.accepted).err();
     let listened = [Signal::Terminate, Signal::Interrupt, Signal::HangUp, Signal::User1, Signal::User2, Signal::Child];
     let signals = SignalPipe::open(&listened).context("cannot install signal handlers")?;
     let begin = StartupMessage {
-        configuration: start.configuration.clone(),
-        state_dir: start.paths.state_dir,
-        run_dir: start.paths.run_dir,
-        config_dir: start.paths.config_dir,
-        life: (identity.uuid, identity.generation),
-        log: start.log,
+        configuration: options.configuration.clone(),
+        state_dir: options.paths.state_dir,
+        run_dir: options.paths.run_dir,
+        config_dir: options.paths.config_dir,
+        identity: (identity.uuid, identity.generation),
+        log: options.log,
         heart_pid: std::process::id(),
-        again: false,
-        record: start.record,
-        accepted: unkept.is_none(),
-        found: Vec::new(),
+        restarted: false,
+        record: options.record,
+        accepted: save_error.is_none(),
+        findings: Vec::new(),
     };
     let mut hands = hands::HandsProcess::new(begin);
     hands.start(systole_sys::wait::monotonic_ns());
     hands.log(LogLevel::Info, format!("Configuration validated. Starting systole {}", systole_protocol::VERSION));
     hands.log(LogLevel::Info, format!("Heartbeat generation: {}", identity.generation.0));
-    if let Some(reason) = start.instead {
-        hands.found(Finding::new(FindingKind::Configuration, reason));
+    if let Some(reason) = options.fallback_reason {
+        hands.report_finding(Finding::new(FindingKind::Configuration, reason));
     }
-    for text in warning.into_iter().chain(unkept.map(|error| error.to_string())) {
+    for text in warnings.into_iter().chain(save_error.map(|error| error.to_string())) {
         hands.log(LogLevel::Warn, text);
     }
-    if let Some(open) = start.configuration.protection.as_ref().and_then(|protection| protection.crc_warning()) {
-        hands.log(LogLevel::Warn, format!("Heartbeats can be forged: {open}."));
+    if let Some(weakness) = options.configuration.protection.as_ref().and_then(|protection| protection.crc_warning()) {
+        hands.log(LogLevel::Warn, format!("Heartbeats can be forged: {weakness}."));
     }
-    if start.configuration.core.nodes.len() > 3 {
+    if options.configuration.core.nodes.len() > 3 {
         let text = "the cluster has more than three nodes, so there is no failover from an unreachable node; list at \
              most three in ha.cf";
-        hands.found(Finding::new(FindingKind::NodeCount, text));
+        hands.report_finding(Finding::new(FindingKind::NodeCount, text));
     }
-    for lacks in become_realtime(&start.configuration) {
-        let text = lacks.to_string();
-        let about = match lacks {
+    for failure in become_realtime(&options.configuration) {
+        let text = failure.to_string();
+        let about = match failure {
             RealtimeError::Memory(_) => FindingKind::LockedMemory,
             RealtimeError::Fifo(..) | RealtimeError::Group => FindingKind::Realtime,
             _ => {
@@ -114,13 +114,17 @@ fn begin(start: HeartOptions) -> anyhow::Result<event_loop::Heart> {
             }
         };
         // Only a remark: heartbeats may be late under load, but nothing has failed yet.
-        hands.found(Finding { remark: true, ..Finding::new(about, text) });
+        hands.report_finding(Finding { remark: true, ..Finding::new(about, text) });
     }
-    let core = &start.configuration.core;
-    let voters: Vec<_> =
-        core.nodes.iter().cloned().chain(WitnessEndpoint::of(&start.configuration).map(|place| place.name)).collect();
-    let session = WireSession::new(start.keys, &core.me, &voters, life);
-    event_loop::Heart::new(start.configuration, session, identity, hands, signals, lock)
+    let core = &options.configuration.core;
+    let voters: Vec<_> = core
+        .nodes
+        .iter()
+        .cloned()
+        .chain(WitnessEndpoint::of(&options.configuration).map(|endpoint| endpoint.name))
+        .collect();
+    let session = WireSession::new(options.keys, &core.me, &voters, session_id);
+    event_loop::Heart::new(options.configuration, session, identity, hands, signals, lock)
 }
 
 /// Applies the real-time settings and returns the failures. The node also runs without them, with less precise timing.

@@ -19,18 +19,18 @@ pub struct Recorder {
     /// The origin for the first header, until that is sent.
     start: Option<RecordingOrigin>,
     /// True if the next entry must begin a new file.
-    afresh: bool,
+    needs_new_file: bool,
     lost: u64,
     bytes: usize,
     /// The serial number of the hands process that received the current header.
-    hands_life: u64,
+    hands_serial_number: u64,
 }
 
 impl Recorder {
     /// Creates a recorder, which does nothing unless `on`.
     pub fn new(on: bool, settings: &ClusterSettings, identity: &NodeIdentity, at: Moment) -> Recorder {
         let origin = || RecordingOrigin::Start { settings: Box::new(settings.clone()), identity: identity.clone(), at };
-        Recorder { on, start: on.then(origin), afresh: true, lost: 0, bytes: 0, hands_life: 0 }
+        Recorder { on, start: on.then(origin), needs_new_file: true, lost: 0, bytes: 0, hands_serial_number: 0 }
     }
 
     /// Begins an entry, before the core handles the input. Returns `None` if the input is not recorded.
@@ -44,15 +44,15 @@ impl Recorder {
         if !self.on {
             return None;
         }
-        let room = if self.afresh { UNREAD_MAX / 2 } else { UNREAD_MAX };
-        if hands.unread().is_none_or(|unread| unread > room) {
-            self.afresh = true;
+        let backlog_limit = if self.needs_new_file { UNREAD_MAX / 2 } else { UNREAD_MAX };
+        if hands.unread().is_none_or(|unread| unread > backlog_limit) {
+            self.needs_new_file = true;
             self.lost += 1;
             self.start = None;
             return None;
         }
-        if self.afresh || self.bytes > SEGMENT_MAX || self.hands_life != hands.serial_number() {
-            self.head(core, hands);
+        if self.needs_new_file || self.bytes > SEGMENT_MAX || self.hands_serial_number != hands.serial_number() {
+            self.send_header(core, hands);
         }
         self.on.then(|| RecordedTurn { at, input: input.clone(), outputs: Vec::with_capacity(2) })
     }
@@ -63,27 +63,27 @@ impl Recorder {
     }
 
     /// Starts a new file after the hands process has dropped `lost` lines.
-    pub fn again(&mut self, lost: u64) {
-        self.afresh = true;
+    pub fn start_new_file(&mut self, lost: u64) {
+        self.needs_new_file = true;
         self.lost += lost;
     }
 
-    fn head(&mut self, core: &Cluster, hands: &mut HandsProcess) {
-        if self.lost > 0 && self.hands_life == hands.serial_number() {
+    fn send_header(&mut self, core: &Cluster, hands: &mut HandsProcess) {
+        if self.lost > 0 && self.hands_serial_number == hands.serial_number() {
             let why = format!("at least {} inputs were lost here; the recording continues in the next file", self.lost);
             self.send(hands, &RecordingEntry::End { why });
         }
-        let again = self.hands_life != 0 && self.hands_life != hands.serial_number();
+        let hands_restarted = self.hands_serial_number != 0 && self.hands_serial_number != hands.serial_number();
         let middle = || {
             // The count is a lower bound, because a previous hands process may have died with unwritten entries.
-            RecordingOrigin::Middle { lost: self.lost.max(u64::from(again)), cluster: Box::new(core.clone()) }
+            RecordingOrigin::Middle { lost: self.lost.max(u64::from(hands_restarted)), cluster: Box::new(core.clone()) }
         };
         let origin = self.start.take().unwrap_or_else(middle);
         let program = systole_protocol::VERSION.to_owned();
-        self.afresh = false;
+        self.needs_new_file = false;
         self.lost = 0;
         self.bytes = 0;
-        self.hands_life = hands.serial_number();
+        self.hands_serial_number = hands.serial_number();
         self.send(
             hands,
             &RecordingEntry::Head(Box::new(RecordingHeader {
@@ -102,14 +102,14 @@ impl Recorder {
                 self.on = false;
                 let finding =
                     Finding::new(FindingKind::Recording, format!("Recording stopped: {why}. The node keeps running."));
-                hands.found(Finding { remark: true, ..finding });
+                hands.report_finding(Finding { remark: true, ..finding });
             }
         }
     }
 }
 
 /// Adds an output to the entry, if one is being recorded.
-pub fn keep(turn: &mut Option<RecordedTurn>, output: &Output) {
+pub fn add_output(turn: &mut Option<RecordedTurn>, output: &Output) {
     if let Some(turn) = turn {
         turn.outputs.push(output.clone());
     }

@@ -23,9 +23,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct WatchdogFeeder {
     /// Each message asks the thread to feed the device once.
-    turns: SyncSender<()>,
+    feed_requests: SyncSender<()>,
     /// Set on a clean shutdown, before `turns` is closed.
-    ends_well: Arc<AtomicBool>,
+    clean_shutdown: Arc<AtomicBool>,
     /// Carries no messages, and disconnects when the thread exits.
     thread: Receiver<()>,
     every_ns: u64,
@@ -37,22 +37,22 @@ impl WatchdogFeeder {
     pub fn open(configuration: &Configuration, hands: &mut HandsProcess) -> Option<WatchdogFeeder> {
         let path = configuration.watchdog.as_ref()?;
         let shown = path.display();
-        let mut warn = |flaw: &WatchdogProblem| {
-            let text = format!("The watchdog {shown} {flaw} ({}).", flaw.advice());
-            let remark = matches!(flaw, WatchdogProblem::NoMagicClose | WatchdogProblem::Pipe);
-            hands.found(Finding { remark, ..Finding::new(FindingKind::Watchdog, text) });
+        let mut warn = |problem: &WatchdogProblem| {
+            let text = format!("The watchdog {shown} {problem} ({}).", problem.advice());
+            let remark = matches!(problem, WatchdogProblem::NoMagicClose | WatchdogProblem::Pipe);
+            hands.report_finding(Finding { remark, ..Finding::new(FindingKind::Watchdog, text) });
         };
         let device = match Device::open(path, timeout(configuration.core.timing.deadtime())) {
             Ok(device) => device,
-            Err(flaw) => {
-                warn(&flaw);
+            Err(problem) => {
+                warn(&problem);
                 return None;
             }
         };
         let seconds = device.timeout().as_secs();
         match inspect(path) {
-            Some(flaw @ (WatchdogProblem::NoWayOut | WatchdogProblem::NoMagicClose | WatchdogProblem::Pipe)) => {
-                warn(&flaw)
+            Some(problem @ (WatchdogProblem::NoWayOut | WatchdogProblem::NoMagicClose | WatchdogProblem::Pipe)) => {
+                warn(&problem)
             }
             _ => {
                 let text = format!("The watchdog {shown} reboots this node if the daemon hangs for {seconds} s.");
@@ -61,32 +61,32 @@ impl WatchdogFeeder {
         }
         let started = WatchdogFeeder::start(device, configuration.realtime, monotonic_ns());
         let unused = |error| Finding::new(FindingKind::Watchdog, format!("The watchdog {shown} is not used: {error}."));
-        started.map_err(|error| hands.found(unused(error))).ok()
+        started.map_err(|error| hands.report_finding(unused(error))).ok()
     }
 
-    fn start(device: Device, punctual: RealtimeConfig, now_ns: u64) -> std::io::Result<WatchdogFeeder> {
+    fn start(device: Device, realtime_config: RealtimeConfig, now_ns: u64) -> std::io::Result<WatchdogFeeder> {
         let every_ns = u64::try_from(device.timeout().as_nanos() / 4).unwrap_or(u64::MAX);
         // With a capacity of one, a slow driver is fed less often and the loop never blocks.
-        let (turns, turned) = sync_channel(1);
-        let (lives, thread) = sync_channel(0);
-        let ends_well = Arc::new(AtomicBool::new(false));
-        let well = Arc::clone(&ends_well);
+        let (feed_requests, requests) = sync_channel(1);
+        let (exit_guard, thread) = sync_channel(0);
+        let clean_shutdown = Arc::new(AtomicBool::new(false));
+        let shutdown_flag = Arc::clone(&clean_shutdown);
         std::thread::Builder::new().name("watchdog".into()).stack_size(64 << 10).spawn(move || {
-            let _lives: SyncSender<()> = lives;
-            if punctual.enabled {
+            let _exit_guard: SyncSender<()> = exit_guard;
+            if realtime_config.enabled {
                 // The main thread has already reported the same failure.
-                let _ = realtime::become_fifo(punctual.priority);
+                let _ = realtime::become_fifo(realtime_config.priority);
             }
-            feed(device, &turned, &well);
+            feed(device, &requests, &shutdown_flag);
         })?;
-        Ok(WatchdogFeeder { turns, ends_well, thread, every_ns, due_ns: now_ns })
+        Ok(WatchdogFeeder { feed_requests, clean_shutdown, thread, every_ns, due_ns: now_ns })
     }
 
     /// Feeds the watchdog if that is due. Called in every iteration of the loop.
-    pub fn turned(&mut self, now_ns: u64) {
+    pub fn feed_if_due(&mut self, now_ns: u64) {
         if now_ns >= self.due_ns {
             // If the channel is full, the driver is blocked and a request is already pending.
-            let _ = self.turns.try_send(());
+            let _ = self.feed_requests.try_send(());
             self.due_ns = now_ns.saturating_add(self.every_ns);
         }
     }
@@ -98,8 +98,8 @@ impl WatchdogFeeder {
 
     /// Disarms the watchdog on a clean shutdown.
     pub fn close(self) {
-        self.ends_well.store(true, Ordering::Release);
-        drop(self.turns);
+        self.clean_shutdown.store(true, Ordering::Release);
+        drop(self.feed_requests);
         let _ = self.thread.recv_timeout(CLOSE_TIMEOUT);
     }
 }
@@ -110,12 +110,12 @@ fn timeout(deadtime: Duration) -> Duration {
     Duration::from_secs(u64::try_from(whole).unwrap_or(u64::MAX)).max(TIMEOUT_MIN)
 }
 
-fn feed(mut device: Device, turned: &Receiver<()>, ends_well: &AtomicBool) {
-    while turned.recv().is_ok() {
+fn feed(mut device: Device, requests: &Receiver<()>, clean_shutdown: &AtomicBool) {
+    while requests.recv().is_ok() {
         // The next write makes up for a failed one. If all fail, the host reboots, as it should.
         let _ = device.feed();
     }
-    if ends_well.load(Ordering::Acquire) {
+    if clean_shutdown.load(Ordering::Acquire) {
         // A driver that cannot be disarmed was reported at start-up.
         let _ = device.close();
     }

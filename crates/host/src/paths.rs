@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 /// The configuration files.
 const FILES: [&str; 3] = ["ha.cf", "haresources", "authkeys"];
 /// Heartbeat's configuration directory, and the alias that Debian's packages and many tutorials use.
-const PLACES: [&str; 2] = ["/etc/ha.d", "/etc/heartbeat"];
+const CONFIG_DIRS: [&str; 2] = ["/etc/ha.d", "/etc/heartbeat"];
 
 /// The default state directory, shared with Heartbeat.
 pub const STATE_DIR: &str = "/var/lib/heartbeat";
@@ -26,19 +26,19 @@ pub struct Paths {
 impl Paths {
     /// Returns the effective configuration directory.
     pub fn config(&self) -> PathBuf {
-        self.config_dir.clone().unwrap_or_else(|| in_force(PLACES.map(Path::new)).to_owned())
+        self.config_dir.clone().unwrap_or_else(|| effective_directory(CONFIG_DIRS.map(Path::new)).to_owned())
     }
 
     /// Returns the ignored files in the other default directory that differ from the effective ones.
     pub fn unread(&self) -> Vec<PathBuf> {
-        if self.config_dir.is_some() { Vec::new() } else { unread(PLACES.map(Path::new)) }
+        if self.config_dir.is_some() { Vec::new() } else { unread(CONFIG_DIRS.map(Path::new)) }
     }
 
     /// Returns an error message if none of the configuration files exists.
     pub fn missing_configuration(&self) -> Option<String> {
-        let place = self.config();
-        let text = format!("no configuration in {}: create ha.cf, haresources and authkeys first", place.display());
-        (!holds(&place)).then_some(text)
+        let directory = self.config();
+        let text = format!("no configuration in {}: create ha.cf, haresources and authkeys first", directory.display());
+        (!has_config_files(&directory)).then_some(text)
     }
 
     /// Returns the path of the control socket.
@@ -47,19 +47,20 @@ impl Paths {
     }
 }
 
-fn holds(place: &Path) -> bool {
-    FILES.iter().any(|name| place.join(name).exists())
+fn has_config_files(directory: &Path) -> bool {
+    FILES.iter().any(|name| directory.join(name).exists())
 }
 
 /// Returns the directory that contains configuration files, preferring the first.
-fn in_force([first, second]: [&Path; 2]) -> &Path {
-    let second_counts = if holds(second) { !holds(first) } else { second.exists() && !first.exists() };
+fn effective_directory([first, second]: [&Path; 2]) -> &Path {
+    let second_counts =
+        if has_config_files(second) { !has_config_files(first) } else { second.exists() && !first.exists() };
     if second_counts { second } else { first }
 }
 
-fn unread(places: [&Path; 2]) -> Vec<PathBuf> {
-    let read = in_force(places);
-    let other = if read == places[0] { places[1] } else { places[0] };
+fn unread(directories: [&Path; 2]) -> Vec<PathBuf> {
+    let read = effective_directory(directories);
+    let other = if read == directories[0] { directories[1] } else { directories[0] };
     // Comparing content also handles one directory being a symlink to the other.
     let differs = |name: &str| match std::fs::read(other.join(name)) {
         Ok(text) => std::fs::read(read.join(name)).map_or(true, |known| known != text),
@@ -79,29 +80,29 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let old = dir.path().join("ha.d");
         let debian = dir.path().join("heartbeat");
-        let places = [old.as_path(), debian.as_path()];
-        assert_eq!(in_force(places), old);
-        assert!(!holds(&old));
+        let directories = [old.as_path(), debian.as_path()];
+        assert_eq!(effective_directory(directories), old);
+        assert!(!has_config_files(&old));
 
         fs::create_dir(&debian).unwrap();
-        assert_eq!(in_force(places), debian);
+        assert_eq!(effective_directory(directories), debian);
         // Another package may create ha.d with only scripts in it.
         fs::create_dir_all(old.join("resource.d")).unwrap();
-        assert_eq!(in_force(places), old);
+        assert_eq!(effective_directory(directories), old);
         fs::write(debian.join("ha.cf"), "node a b\n").unwrap();
-        assert_eq!(in_force(places), debian);
-        assert!(unread(places).is_empty());
+        assert_eq!(effective_directory(directories), debian);
+        assert!(unread(directories).is_empty());
 
         fs::write(old.join("ha.cf"), "node a b\n").unwrap();
-        assert_eq!(in_force(places), old);
-        assert!(unread(places).is_empty(), "the same text is no question");
+        assert_eq!(effective_directory(directories), old);
+        assert!(unread(directories).is_empty(), "the same text is no question");
         fs::write(debian.join("ha.cf"), "node a c\n").unwrap();
         fs::write(debian.join("authkeys"), "auth 1\n").unwrap();
-        assert_eq!(unread(places), [debian.join("ha.cf"), debian.join("authkeys")]);
+        assert_eq!(unread(directories), [debian.join("ha.cf"), debian.join("authkeys")]);
 
         fs::remove_dir_all(&debian).unwrap();
         std::os::unix::fs::symlink("ha.d", &debian).unwrap();
-        assert_eq!(in_force(places), old);
-        assert!(unread(places).is_empty());
+        assert_eq!(effective_directory(directories), old);
+        assert!(unread(directories).is_empty());
     }
 }

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-pub(crate) const LIMIT: Duration = Duration::from_secs(20);
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A network namespace with one interface on the switch.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl LabClient {
     /// # Errors
     /// The command fails.
     pub fn run(&self, command: &str) -> Result<()> {
-        self.namespace.run(&command.split(' ').collect::<Vec<_>>(), LIMIT)?.ok(command).map(drop)
+        self.namespace.run(&command.split(' ').collect::<Vec<_>>(), COMMAND_TIMEOUT)?.ok(command).map(drop)
     }
 
     /// Returns the PID to pass to `nsenter --net --target`.
@@ -88,7 +88,9 @@ impl LabClient {
 
 /// Assigns the address to eth0 and brings the interface up.
 pub(crate) fn interface_up(machine: &Namespace, address: &str) -> Result<()> {
-    machine.run(&["ip", "address", "add", address, "broadcast", "+", "dev", "eth0"], LIMIT)?.ok("ip address add")?;
-    machine.run(&["ip", "link", "set", "eth0", "up"], LIMIT)?.ok("ip link set eth0 up")?;
+    machine
+        .run(&["ip", "address", "add", address, "broadcast", "+", "dev", "eth0"], COMMAND_TIMEOUT)?
+        .ok("ip address add")?;
+    machine.run(&["ip", "link", "set", "eth0", "up"], COMMAND_TIMEOUT)?.ok("ip link set eth0 up")?;
     Ok(())
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// A handle to a lab. The lab is removed when its last handle and machine are dropped.
 #[derive(Debug, Clone)]
 pub struct Lab {
-    room: Arc<LabResources>,
+    resources: Arc<LabResources>,
 }
 
 /// The state shared by all machines of a lab.
@@ -45,30 +45,30 @@ impl Lab {
         let scratch = LabDirectory::new()?;
         std::fs::create_dir(scratch.path().join("logs"))?;
         let switch = LabSwitch::new(stop, &scratch.path().join("logs"))?;
-        Ok(Lab { room: Arc::new(LabResources { switch, stop: stop.clone(), scratch }) })
+        Ok(Lab { resources: Arc::new(LabResources { switch, stop: stop.clone(), scratch }) })
     }
 
     /// Returns the lab's directory. Its `logs` subdirectory has the output of every program.
     pub fn directory(&self) -> &Path {
-        self.room.scratch.path()
+        self.resources.scratch.path()
     }
 
     /// The handle that ends every wait in this lab.
     pub fn stop(&self) -> &StopSignal {
-        &self.room.stop
+        &self.resources.stop
     }
 
     /// Returns the switch's PID, for `nsenter --net --target`.
     pub fn switch_pid(&self) -> u32 {
-        self.room.switch.pid()
+        self.resources.switch.pid()
     }
 
     /// Runs a program in the switch's own network: nft, tc, ip.
     ///
     /// # Errors
     /// The program cannot be started, or times out. A non-zero exit status is not an error.
-    pub fn on_switch(&self, words: &[&str]) -> Result<LabOutput> {
-        self.room.switch.run(words)
+    pub fn on_switch(&self, args: &[&str]) -> Result<LabOutput> {
+        self.resources.switch.run(args)
     }
 
     /// Creates a powered-off machine with a new disk.
@@ -76,7 +76,7 @@ impl Lab {
     /// # Errors
     /// Its disk cannot be made, or the name is taken.
     pub fn machine(&self, machine: MachineSpec) -> Result<LabNode> {
-        LabNode::new(Arc::clone(&self.room), machine)
+        LabNode::new(Arc::clone(&self.resources), machine)
     }
 
     /// A client at `address` (with prefix length).
@@ -84,7 +84,7 @@ impl Lab {
     /// # Errors
     /// The namespaces cannot be made.
     pub fn client(&self, address: &str) -> Result<LabClient> {
-        LabClient::new(&self.room.stop, &self.room.switch, address, &self.directory().join("logs"))
+        LabClient::new(&self.resources.stop, &self.resources.switch, address, &self.directory().join("logs"))
     }
 
     /// Creates an unconnected direct Ethernet cable. A lab can have only one.
@@ -92,7 +92,7 @@ impl Lab {
     /// # Errors
     /// The cable's bridge cannot be created.
     pub fn direct_cable(&self) -> Result<Arc<DirectCable>> {
-        DirectCable::new(Arc::clone(&self.room))
+        DirectCable::new(Arc::clone(&self.resources))
     }
 
     /// Adds a host that is not a cluster member, at `address` (with prefix length).
@@ -100,6 +100,6 @@ impl Lab {
     /// # Errors
     /// The namespaces cannot be made.
     pub fn rogue_host(&self, address: &str) -> Result<RogueHost> {
-        RogueHost::new(&self.room.stop, &self.room.switch, address, &self.directory().join("logs"))
+        RogueHost::new(&self.resources.stop, &self.resources.switch, address, &self.directory().join("logs"))
     }
 }

@@ -28,8 +28,8 @@ impl DaemonNode {
     ///
     /// # Errors
     /// The machine is off, or the program does not start.
-    pub fn launch(&mut self, words: &[&str]) -> Result<()> {
-        self.daemon = Some(self.node.spawn(LOG, words)?);
+    pub fn launch(&mut self, args: &[&str]) -> Result<()> {
+        self.daemon = Some(self.node.spawn(LOG, args)?);
         Ok(())
     }
 
@@ -47,8 +47,8 @@ impl DaemonNode {
     ///
     /// # Errors
     /// As [`LabNode::run`].
-    pub fn command(&self, words: &[&str]) -> Result<LabOutput> {
-        self.node.run(&[&["systole"], words].concat())
+    pub fn command(&self, args: &[&str]) -> Result<LabOutput> {
+        self.node.run(&[&["systole"], args].concat())
     }
 
     /// Returns the output of all daemons that have run on this machine.

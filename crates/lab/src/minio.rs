@@ -17,11 +17,11 @@ pub struct Minio {
 /// The directory into which that program from conda-forge was installed. Skips the calling test if it is missing.
 #[track_caller]
 pub fn require_conda(program: &str) -> PathBuf {
-    let place = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/conda").join(program);
-    if !place.join("bin").join(program).exists() {
+    let prefix = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/conda").join(program);
+    if !prefix.join("bin").join(program).exists() {
         skip(format_args!("{program} from conda-forge is not installed: run scripts/conda-programs.sh"));
     }
-    place
+    prefix
 }
 
 impl Minio {
@@ -68,14 +68,15 @@ impl Minio {
             "--data-raw",
             body,
         ]);
-        let done = curl.args(["-H", "Content-Type: text/plain", &format!("http://127.0.0.1:9000/{path}")]).output()?;
-        anyhow::ensure!(done.status.success(), "{method} {path}: {}", String::from_utf8_lossy(&done.stderr));
-        Ok(String::from_utf8(done.stdout)?)
+        let output =
+            curl.args(["-H", "Content-Type: text/plain", &format!("http://127.0.0.1:9000/{path}")]).output()?;
+        anyhow::ensure!(output.status.success(), "{method} {path}: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(String::from_utf8(output.stdout)?)
     }
 }
 
 impl Drop for Minio {
     fn drop(&mut self) {
-        crate::process::end(&mut self.server);
+        crate::process::kill_and_reap(&mut self.server);
     }
 }

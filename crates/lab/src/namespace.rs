@@ -1,7 +1,7 @@
 //! A set of Linux namespaces that cannot outlive this process. Only one child process keeps them alive; there is no
 //! entry in /run/netns and no mount on the host.
 
-use crate::process::{LabOutput, LabProcess, end, exited, finish, pidfd};
+use crate::process::{LabOutput, LabProcess, exited, finish, kill_and_reap, pidfd};
 use crate::stop::StopSignal;
 use anyhow::{Context, Result, bail};
 use rustix::fd::{AsFd, OwnedFd};
@@ -59,12 +59,12 @@ impl Namespace {
         // Use a separate process group, so that Ctrl-C reaches only the lab, which cleans up in order.
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(file).process_group(0);
         let mut outer = command.spawn().context("cannot start unshare (Debian package util-linux)")?;
-        let ready = first_line(stop, &mut outer).inspect_err(|_| end(&mut outer))?;
+        let ready = first_line(stop, &mut outer).inspect_err(|_| kill_and_reap(&mut outer))?;
         let pid = ready.strip_prefix("ready ").and_then(|pid| pid.trim().parse().ok());
         let Some(pid) = pid else {
-            end(&mut outer);
-            let words = std::fs::read_to_string(log).unwrap_or_default();
-            bail!("cannot set up namespaces (root is required): {}", words.trim());
+            kill_and_reap(&mut outer);
+            let errors = std::fs::read_to_string(log).unwrap_or_default();
+            bail!("cannot set up namespaces (root is required): {}", errors.trim());
         };
         let first = pidfd(pid)?;
         Ok(Namespace { outer, first, pid, enter: kinds, stop: stop.clone() })
@@ -75,9 +75,9 @@ impl Namespace {
         self.pid
     }
 
-    fn command(&self, words: &[&str]) -> Command {
+    fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(find_program("nsenter"));
-        command.arg(format!("--target={}", self.pid)).args(self.enter).arg("--").args(words);
+        command.arg(format!("--target={}", self.pid)).args(self.enter).arg("--").args(args);
         command.env_clear().env("PATH", PATH).env("HOME", "/root").env("LC_ALL", "C.UTF-8");
         command
     }
@@ -86,23 +86,23 @@ impl Namespace {
     ///
     /// # Errors
     /// The program cannot be started, or times out. A non-zero exit status is not an error.
-    pub fn run(&self, words: &[&str], limit: Duration) -> Result<LabOutput> {
+    pub fn run(&self, args: &[&str], limit: Duration) -> Result<LabOutput> {
         // Apply the timeout inside too, because nsenter's child would outlive nsenter.
         let seconds = format!("{}", limit.as_secs().max(1));
-        let all: Vec<&str> = ["timeout", "-k1", &seconds].iter().chain(words).copied().collect();
-        let done = finish(&self.stop, self.command(&all), limit + Duration::from_secs(5))?;
-        if done.code() == Some(124) {
-            bail!("{} timed out after {limit:?}: {}", words.join(" "), done.err.trim());
+        let all: Vec<&str> = ["timeout", "-k1", &seconds].iter().chain(args).copied().collect();
+        let output = finish(&self.stop, self.command(&all), limit + Duration::from_secs(5))?;
+        if output.code() == Some(124) {
+            bail!("{} timed out after {limit:?}: {}", args.join(" "), output.err.trim());
         }
-        Ok(done)
+        Ok(output)
     }
 
     /// Starts a background program in the namespaces. Its output is appended to `log`.
     ///
     /// # Errors
     /// It cannot be started.
-    pub fn spawn(&self, words: &[&str], log: &Path) -> Result<LabProcess> {
-        LabProcess::start(&self.stop, self.command(words), log)
+    pub fn spawn(&self, args: &[&str], log: &Path) -> Result<LabProcess> {
+        LabProcess::start(&self.stop, self.command(args), log)
     }
 
     /// Path of one namespace, by which it can be entered.
@@ -133,7 +133,7 @@ impl Namespace {
         if let Ok(never) = never {
             let _ = exited(&never, &self.outer, Duration::from_secs(10));
         }
-        end(&mut self.outer);
+        kill_and_reap(&mut self.outer);
     }
 }
 
@@ -146,8 +146,8 @@ impl Drop for Namespace {
 /// Resolves a program to its full path. Spawning by name with a custom PATH needs a `fork`, which copies the page
 /// tables of the whole test program; spawning by path does not.
 pub(crate) fn find_program(program: &str) -> PathBuf {
-    let places = PATH.split(':').map(|directory| Path::new(directory).join(program));
-    places.into_iter().find(|path| path.exists()).unwrap_or_else(|| program.into())
+    let candidates = PATH.split(':').map(|directory| Path::new(directory).join(program));
+    candidates.into_iter().find(|path| path.exists()).unwrap_or_else(|| program.into())
 }
 
 /// Moves only the calling thread into a network namespace.

@@ -97,25 +97,25 @@ impl<M> LabPair<M> {
     /// The machines cannot be made, or `equip` fails.
     pub fn new(
         stop: &StopSignal,
-        wiring: &PairOptions<'_>,
+        options: &PairOptions<'_>,
         mut equip: impl FnMut(LabNode) -> Result<M>,
     ) -> Result<LabPair<M>> {
         let lab = Lab::new(stop)?;
         let cable = NullModem::new()?;
         let holders =
-            Arc::new(AddressMonitor::with_extra_addresses(ADDRESS, wiring.watched.clone().unwrap_or_default())?);
+            Arc::new(AddressMonitor::with_extra_addresses(ADDRESS, options.watched.clone().unwrap_or_default())?);
         let mut member = |side: PairSide, serial: &SerialEnd| {
-            let name = side.of(wiring.names).to_owned();
-            let mut program = wiring.program.map(Path::to_owned);
-            if wiring.copied
+            let name = side.of(options.names).to_owned();
+            let mut program = options.program.map(Path::to_owned);
+            if options.copied
                 && let Some(program) = &mut program
             {
                 *program = copy_executables(program, &lab.directory().join(format!("programs-of-{name}")))?;
             }
             let address = format!("{}/24", side.of(NODE_ADDRESSES));
-            let serial = wiring.serial.then(|| serial.clone());
+            let serial = options.serial.then(|| serial.clone());
             let mut node = lab.machine(MachineSpec { name, address, program, serial })?;
-            if wiring.watched.is_some() {
+            if options.watched.is_some() {
                 node.watched_by(&holders)?;
             }
             node.routed_by(CLIENT)?;
@@ -126,14 +126,23 @@ impl<M> LabPair<M> {
         let alpha = member(PairSide::Alpha, first)?;
         let beta = member(PairSide::Beta, second)?;
         let client = lab.client(&format!("{CLIENT}/24"))?;
-        Ok(LabPair { prober: HttpProber::default(), holders, alpha, beta, cable, client, lab, timeout: wiring.timeout })
+        Ok(LabPair {
+            prober: HttpProber::default(),
+            holders,
+            alpha,
+            beta,
+            cable,
+            client,
+            lab,
+            timeout: options.timeout,
+        })
     }
 
     /// Discards earlier responses, and starts requesting the page once per `period`.
     ///
     /// # Errors
     /// The client's network cannot be entered.
-    pub fn browse(&mut self, period: Duration) -> Result<()> {
+    pub fn start_probing(&mut self, period: Duration) -> Result<()> {
         self.prober = self.client.probe_every(ADDRESS, period)?;
         Ok(())
     }
@@ -200,7 +209,9 @@ impl<M: Logs> LabPair<M> {
     /// # Errors
     /// As [`LabPair::until`].
     pub fn first_page(&self, who: &str, from: Instant) -> Result<Instant> {
-        self.until(&format!("a response from {who}"), |pair| Ok(pair.prober.look(|seen| seen.first(from, who))))
+        self.until(&format!("a response from {who}"), |pair| {
+            Ok(pair.prober.query(|timeline| timeline.first(from, who)))
+        })
     }
 }
 

@@ -5,12 +5,12 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How long CPU load is sampled before admitting a test. By then the previous test's load is visible.
-const WATCHED: Duration = Duration::from_millis(400);
+const SAMPLE_TIME: Duration = Duration::from_millis(400);
 /// The CPU usage, in per cent, below which another test is admitted.
-const BUSY: u64 = 75;
+const BUSY_PERCENT: u64 = 75;
 
 /// The maximum number of tests per CPU, regardless of load.
-const EACH: usize = 6;
+const TESTS_PER_CPU: usize = 6;
 
 /// A permit to run lab machines, released on drop. Empty if the thread already held one.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ static SAMPLING: Mutex<()> = Mutex::new(());
 
 thread_local! {
     /// The number of permits that this thread holds. Nested requests do not wait.
-    static MINE: Cell<usize> = const { Cell::new(0) };
+    static HELD_BY_THREAD: Cell<usize> = const { Cell::new(0) };
 }
 
 impl TestPermit {
@@ -54,26 +54,26 @@ impl TestPermit {
     }
 
     fn of(kind: PermitKind) -> TestPermit {
-        if MINE.replace(MINE.get() + 1) > 0 {
+        if HELD_BY_THREAD.replace(HELD_BY_THREAD.get() + 1) > 0 {
             return TestPermit(None);
         }
-        let mut books = books();
-        books.waiting[kind as usize] += 1;
-        while !books.let_in(kind) {
-            books = CHANGED.wait(books).unwrap_or_else(PoisonError::into_inner);
+        let mut counts = lock_counts();
+        counts.waiting[kind as usize] += 1;
+        while !counts.admits(kind) {
+            counts = CHANGED.wait(counts).unwrap_or_else(PoisonError::into_inner);
         }
-        drop(books);
+        drop(counts);
         // Hold the lock until this test is counted as running.
-        let _door = (kind == PermitKind::Shared).then(wait_for_processors);
-        let mut books = self::books();
-        books.waiting[kind as usize] -= 1;
-        books.running[kind as usize] += 1;
+        let _sampling = (kind == PermitKind::Shared).then(wait_for_processors);
+        let mut counts = self::lock_counts();
+        counts.waiting[kind as usize] -= 1;
+        counts.running[kind as usize] += 1;
         TestPermit(Some(kind))
     }
 }
 
 impl PermitCounts {
-    fn let_in(&self, kind: PermitKind) -> bool {
+    fn admits(&self, kind: PermitKind) -> bool {
         let shared = self.running[PermitKind::Shared as usize] + self.waiting[PermitKind::Shared as usize];
         self.running[PermitKind::Alone as usize] == 0 && (kind == PermitKind::Shared || shared == 0)
     }
@@ -81,15 +81,15 @@ impl PermitCounts {
 
 impl Drop for TestPermit {
     fn drop(&mut self) {
-        MINE.set(MINE.get().saturating_sub(1));
+        HELD_BY_THREAD.set(HELD_BY_THREAD.get().saturating_sub(1));
         if let Some(kind) = self.0 {
-            books().running[kind as usize] -= 1;
+            lock_counts().running[kind as usize] -= 1;
             CHANGED.notify_all();
         }
     }
 }
 
-fn books() -> MutexGuard<'static, PermitCounts> {
+fn lock_counts() -> MutexGuard<'static, PermitCounts> {
     COUNTS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -98,11 +98,11 @@ fn processors() -> usize {
 }
 
 fn wait_for_processors() -> MutexGuard<'static, ()> {
-    let door = SAMPLING.lock().unwrap_or_else(PoisonError::into_inner);
+    let sampling = SAMPLING.lock().unwrap_or_else(PoisonError::into_inner);
     loop {
-        let running = books().running[PermitKind::Shared as usize];
-        if running < processors() || busy_during(WATCHED) < BUSY && running < processors() * EACH {
-            return door;
+        let running = lock_counts().running[PermitKind::Shared as usize];
+        if running < processors() || busy_during(SAMPLE_TIME) < BUSY_PERCENT && running < processors() * TESTS_PER_CPU {
+            return sampling;
         }
     }
 }
@@ -126,7 +126,7 @@ fn read_times() -> (u64, u64) {
 /// Parses the line `cpu user nice system idle iowait irq softirq steal`.
 fn times(line: &str) -> (u64, u64) {
     let numbers: Vec<u64> = line.split_whitespace().skip(1).take(8).filter_map(|word| word.parse().ok()).collect();
-    let free = [1, 3, 4].iter().filter_map(|place| numbers.get(*place)).sum::<u64>();
+    let free = [1, 3, 4].iter().filter_map(|column| numbers.get(*column)).sum::<u64>();
     let all = numbers.iter().sum::<u64>();
     (all, all - free)
 }
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exclusive_turn_overlaps_no_other_and_every_test_gets_its_turn() {
+    fn an_exclusive_permit_overlaps_no_other_and_no_test_starves() {
         static INSIDE: [AtomicUsize; 2] = [const { AtomicUsize::new(0) }; 2];
         let beside =
             || [PermitKind::Shared, PermitKind::Alone].map(|kind| INSIDE[kind as usize].load(Ordering::SeqCst));
@@ -151,7 +151,7 @@ mod tests {
             for number in 0..16 {
                 scope.spawn(move || {
                     let kind = [PermitKind::Shared, PermitKind::Alone][number % 2];
-                    let _turn = TestPermit::of(kind);
+                    let _permit = TestPermit::of(kind);
                     // A test that holds a permit gets a second one, even while another test waits to run alone.
                     let _second = TestPermit::take();
                     INSIDE[kind as usize].fetch_add(1, Ordering::SeqCst);

@@ -37,12 +37,12 @@ impl LabOutput {
 /// Runs `command` to completion, with `limit` as the timeout.
 pub(crate) fn finish(stop: &StopSignal, mut command: Command, limit: Duration) -> Result<LabOutput> {
     // Use memory files instead of pipes, so that a daemon which inherits the descriptor cannot block the read.
-    let mut out = memory()?;
-    let mut err = memory()?;
+    let mut out = memory_file()?;
+    let mut err = memory_file()?;
     command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(err.try_clone()?).process_group(0);
     let mut child = command.spawn().with_context(|| format!("cannot start {}", describe(&command)))?;
-    if !exited(stop, &child, limit).inspect_err(|_| end(&mut child))? {
-        end(&mut child);
+    if !exited(stop, &child, limit).inspect_err(|_| kill_and_reap(&mut child))? {
+        kill_and_reap(&mut child);
         bail!("{} timed out after {limit:?}", describe(&command));
     }
     let status = child.wait()?;
@@ -60,7 +60,7 @@ pub fn last_lines(text: &str, count: usize) -> String {
     text.lines().skip(text.lines().count().saturating_sub(count)).collect::<Vec<_>>().join("\n")
 }
 
-fn memory() -> Result<File> {
+fn memory_file() -> Result<File> {
     Ok(File::from(rustix::fs::memfd_create("output", rustix::fs::MemfdFlags::CLOEXEC)?))
 }
 
@@ -72,8 +72,8 @@ fn text(file: &mut File) -> Result<String> {
 }
 
 fn describe(command: &Command) -> String {
-    let words: Vec<_> = command.get_args().map(|a| a.to_string_lossy().into_owned()).collect();
-    format!("{} {}", command.get_program().to_string_lossy(), words.join(" "))
+    let args: Vec<_> = command.get_args().map(|a| a.to_string_lossy().into_owned()).collect();
+    format!("{} {}", command.get_program().to_string_lossy(), args.join(" "))
 }
 
 /// Waits for `child` to exit, without reaping it.
@@ -86,7 +86,7 @@ pub(crate) fn pidfd(pid: u32) -> Result<OwnedFd> {
     Ok(pidfd_open(pid, PidfdFlags::empty())?)
 }
 
-pub(crate) fn end(child: &mut Child) {
+pub(crate) fn kill_and_reap(child: &mut Child) {
     // Both calls fail only if the child has already exited.
     let _ = child.kill();
     let _ = child.wait();
@@ -118,7 +118,7 @@ impl LabProcess {
                 Ok(LabProcess { outer, inner, inner_pid, stop: stop.clone(), log: log.to_owned() })
             }
             Err(error) => {
-                end(&mut outer);
+                kill_and_reap(&mut outer);
                 Err(error).with_context(|| format!("{} did not start, see {}", describe(&command), log.display()))
             }
         }
@@ -166,7 +166,7 @@ impl LabProcess {
 impl Drop for LabProcess {
     fn drop(&mut self) {
         let _ = pidfd_send_signal(&self.inner, Signal::KILL);
-        end(&mut self.outer);
+        kill_and_reap(&mut self.outer);
     }
 }
 

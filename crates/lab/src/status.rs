@@ -120,8 +120,8 @@ impl StatusJson {
     pub fn of(node: &LabNode) -> Result<StatusJson> {
         // Hide the configuration: released versions would simulate the protection level, which loads the host under
         // measurement.
-        let done = node.run(&["systole", "--config-dir", "/nowhere", "status", "--json"])?;
-        StatusJson::read(&serde_json::from_str(&done.out).unwrap_or_default())
+        let output = node.run(&["systole", "--config-dir", "/nowhere", "status", "--json"])?;
+        StatusJson::read(&serde_json::from_str(&output.out).unwrap_or_default())
     }
 
     /// Parses the JSON output of `systole status`.
@@ -147,7 +147,7 @@ impl StatusJson {
 
     /// Returns the peer's power state, as reported by a link.
     pub fn power(&self) -> Option<&str> {
-        self.media.iter().find_map(|medium| medium.power.as_deref())
+        self.media.iter().find_map(|link| link.power.as_deref())
     }
 
     /// All nodes are active on all links, no group is moving, and warm services are ready.

@@ -12,14 +12,14 @@ fn main() -> Result<()> {
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
     let program = match std::env::args_os().nth(1) {
         Some(program) => PathBuf::from(program),
-        None => built(&target)?,
+        None => build_program(&target)?,
     };
-    let said = Command::new(&program).arg("definitions").output();
-    let said = said.with_context(|| format!("cannot start {}", program.display()))?;
-    if !said.status.success() {
-        bail!("{} definitions: {}", program.display(), String::from_utf8_lossy(&said.stderr));
+    let output = Command::new(&program).arg("definitions").output();
+    let output = output.with_context(|| format!("cannot start {}", program.display()))?;
+    if !output.status.success() {
+        bail!("{} definitions: {}", program.display(), String::from_utf8_lossy(&output.stderr));
     }
-    let program = CliDefinitions::read(&said.stdout)?;
+    let program = CliDefinitions::read(&output.stdout)?;
     let page = root.join(PAGE);
     let before = std::fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;
     let after = regenerate_tables(&before, &program)?;
@@ -33,7 +33,7 @@ fn main() -> Result<()> {
 }
 
 /// Builds the debug executable and returns its path.
-fn built(target: &Path) -> Result<PathBuf> {
+fn build_program(target: &Path) -> Result<PathBuf> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     if !cargo.args(["build", "--locked", "--quiet", "--package", "systole"]).status()?.success() {
         bail!("cannot build systole");

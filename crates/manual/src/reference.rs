@@ -20,7 +20,7 @@ pub fn regenerate_tables(text: &str, program: &CliDefinitions) -> Result<String>
         ("ha.cf", directives(|effect| matches!(effect, DirectiveSupport::Works(_)))),
         (
             "ha.cf-without-effect",
-            directives(|effect| matches!(effect, DirectiveSupport::Needless(_) | DirectiveSupport::Missing(_))),
+            directives(|effect| matches!(effect, DirectiveSupport::Ignored(_) | DirectiveSupport::Missing(_))),
         ),
         ("ha.cf-refused", directives(|effect| matches!(effect, DirectiveSupport::Refused(_)))),
         ("ha.cf-words", extensions(&[ExtensionPlace::HaCf, ExtensionPlace::Services])),
@@ -172,7 +172,7 @@ fn directives(wanted: impl Fn(DirectiveSupport) -> bool) -> String {
 
 fn extensions(places: &[ExtensionPlace]) -> String {
     let mut text = String::from("| line | meaning |\n| --- | --- |\n");
-    for word in EXTENSIONS.iter().filter(|word| places.contains(&word.place)) {
+    for word in EXTENSIONS.iter().filter(|word| places.contains(&word.scope)) {
         let values =
             if word.values.is_empty() { String::new() } else { format!(". Values: {}", word.values.join(", ")) };
         row(&mut text, &[&format!("`{}`", word.example), &format!("{}{values}", word.text)]);

@@ -26,14 +26,16 @@ pub enum ToHands {
     #[serde(rename = "errand")]
     GroupRequest(GroupRequest),
     /// Probe a node's own addresses for `span_ms` to see whether its host is up. The response is `NetworkResponse::HostChecked`.
-    Examine {
+    #[serde(rename = "examine")]
+    CheckHost {
         node: NodeName,
         addresses: Vec<IpAddr>,
         span_ms: u64,
     },
     /// Keep probing the neighbours on these interfaces until the next such message. Each round yields a
     /// `NetworkResponse::Outside`.
-    LookOutside {
+    #[serde(rename = "look_outside")]
+    ProbeNeighbours {
         interfaces: Vec<String>,
         /// Addresses of the cluster's own nodes.
         nodes: Vec<IpAddr>,
@@ -57,13 +59,15 @@ pub enum ToHands {
     /// Request a write grant from the witness store. The response is `NetworkResponse::Grant`.
     #[serde(rename = "right")]
     WriteGrant {
-        copy: GroupId,
+        #[serde(rename = "copy")]
+        group: GroupId,
         number: u64,
     },
     /// Fence a node, or only query its power state. The response is `NetworkResponse::Fenced`.
     Fence {
         node: NodeName,
-        shoot: bool,
+        #[serde(rename = "shoot")]
+        power_off: bool,
     },
     /// An event for the log and the history. `at_ms` is Unix time in milliseconds.
     #[serde(rename = "tell")]
@@ -94,11 +98,13 @@ pub enum ToHands {
         answer: ClusterResponse,
     },
     /// Persist the generation.
-    Remember {
+    #[serde(rename = "remember")]
+    PersistGeneration {
         generation: u64,
     },
     /// Persist a peer's sequence number and the groups that it failed to stop (state file `peers`).
-    RememberPeer {
+    #[serde(rename = "remember_peer")]
+    PersistPeer {
         node: NodeName,
         generation: Generation,
         sequence: Sequence,
@@ -106,20 +112,26 @@ pub enum ToHands {
         unstopped: BTreeSet<GroupId>,
     },
     /// Add to a peer's heartbeat gap statistics (state file `silences`). The response is [`Input::Gaps`].
-    RememberGaps {
+    #[serde(rename = "remember_gaps")]
+    PersistGaps {
         node: NodeName,
         observed: ObservedGaps,
     },
     /// Persist the maintenance state (state file `maintenance`).
-    RememberPause {
-        pause: MaintenanceRecord,
+    #[serde(rename = "remember_pause")]
+    PersistMaintenance {
+        #[serde(rename = "pause")]
+        maintenance: MaintenanceRecord,
     },
     /// Persist the quorum rule (state file `rule`). The response is [`Input::RuleWritten`].
-    RememberRule(QuorumRecord),
+    #[serde(rename = "remember_rule")]
+    PersistRule(QuorumRecord),
     /// Persist the write grants (state file `rights`). The response is [`Input::GrantsWritten`].
-    RememberRights(Vec<(GroupId, GrantRecord)>),
+    #[serde(rename = "remember_rights")]
+    PersistGrants(Vec<(GroupId, GrantRecord)>),
     /// Save the groups' uptimes and downtimes for the next daemon (`periods` in the run directory).
-    RememberPeriods(SavedPeriods),
+    #[serde(rename = "remember_periods")]
+    PersistPeriods(SavedPeriods),
     /// The goodbye to send to the peers if the heart process crashes, once all resources are stopped. Replaces the
     /// previous one, and may be empty.
     #[serde(rename = "last_words")]
@@ -127,7 +139,8 @@ pub enum ToHands {
         messages: Vec<Message>,
         /// The random session id of encrypted frames. Every frame contains it, so it is not secret.
         #[serde(default)]
-        life: u64,
+        #[serde(rename = "life")]
+        session_id: u64,
     },
     /// A message from a peer's hands process: `AskLines` or `Lines`.
     Lines {
@@ -139,7 +152,8 @@ pub enum ToHands {
         read: Result<Option<KeySummary>, String>,
     },
     /// A liveness check. A process that does not respond in time is considered hung.
-    Hello,
+    #[serde(rename = "hello")]
+    LivenessCheck,
     /// The heart process is exiting cleanly. The hands process exits after flushing all earlier messages.
     End,
 }
@@ -151,12 +165,13 @@ pub enum GroupRequest {
     Do(Job),
     /// Renew the addresses of these groups for one address lifetime from `since_ns`, the monotonic time of the last
     /// heartbeat. The kernel removes an address that is not renewed.
-    Keep {
+    #[serde(rename = "keep")]
+    RenewAddresses {
         groups: Vec<GroupId>,
         since_ns: u64,
     },
     /// Keep these groups and their addresses up for `lifetime_s` from `since_ns`, even if the heart process crashes.
-    /// Precedes each `Keep` during maintenance. An empty list ends maintenance.
+    /// Precedes each `RenewAddresses` during maintenance. An empty list ends maintenance.
     Maintain {
         groups: Vec<GroupId>,
         since_ns: u64,
@@ -197,11 +212,13 @@ pub struct StartupMessage {
     pub config_dir: Option<std::path::PathBuf>,
     pub log: LogTarget,
     /// The UUID and current generation of this node, to be persisted.
-    pub life: (Uuid, Generation),
+    #[serde(rename = "life")]
+    pub identity: (Uuid, Generation),
     /// The pid of the heart process, for log lines.
     pub heart_pid: u32,
     /// True if only the hands process was restarted.
-    pub again: bool,
+    #[serde(rename = "again")]
+    pub restarted: bool,
     /// The directory for recordings. `None` disables recording.
     #[serde(default)]
     pub record: Option<std::path::PathBuf>,
@@ -210,7 +227,8 @@ pub struct StartupMessage {
     pub accepted: bool,
     /// The open findings of the heart process.
     #[serde(default)]
-    pub found: Vec<Finding>,
+    #[serde(rename = "found")]
+    pub findings: Vec<Finding>,
 }
 
 /// The prefix of a recording entry, which a closing brace ends. Entries bypass [`ToHands`], so that the hands process
@@ -254,13 +272,15 @@ pub enum ToHeart {
     /// The node's own addresses on this interface have changed.
     Readdressed { interface: String },
     /// A response to `End`: the hands process stays with the groups under maintenance, so do not wait for it to exit.
-    Stays,
+    #[serde(rename = "stays")]
+    Detached,
     /// Relay `AskLines` or `Lines` to a peer's hands process.
     Lines { to: NodeName, body: MessageBody },
     /// Reload authkeys. The response is `Keys`. No key crosses this socket.
     ReadKeys,
-    /// The answer to `Hello`.
-    Here,
+    /// The answer to `LivenessCheck`.
+    #[serde(rename = "here")]
+    Alive,
     /// `lost` lines of the recording could not be written; begin a new file.
     RecordAgain { lost: u64 },
 }
@@ -270,10 +290,10 @@ pub enum ToHeart {
 pub fn take_lines(incoming: &mut Vec<u8>) -> Option<Vec<ToHeart>> {
     let whole = incoming.iter().rposition(|b| *b == b'\n').map_or(0, |last| last + 1);
     let lines = incoming.get(..whole).unwrap_or_default().split_inclusive(|b| *b == b'\n');
-    let said = lines.map(|line| serde_json::from_slice(line).ok()).collect();
+    let messages = lines.map(|line| serde_json::from_slice(line).ok()).collect();
     // Drain once: draining line by line would block the heart process for seconds on a full buffer of short lines.
     incoming.drain(..whole);
-    if incoming.len() > LINE_MAX { None } else { said }
+    if incoming.len() > LINE_MAX { None } else { messages }
 }
 
 /// A log level, as in Heartbeat.

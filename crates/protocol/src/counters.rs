@@ -29,7 +29,7 @@ pub enum TakeoverCause {
 
 impl TakeoverCause {
     /// Returns the value of the metric label.
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             TakeoverCause::Asked => "asked",
             TakeoverCause::Silence => "silence",
@@ -62,8 +62,8 @@ const LIMITS: [u64; 10] = [50, 100, 250, 500, 1000, 2500, 5000, 10_000, 30_000, 
 
 impl DurationHistogram {
     fn add(&mut self, ms: u64) {
-        let place = LIMITS.iter().position(|limit| ms <= *limit).unwrap_or(LIMITS.len());
-        if let Some(count) = self.counts.get_mut(place) {
+        let bucket = LIMITS.iter().position(|limit| ms <= *limit).unwrap_or(LIMITS.len());
+        if let Some(count) = self.counts.get_mut(bucket) {
             *count += 1;
         }
         self.sum_ms = self.sum_ms.saturating_add(ms);
@@ -77,7 +77,7 @@ impl DurationHistogram {
 
 impl GroupCounters {
     /// Counts a takeover that completed at `now_ns`.
-    pub fn taken(&mut self, record: &DecisionRecord, now_ns: u64) {
+    pub fn count_takeover(&mut self, record: &DecisionRecord, now_ns: u64) {
         *self.takeovers.entry(TakeoverCause::of(record)).or_default() += 1;
         if let Some(first) = record.stages.iter().map(|stage| stage.at_ns).min() {
             self.took.add(now_ns.saturating_sub(first) / 1_000_000);

@@ -21,8 +21,8 @@ impl GroupDecisions {
     /// Removes the arguments from resource names, because they may be secret.
     pub fn hide_arguments(&mut self) {
         let stages = self.records.iter_mut().flat_map(|record| &mut record.stages);
-        let words = stages.filter_map(|stage| stage.of.as_mut());
-        for of in words.filter(|of| of.parse::<std::net::IpAddr>().is_err()) {
+        let resources = stages.filter_map(|stage| stage.of.as_mut());
+        for of in resources.filter(|of| of.parse::<std::net::IpAddr>().is_err()) {
             of.truncate(of.find("::").unwrap_or(of.len()));
         }
     }

@@ -11,7 +11,7 @@ use systole_types::GroupId;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FindingDetail {
     AddressConflict(AddressConflict),
-    Fixed(PermanentAddress),
+    PermanentAddress(PermanentAddress),
     Route(LostRoute),
     Service(ServiceFinding),
 }
@@ -82,12 +82,12 @@ pub enum ServiceState {
 
 impl FindingDetail {
     /// Returns the finding's key, whether it is only a remark, and its message.
-    pub(super) fn words(&self) -> (FindingKey, bool, String) {
+    pub(super) fn describe(&self) -> (FindingKey, bool, String) {
         match self {
             FindingDetail::AddressConflict(conflicting) => {
                 (FindingKind::AddressConflict.of(&conflicting.by), false, conflicting.sentence())
             }
-            FindingDetail::Fixed(PermanentAddress { address, interface, why }) => {
+            FindingDetail::PermanentAddress(PermanentAddress { address, interface, why }) => {
                 let text = format!(
                     "{address} on {interface} does not expire, because the kernel rejected its lifetime \
                      ({why}); if this daemon hangs or is killed, the address stays here, and only the peer's \
@@ -97,7 +97,7 @@ impl FindingDetail {
             }
             FindingDetail::Route(lost) => (FindingKind::Route.of(&lost.route), false, lost.to_string()),
             FindingDetail::Service(ServiceFinding { service, state, .. }) => {
-                let (remark, text) = state.words(service);
+                let (remark, text) = state.describe(service);
                 (FindingKind::Service.of(service), remark, text)
             }
         }
@@ -129,7 +129,7 @@ impl AddressConflict {
 
 impl ServiceState {
     /// Returns whether the state is only a remark, and its message. A slow or unmonitored service may be intended.
-    fn words(&self, name: &str) -> (bool, String) {
+    fn describe(&self, name: &str) -> (bool, String) {
         let under_way = |how: &str, for_ms: u64, unasked: bool| {
             let more = if unasked { ", but Systole did not request that; check the service's log" } else { "" };
             (!unasked, format!("{name} has been {how} for {} s{more}", for_ms / 1000))

@@ -44,7 +44,7 @@ impl Finding {
 
 impl From<FindingDetail> for Finding {
     fn from(detail: FindingDetail) -> Finding {
-        let (about, remark, text) = detail.words();
+        let (about, remark, text) = detail.describe();
         Finding { about, text, group: None, remark, not_ready: false, detail: Some(Box::new(detail)) }
     }
 }
@@ -85,7 +85,7 @@ impl From<NodeFindings> for FindingsByKind {
         for mut finding in found.findings {
             match finding.detail.take().map(|detail| *detail) {
                 Some(FindingDetail::AddressConflict(conflicting)) => all.address_conflicts.push(conflicting),
-                Some(FindingDetail::Fixed(fixed)) => all.fixed.push(fixed),
+                Some(FindingDetail::PermanentAddress(fixed)) => all.fixed.push(fixed),
                 Some(FindingDetail::Route(route)) => all.routes.push(route),
                 Some(FindingDetail::Service(service)) => all.services.push(service),
                 None => all.findings.push(finding),
@@ -102,7 +102,7 @@ impl From<FindingsByKind> for NodeFindings {
         let network = conflicts
             .into_iter()
             .map(FindingDetail::AddressConflict)
-            .chain(fixed.into_iter().map(FindingDetail::Fixed));
+            .chain(fixed.into_iter().map(FindingDetail::PermanentAddress));
         let network = network.chain(routes.into_iter().map(FindingDetail::Route)).map(Finding::from);
         let services = services.into_iter().map(FindingDetail::Service).map(Finding::from);
         NodeFindings { findings: network.chain(findings).chain(services).collect() }

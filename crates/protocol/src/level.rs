@@ -68,10 +68,10 @@ pub struct LevelFaults {
 impl ProtectionLevel {
     /// The level that the configuration allows, and what the faults leave of it. `None` for a configuration without links.
     pub fn of(safeguards: &Safeguards, faults: LevelFaults) -> Option<ProtectionLevel> {
-        let whole = level(safeguards, &SafeguardEvidence::default())?;
+        let configured = level(safeguards, &SafeguardEvidence::default())?;
         // If all links have failed there is no level, and `status` already reports the links.
         let current = if faults == LevelFaults::default() { None } else { level(safeguards, &faults.evidence()) };
-        let same_limit = current.as_ref().is_none_or(|current| current.limit == whole.limit);
+        let same_limit = current.as_ref().is_none_or(|current| current.limit == configured.limit);
         let now = current.map(|now| CurrentLevel {
             level: now.number(),
             means: text::means(now.number()).to_owned(),
@@ -79,12 +79,16 @@ impl ProtectionLevel {
             faults,
         });
         let derived = LevelDetail {
-            level: whole.number(),
-            means: text::means(whole.number()).to_owned(),
-            missing: text::because(&whole.limit) + &whole.raise.as_ref().map(would_help).unwrap_or_default(),
+            level: configured.number(),
+            means: text::means(configured.number()).to_owned(),
+            missing: text::because(&configured.limit) + &configured.raise.as_ref().map(would_help).unwrap_or_default(),
             now,
         };
-        Some(ProtectionLevel { number: derived.in_force(), text: line(&derived, same_limit), detail: Some(derived) })
+        Some(ProtectionLevel {
+            number: derived.in_force(),
+            text: describe(&derived, same_limit),
+            detail: Some(derived),
+        })
     }
 }
 
@@ -96,10 +100,10 @@ fn would_help(LevelUpgrade { link, expire, level }: &LevelUpgrade) -> String {
 }
 
 /// Describes the level, starting with the current one. `same_limit` is true if the faults add no new risk.
-fn line(derived: &LevelDetail, same_limit: bool) -> String {
+fn describe(derived: &LevelDetail, same_limit: bool) -> String {
     let LevelDetail { level, means, missing, now } = derived;
     let headline = derived.headline();
-    let lack = |level: u8, missing: &str| match level {
+    let why_not_higher = |level: u8, missing: &str| match level {
         4 => String::new(),
         _ => format!("\n  why not level {}: {}", level + 1, clean(missing, 1000)),
     };
@@ -108,15 +112,15 @@ fn line(derived: &LevelDetail, same_limit: bool) -> String {
         Some(now) if now.level < *level => {
             let text = format!("Protection level {} of 4, because {}: {}", now.level, now.faults.because(), now.means);
             let fixed = format!("\n  once that is fixed: level {level}, {means} {more}");
-            text + &lack(now.level, &now.missing) + &fixed
+            text + &why_not_higher(now.level, &now.missing) + &fixed
         }
         // Another safeguard keeps the level from dropping.
         Some(now) => {
             let worse = if same_limit { "" } else { &format!(", but {}", clean(&now.missing, 1000)) };
             let text = format!("{headline}\n  still level {level} although {}", now.faults.because());
-            text + worse + &lack(*level, missing) + " " + more
+            text + worse + &why_not_higher(*level, missing) + " " + more
         }
-        None => format!("{headline}{} {more}", lack(*level, missing)),
+        None => format!("{headline}{} {more}", why_not_higher(*level, missing)),
     }
 }
 
@@ -135,12 +139,12 @@ impl LevelDetail {
 /// Returns the failed links to a peer. If all are silent the peer may be down, so only links that failed while it was
 /// still reachable count.
 fn failed_links(peer: &NodeStatus) -> impl Iterator<Item = &LinkName> {
-    let is_heard = peer.links.iter().any(|link| link.up);
+    let is_reachable = peer.links.iter().any(|link| link.up);
     let long_before =
         peer.last_beat_ms.zip(peer.silence.as_ref()).map(|(age, silence)| age.saturating_add(silence.verdict_ms));
     let failed_earlier =
         move |link: &LinkStatus| long_before.is_some_and(|limit| link.last_beat_ms.is_none_or(|age| age > limit));
-    peer.links.iter().filter(move |link| !link.up && (is_heard || failed_earlier(link))).map(|link| &link.link)
+    peer.links.iter().filter(move |link| !link.up && (is_reachable || failed_earlier(link))).map(|link| &link.link)
 }
 
 impl LevelFaults {
@@ -149,10 +153,10 @@ impl LevelFaults {
         let peers = status.nodes.iter().filter(|node| !node.me);
         let silent: Vec<&LinkName> = peers.flat_map(failed_links).collect();
         let mut without: Vec<LinkName> = Vec::new();
-        for medium in status.media.iter().filter(|medium| !medium.open || silent.contains(&&medium.link)) {
+        for link in status.media.iter().filter(|link| !link.open || silent.contains(&&link.link)) {
             // Several `ucast` lines can share an interface.
-            if !without.contains(&medium.link) {
-                without.push(medium.link.clone());
+            if !without.contains(&link.link) {
+                without.push(link.link.clone());
             }
         }
         let fixed = found.by_kind().fixed.iter().map(|fixed| fixed.address).collect();
@@ -180,12 +184,19 @@ impl LevelFaults {
     pub fn because(&self) -> String {
         let links: Vec<&str> = self.without.iter().map(|link| link.0.as_ref()).collect();
         let fixed: Vec<String> = self.fixed.iter().map(IpAddr::to_string).collect();
-        let lame = (!links.is_empty()).then(|| format!("{} does not work", links.join(", ")));
-        let stays = (!fixed.is_empty()).then(|| format!("{} does not expire", fixed.join(", ")));
-        let mute = self.unwitnessed.then(|| "the quorum does not work".to_owned());
+        let broken_links = (!links.is_empty()).then(|| format!("{} does not work", links.join(", ")));
+        let permanent = (!fixed.is_empty()).then(|| format!("{} does not expire", fixed.join(", ")));
+        let no_quorum = self.unwitnessed.then(|| "the quorum does not work".to_owned());
         let untested =
             self.fence_untested.then(|| "a fence has not passed `systole fence test`, or does not answer".to_owned());
         let replica = self.replica_not_ready.then(|| "a replica is not ready".to_owned());
-        lame.into_iter().chain(stays).chain(mute).chain(untested).chain(replica).collect::<Vec<_>>().join(" and ")
+        broken_links
+            .into_iter()
+            .chain(permanent)
+            .chain(no_quorum)
+            .chain(untested)
+            .chain(replica)
+            .collect::<Vec<_>>()
+            .join(" and ")
     }
 }

@@ -73,7 +73,8 @@ pub enum HandsRequest {
     /// Fetch the history of all nodes.
     History,
     /// Send a test notification to all recipients.
-    Notices,
+    #[serde(rename = "notices")]
+    TestNotification,
     /// Reload authkeys.
     Keys,
     /// The state of the service probe.
@@ -151,12 +152,12 @@ pub struct ControlResponse {
 }
 
 /// Resolves a user's name for a group to its key. A key or an unknown name is returned unchanged.
-pub fn resolve_group(word: &str, keys: &[&str], called: &BTreeMap<String, String>) -> String {
-    if keys.contains(&word) {
-        return word.to_owned();
+pub fn resolve_group(name: &str, keys: &[&str], aliases: &BTreeMap<String, String>) -> String {
+    if keys.contains(&name) {
+        return name.to_owned();
     }
-    let known = called.get(word).or_else(|| called.get(&word.to_lowercase()));
-    known.map_or_else(|| word.to_owned(), String::clone)
+    let known = aliases.get(name).or_else(|| aliases.get(&name.to_lowercase()));
+    known.map_or_else(|| name.to_owned(), String::clone)
 }
 
 impl ControlResponse {
@@ -215,9 +216,9 @@ pub enum NodeHistory {
 
 impl NodeHistory {
     /// Wraps a history that was received at local time `at_ms`.
-    pub fn of(story: HistoryExcerpt, at_ms: u64) -> NodeHistory {
+    pub fn of(excerpt: HistoryExcerpt, at_ms: u64) -> NodeHistory {
         let ms = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
-        NodeHistory::Received { ahead_ms: ms(story.now_ms).saturating_sub(ms(at_ms)), entries: story.entries }
+        NodeHistory::Received { ahead_ms: ms(excerpt.now_ms).saturating_sub(ms(at_ms)), entries: excerpt.entries }
     }
 }
 

@@ -61,8 +61,8 @@ impl DataDirectory {
     }
 
     /// Returns the file that stores a marker.
-    pub fn mark_path(&self, mark: DataMarker) -> PathBuf {
-        self.sibling(match mark {
+    pub fn marker_path(&self, marker: DataMarker) -> PathBuf {
+        self.sibling(match marker {
             DataMarker::Incomplete => "half",
             DataMarker::Rewound => "rewound",
             DataMarker::Origin => "origin",
@@ -72,18 +72,21 @@ impl DataDirectory {
     }
 
     /// Whether the marker's file exists.
-    pub fn has(&self, mark: DataMarker) -> bool {
-        self.mark_path(mark).is_file()
+    pub fn has(&self, marker: DataMarker) -> bool {
+        self.marker_path(marker).is_file()
     }
 
     /// Creates the marker durably.
-    pub fn set(&self, mark: DataMarker) -> Result<()> {
-        files::touch(&self.mark_path(mark))
+    pub fn set(&self, marker: DataMarker) -> Result<()> {
+        files::touch(&self.marker_path(marker))
     }
 
     /// Removes those of the markers that are set.
-    pub fn clear(&self, marks: &[DataMarker]) -> Result<()> {
-        marks.iter().filter(|mark| self.has(**mark)).try_for_each(|mark| files::remove(&self.mark_path(*mark)))
+    pub fn clear(&self, markers: &[DataMarker]) -> Result<()> {
+        markers
+            .iter()
+            .filter(|marker| self.has(**marker))
+            .try_for_each(|marker| files::remove(&self.marker_path(*marker)))
     }
 
     /// Returns an unused sibling named `DATA.KIND-DATE-TIME`.

@@ -17,7 +17,7 @@ pub struct DriftingClock {
     /// The drift in parts per billion.
     pub error: i64,
     /// The total time for which the clock was frozen, in its own nanoseconds.
-    pub stood: u64,
+    pub frozen_ns: u64,
 }
 
 impl DriftingClock {
@@ -27,7 +27,7 @@ impl DriftingClock {
         let seconds = (world / BILLION) as i64;
         let rest = (world % BILLION) as i64;
         let ahead = seconds * self.error + rest * self.error / BILLION as i64;
-        Moment((self.offset + world.saturating_add_signed(ahead)).saturating_sub(self.stood))
+        Moment((self.offset + world.saturating_add_signed(ahead)).saturating_sub(self.frozen_ns))
     }
 
     /// Converts a duration from world time to this clock.
@@ -38,7 +38,7 @@ impl DriftingClock {
 
     /// Returns the first world time at which the clock shows `moment`.
     pub fn reaches(&self, moment: Moment) -> u64 {
-        let span = (moment.0 + self.stood).saturating_sub(self.offset);
+        let span = (moment.0 + self.frozen_ns).saturating_sub(self.offset);
         if self.error == 0 {
             return span;
         }

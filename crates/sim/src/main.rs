@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use systole_sim::hunt::{HuntOptions, HuntUpdate, hunt, line};
+use systole_sim::hunt::{HuntOptions, HuntUpdate, hunt, progress_line};
 use systole_sim::scope::{FailedCase, ScopeSituation, explore};
 
 const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless|--host-probe|--data|--ready|--outage]
@@ -32,13 +32,13 @@ const KINDS: [(&str, Run); 5] = [
 ];
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    match words.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    match args.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         ["replay", file] => return systole_recording::main(file.as_ref(), env!("CARGO_PKG_VERSION")),
         ["record", seed, node, dir] => return systole_sim::run::recorder::main(seed, node, dir.as_ref()),
         _ => {}
     }
-    let Some((command, options)) = words.split_first() else {
+    let Some((command, options)) = args.split_first() else {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
     };
@@ -63,8 +63,8 @@ fn main() -> ExitCode {
     let options: Vec<&str> = options.iter().map(String::as_str).filter(|o| !is_flag(o)).collect();
     let values = match numbers(&options, known) {
         Ok(values) => values,
-        Err(words) => {
-            eprintln!("systole-sim: invalid option: {}\n{USAGE}", words.join(" "));
+        Err(args) => {
+            eprintln!("systole-sim: invalid option: {}\n{USAGE}", args.join(" "));
             return ExitCode::from(2);
         }
     };
@@ -176,14 +176,14 @@ fn shorten(seed: u64) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn search(which: &HuntOptions) -> ExitCode {
-    let bag = hunt(which, |news| match news {
-        HuntUpdate::Progress(bag, taken) => eprintln!("{}", line(bag, taken)),
+fn search(options: &HuntOptions) -> ExitCode {
+    let results = hunt(options, |update| match update {
+        HuntUpdate::Progress(results, taken) => eprintln!("{}", progress_line(results, taken)),
         HuntUpdate::Failed(seed, violation) => println!("seed {seed}: {violation}"),
     });
-    println!("faults: {}", bag.injected);
-    println!("{}", bag.totals);
-    let Some((seed, _)) = bag.failed.first_key_value() else { return ExitCode::SUCCESS };
+    println!("faults: {}", results.injected);
+    println!("{}", results.totals);
+    let Some((seed, _)) = results.failed.first_key_value() else { return ExitCode::SUCCESS };
     println!("to see it: systole-sim run --seed {seed} --verbose; shortened: systole-sim shrink --seed {seed}");
     ExitCode::FAILURE
 }

@@ -14,7 +14,7 @@ const AT_LEAST: usize = 250;
 #[test]
 fn every_scenario_comes_out_as_expected_and_breaks_no_rule() {
     let bless = blesses();
-    let mut complaints = String::new();
+    let mut failures = String::new();
     for dir in &scenarios() {
         let name = dir.file_name().unwrap().to_string_lossy();
         match check(dir, bless) {
@@ -23,11 +23,11 @@ fn every_scenario_comes_out_as_expected_and_breaks_no_rule() {
             Err(why) => {
                 // Print at once, because `cargo xtask mutants` stops at the first failure.
                 println!("scenario {name} ... FAILED");
-                writeln!(complaints, "\n== {name} ==\n{why}").unwrap();
+                writeln!(failures, "\n== {name} ==\n{why}").unwrap();
             }
         }
     }
-    assert!(complaints.is_empty(), "{complaints}\nIf these changes are intended, run `make bless`.");
+    assert!(failures.is_empty(), "{failures}\nIf these changes are intended, run `make bless`.");
 }
 
 #[test]
@@ -48,21 +48,21 @@ fn timelines_are_independent_of_the_seed_without_random_faults() {
     if blesses() {
         return;
     }
-    let mut complaints = String::new();
+    let mut failures = String::new();
     for dir in scenarios() {
         let text = fs::read_to_string(dir.join("story.txt")).unwrap();
         if text.lines().any(|line| !line.starts_with('#') && chance.iter().any(|word| line.contains(word))) {
             continue;
         }
         let mut scenario = SimScenario::read(&dir).unwrap();
-        scenario.story.dice += 1000;
+        scenario.story.seed += 1000;
         let expected = fs::read_to_string(dir.join("expected.txt")).unwrap();
-        let told = scenario.play().told;
-        if told != expected {
-            writeln!(complaints, "\n== {} ==\n{}", dir.display(), difference(&expected, &told)).unwrap();
+        let timeline = scenario.play().timeline;
+        if timeline != expected {
+            writeln!(failures, "\n== {} ==\n{}", dir.display(), difference(&expected, &timeline)).unwrap();
         }
     }
-    assert!(complaints.is_empty(), "{complaints}");
+    assert!(failures.is_empty(), "{failures}");
 }
 
 /// Is this run rewriting expected.txt?
@@ -89,26 +89,26 @@ fn check(dir: &Path, bless: bool) -> Result<Option<&'static str>, String> {
     let broken = played.violation.as_ref().map(|v| format!("{:?}", v.invariant));
     let path = dir.join("expected.txt");
     let expected = fs::read_to_string(&path).unwrap_or_default();
-    if bless && expected != played.told {
-        fs::write(&path, &played.told).map_err(|e| e.to_string())?;
+    if bless && expected != played.timeline {
+        fs::write(&path, &played.timeline).map_err(|e| e.to_string())?;
     }
     match (&broken, &scenario.story.breaks) {
         (None, None) => {}
         (Some(broken), Some(allowed)) if broken == allowed => {}
-        (Some(_), _) => return Err(format!("oracle: {}\n{}", played.violation.unwrap(), played.told)),
+        (Some(_), _) => return Err(format!("oracle: {}\n{}", played.violation.unwrap(), played.timeline)),
         (None, Some(rule)) => return Err(format!("the story says that it breaks {rule}, and it does not")),
     }
-    match expected == played.told {
+    match expected == played.timeline {
         true => Ok(None),
         false if bless => Ok(Some("written")),
-        false => Err(difference(&expected, &played.told)),
+        false => Err(difference(&expected, &played.timeline)),
     }
 }
 
 /// Returns a line-by-line diff with full context.
-fn difference(expected: &str, came: &str) -> String {
+fn difference(expected: &str, actual: &str) -> String {
     let old: Vec<&str> = expected.lines().collect();
-    let new: Vec<&str> = came.lines().collect();
+    let new: Vec<&str> = actual.lines().collect();
     // The lengths of the longest common subsequences of all suffixes.
     let mut common = vec![vec![0; new.len() + 1]; old.len() + 1];
     for (i, left) in old.iter().enumerate().rev() {

@@ -40,21 +40,21 @@ impl NamespaceHost {
     /// Starts a thread that runs jobs in a network namespace of its own.
     pub fn start() -> NamespaceHost {
         let (jobs, todo) = channel::<Job>();
-        let (tell, told) = channel();
+        let (sender, receiver) = channel();
         std::thread::spawn(move || {
             in_private_network(move || {
-                tell.send(rustix::thread::gettid().as_raw_nonzero().get().cast_unsigned()).unwrap();
+                sender.send(rustix::thread::gettid().as_raw_nonzero().get().cast_unsigned()).unwrap();
                 todo.into_iter().for_each(|job| job());
             });
         });
-        NamespaceHost { jobs, thread: told.recv().expect("the second machine did not start") }
+        NamespaceHost { jobs, thread: receiver.recv().expect("the second machine did not start") }
     }
 
     /// Runs `job` on this host and returns its result. Sockets that it opens belong to the host's namespace.
     pub fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
-        let (tell, told) = channel();
-        self.jobs.send(Box::new(move || tell.send(job()).unwrap())).unwrap();
-        told.recv().expect("a job on the second machine failed; its reason stands above")
+        let (sender, receiver) = channel();
+        self.jobs.send(Box::new(move || sender.send(job()).unwrap())).unwrap();
+        receiver.recv().expect("a job on the second machine failed; its reason stands above")
     }
 }
 

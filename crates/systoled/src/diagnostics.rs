@@ -5,11 +5,11 @@ use systole_config::{Diagnostic, Severity};
 
 /// Renders a diagnostic without colours.
 pub fn render(diagnostic: &Diagnostic) -> String {
-    rendered(diagnostic, &Renderer::plain())
+    render_with(diagnostic, &Renderer::plain())
 }
 
 /// Renders a diagnostic in the style of `renderer`.
-pub fn rendered(diagnostic: &Diagnostic, renderer: &Renderer) -> String {
+pub fn render_with(diagnostic: &Diagnostic, renderer: &Renderer) -> String {
     let level = match diagnostic.severity {
         Severity::Error => Level::ERROR,
         Severity::Warning => Level::WARNING,

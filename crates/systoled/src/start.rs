@@ -56,8 +56,8 @@ pub fn command() -> clap::Command {
 
 /// Parses the command line of `systoled` and runs the daemon.
 pub fn main() -> ExitCode {
-    let called = Systoled::parse();
-    run(&called.daemon, &called.paths.into())
+    let arguments = Systoled::parse();
+    run(&arguments.daemon, &arguments.paths.into())
 }
 
 /// Runs a node or a witness, as the configuration requires, until it is stopped.
@@ -68,21 +68,21 @@ pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
     if let Some(code) = skip_unconfigured_boot(paths) {
         return code;
     }
-    let LoadOutcome { found, files } = config_files::load(paths);
-    for diagnostic in found.iter().filter(|d| d.severity >= Severity::Warning) {
+    let LoadOutcome { diagnostics, files } = config_files::load(paths);
+    for diagnostic in diagnostics.iter().filter(|d| d.severity >= Severity::Warning) {
         eprintln!("{}", crate::diagnostics::render(diagnostic));
     }
-    let LoadedConfig { configuration, keys, sources, instead } = match files {
+    let LoadedConfig { configuration, keys, sources, fallback_reason } = match files {
         Ok(files) => files,
         Err(why) => {
             eprintln!("systoled: not started: {why}");
             return ExitCode::from(BAD_CONFIGURATION);
         }
     };
-    if let Some(instead) = &instead {
+    if let Some(fallback_reason) = &fallback_reason {
         // `systemctl start` succeeds silently, so log at emergency level, which journald sends to every terminal.
         let level = if std::env::var_os("JOURNAL_STREAM").is_some() { "<0>" } else { "" };
-        eprintln!("{level}systoled: {instead}");
+        eprintln!("{level}systoled: {fallback_reason}");
     }
     // Load the module before the process becomes real-time and may no longer fork.
     if configuration.watchdog.as_deref().and_then(watchdog::inspect) == Some(watchdog::WatchdogProblem::Missing) {
@@ -101,7 +101,7 @@ pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
         log,
         record,
         accepted: sources,
-        instead,
+        fallback_reason,
     })
 }
 

@@ -15,7 +15,8 @@ pub struct ReplicaSettings {
     /// A digest of the replica's entry in haresources, so that the term survives a change of the group's key.
     pub id: GroupId,
     /// `alone=yes`: without a witness or fence device, take the grant when the peer times out.
-    pub risk: bool,
+    #[serde(rename = "risk")]
+    pub grant_on_timeout: bool,
     /// Whether the replica script reports [`ReplicaFacts`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reports: bool,
@@ -83,14 +84,16 @@ pub enum GrantRequest {
 pub struct GrantRecord {
     #[serde(rename = "line")]
     pub term: GrantTerm,
-    pub asks: GrantRequest,
+    #[serde(rename = "asks")]
+    pub request: GrantRequest,
     /// Whether the local data may contain commits that the peer lacks, and must be set aside before a rejoin.
     pub aside: bool,
 }
 
 impl GrantRecord {
     /// The record of a node that has nothing on disk.
-    pub const UNKNOWN: GrantRecord = GrantRecord { term: GrantTerm::UNKNOWN, asks: GrantRequest::Nobody, aside: false };
+    pub const UNKNOWN: GrantRecord =
+        GrantRecord { term: GrantTerm::UNKNOWN, request: GrantRequest::Nobody, aside: false };
 }
 
 /// The grant records, keyed by [`ReplicaSettings::id`].
@@ -104,7 +107,8 @@ pub struct GrantAnnouncement {
     pub replica: GroupId,
     #[serde(rename = "line")]
     pub term: GrantTerm,
-    pub asks: GrantRequest,
+    #[serde(rename = "asks")]
+    pub request: GrantRequest,
     /// Whether the sender knows that its peer has every committed write.
     #[serde(rename = "complete")]
     pub in_sync: bool,
@@ -171,7 +175,8 @@ pub enum SyncState {
 pub struct ReplicaObservation {
     pub serial: u64,
     /// Whether this node is the primary.
-    pub writes: bool,
+    #[serde(rename = "writes")]
+    pub is_primary: bool,
     /// The sync state, or an error message for the operator.
     pub fit: Result<SyncState, String>,
     #[serde(default, skip_serializing_if = "ReplicaFacts::is_empty")]

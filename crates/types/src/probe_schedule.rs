@@ -174,30 +174,30 @@ mod tests {
 
     /// Probes a living machine for `span`. `passes` says whether a ping at that time is answered. Returns the time of the last ping.
     fn last_ping(span: Duration, mut passes: impl FnMut(Duration) -> bool) -> (Duration, HostProbeSchedule) {
-        let mut pulser = HostProbeSchedule::default();
+        let mut schedule = HostProbeSchedule::default();
         let mut now = Duration::ZERO;
         let mut last = Duration::ZERO;
         while now < span {
-            last = if pulser.wants_ping() { now } else { last };
-            let echo = (pulser.wants_ping() && passes(now)).then_some(HostProbeProtocol::Icmp);
-            let waited = if echo.is_some() { Duration::ZERO } else { pulser.timeout() };
-            pulser.note(echo.or(pulser.wants_arp().then_some(HostProbeProtocol::Arp)));
-            now += waited.max(pulser.pause());
+            last = if schedule.wants_ping() { now } else { last };
+            let echo = (schedule.wants_ping() && passes(now)).then_some(HostProbeProtocol::Icmp);
+            let waited = if echo.is_some() { Duration::ZERO } else { schedule.timeout() };
+            schedule.note(echo.or(schedule.wants_arp().then_some(HostProbeProtocol::Arp)));
+            now += waited.max(schedule.pause());
         }
-        (last, pulser)
+        (last, schedule)
     }
 
     #[test]
     fn a_rate_limit_ends_the_pings_for_good() {
         for interval in [210, 250, 333, 500, 1000, 6000].map(Duration::from_millis) {
             let mut next = Duration::ZERO;
-            let (last, pulser) = last_ping(Duration::from_secs(60), |now| {
+            let (last, schedule) = last_ping(Duration::from_secs(60), |now| {
                 let passes = now >= next;
                 next = if passes { now + interval } else { next };
                 passes
             });
             assert!(last < interval + Duration::from_secs(1), "one ping in {interval:?}: pinged until {last:?}");
-            assert_eq!(pulser.protocol, Some(HostProbeProtocol::Arp));
+            assert_eq!(schedule.protocol, Some(HostProbeProtocol::Arp));
         }
     }
 

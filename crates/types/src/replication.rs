@@ -61,7 +61,8 @@ pub struct ReplicaFacts {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ReplicaReport {
     /// [`ReplicaSettings::id`](crate::grant::ReplicaSettings::id).
-    pub copy: GroupId,
+    #[serde(rename = "copy")]
+    pub replica: GroupId,
     /// The sender's replica has been promoted, even if the rest of its group is still starting.
     pub primary: bool,
     /// `None` until its script has answered.

@@ -152,7 +152,7 @@ pub struct NodeIndex(pub u8);
 impl NodeIndex {
     /// The index of `node` among `nodes`.
     pub fn of(node: &NodeName, nodes: &[NodeName]) -> NodeIndex {
-        NodeIndex(nodes.iter().filter(|other| *other < node).fold(0, |seat, _| seat.saturating_add(1)))
+        NodeIndex(nodes.iter().filter(|other| *other < node).fold(0, |index, _| index.saturating_add(1)))
     }
 
     /// Returns this node's bit in a set of nodes, or 0 if the index is too large.
@@ -165,13 +165,16 @@ impl NodeIndex {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Vote {
     /// The sender's [`QuorumSettings::digest`].
-    pub third: u32,
+    #[serde(rename = "third")]
+    pub quorum_digest: u32,
     /// The sender's rule number; see [`QuorumRule::of`].
     pub number: u64,
     /// Whether the sender can use the witness.
-    pub reaches: bool,
+    #[serde(rename = "reaches")]
+    pub reaches_witness: bool,
     /// Whether the sender wants an immediate reply to this heartbeat.
-    pub asks: bool,
+    #[serde(rename = "asks")]
+    pub wants_reply: bool,
     /// A bit mask, indexed by [`NodeIndex`], of the nodes whose heartbeats are overdue at the sender.
     pub misses: u8,
     /// Whether another node reports that the sender's heartbeats are overdue.
@@ -226,8 +229,8 @@ pub struct ChallengeResponse {
 
 impl Vote {
     /// Whether the node is among those that the sender reports as missing.
-    pub fn misses(&self, seat: NodeIndex) -> bool {
-        self.misses & seat.bit() != 0
+    pub fn misses(&self, index: NodeIndex) -> bool {
+        self.misses & index.bit() != 0
     }
 }
 

@@ -37,20 +37,20 @@ fn encode(remarks: &ObserverRemarks) -> String {
     let mut out = String::from("v=");
     push_free_text(&mut out, &remarks.version);
     let keys = remarks.keys.iter().flat_map(|keys| [('k', Some(keys.signs)), ('n', keys.next)]);
-    for (word, KeyId { index, mark }) in keys.filter_map(|(word, key)| Some((word, key?))) {
-        let _ = write!(out, " {word}={index:x}/{mark:08x}");
+    for (item, KeyId { index, mark }) in keys.filter_map(|(item, key)| Some((item, key?))) {
+        let _ = write!(out, " {item}={index:x}/{mark:08x}");
     }
     for (GroupId(group), UptimePeriod { on, for_ms, exact }) in &remarks.periods {
-        let word = if on.is_some() { 'r' } else { 'd' };
+        let item = if on.is_some() { 'r' } else { 'd' };
         let longer = if *exact { "" } else { "+" };
-        let _ = write!(out, " {word}={group:08x}/{for_ms:x}{longer}");
+        let _ = write!(out, " {item}={group:08x}/{for_ms:x}{longer}");
     }
     out
 }
 
 fn decode(text: &str, sender: &NodeName) -> Option<ObserverRemarks> {
-    let period = |word: &str| {
-        let (on, value) = match word.split_once('=')? {
+    let period = |item: &str| {
+        let (on, value) = match item.split_once('=')? {
             ("r", value) => (Some(sender.clone()), value),
             ("d", value) => (None, value),
             _ => return None,
@@ -60,13 +60,13 @@ fn decode(text: &str, sender: &NodeName) -> Option<ObserverRemarks> {
         Some((GroupId(eight_digits(group)?), UptimePeriod { on, for_ms: hex(age)?, exact }))
     };
     let key = |prefix: &str| {
-        let (index, mark) = text.split(' ').find_map(|word| word.strip_prefix(prefix))?.split_once('/')?;
+        let (index, mark) = text.split(' ').find_map(|item| item.strip_prefix(prefix))?.split_once('/')?;
         Some(KeyId { index: hex(index)?.try_into().ok()?, mark: eight_digits(mark)? })
     };
     let keys = key("k=").map(|signs| KeyUse { signs, next: key("n=") });
-    let mut words = text.split(' ');
-    let version = free_text(words.next()?.strip_prefix("v=")?)?;
-    Some(ObserverRemarks { version, keys, periods: words.filter_map(period).take(PERIODS_MAX).collect() })
+    let mut items = text.split(' ');
+    let version = free_text(items.next()?.strip_prefix("v=")?)?;
+    Some(ObserverRemarks { version, keys, periods: items.filter_map(period).take(PERIODS_MAX).collect() })
 }
 
 #[cfg(test)]

@@ -98,17 +98,17 @@ fn prefix(text: &str, ip: IpAddr) -> Result<u8, AddressError> {
     }
     let mask: Ipv4Addr = text.parse().map_err(|_| wrong())?;
     let ones = mask.to_bits().leading_ones();
-    let solid = mask.to_bits().count_ones() == ones && ones > 0 && ip.is_ipv4();
-    if solid { u8::try_from(ones).map_err(|_| wrong()) } else { Err(wrong()) }
+    let is_contiguous = mask.to_bits().count_ones() == ones && ones > 0 && ip.is_ipv4();
+    if is_contiguous { u8::try_from(ones).map_err(|_| wrong()) } else { Err(wrong()) }
 }
 
 /// Splits `eth0`, `eth0:0`, `eth0:` or `:0` into an interface and a label.
-fn interface(text: &str, behind_mask: bool) -> Result<(Option<String>, Option<String>), AddressError> {
+fn interface(text: &str, after_mask: bool) -> Result<(Option<String>, Option<String>), AddressError> {
     let (name, label) = text.split_once(':').unwrap_or((text, ""));
     let unlikely = |part: &str| !part.bytes().all(|b| b.is_ascii_graphic());
     if unlikely(label) || !(is_interface_name(name) || name.is_empty() && !label.is_empty()) {
         let text = text.to_owned();
-        return Err(if behind_mask { AddressError::Interface(text) } else { AddressError::Mask(text) });
+        return Err(if after_mask { AddressError::Interface(text) } else { AddressError::Mask(text) });
     }
     Ok((Some(name.to_owned()).filter(|name| !name.is_empty()), (!label.is_empty()).then(|| text.to_owned())))
 }

@@ -27,7 +27,7 @@ impl AuthkeysParser<'_> {
     /// Parses a `#@` line. An unknown setting is an error after `#@`, and a note after `#@?`.
     pub(super) fn extension(&mut self, line: &ExtensionLine) {
         let sign = &line.marker;
-        let maybe = line.optional;
+        let optional = line.optional;
         let found = line.words();
         let texts: Vec<&str> = found.iter().map(|word| word.text.as_str()).collect();
         let named = |n| Some((number(n)?, sign.start..found.last().map_or(sign.end, |word| word.span.end)));
@@ -46,7 +46,7 @@ impl AuthkeysParser<'_> {
                 let message = "`#@ accept` takes one key number (0 to 15)";
                 (Severity::Error, "bad-accept", message, "for example: #@ accept 1")
             }
-            [_, ..] if maybe => {
+            [_, ..] if optional => {
                 let message = "unknown setting after `#@?`";
                 (Severity::Note, "extension-skipped", message, "ignored, because `#@?` marks it as optional")
             }
@@ -59,7 +59,7 @@ impl AuthkeysParser<'_> {
                 (Severity::Error, "unknown-extension", "unknown setting after `#@`", label)
             }
         };
-        line.parse(self.found, |found| found.push(at(self.page, severity, code, sign, message).label(label)));
+        line.parse(self.found, |found| found.push(at(self.source, severity, code, sign, message).label(label)));
     }
 
     /// Rejects `#@` in the middle of a line: Heartbeat would silently skip it, and a reader would overlook it.

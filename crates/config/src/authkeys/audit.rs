@@ -40,29 +40,29 @@ pub(super) struct Keyring<'a> {
 }
 
 /// Runs all checks. The signing key must be among the keys.
-pub(super) fn audit_keys(page: SourceText<'_>, ring: &Keyring<'_>, found: &mut Vec<Diagnostic>) {
-    let Some((signs, _)) = ring.keys.iter().find(|(key, _)| key.index == ring.active) else { return };
+pub(super) fn audit_keys(source: SourceText<'_>, ring: &Keyring<'_>, found: &mut Vec<Diagnostic>) {
+    let Some((signing, _)) = ring.keys.iter().find(|(key, _)| key.index == ring.active) else { return };
     for (key, span) in ring.keys {
-        if key.method.is_weaker_than(signs.method) {
+        if key.method.is_weaker_than(signing.method) {
             let accepted = ring.accept.iter().any(|(index, _)| *index == key.index);
             found.push(if accepted {
-                weaker_accepted(page, key, signs, span)
+                weaker_accepted(source, key, signing, span)
             } else {
-                weaker_refused(page, key, signs, span)
+                weaker_refused(source, key, signing, span)
             });
         } else if key.method == AuthMethod::Crc {
-            found.push(crc(page, ring, key, span));
+            found.push(crc(source, ring, key, span));
         }
     }
-    found.extend(ring.next.map(|(index, span)| next(page, ring, *index, span)));
+    found.extend(ring.next.map(|(index, span)| next(source, ring, *index, span)));
     for (index, span) in ring.accept {
-        found.extend(accept(page, ring, signs, *index, span));
+        found.extend(accept(source, ring, signing, *index, span));
     }
-    secrets(page, ring.keys, found);
+    secrets(source, ring.keys, found);
 }
 
 /// Builds the warning for a crc key when the signing key is crc too.
-fn crc(page: SourceText<'_>, ring: &Keyring<'_>, key: &AuthKey, span: &Range<usize>) -> Diagnostic {
+fn crc(source: SourceText<'_>, ring: &Keyring<'_>, key: &AuthKey, span: &Range<usize>) -> Diagnostic {
     let message = "crc provides no authentication: any host on this network can move or stop your services";
     let active = key.index == ring.active;
     let label = if active {
@@ -70,7 +70,7 @@ fn crc(page: SourceText<'_>, ring: &Keyring<'_>, key: &AuthKey, span: &Range<usi
     } else {
         "this key is accepted even though it is not the signing key"
     };
-    let diagnostic = at(page, Severity::Warning, "crc", span, message).label(label);
+    let diagnostic = at(source, Severity::Warning, "crc", span, message).label(label);
     if !active {
         return diagnostic.note("remove this line");
     }
@@ -81,34 +81,34 @@ fn crc(page: SourceText<'_>, ring: &Keyring<'_>, key: &AuthKey, span: &Range<usi
         .suggest(format!("{} sealed KEY", key.index))
 }
 
-fn weaker_accepted(page: SourceText<'_>, key: &AuthKey, signs: &AuthKey, span: &Range<usize>) -> Diagnostic {
+fn weaker_accepted(source: SourceText<'_>, key: &AuthKey, signing: &AuthKey, span: &Range<usize>) -> Diagnostic {
     let (code, who) = match key.method {
         AuthMethod::Crc => ("crc-accepted", "any host on this network"),
         _ => ("open-key-accepted", "anyone with the weaker key"),
     };
     let message = format!(
         "key {} ({}) is accepted in addition to key {} ({}): {who} can still move or stop your services",
-        key.index, key.method, signs.index, signs.method
+        key.index, key.method, signing.index, signing.method
     );
-    at(page, Severity::Warning, code, span, message).label(format!("allowed by `#@ accept {}`", key.index)).note(
+    at(source, Severity::Warning, code, span, message).label(format!("allowed by `#@ accept {}`", key.index)).note(
         format!(
             "once every node has `auth {1}`, remove the old key's line `{0} {2}` and `#@ accept {0}` from \
              authkeys on all nodes",
-            key.index, signs.index, key.method
+            key.index, signing.index, key.method
         ),
     )
 }
 
-fn weaker_refused(page: SourceText<'_>, key: &AuthKey, signs: &AuthKey, span: &Range<usize>) -> Diagnostic {
+fn weaker_refused(source: SourceText<'_>, key: &AuthKey, signing: &AuthKey, span: &Range<usize>) -> Diagnostic {
     let (code, why) = match key.method {
         AuthMethod::Crc => ("crc-refused", "accepting it would bypass authentication"),
         _ => ("open-key-refused", "accepting it would bypass encryption"),
     };
     let message = format!(
         "key {} ({}) is rejected because it is weaker than signing key {} ({}): {why}",
-        key.index, key.method, signs.index, signs.method
+        key.index, key.method, signing.index, signing.method
     );
-    at(page, Severity::Warning, code, span, message)
+    at(source, Severity::Warning, code, span, message)
         .label("heartbeats signed with this key are dropped")
         .note(format!(
             "a node that still uses this key appears dead, which can cause a split brain; add `#@ accept {}` \
@@ -120,62 +120,64 @@ fn weaker_refused(page: SourceText<'_>, key: &AuthKey, signs: &AuthKey, span: &R
 
 /// Reports an `#@ accept` line that refers to no key, or is redundant.
 fn accept(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     ring: &Keyring<'_>,
-    signs: &AuthKey,
+    signing: &AuthKey,
     index: u8,
     span: &Range<usize>,
 ) -> Option<Diagnostic> {
     let Some((key, _)) = ring.keys.iter().find(|(key, _)| key.index == index) else {
-        return Some(no_such_key(page, ring, ("accept", "accept-no-such-key"), index, span));
+        return Some(no_such_key(source, ring, ("accept", "accept-no-such-key"), index, span));
     };
-    let message = match (key.method, signs.method) {
+    let message = match (key.method, signing.method) {
         (AuthMethod::Crc, AuthMethod::Crc) => {
             format!("this `#@ accept` line is redundant: key {index} is always accepted while the signing key is crc")
         }
-        (method, signs) if method.is_weaker_than(signs) => return None,
+        (method, signing) if method.is_weaker_than(signing) => return None,
         _ => format!(
             "this `#@ accept` line is redundant: key {index} ({}) is not weaker than the signing key",
             key.method
         ),
     };
-    Some(at(page, Severity::Note, "accept-idle", span, message))
+    Some(at(source, Severity::Note, "accept-idle", span, message))
 }
 
 /// Reports an unfinished key rotation.
-fn next(page: SourceText<'_>, ring: &Keyring<'_>, index: u8, span: &Range<usize>) -> Diagnostic {
+fn next(source: SourceText<'_>, ring: &Keyring<'_>, index: u8, span: &Range<usize>) -> Diagnostic {
     if ring.keys.iter().all(|(key, _)| key.index != index) {
-        return no_such_key(page, ring, ("next", "next-no-such-key"), index, span);
+        return no_such_key(source, ring, ("next", "next-no-such-key"), index, span);
     }
-    at(page, Severity::Warning, "rotation-unfinished", span, format!("the rotation to key {index} is unfinished"))
+    at(source, Severity::Warning, "rotation-unfinished", span, format!("the rotation to key {index} is unfinished"))
         .label("the old key is still accepted")
         .note("to finish the key rotation, run `systole keys rotate` on every node")
 }
 
 fn no_such_key(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     ring: &Keyring<'_>,
     (word, code): (&str, &'static str),
     index: u8,
     span: &Range<usize>,
 ) -> Diagnostic {
     let numbers: Vec<String> = ring.keys.iter().map(|(key, _)| key.index.to_string()).collect();
-    at(page, Severity::Error, code, span, format!("`#@ {word}` refers to key {index}, which is not defined"))
+    at(source, Severity::Error, code, span, format!("`#@ {word}` refers to key {index}, which is not defined"))
         .label(format!("defined keys: {}", numbers.join(", ")))
 }
 
-fn secrets(page: SourceText<'_>, keys: &[(AuthKey, Range<usize>)], found: &mut Vec<Diagnostic>) {
+fn secrets(source: SourceText<'_>, keys: &[(AuthKey, Range<usize>)], found: &mut Vec<Diagnostic>) {
     let keyed: Vec<&(AuthKey, Range<usize>)> = keys.iter().filter(|(key, _)| key.method != AuthMethod::Crc).collect();
     for (position, (key, span)) in keyed.iter().enumerate() {
         if let Some(why) = weakness(key.secret()) {
             let message = format!("the secret of key {} {why}", key.index);
-            found.push(at(page, Severity::Warning, "weak-secret", span, message).label("easy to guess").note(MAKE_KEY));
+            found.push(
+                at(source, Severity::Warning, "weak-secret", span, message).label("easy to guess").note(MAKE_KEY),
+            );
         }
         let twin = keyed.iter().take(position).find(|(other, _)| other.secret() == key.secret());
         if let Some((twin, _)) = twin {
             let message =
                 format!("keys {} and {} have the same secret: if one leaks, so does the other", twin.index, key.index);
-            found.push(at(page, Severity::Warning, "same-secret", span, message).note(MAKE_KEY));
+            found.push(at(source, Severity::Warning, "same-secret", span, message).note(MAKE_KEY));
         }
     }
 }

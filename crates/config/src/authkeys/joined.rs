@@ -32,11 +32,13 @@ impl AuthkeysParser<'_> {
         let own = |line: words::SourceLine<'_>| {
             line.bytes.split(|byte| blank(*byte)).find(|word| !word.is_empty()) == Some(index.text.as_bytes())
         };
-        number(&index.text).is_some() && method_prefix(&method.text).is_some() && !words::lines(self.page.text).any(own)
+        number(&index.text).is_some()
+            && method_prefix(&method.text).is_some()
+            && !words::lines(self.source.text).any(own)
     }
 
     fn missing(&mut self, code: &'static str, word: &SourceWord, at_byte: usize, what: &str, message: String) {
-        let diagnostic = at(self.page, Severity::Error, code, &word.span, message);
+        let diagnostic = at(self.source, Severity::Error, code, &word.span, message);
         let edits = vec![(at_byte..at_byte, what.to_owned())];
         // Suggest no corrected line, because it would contain the secret.
         let fix = SuggestedFix {

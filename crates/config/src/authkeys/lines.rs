@@ -20,27 +20,34 @@ const SEALED_DIGITS: usize = 64;
 
 /// Parses the file. Returns `None` if it has any error.
 pub(crate) fn parse(file: &SourceFile, my_uid: u32, found: &mut Vec<Diagnostic>) -> Option<AuthKeys> {
-    let page = SourceText { file: FileKind::Authkeys, path: &file.path, text: &file.text };
+    let source = SourceText { file: FileKind::Authkeys, path: &file.path, text: &file.text };
     let errors = |found: &[Diagnostic]| found.iter().filter(|d| d.severity == Severity::Error).count();
     let before = errors(found);
-    permissions(page, file, my_uid, found);
-    let mut reader =
-        AuthkeysParser { page, found, active: None, tried: false, keys: Vec::new(), accept: Vec::new(), next: None };
+    permissions(source, file, my_uid, found);
+    let mut parser = AuthkeysParser {
+        source,
+        found,
+        active: None,
+        has_auth_line: false,
+        keys: Vec::new(),
+        accept: Vec::new(),
+        next: None,
+    };
     for line in lines(&file.text) {
-        if too_many(page, reader.found) {
+        if too_many(source, parser.found) {
             break;
         }
         if let Some(line) = ExtensionLine::of(line) {
-            reader.extension(&line);
+            parser.extension(&line);
         } else if !line.is_comment() {
-            reader.line(line.bytes, line.start);
+            parser.line(line.bytes, line.start);
         }
     }
-    let keys = reader.finish();
+    let keys = parser.finish();
     if errors(found) == before { keys } else { None }
 }
 
-fn permissions(page: SourceText<'_>, file: &SourceFile, my_uid: u32, found: &mut Vec<Diagnostic>) {
+fn permissions(source: SourceText<'_>, file: &SourceFile, my_uid: u32, found: &mut Vec<Diagnostic>) {
     let path = file.path.display();
     if file.mode & 0o077 != 0 {
         let may = match (file.mode & 0o044 != 0, file.mode & 0o022 != 0) {
@@ -50,30 +57,30 @@ fn permissions(page: SourceText<'_>, file: &SourceFile, my_uid: u32, found: &mut
         };
         let message =
             format!("authkeys can be {may} by other users; anyone with the key can move or stop your services");
-        let diagnostic = at(page, Severity::Error, "authkeys-mode", &(0..0), message)
+        let diagnostic = at(source, Severity::Error, "authkeys-mode", &(0..0), message)
             .label(format!("the file mode is {:04o}, but must be 0600", file.mode))
             .note(format!("chmod 600 {path}"));
         found.push(diagnostic);
     }
     if file.uid != 0 && file.uid != my_uid {
         let message = format!("authkeys is owned by uid {}; it must be owned by root or by the current user", file.uid);
-        found.push(at(page, Severity::Error, "authkeys-owner", &(0..0), message).note(format!("chown root {path}")));
+        found.push(at(source, Severity::Error, "authkeys-owner", &(0..0), message).note(format!("chown root {path}")));
     }
 }
 
 /// Creates a diagnostic whose source line has its secret masked.
 pub(super) fn at(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     severity: Severity,
     code: &'static str,
     span: &Range<usize>,
     message: impl Into<String>,
 ) -> Diagnostic {
-    let mut place: SourceLocation = page.place(span, mask);
+    let mut place: SourceLocation = source.place(span, mask);
     let end = place.text.len();
     place.marked = place.marked.start.min(end)..place.marked.end.min(end);
-    let place = if page.text.is_empty() { None } else { Some(place) };
-    Diagnostic { place, ..Diagnostic::of_file(severity, code, page.file, page.path, message) }
+    let place = if source.text.is_empty() { None } else { Some(place) };
+    Diagnostic { place, ..Diagnostic::of_file(severity, code, source.file, source.path, message) }
 }
 
 /// Replaces everything after the leading key numbers, method names and keywords with `***`.
@@ -103,11 +110,11 @@ fn mask(line: &[u8]) -> String {
 }
 
 pub(super) struct AuthkeysParser<'a> {
-    pub(super) page: SourceText<'a>,
+    pub(super) source: SourceText<'a>,
     pub(super) found: &'a mut Vec<Diagnostic>,
     active: Option<(u8, Range<usize>)>,
     /// The file has an `auth` line, whether valid or not.
-    tried: bool,
+    has_auth_line: bool,
     keys: Vec<(AuthKey, Range<usize>)>,
     pub(super) accept: Vec<(u8, Range<usize>)>,
     pub(super) next: Option<(u8, Range<usize>)>,
@@ -121,7 +128,7 @@ impl AuthkeysParser<'_> {
         message: impl Into<String>,
         label: impl Into<String>,
     ) {
-        self.found.push(at(self.page, Severity::Error, code, &word.span, message).label(label));
+        self.found.push(at(self.source, Severity::Error, code, &word.span, message).label(label));
     }
 
     fn line(&mut self, bytes: &[u8], start: usize) {
@@ -139,7 +146,7 @@ impl AuthkeysParser<'_> {
     }
 
     fn auth(&mut self, word: &SourceWord, rest: &[SourceWord]) {
-        self.tried = true;
+        self.has_auth_line = true;
         let Some(index) = rest.first().and_then(|w| number(&w.text)) else {
             return self.report(
                 "bad-auth",
@@ -151,7 +158,7 @@ impl AuthkeysParser<'_> {
         self.trailing(word, rest);
         if word.text != "auth" {
             self.found.push(at(
-                self.page,
+                self.source,
                 Severity::Warning,
                 "odd-auth",
                 &word.span,
@@ -203,19 +210,19 @@ impl AuthkeysParser<'_> {
                 );
             }
         };
-        let secret = rest.get(1).map_or(&b""[..], |w| self.page.text.get(w.span.clone()).unwrap_or_default());
+        let secret = rest.get(1).map_or(&b""[..], |w| self.source.text.get(w.span.clone()).unwrap_or_default());
         let behind = if method == AuthMethod::Crc { 1 } else { 2 };
         self.trailing(word, rest.get(behind..).unwrap_or_default());
-        let remark = secret.starts_with(b"#");
+        let comment = secret.starts_with(b"#");
         if let Some((code, message, label)) = secret_error(method, secret) {
             return self.report(code, method_word, format!("key {index} {message}"), label);
         }
         // `sha1sum` prints a dash after the hash when it reads from a pipe.
         let harmless = |w: &SourceWord| w.text.starts_with('#') || matches!(w.text.as_str(), "-" | "*-");
-        if rest.get(2).is_some_and(|w| !harmless(w)) && !remark && !is_label(secret) {
+        if rest.get(2).is_some_and(|w| !harmless(w)) && !comment && !is_label(secret) {
             let message =
                 format!("the text after the secret of key {index} is ignored; a secret cannot contain spaces");
-            self.found.push(at(self.page, Severity::Warning, "key-too-many-words", &method_word.span, message));
+            self.found.push(at(self.source, Severity::Warning, "key-too-many-words", &method_word.span, message));
         }
         if self.keys.iter().any(|(key, _)| key.index == index) {
             return self.report("key-twice", word, format!("duplicate key number {index}"), "use a different number");
@@ -230,10 +237,10 @@ impl AuthkeysParser<'_> {
     }
 
     fn finish(self) -> Option<AuthKeys> {
-        let AuthkeysParser { page, found, active, tried, keys, accept, next } = self;
-        let whole = |code, message: &str| at(page, Severity::Error, code, &(0..0), message);
+        let AuthkeysParser { source, found, active, has_auth_line, keys, accept, next } = self;
+        let whole = |code, message: &str| at(source, Severity::Error, code, &(0..0), message);
         let Some((active, span)) = active else {
-            if tried {
+            if has_auth_line {
                 return None;
             }
             let diagnostic = whole("no-auth", "authkeys has no `auth` line to select the signing key")
@@ -241,7 +248,7 @@ impl AuthkeysParser<'_> {
             found.push(match keys.first() {
                 Some((key, span)) => {
                     let edits = vec![(span.start..span.start, format!("auth {}\n", key.index))];
-                    let fixed = page.fixed(diagnostic, edits, format!("key {} is the signing key", key.index));
+                    let fixed = source.fixed(diagnostic, edits, format!("key {} is the signing key", key.index));
                     // Replace the generated suggestion, which contains the secret.
                     fixed.suggest(format!("auth {}", key.index))
                 }
@@ -258,7 +265,7 @@ impl AuthkeysParser<'_> {
             };
             found.push(
                 at(
-                    page,
+                    source,
                     Severity::Error,
                     "no-such-key",
                     &span,
@@ -268,11 +275,11 @@ impl AuthkeysParser<'_> {
             );
             return None;
         }
-        audit_keys(page, &Keyring { active, keys: &keys, accept: &accept, next: next.as_ref() }, found);
+        audit_keys(source, &Keyring { active, keys: &keys, accept: &accept, next: next.as_ref() }, found);
         if let Some((_, key)) = keys.iter().find(|(key, at)| key.index == active && at.start < span.start) {
             let message =
                 format!("Heartbeat requires `auth {active}` to come before its key; Systole accepts either order");
-            found.push(at(page, Severity::Note, "auth-after-key", key, message));
+            found.push(at(source, Severity::Note, "auth-after-key", key, message));
         }
         let mut accept: Vec<u8> = accept.into_iter().map(|(index, _)| index).collect();
         accept.dedup();

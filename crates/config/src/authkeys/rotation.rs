@@ -127,7 +127,7 @@ impl KeyRotation {
                 None if ours => continue,
                 None if first == Some(&b'a') => {
                     text.extend(format!("auth {signs}").bytes());
-                    text.extend(line.comment().iter().flat_map(|(_, remark)| [b" ", *remark].concat()));
+                    text.extend(line.comment().iter().flat_map(|(_, comment)| [b" ", *comment].concat()));
                 }
                 _ => text.extend(line.bytes),
             }

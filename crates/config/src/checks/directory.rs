@@ -4,25 +4,25 @@ use crate::diagnostic::{Diagnostic, FileKind, Severity};
 use crate::host_facts::HostFacts;
 use std::path::Path;
 
-pub(crate) fn check(authkeys: &Path, around: &HostFacts, found: &mut Vec<Diagnostic>) {
+pub(crate) fn check(authkeys: &Path, host_facts: &HostFacts, found: &mut Vec<Diagnostic>) {
     let read = authkeys.parent().unwrap_or(authkeys);
-    found.extend(around.unread.iter().map(|path| unread(path, read)));
-    owned(authkeys, around, found);
+    found.extend(host_facts.ignored_files.iter().map(|path| unread(path, read)));
+    owned(authkeys, host_facts, found);
 }
 
 /// Warns if other users can write to the directory, because they could replace the files in it.
-fn owned(authkeys: &Path, around: &HostFacts, found: &mut Vec<Diagnostic>) {
-    let (Some(facts), Some(path)) = (around.directory, authkeys.parent()) else { return };
-    let mut report = |code, message: String, cure: String| {
+fn owned(authkeys: &Path, host_facts: &HostFacts, found: &mut Vec<Diagnostic>) {
+    let (Some(facts), Some(path)) = (host_facts.directory, authkeys.parent()) else { return };
+    let mut report = |code, message: String, advice: String| {
         let diagnostic = Diagnostic::of_file(Severity::Warning, code, FileKind::Authkeys, authkeys, message);
-        found.push(diagnostic.note(cure));
+        found.push(diagnostic.note(advice));
     };
     let shown = path.display();
     if facts.mode & 0o022 != 0 {
         let message = format!("{shown} is writable by other users, who could use it to run commands as root");
         report("directory-writable", message, format!("chmod go-w {shown}"));
     }
-    if facts.uid != 0 && facts.uid != around.my_uid {
+    if facts.uid != 0 && facts.uid != host_facts.my_uid {
         let message = format!("{shown} is owned by uid {}, who can replace the configuration files", facts.uid);
         report("directory-owner", message, format!("chown root {shown}"));
     }

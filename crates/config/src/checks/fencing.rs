@@ -28,51 +28,51 @@ pub fn paths_of_fences(sources: &ConfigSources) -> Vec<PathBuf> {
     if !has_lines(&String::from_utf8_lossy(&source.text)) {
         return Vec::new();
     }
-    let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
-    let lines = ha_cf::parse(page, &HostFacts::default(), &mut Vec::new()).fences;
+    let source_text = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
+    let lines = ha_cf::parse(source_text, &HostFacts::default(), &mut Vec::new()).fences;
     let paths = |device: &FenceDevice| {
         let files = device.files().into_iter().chain(authority(device)).map(Path::to_owned);
         files.chain(device.program_paths()).collect::<Vec<_>>()
     };
-    lines.iter().flat_map(|said| paths(&said.device)).collect()
+    lines.iter().flat_map(|line| paths(&line.device)).collect()
 }
 
 /// Returns the node names in fence lines that no `node` line defines.
 pub fn unknown_fence_nodes(ha_cf: &[u8]) -> Vec<String> {
     let source = Ok(SourceFile { path: PathBuf::new(), text: ha_cf.to_vec().into(), mode: 0, uid: 0 });
     let Some(source) = sources::plain(&source, FileKind::HaCf, &mut Vec::new()) else { return Vec::new() };
-    let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
-    let file = ha_cf::parse(page, &HostFacts::default(), &mut Vec::new());
+    let source_text = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
+    let file = ha_cf::parse(source_text, &HostFacts::default(), &mut Vec::new());
     let nodes: Vec<NodeName> = file.nodes.into_iter().map(|node| node.value).collect();
-    file.fences.iter().filter_map(|said| Some(unknown_node(said, &nodes)?.text.clone())).collect()
+    file.fences.iter().filter_map(|line| Some(unknown_node(line, &nodes)?.text.clone())).collect()
 }
 
-fn unknown_node<'s>(said: &'s FenceLine, nodes: &[NodeName]) -> Option<&'s SourceWord> {
-    let (FenceTargets::Node(word) | FenceTargets::OthersOf(word)) = &said.whom else { return None };
+fn unknown_node<'s>(line: &'s FenceLine, nodes: &[NodeName]) -> Option<&'s SourceWord> {
+    let (FenceTargets::Node(word) | FenceTargets::OthersOf(word)) = &line.targets else { return None };
     nodes::find(nodes, &word.text).is_none().then_some(word)
 }
 
 /// Returns the devices that this node uses, and those that peers use to fence it, in file order.
 pub(crate) fn of(lines: &[FenceLine], nodes: &[NodeName], me: &NodeName) -> Vec<NodeFence> {
-    let fences = |said: &FenceLine| {
-        let known = targets(said, nodes).filter(|node| *node == me || is_used(said, nodes, me));
-        known.map(|node| NodeFence { node: node.clone(), device: said.device.clone() }).collect::<Vec<_>>()
+    let fences = |line: &FenceLine| {
+        let known = targets(line, nodes).filter(|node| *node == me || is_used(line, nodes, me));
+        known.map(|node| NodeFence { node: node.clone(), device: line.device.clone() }).collect::<Vec<_>>()
     };
     lines.iter().flat_map(fences).collect()
 }
 
-fn targets<'n>(said: &FenceLine, nodes: &'n [NodeName]) -> impl Iterator<Item = &'n NodeName> + use<'n> {
-    let (named, alone) = match &said.whom {
+fn targets<'n>(line: &FenceLine, nodes: &'n [NodeName]) -> impl Iterator<Item = &'n NodeName> + use<'n> {
+    let (named, is_target) = match &line.targets {
         FenceTargets::Node(word) => (Some(nodes::find(nodes, &word.text)), true),
         FenceTargets::OthersOf(word) => (Some(nodes::find(nodes, &word.text)), false),
         FenceTargets::All => (None, false),
     };
-    nodes.iter().filter(move |node| named.is_none_or(|named| named.is_some_and(|named| (named == *node) == alone)))
+    nodes.iter().filter(move |node| named.is_none_or(|named| named.is_some_and(|named| (named == *node) == is_target)))
 }
 
-fn is_used(said: &FenceLine, nodes: &[NodeName], me: &NodeName) -> bool {
-    let elsewhere = matches!(&said.whom, FenceTargets::OthersOf(word) if nodes::find(nodes, &word.text) != Some(me));
-    !elsewhere && targets(said, nodes).any(|node| node != me)
+fn is_used(line: &FenceLine, nodes: &[NodeName], me: &NodeName) -> bool {
+    let elsewhere = matches!(&line.targets, FenceTargets::OthersOf(word) if nodes::find(nodes, &word.text) != Some(me));
+    !elsewhere && targets(line, nodes).any(|node| node != me)
 }
 
 /// Checks all fence lines. Problems are only warnings: a broken device delays a failover, but loses no data.
@@ -80,47 +80,48 @@ pub(crate) fn check(
     source: &SourceFile,
     lines: &[FenceLine],
     (nodes, me): (&[NodeName], Option<&NodeName>),
-    around: &HostFacts,
+    facts: &HostFacts,
     found: &mut Vec<Diagnostic>,
 ) {
-    let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
-    for said in lines {
-        if let Some(word) = unknown_node(said, nodes) {
+    let source_text = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
+    for line in lines {
+        if let Some(word) = unknown_node(line, nodes) {
             let message = "this fence device is never used, because its node is not defined in ha.cf";
             let label = match suggest::nearest(&word.text, nodes.iter().map(NodeName::as_str)) {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => "not in a `node` line".to_owned(),
             };
-            found.push(page.at_masked(Severity::Warning, UNKNOWN_NODE, &word.span, message).label(label));
+            found.push(source_text.at_masked(Severity::Warning, UNKNOWN_NODE, &word.span, message).label(label));
         }
-        let here = me.is_some_and(|me| is_used(said, nodes, me));
-        let doubts = line_warnings(&said.device, source).into_iter();
+        let here = me.is_some_and(|me| is_used(line, nodes, me));
+        let warnings = line_warnings(&line.device, source).into_iter();
         for (code, message, note) in
-            doubts.chain(here.then(|| host_warnings(&said.device, around)).into_iter().flatten())
+            warnings.chain(here.then(|| host_warnings(&line.device, facts)).into_iter().flatten())
         {
-            found.push(page.at_masked(Severity::Warning, code, &said.kind, message).note(note));
+            found.push(source_text.at_masked(Severity::Warning, code, &line.kind, message).note(note));
         }
     }
-    check_plugs(page, lines, nodes, found);
-    let covered = |node: &&NodeName| lines.iter().any(|said| targets(said, nodes).any(|target| target == *node));
+    check_plugs(source_text, lines, nodes, found);
+    let covered = |node: &&NodeName| lines.iter().any(|line| targets(line, nodes).any(|target| target == *node));
     let Some(one) = nodes.iter().find(covered) else { return };
     for node in nodes.iter().filter(|node| !covered(node)) {
         let message = format!(
             "{one} has a fence device, but {node} has none: a failover can start while {node} is still writing"
         );
-        let diagnostic = Diagnostic::of_file(Severity::Warning, "fence-one-sided", page.file, page.path, message);
+        let diagnostic =
+            Diagnostic::of_file(Severity::Warning, "fence-one-sided", source_text.file, source_text.path, message);
         found.push(diagnostic.note(format!("add a line: #@ fence {node} ...")));
     }
 }
 
 /// Warns about a line that was copied for another node without changing the outlet.
-fn check_plugs(page: SourceText<'_>, lines: &[FenceLine], nodes: &[NodeName], found: &mut Vec<Diagnostic>) {
-    for (at, said) in lines.iter().enumerate() {
-        let Some(node) = targets(said, nodes).next() else { continue };
-        let twins = lines[..at].iter().filter(|earlier| earlier.device.is_same_plug(&said.device));
+fn check_plugs(source_text: SourceText<'_>, lines: &[FenceLine], nodes: &[NodeName], found: &mut Vec<Diagnostic>) {
+    for (at, line) in lines.iter().enumerate() {
+        let Some(node) = targets(line, nodes).next() else { continue };
+        let twins = lines[..at].iter().filter(|earlier| earlier.device.is_same_plug(&line.device));
         if let Some(other) = twins.flat_map(|twin| targets(twin, nodes)).find(|other| *other != node) {
             let message = format!("the fence devices of {other} and {node} control the same outlet or BMC");
-            let diagnostic = page.at_masked(Severity::Warning, "fence-same-plug", &said.kind, message);
+            let diagnostic = source_text.at_masked(Severity::Warning, "fence-same-plug", &line.kind, message);
             found.push(
                 diagnostic
                     .note("fencing would power off the wrong node; give each node its own device address or outlet"),
@@ -144,9 +145,9 @@ type FenceWarning = (&'static str, String, String);
 fn line_warnings(device: &FenceDevice, source: &SourceFile) -> Vec<FenceWarning> {
     let mut all = Vec::new();
     let kind = device.kind();
-    let mut doubt = |code, message: &str, note: &str| all.push((code, message.to_owned(), note.to_owned()));
+    let mut warn = |code, message: &str, note: &str| all.push((code, message.to_owned(), note.to_owned()));
     if device.is_dummy() {
-        doubt(
+        warn(
             "fence-pretends",
             &format!("fence agent {kind} reports success without powering anything off"),
             "use this agent only for testing",
@@ -154,7 +155,7 @@ fn line_warnings(device: &FenceDevice, source: &SourceFile) -> Vec<FenceWarning>
     }
     if device.option(&["method"]).is_some_and(|method| method.eq_ignore_ascii_case("cycle")) {
         let note = "remove this option; Systole ignores it, and always powers off, verifies, then powers on";
-        doubt("fence-cycle", "`method=cycle` reports success before the node is powered off", note);
+        warn("fence-cycle", "`method=cycle` reports success before the node is powered off", note);
     }
     let has_password = match &device.method {
         FenceMethod::Agent { options, .. } => options.iter().any(|(name, _)| name.starts_with("passw")),
@@ -165,17 +166,17 @@ fn line_warnings(device: &FenceDevice, source: &SourceFile) -> Vec<FenceWarning>
             "{kind} passes the password to ipmitool on the command line, where any user can briefly see it \
                  with `ps`"
         );
-        doubt("fence-password-in-ps", &message, "if the BMC supports Redfish, use: #@ fence NODE fence_redfish ...");
+        warn("fence-password-in-ps", &message, "if the BMC supports Redfish, use: #@ fence NODE fence_redfish ...");
     }
     if matches!(&device.method, FenceMethod::Http(http) if http.trust == TlsTrust::Any) {
         let message = "the fence device's TLS certificate is not verified, so an attacker could report a running node as \
              fenced";
-        doubt("fence-insecure", message, "replace `insecure=` with cacert=/FILE or pin=sha256//BASE64");
+        warn("fence-insecure", message, "replace `insecure=` with cacert=/FILE or pin=sha256//BASE64");
     }
     if source.mode & 0o044 != 0 && holds_secret(device) {
         let note =
             format!("run `chmod go-r {}`, or move the secret to a separate file: NAME=@/FILE", source.path.display());
-        doubt("fence-secret-readable", "this line appears to contain a secret, and other users can read ha.cf", &note);
+        warn("fence-secret-readable", "this line appears to contain a secret, and other users can read ha.cf", &note);
     }
     all
 }
@@ -189,14 +190,14 @@ fn holds_secret(device: &FenceDevice) -> bool {
         }
         FenceMethod::Http(http) => {
             let urls = http.on.iter().chain([&http.off]).map(|switch| &switch.url).chain([&http.is]);
-            let tells = |url: Webhook| {
+            let has_credentials = |url: Webhook| {
                 let mut names = url.query.iter().filter_map(|pair| pair.split('=').next());
                 url.server.contains('@') || names.any(|name| is_secret(&name.to_ascii_lowercase()))
             };
             let mut headers = http.headers.iter().filter_map(|header| header.text()?.split(':').next());
             headers.any(|name| name.eq_ignore_ascii_case("authorization") || is_secret(&name.to_ascii_lowercase()))
                 || http.token.iter().chain(http.login.iter().map(|(_, password)| password)).any(inline)
-                || urls.filter_map(|url| Webhook::parse(url.text()?)).any(tells)
+                || urls.filter_map(|url| Webhook::parse(url.text()?)).any(has_credentials)
         }
     }
 }
@@ -206,19 +207,21 @@ fn authority(device: &FenceDevice) -> Option<&Path> {
     if let TlsTrust::Authority(path) = &http.trust { Some(path) } else { None }
 }
 
-fn host_warnings(device: &FenceDevice, around: &HostFacts) -> Vec<FenceWarning> {
+fn host_warnings(device: &FenceDevice, facts: &HostFacts) -> Vec<FenceWarning> {
     let mut all = Vec::new();
-    let waits = "until this is fixed, fencing fails and blocks failover from an unreachable node";
-    if device.program_paths().iter().all(|place| around.modes.get(place) == Some(&None)) {
-        all.push(("fence-program-missing", device.not_installed_message(), waits.to_owned()));
+    let consequence = "until this is fixed, fencing fails and blocks failover from an unreachable node";
+    if device.program_paths().iter().all(|place| facts.modes.get(place) == Some(&None)) {
+        all.push(("fence-program-missing", device.not_installed_message(), consequence.to_owned()));
     }
     for path in device.files().into_iter().chain(authority(device)) {
         let name = path.display();
         let public = authority(device) == Some(path);
-        all.push(match around.modes.get(path) {
-            Some(None) => {
-                ("fence-file-missing", format!("the fence device needs {name}, which does not exist"), waits.to_owned())
-            }
+        all.push(match facts.modes.get(path) {
+            Some(None) => (
+                "fence-file-missing",
+                format!("the fence device needs {name}, which does not exist"),
+                consequence.to_owned(),
+            ),
             Some(Some(mode)) if public && mode & 0o004 == 0 => {
                 let message = format!("fence requests run as user `nobody`, who cannot read {name}");
                 ("fence-file-closed", message, "use a world-readable copy of the certificate".to_owned())

@@ -27,11 +27,11 @@ pub struct WitnessedCluster {
 
 impl WitnessedCluster {
     /// Returns whether the configuration names this host as its witness.
-    pub fn names_this_host(sources: &ConfigSources, around: &HostFacts) -> bool {
+    pub fn names_this_host(sources: &ConfigSources, facts: &HostFacts) -> bool {
         let Some(file) = main_file(sources, &mut Vec::new()) else { return false };
         let Some(WitnessConfig::Machine { name, .. }) = file.witness.map(|witness| witness.value) else { return false };
         let names: Vec<NodeName> = file.nodes.into_iter().map(|node| node.value).chain([name.clone()]).collect();
-        let own = nodes::find(&names, around.nodeinfo.as_ref().unwrap_or(&around.uname).trim());
+        let own = nodes::find(&names, facts.nodeinfo.as_ref().unwrap_or(&facts.uname).trim());
         own == Some(&name) && names.iter().filter(|other| **other == name).count() == 1
     }
 
@@ -69,18 +69,19 @@ impl WitnessedCluster {
 
 fn main_file(sources: &ConfigSources, found: &mut Vec<Diagnostic>) -> Option<HaCf> {
     let source = sources::plain(&sources.ha_cf, FileKind::HaCf, found)?;
-    let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
-    Some(ha_cf::parse(page, &HostFacts::default(), found))
+    let source_text = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
+    Some(ha_cf::parse(source_text, &HostFacts::default(), found))
 }
 
 /// Checks the witness against the number of nodes and the deadtime.
-pub(crate) fn check(page: SourceText<'_>, file: &HaCf, timing: Option<&Timing>, found: &mut Vec<Diagnostic>) {
+pub(crate) fn check(source_text: SourceText<'_>, file: &HaCf, timing: Option<&Timing>, found: &mut Vec<Diagnostic>) {
     if let [_, _, _, fourth, ..] = &file.nodes[..] {
         let message = "automatic failover supports at most three nodes";
-        let diagnostic = page.at(Severity::Warning, "more-than-two-nodes", &fourth.span, message).label("fourth node");
+        let diagnostic =
+            source_text.at(Severity::Warning, "more-than-two-nodes", &fourth.span, message).label("fourth node");
         found.push(diagnostic.note("groups move only on an operator's command, or when a node shuts down cleanly"));
     }
-    let error = |span, message: String| page.at(Severity::Error, "bad-witness", span, message);
+    let error = |span, message: String| source_text.at(Severity::Error, "bad-witness", span, message);
     let place = match (&file.witness, &file.nodes[..]) {
         (None, [_, _, third]) => &third.span,
         (None, _) | (_, []) => return,
@@ -108,7 +109,7 @@ pub(crate) fn check(page: SourceText<'_>, file: &HaCf, timing: Option<&Timing>, 
         let lease = duration::with_unit(timing.lease());
         let message =
             format!("with this deadtime, the active node stops its services after only {lease} without quorum");
-        let diagnostic = page.at(Severity::Warning, "short-lease", place, message);
+        let diagnostic = source_text.at(Severity::Warning, "short-lease", place, message);
         found.push(
             diagnostic.label("quorum needs a deadtime of at least 1 s to be reliable").suggest("#@ profile default"),
         );
@@ -117,20 +118,21 @@ pub(crate) fn check(page: SourceText<'_>, file: &HaCf, timing: Option<&Timing>, 
 
 /// Warns about a witness that runs on a cluster node, as far as this is visible without DNS.
 pub(crate) fn check_host(
-    page: SourceText<'_>,
+    source_text: SourceText<'_>,
     file: &HaCf,
     me: Option<&NodeName>,
-    around: &HostFacts,
+    facts: &HostFacts,
 ) -> Option<Diagnostic> {
     let witness = file.witness.as_ref()?;
-    let own: Vec<IpAddr> = around.interfaces.iter().flat_map(|it| &it.networks).map(|(address, _)| *address).collect();
+    let own: Vec<IpAddr> = facts.interfaces.iter().flat_map(|it| &it.networks).map(|(address, _)| *address).collect();
     let literal = |host: &str| host.parse().into_iter().collect();
     let mut nodes = file.nodes.iter().map(|node| &node.value);
     let node =
         nodes.find(|node| witness.value.fails_with(node, if Some(*node) == me { &own } else { &[] }, literal))?;
     // A witness with the name of a node is already reported as an error.
     let is_error = matches!(&witness.value, WitnessConfig::Machine { name, .. } if name == node);
-    (!is_error).then(|| page.at(Severity::Warning, "witness-on-node", &witness.span, witness.value.explain_host(node)))
+    (!is_error)
+        .then(|| source_text.at(Severity::Warning, "witness-on-node", &witness.span, witness.value.explain_host(node)))
 }
 
 pub(crate) fn of(witness: Option<&WitnessConfig>, nodes: &[NodeName], timing: &Timing) -> Option<QuorumSettings> {

@@ -20,15 +20,15 @@ fn transmit_time(baud: u32, groups: usize) -> Duration {
 }
 
 /// Returns whether the link carries at least two heartbeats per deadtime, so that one may be lost.
-pub(crate) fn keeps_up(medium: &LinkConfig, groups: usize, timing: &Timing) -> bool {
-    let LinkConfig::Serial { baud, .. } = medium else { return true };
+pub(crate) fn keeps_up(link_config: &LinkConfig, groups: usize, timing: &Timing) -> bool {
+    let LinkConfig::Serial { baud, .. } = link_config else { return true };
     transmit_time(*baud, groups) * 2 <= timing.deadtime()
 }
 
 /// Warns about slow serial links. If only such a link remained, the nodes would declare each other dead.
-pub(crate) fn check(page: SourceText<'_>, file: &HaCf, groups: usize, timing: &Timing, found: &mut Vec<Diagnostic>) {
-    for medium in file.media.iter().filter(|medium| !keeps_up(&medium.value, groups, timing)) {
-        let LinkConfig::Serial { tty, baud } = &medium.value else { continue };
+pub(crate) fn check(source: SourceText<'_>, file: &HaCf, groups: usize, timing: &Timing, found: &mut Vec<Diagnostic>) {
+    for link_config in file.links.iter().filter(|link_config| !keeps_up(&link_config.value, groups, timing)) {
+        let LinkConfig::Serial { tty, baud } = &link_config.value else { continue };
         let tty = tty.display();
         let deadtime = with_unit(timing.deadtime());
         let message = format!(
@@ -36,7 +36,8 @@ pub(crate) fn check(page: SourceText<'_>, file: &HaCf, groups: usize, timing: &T
             with_unit(transmit_time(*baud, groups))
         );
         found.push(
-            page.at(Severity::Warning, "line-too-slow", &medium.span, message)
+            source
+                .at(Severity::Warning, "line-too-slow", &link_config.span, message)
                 .label("if the other links fail, each node declares the other dead")
                 .note(
                     "add `baud 460800` above this line if both ports support it; otherwise increase deadtime or \

@@ -9,13 +9,18 @@ use crate::syntax::words::Spanned;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-pub(crate) fn check(page: SourceText<'_>, file: &HaCf, moving: &BTreeSet<IpAddr>, found: &mut Vec<Diagnostic>) {
-    let moves = |host: &&String| host.parse().is_ok_and(|ip: IpAddr| moving.contains(&ip));
-    for Spanned { value, span } in &file.media {
+pub(crate) fn check(
+    source: SourceText<'_>,
+    file: &HaCf,
+    service_addresses: &BTreeSet<IpAddr>,
+    found: &mut Vec<Diagnostic>,
+) {
+    let moves = |host: &&String| host.parse().is_ok_and(|ip: IpAddr| service_addresses.contains(&ip));
+    for Spanned { value, span } in &file.links {
         let (LinkConfig::Ucast { host, .. } | LinkConfig::Ucast6 { host, .. }) = value else { continue };
         if moves(&host) {
             let message = format!("`{host}` is a service address, so the active node would send heartbeats to itself");
-            let diagnostic = page.at(Severity::Warning, "beats-to-service-address", span, message);
+            let diagnostic = source.at(Severity::Warning, "beats-to-service-address", span, message);
             found.push(diagnostic.label("use the peer's fixed address"));
         }
     }
@@ -25,7 +30,7 @@ pub(crate) fn check(page: SourceText<'_>, file: &HaCf, moving: &BTreeSet<IpAddr>
                 "ping node `{host}` is a service address, so the active node gets replies even when the \
                      network is down"
             );
-            let diagnostic = page.at(Severity::Warning, "ping-service-address", span, message);
+            let diagnostic = source.at(Severity::Warning, "ping-service-address", span, message);
             found.push(diagnostic.label("use a host outside the cluster, such as the router"));
         }
     }

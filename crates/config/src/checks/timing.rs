@@ -8,20 +8,23 @@ use systole_types::{Timing, TimingError};
 
 /// Builds the timing. Each invalid value is reported and replaced by a valid one, so that one run finds all errors.
 /// Returns `None` only if that does not produce a valid timing.
-pub(crate) fn check(page: SourceText<'_>, file: &HaCf, found: &mut Vec<Diagnostic>) -> Option<Timing> {
+pub(crate) fn check(source: SourceText<'_>, file: &HaCf, found: &mut Vec<Diagnostic>) -> Option<Timing> {
     let of_profile = |name: &str| file.profile.as_ref().and_then(|profile| profile.value.time(name));
     // An explicit directive overrides the profile.
-    let own = |name: &str| file.times.get(name).map(|t| t.value);
-    let whole = |name: &str| own(name).or_else(|| of_profile(name));
-    if let (Some(keepalive), Some(warntime), Some(deadtime), Some(initdead)) =
-        (whole("keepalive"), whole("warntime"), whole("deadtime"), whole("initdead"))
-        && let Ok(timing) = Timing::new(keepalive, warntime, deadtime, initdead)
+    let explicit = |name: &str| file.times.get(name).map(|t| t.value);
+    let explicit_or_preset = |name: &str| explicit(name).or_else(|| of_profile(name));
+    if let (Some(keepalive), Some(warntime), Some(deadtime), Some(initdead)) = (
+        explicit_or_preset("keepalive"),
+        explicit_or_preset("warntime"),
+        explicit_or_preset("deadtime"),
+        explicit_or_preset("initdead"),
+    ) && let Ok(timing) = Timing::new(keepalive, warntime, deadtime, initdead)
     {
         return Some(timing);
     }
     // If an explicit deadtime conflicts with the profile, derive warntime and initdead from it, as without a profile.
-    let follows = |name: &str| matches!(name, "warntime" | "initdead") && own("deadtime").is_some();
-    let given = |name: &str| if follows(name) { own(name) } else { whole(name) };
+    let is_derived = |name: &str| matches!(name, "warntime" | "initdead") && explicit("deadtime").is_some();
+    let given = |name: &str| if is_derived(name) { explicit(name) } else { explicit_or_preset(name) };
     let mut keepalive = given("keepalive").unwrap_or(Duration::from_secs(1));
     let mut deadtime = given("deadtime").unwrap_or(Duration::from_secs(30));
     let mut warntime = given("warntime").unwrap_or(deadtime / 2);
@@ -53,7 +56,7 @@ pub(crate) fn check(page: SourceText<'_>, file: &HaCf, found: &mut Vec<Diagnosti
             // Only a warning, because Heartbeat accepts this.
             TimingError::WarntimeAboveDeadtime => {
                 warntime = deadtime;
-                found.push(late_warning(page, file, deadtime));
+                found.push(late_warning(source, file, deadtime));
                 continue;
             }
             TimingError::InitdeadBelowDeadtime => {
@@ -61,7 +64,7 @@ pub(crate) fn check(page: SourceText<'_>, file: &HaCf, found: &mut Vec<Diagnosti
                 ("initdead", initdead, format!("deadtime is {}", with_unit(deadtime)))
             }
         };
-        found.push(report(page, file, error, (name, repaired, why)));
+        found.push(report(source, file, error, (name, repaired, why)));
     }
     None
 }
@@ -69,31 +72,31 @@ pub(crate) fn check(page: SourceText<'_>, file: &HaCf, found: &mut Vec<Diagnosti
 /// The times as version 0.2 reads them, if they differ: see [`systole_types::FormerReading`].
 pub(crate) fn former(file: &HaCf, timing: &Timing) -> Option<Timing> {
     file.profile.as_ref()?;
-    let own = |name: &str| file.times.get(name).map(|time| time.value);
-    let deadtime = own("deadtime")?;
-    let warntime = own("warntime").unwrap_or(deadtime / 2);
-    let initdead = own("initdead").unwrap_or_else(|| default_initdead(deadtime));
+    let explicit = |name: &str| file.times.get(name).map(|time| time.value);
+    let deadtime = explicit("deadtime")?;
+    let warntime = explicit("warntime").unwrap_or(deadtime / 2);
+    let initdead = explicit("initdead").unwrap_or_else(|| default_initdead(deadtime));
     Timing::new(timing.keepalive(), warntime, deadtime, initdead).ok().filter(|former| former != timing)
 }
 
 /// Builds the warning for a warntime above deadtime, which would never trigger.
-fn late_warning(page: SourceText<'_>, file: &HaCf, deadtime: Duration) -> Diagnostic {
+fn late_warning(source: SourceText<'_>, file: &HaCf, deadtime: Duration) -> Diagnostic {
     let deadtime_text = with_unit(deadtime);
     let message = format!("warntime is longer than the deadtime of {deadtime_text}");
     let line = format!("warntime {}", show(deadtime / 2));
     let place = file.times.get("warntime").or_else(|| file.times.get("deadtime"));
     match place {
         Some(time) => {
-            page.at(Severity::Warning, "timing", &time.span, message).label("late heartbeats are never logged")
+            source.at(Severity::Warning, "timing", &time.span, message).label("late heartbeats are never logged")
         }
-        None => Diagnostic::of_file(Severity::Warning, "timing", page.file, page.path, message),
+        None => Diagnostic::of_file(Severity::Warning, "timing", source.file, source.path, message),
     }
     .suggest(line)
 }
 
 /// Returns `deadping`, which defaults to deadtime. A value that is too small is reported as an error and returned
 /// unchanged.
-pub(crate) fn deadping(page: SourceText<'_>, file: &HaCf, timing: &Timing, found: &mut Vec<Diagnostic>) -> Duration {
+pub(crate) fn deadping(source: SourceText<'_>, file: &HaCf, timing: &Timing, found: &mut Vec<Diagnostic>) -> Duration {
     let Some(given) = file.times.get("deadping") else { return timing.deadtime() };
     let keepalive = timing.keepalive();
     if given.value <= keepalive.saturating_mul(2) {
@@ -101,10 +104,10 @@ pub(crate) fn deadping(page: SourceText<'_>, file: &HaCf, timing: &Timing, found
         let message = "deadping must be more than twice keepalive";
         let label =
             format!("keepalive is {}, so a single lost ping would declare the ping node dead", with_unit(keepalive));
-        let diagnostic = page.at(Severity::Error, "timing", &given.span, message).label(label);
+        let diagnostic = source.at(Severity::Error, "timing", &given.span, message).label(label);
         let edits = vec![(given.span.clone(), repaired.clone())];
-        let was = page.word(&given.span);
-        found.push(page.fixed(
+        let was = source.word(&given.span);
+        found.push(source.fixed(
             diagnostic,
             edits,
             format!("deadping {was} was changed to {repaired}, to match deadtime"),
@@ -114,7 +117,7 @@ pub(crate) fn deadping(page: SourceText<'_>, file: &HaCf, timing: &Timing, found
 }
 
 fn report(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     file: &HaCf,
     error: TimingError,
     (name, repaired, why): (&str, Duration, String),
@@ -123,16 +126,16 @@ fn report(
     // If the invalid value is a default, point at the directive that conflicts with it.
     let place = file.times.get(name).or_else(|| file.times.get("keepalive")).or_else(|| file.times.get("deadtime"));
     let Some(time) = place else {
-        return Diagnostic::of_file(Severity::Error, "timing", page.file, page.path, error.to_string())
+        return Diagnostic::of_file(Severity::Error, "timing", source.file, source.path, error.to_string())
             .note(why)
             .suggest(line);
     };
-    let diagnostic = page.at(Severity::Error, "timing", &time.span, error.to_string()).label(why);
+    let diagnostic = source.at(Severity::Error, "timing", &time.span, error.to_string()).label(why);
     if file.times.contains_key(name) {
-        page.fixed(
+        source.fixed(
             diagnostic,
             vec![(time.span.clone(), show(repaired))],
-            format!("{name} {} was changed to {}", page.word(&time.span), show(repaired)),
+            format!("{name} {} was changed to {}", source.word(&time.span), show(repaired)),
         )
     } else {
         diagnostic.note(format!("{name} is not set, and its default conflicts with this value")).suggest(line)

@@ -21,26 +21,26 @@ pub(crate) fn by_resource(groups: &[ResourceGroup]) -> BTreeMap<String, String> 
 
 /// Maps every lower-case name that commands accept for a group to that group's key.
 pub fn group_aliases(groups: &[ResourceGroup]) -> BTreeMap<String, String> {
-    let mut called = by_resource(groups);
+    let mut aliases = by_resource(groups);
     // Handlers such as `outdate-peer` identify a replica by its name and arguments.
     for group in groups {
-        let copies = group.resources.iter().filter(|resource| resource.replica_script.is_some());
-        called.extend(copies.map(|copy| (copy.word.to_lowercase(), group.key.clone())));
+        let replicas = group.resources.iter().filter(|resource| resource.replica_script.is_some());
+        aliases.extend(replicas.map(|replica| (replica.word.to_lowercase(), group.key.clone())));
     }
     // Later entries win: a group name overrides another group's resource, and an exact name overrides a lower-cased
     // one.
     let named = || groups.iter().filter_map(|group| Some((group.name.clone()?, group.key.clone())));
-    called.extend(named().map(|(name, key)| (name.to_lowercase(), key)).chain(named()));
-    called
+    aliases.extend(named().map(|(name, key)| (name.to_lowercase(), key)).chain(named()));
+    aliases
 }
 
 /// Maps each group key to its display name: the configured name, else an address unique to the group, else the key.
 /// Commands accept the display name.
 pub fn labels(groups: &[ResourceGroup]) -> BTreeMap<String, String> {
-    let called = group_aliases(groups);
+    let aliases = group_aliases(groups);
     let label = |group: &ResourceGroup| {
         let mut addresses = group.resources.iter().filter_map(|resource| Some(resource.address()?.ip.to_string()));
-        let own = addresses.find(|address| called.get(address) == Some(&group.key));
+        let own = addresses.find(|address| aliases.get(address) == Some(&group.key));
         group.name.clone().or(own).unwrap_or_else(|| group.key.clone())
     };
     groups.iter().map(|group| (group.key.clone(), label(group))).collect()

@@ -102,7 +102,7 @@ mod tests {
                 word: word.to_owned(),
                 kind,
                 arguments,
-                watching: ServiceOptions::default(),
+                options: ServiceOptions::default(),
                 replica_script: None,
             }
         };
@@ -111,7 +111,7 @@ mod tests {
 
     fn between(before: &str, after: &str) -> String {
         let changes = ResourceChanges::between(&line(before), &line(after));
-        let ended = changes.ended.iter().map(|StoppedResource { resource, restart_cause: again }| match again {
+        let ended = changes.ended.iter().map(|StoppedResource { resource, restart_cause }| match restart_cause {
             None => format!("-{}", resource.word),
             Some(cause) => format!("{}<{cause}", resource.word),
         });

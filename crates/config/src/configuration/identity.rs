@@ -57,7 +57,7 @@ mod tests {
             word: "as it is written".into(),
             kind,
             arguments,
-            watching: ServiceOptions::default(),
+            options: ServiceOptions::default(),
             replica_script: None,
         }
         .identity()

@@ -63,7 +63,8 @@ pub struct Configuration {
     pub notify: Vec<crate::extension::notify::NotifyTarget>,
     /// The default service options from ha.cf.
     #[serde(default)]
-    pub watching: ServiceOptions,
+    #[serde(rename = "watching")]
+    pub service_defaults: ServiceOptions,
 }
 
 fn yes() -> bool {
@@ -90,8 +91,9 @@ impl Configuration {
     /// Returns whether all network links are unicast. Only then does a host without a daemon answer on every link with
     /// ICMP "port unreachable"; broadcasts get no such answer.
     pub fn is_unicast_only(&self) -> bool {
-        let unicast = |medium: &LinkConfig| matches!(medium, LinkConfig::Ucast { .. } | LinkConfig::Ucast6 { .. });
-        let mut networks = self.links.iter().filter(|medium| medium.device().is_some()).peekable();
+        let unicast =
+            |link_config: &LinkConfig| matches!(link_config, LinkConfig::Ucast { .. } | LinkConfig::Ucast6 { .. });
+        let mut networks = self.links.iter().filter(|link_config| link_config.device().is_some()).peekable();
         networks.peek().is_some() && networks.all(unicast)
     }
 }
@@ -221,7 +223,8 @@ pub struct Resource {
     pub arguments: Vec<String>,
     /// The options from `#@ RESOURCE: ...` lines.
     #[serde(default)]
-    pub watching: ServiceOptions,
+    #[serde(rename = "watching")]
+    pub options: ServiceOptions,
     /// For a replica, the script that implements the verbs `fit`, `alone`, `both` and `rejoin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "copy")]

@@ -44,7 +44,7 @@ fn lines_with(configuration: &Configuration, timing: Timing) -> Vec<String> {
     // Number the groups, because the digest covers their order too.
     for (group, number) in configuration.groups.iter().zip(1..) {
         lines.push(format!("haresources: {number}: {}", masked(&group.line)));
-        let warm = group.resources.iter().filter(|r| r.watching.warm == Some(true));
+        let warm = group.resources.iter().filter(|r| r.options.warm == Some(true));
         lines.extend(group.follow.iter().map(|follow| format!("haresources: {number}: #@ follow={follow}")));
         lines.extend(warm.map(|r| format!("haresources: {number}: #@ {}: warm=yes", masked(&r.word))));
     }

@@ -243,13 +243,13 @@ const FINDINGS_MAX: usize = 2000;
 const TOO_MANY: &str = "too-many-errors";
 
 /// Returns whether parsing should stop because of too many diagnostics. If so, adds one final error that explains this.
-pub(crate) fn too_many(page: SourceText<'_>, found: &mut Vec<Diagnostic>) -> bool {
+pub(crate) fn too_many(source: SourceText<'_>, found: &mut Vec<Diagnostic>) -> bool {
     if found.len() < ERRORS_MAX {
         return false;
     }
     let mut all = 0;
     let mut errors = 0;
-    for diagnostic in found.iter().filter(|d| d.file == page.file) {
+    for diagnostic in found.iter().filter(|d| d.file == source.file) {
         if diagnostic.code == TOO_MANY {
             return true;
         }
@@ -264,7 +264,7 @@ pub(crate) fn too_many(page: SourceText<'_>, found: &mut Vec<Diagnostic>) -> boo
         return false;
     };
     let message = format!("{what}; the rest of the file was not checked");
-    found.push(Diagnostic::of_file(Severity::Error, TOO_MANY, page.file, page.path, message));
+    found.push(Diagnostic::of_file(Severity::Error, TOO_MANY, source.file, source.path, message));
     true
 }
 

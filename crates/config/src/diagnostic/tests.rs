@@ -14,12 +14,12 @@ fn columns_count_characters() {
 
 #[test]
 fn a_fix_shows_the_lines_after_it() {
-    let page = page("one\ntwo three\nfour\n");
-    let diagnostic = page.at(Severity::Error, "x", &(4..7), "m");
-    let fixed = page.fixed(diagnostic, vec![(4..7, "2".into()), (13..14, " ".into())], "`two` is 2");
+    let source = page("one\ntwo three\nfour\n");
+    let diagnostic = source.at(Severity::Error, "x", &(4..7), "m");
+    let fixed = source.fixed(diagnostic, vec![(4..7, "2".into()), (13..14, " ".into())], "`two` is 2");
     assert_eq!(fixed.suggestion.unwrap(), "2 three four");
-    let diagnostic = page.at(Severity::Error, "x", &(4..7), "m");
-    let losing = page.fixed(diagnostic, vec![(4..7, "2".into())], "one thing is another");
+    let diagnostic = source.at(Severity::Error, "x", &(4..7), "m");
+    let losing = source.fixed(diagnostic, vec![(4..7, "2".into())], "one thing is another");
     assert_eq!((losing.fix, losing.suggestion), (None, None), "`two` would be lost");
 }
 

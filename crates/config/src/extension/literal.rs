@@ -5,7 +5,7 @@ use crate::syntax::tokens::{SettingToken, name_and_value};
 use crate::syntax::words::SourceWord;
 
 /// Returns the token's value. In free text, an ambiguous comma or quote is kept, with a warning.
-pub(super) fn word(page: SourceText<'_>, token: &SettingToken, found: &mut Vec<Diagnostic>) -> SourceWord {
+pub(super) fn word(source: SourceText<'_>, token: &SettingToken, found: &mut Vec<Diagnostic>) -> SourceWord {
     let (message, fix) = match name_and_value(&token.word.text) {
         Some(("expect", value)) if token.is_quoted() && !value.contains([' ', '\t', '"', '\'', ',']) => (
             "these quotes are part of the expected text, so the HTTP response must contain them",
@@ -17,17 +17,17 @@ pub(super) fn word(page: SourceText<'_>, token: &SettingToken, found: &mut Vec<D
         ),
         _ => return token.word.clone(),
     };
-    found.push(page.at(Severity::Warning, "literal-punctuation", &token.word.span, message).label(fix));
+    found.push(source.at(Severity::Warning, "literal-punctuation", &token.word.span, message).label(fix));
     SourceWord { text: token.raw.clone(), ..token.word.clone() }
 }
 
 /// Builds the error for an invalid value, hiding any URL that contains credentials.
-pub(super) fn bad_value(page: SourceText<'_>, word: &SourceWord, message: &str) -> Diagnostic {
+pub(super) fn bad_value(source: SourceText<'_>, word: &SourceWord, message: &str) -> Diagnostic {
     match name_and_value(&word.text) {
         Some((name, value)) if value.contains("://") && value.contains('@') => {
             let span = word.span.start..word.span.start;
-            page.at_masked(Severity::Error, "bad-value", &span, format!("invalid URL in `{name}=`"))
+            source.at_masked(Severity::Error, "bad-value", &span, format!("invalid URL in `{name}=`"))
         }
-        _ => page.at(Severity::Error, "bad-value", &word.span, message),
+        _ => source.at(Severity::Error, "bad-value", &word.span, message),
     }
 }

@@ -17,31 +17,31 @@ const WRONG_SIGNS: [char; 4] = ['!', '$', '%', '&'];
 const SENSITIVE: [&str; 7] = ["fence", "notify", "stonith", "stonith_host", "env", "respawn", "failfast"];
 
 /// Adds a warning for each comment in the file that looks like a setting.
-pub(crate) fn check(page: SourceText<'_>, found: &mut Vec<Diagnostic>) {
-    for line in lines(page.text) {
-        let Some(comment) = comment(page, line) else { continue };
+pub(crate) fn check(source: SourceText<'_>, found: &mut Vec<Diagnostic>) {
+    for line in lines(source.text) {
+        let Some(comment) = comment(source, line) else { continue };
         let Some(length) = setting_name_end(&comment) else { continue };
-        if too_many(page, found) {
+        if too_many(source, found) {
             return;
         }
         let start = line.end() - comment.len();
-        found.push(warning(page, line, start..start + length));
+        found.push(warning(source, line, start..start + length));
     }
 }
 
 /// Builds the warning. `setting` spans the comment up to the end of the setting's name.
-fn warning(page: SourceText<'_>, line: SourceLine<'_>, setting: Range<usize>) -> Diagnostic {
+fn warning(source: SourceText<'_>, line: SourceLine<'_>, setting: Range<usize>) -> Diagnostic {
     const CODE: &str = "almost-extension";
     let message = "the comment in this line looks like a `#@` setting, but has no effect";
-    let warning = if page.file == FileKind::Authkeys || may_contain_secret(&printable(line.bytes)) {
+    let warning = if source.file == FileKind::Authkeys || may_contain_secret(&printable(line.bytes)) {
         // A secret may also precede a trailing comment, so only the start of such a line is shown.
         let shown = match ExtensionLine::of(line) {
             Some(extension) => extension.marker,
             None => words(line.code().bytes, line.start, blank).first().map_or(setting, |word| word.span.clone()),
         };
-        page.at_masked(Severity::Warning, CODE, &shown, message)
+        source.at_masked(Severity::Warning, CODE, &shown, message)
     } else {
-        page.at(Severity::Warning, CODE, &setting, message)
+        source.at(Severity::Warning, CODE, &setting, message)
     };
     warning
         .label("treated as a comment")
@@ -58,12 +58,12 @@ fn may_contain_secret(line: &str) -> bool {
 }
 
 /// Returns the comment at the end of the line. It has the same length in bytes as in the file.
-fn comment(page: SourceText<'_>, line: SourceLine<'_>) -> Option<String> {
+fn comment(source: SourceText<'_>, line: SourceLine<'_>) -> Option<String> {
     if let Some(extension) = ExtensionLine::of(line) {
         return Some(extension.comment);
     }
     // A key may contain `#`.
-    if page.file == FileKind::Authkeys && !line.is_comment() {
+    if source.file == FileKind::Authkeys && !line.is_comment() {
         return None;
     }
     let (_, comment) = line.comment()?;
@@ -81,14 +81,14 @@ fn setting_name_end(comment: &str) -> Option<usize> {
     let after_at_sign = text.trim_start_matches(is_gap).strip_prefix(AT_SIGNS);
     let rest = after_at_sign.or_else(|| text.strip_prefix(WRONG_SIGNS))?;
     let mut words = rest.split(is_gap).filter(|word| !word.is_empty());
-    let (name, places): (_, &[SettingScope]) = match words.next()? {
+    let (name, scopes): (_, &[SettingScope]) = match words.next()? {
         resource if resource.ends_with(':') => (name_and_value(words.next()?)?.0, &[SettingScope::Resource]),
         word if let Some((name, _)) = name_and_value(word) => {
             (name, &[SettingScope::Group, SettingScope::HaCf, SettingScope::Services])
         }
         word => (word, &[SettingScope::HaCf, SettingScope::Services, SettingScope::Authkeys]),
     };
-    let mut known = EXTENSIONS.iter().filter(|word| places.contains(&word.place)).map(|word| word.name);
+    let mut known = EXTENSIONS.iter().filter(|word| scopes.contains(&word.scope)).map(|word| word.name);
     // `# @wes` mentions a person, so a misspelt name matches only after `@` and a space, or if it is long.
     let may_be_misspelt = (after_at_sign.is_some() && rest.starts_with(is_gap)) || name.len() >= LONG_WORD;
     let is_known = if may_be_misspelt { nearest(name, known).is_some() } else { known.any(|known| known == name) };

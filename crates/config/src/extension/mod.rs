@@ -40,7 +40,7 @@ pub(crate) enum GroupOption {
     /// `nodes=a,b,c`: the allowed nodes, in order of preference.
     Nodes(Spanned<String>),
     /// `RESOURCE: monitor=15s ...`: options for one resource.
-    About(Box<ResourceOverrides>),
+    Overrides(Box<ResourceOverrides>),
 }
 
 /// A parsed `#@` setting of ha.cf.
@@ -85,72 +85,83 @@ const FASTDEAD_MIN: Duration = Duration::from_millis(50);
 /// Parses a `#@` line of ha.cf. An unknown setting is an error, or a note after `#@?`. `users` lists the local mail
 /// recipients.
 pub(crate) fn ha_cf(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     line: &ExtensionLine,
     users: &[String],
     found: &mut Vec<Diagnostic>,
 ) -> Option<HaCfSetting> {
-    let maybe = line.optional;
+    let optional = line.optional;
     let words = line.words();
     let Some((word, values)) = words.split_first() else {
         found.push(
-            page.at(Severity::Error, "empty-extension", &line.marker, "missing setting name after `#@`")
+            source
+                .at(Severity::Error, "empty-extension", &line.marker, "missing setting name after `#@`")
                 .label("empty setting"),
         );
         return None;
     };
     if let Some(known) = table::find(SettingScope::Services, &word.text) {
-        return services::ha_cf(page, known, word, values, found).map(|usual| HaCfSetting::Services(Box::new(usual)));
+        return services::ha_cf(source, known, word, values, found)
+            .map(|defaults| HaCfSetting::Services(Box::new(defaults)));
     }
     let Some(known) = table::find(SettingScope::HaCf, &word.text) else {
         let known: Vec<&str> = table::names(SettingScope::HaCf).chain(table::names(SettingScope::Services)).collect();
-        let diagnostic = unknown(page, word, maybe).note(format!("valid `#@` settings in ha.cf: {}", known.join(", ")));
+        let diagnostic =
+            unknown(source, word, optional).note(format!("valid `#@` settings in ha.cf: {}", known.join(", ")));
         found.push(match nearest(&word.text, known) {
-            Some(near) if !maybe => diagnostic.label(format!("did you mean `{near}`?")),
+            Some(near) if !optional => diagnostic.label(format!("did you mean `{near}`?")),
             _ => diagnostic,
         });
         return None;
     };
     match known.name {
-        WEB => return web::ha_cf(page, values, found).map(HaCfSetting::Web),
-        WITNESS => return witness::ha_cf(page, word, values, found).map(HaCfSetting::Witness),
-        FENCE => return fence::ha_cf(page, word, &line.tokens[1..], found).map(|said| HaCfSetting::Fence(said.into())),
+        WEB => return web::ha_cf(source, values, found).map(HaCfSetting::Web),
+        WITNESS => return witness::ha_cf(source, word, values, found).map(HaCfSetting::Witness),
+        FENCE => {
+            return fence::ha_cf(source, word, &line.tokens[1..], found)
+                .map(|fence_line| HaCfSetting::Fence(fence_line.into()));
+        }
         // Only a warning: released versions accept this line, because they read the comment as recipients.
         NOTIFY if values.is_empty() && !line.comment.is_empty() => {
-            found.push(page.at_masked(Severity::Warning, "missing-value", &word.span, "`#@ notify` has no recipient"));
+            found.push(source.at_masked(
+                Severity::Warning,
+                "missing-value",
+                &word.span,
+                "`#@ notify` has no recipient",
+            ));
             return None;
         }
-        NOTIFY => return notify::ha_cf(page, word, &line.tokens[1..], users, found).map(HaCfSetting::Notify),
+        NOTIFY => return notify::ha_cf(source, word, &line.tokens[1..], users, found).map(HaCfSetting::Notify),
         _ => {}
     }
     if let Some(time) =
         values.first().filter(|v| known.name == FASTDEAD && v.text.starts_with(|c: char| c.is_ascii_digit()))
     {
-        return floor(page, time, values, found);
+        return floor(source, time, values, found);
     }
-    let value = one_of(page, (word, values), known.values, found)?;
-    choice(page, (known.name, value), &words, found)
+    let value = one_of(source, (word, values), known.values, found)?;
+    choice(source, (known.name, value), &words, found)
 }
 
 /// Converts a validated name and keyword value into a setting.
 fn choice(
-    page: SourceText<'_>,
-    said: (&str, &str),
+    source: SourceText<'_>,
+    setting: (&str, &str),
     words: &[SourceWord],
     found: &mut Vec<Diagnostic>,
 ) -> Option<HaCfSetting> {
     let (word, values) = words.split_first()?;
-    let less = |what: &str| page.at(Severity::Note, "less-protected", &word.span, what.to_owned());
-    match said {
+    let less_protected = |what: &str| source.at(Severity::Note, "less-protected", &word.span, what.to_owned());
+    match setting {
         ("probe", "warn") => {
-            found.push(less(
+            found.push(less_protected(
                 "with `#@ probe warn`, this node takes over even if the peer still answers ARP for the service \
                  address, and only logs a warning: a firewall that blocks heartbeats then causes a split brain",
             ));
             Some(HaCfSetting::Probe(ArpProbeMode::Warn))
         }
         ("probe", "off") => {
-            found.push(less(
+            found.push(less_protected(
                 "with `#@ probe off`, no ARP probe precedes a failover: a firewall that blocks heartbeats \
                  causes a split brain",
             ));
@@ -158,7 +169,7 @@ fn choice(
         }
         ("probe", _) => Some(HaCfSetting::Probe(ArpProbeMode::On)),
         ("expire", "off") => {
-            found.push(less(
+            found.push(less_protected(
                 "with `#@ expire off`, a node whose daemon hangs or is killed keeps its service addresses, \
                      which blocks failover",
             ));
@@ -187,19 +198,20 @@ fn word_span(words: &[SourceWord]) -> Range<usize> {
 
 /// Parses the minimum timeout of `#@ fastdead TIME`.
 fn floor(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     time: &SourceWord,
     values: &[SourceWord],
     found: &mut Vec<Diagnostic>,
 ) -> Option<HaCfSetting> {
     let bad = |message: String, label: String| {
-        page.at(Severity::Error, "bad-value", &time.span, message)
+        source
+            .at(Severity::Error, "bad-value", &time.span, message)
             .label(label)
             .note("expected off, auto, or a duration such as 400ms".to_owned())
     };
     if let Some(second) = values.get(1) {
         let message = "`#@ fastdead` takes one value";
-        found.push(page.at(Severity::Error, "several-values", &second.span, message).label("unexpected extra value"));
+        found.push(source.at(Severity::Error, "several-values", &second.span, message).label("unexpected extra value"));
         return None;
     }
     match duration::parse(&time.text) {
@@ -218,7 +230,7 @@ fn floor(
 
 /// Returns the setting's value if there is exactly one and it is in `allowed`. Otherwise reports an error.
 fn one_of<'w>(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     (word, values): (&SourceWord, &'w [SourceWord]),
     allowed: &[&str],
     found: &mut Vec<Diagnostic>,
@@ -228,21 +240,23 @@ fn one_of<'w>(
     let value = match values {
         [] => {
             let message = format!("`#@ {name}` needs a value");
-            found.push(page.at(Severity::Error, "missing-value", &word.span, message).label("missing value").note(all));
+            found.push(
+                source.at(Severity::Error, "missing-value", &word.span, message).label("missing value").note(all),
+            );
             return None;
         }
         [value] => value,
         [_, second, ..] => {
             let message = format!("`#@ {name}` takes one value");
             found.push(
-                page.at(Severity::Error, "several-values", &second.span, message).label("unexpected extra value"),
+                source.at(Severity::Error, "several-values", &second.span, message).label("unexpected extra value"),
             );
             return None;
         }
     };
     if !allowed.contains(&value.text.as_str()) {
         let message = format!("invalid value `{}` for `#@ {name}`", value.text);
-        let diagnostic = page.at(Severity::Error, "bad-value", &value.span, message).note(all);
+        let diagnostic = source.at(Severity::Error, "bad-value", &value.span, message).note(all);
         found.push(match nearest(&value.text, allowed.iter().copied()) {
             Some(near) => diagnostic.label(format!("did you mean `{near}`?")),
             None => diagnostic.label("unknown value"),
@@ -253,19 +267,24 @@ fn one_of<'w>(
 }
 
 /// Parses a `#@` line of haresources.
-pub(crate) fn haresources(page: SourceText<'_>, line: &ExtensionLine, found: &mut Vec<Diagnostic>) -> Vec<GroupOption> {
-    let maybe = line.optional;
-    let words: Vec<SourceWord> = line.tokens.iter().map(|token| literal::word(page, token, found)).collect();
+pub(crate) fn haresources(
+    source: SourceText<'_>,
+    line: &ExtensionLine,
+    found: &mut Vec<Diagnostic>,
+) -> Vec<GroupOption> {
+    let optional = line.optional;
+    let words: Vec<SourceWord> = line.tokens.iter().map(|token| literal::word(source, token, found)).collect();
     let mut understood = Vec::new();
     if words.is_empty() {
         found.push(
-            page.at(Severity::Error, "empty-extension", &line.marker, "missing setting name after `#@`")
+            source
+                .at(Severity::Error, "empty-extension", &line.marker, "missing setting name after `#@`")
                 .label("empty setting"),
         );
     }
     if let Some((first, rest)) = words.split_first().filter(|(first, _)| first.text.ends_with(':')) {
-        let about = services::resource(page, first, rest, maybe, found);
-        return about.into_iter().map(|about| GroupOption::About(Box::new(about))).collect();
+        let overrides = services::resource(source, first, rest, optional, found);
+        return overrides.into_iter().map(|overrides| GroupOption::Overrides(Box::new(overrides))).collect();
     }
     let mut words = words.iter().zip(&line.tokens).peekable();
     while let Some((word, token)) = words.next() {
@@ -276,23 +295,23 @@ pub(crate) fn haresources(page: SourceText<'_>, line: &ExtensionLine, found: &mu
             }
             Some(Err(why)) => {
                 let message = format!("invalid setting `{}`", word.text);
-                found.push(literal::bad_value(page, word, &message).label(why.to_string()));
+                found.push(literal::bad_value(source, word, &message).label(why.to_string()));
                 continue;
             }
             None => {}
         }
         if word.text.starts_with(name::WORD) {
-            understood.extend(name::read(page, token, &mut words, maybe, found).map(GroupOption::Name));
+            understood.extend(name::read(source, token, &mut words, optional, found).map(GroupOption::Name));
             continue;
         }
         let known: Vec<String> = table::names(SettingScope::Group).map(|name| format!("{name}=")).collect();
-        let diagnostic = unknown(page, word, maybe).note(format!(
+        let diagnostic = unknown(source, word, optional).note(format!(
             "valid `#@` settings for a group: {}; for one resource, use `#@ RESOURCE: NAME=VALUE`",
             known.join(", ")
         ));
         let key = word.text.split('=').next().unwrap_or_default();
         found.push(match nearest(key, table::names(SettingScope::Group)) {
-            Some(near) if !maybe => diagnostic.label(format!("did you mean `{near}=`?")),
+            Some(near) if !optional => diagnostic.label(format!("did you mean `{near}=`?")),
             _ => diagnostic,
         });
         // Stop here: the following words may be arguments of the unknown setting.
@@ -316,18 +335,21 @@ fn of_group(word: &SourceWord) -> Option<Result<GroupOption, service_options::Se
 
 /// Builds the error for `#@` in the middle of a line. It is forbidden because Heartbeat's two parsers disagree about
 /// it.
-pub(crate) fn trailing(page: SourceText<'_>, span: &Range<usize>) -> Diagnostic {
-    page.at(Severity::Error, "extension-not-alone", span, "a `#@` setting must be on a line of its own")
+pub(crate) fn trailing(source: SourceText<'_>, span: &Range<usize>) -> Diagnostic {
+    source
+        .at(Severity::Error, "extension-not-alone", span, "a `#@` setting must be on a line of its own")
         .label("move the setting to a new line")
 }
 
-fn unknown(page: SourceText<'_>, word: &SourceWord, maybe: bool) -> Diagnostic {
+fn unknown(source: SourceText<'_>, word: &SourceWord, optional: bool) -> Diagnostic {
     let message = format!("unknown `#@` setting `{}`", word.text);
-    if maybe {
-        page.at(Severity::Note, "extension-skipped", &word.span, message)
+    if optional {
+        source
+            .at(Severity::Note, "extension-skipped", &word.span, message)
             .label("ignored, because `#@?` marks it as optional")
     } else {
-        page.at(Severity::Error, "unknown-extension", &word.span, message)
+        source
+            .at(Severity::Error, "unknown-extension", &word.span, message)
             .label("unknown setting")
             .note("if the setting is for a newer version, start the line with `#@?` so that this version ignores it")
     }

@@ -13,14 +13,15 @@ const LETTERS_MAX: usize = 64;
 /// Parses the name that starts in `first`. It ends at its closing quote, or before the next setting. After `#@?`, any
 /// word may be a setting of a newer version, so a name with spaces needs quotes.
 pub(super) fn read<'w>(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     first: &SettingToken,
     rest: &mut Peekable<impl Iterator<Item = (&'w SourceWord, &'w SettingToken)>>,
-    maybe: bool,
+    optional: bool,
     found: &mut Vec<Diagnostic>,
 ) -> Option<String> {
     let mut parts: Vec<&str> = first.word.text.strip_prefix(WORD)?.split_whitespace().collect();
-    let is_part = |word: &str| !maybe && !word.contains(['=', ':']) && table::find(SettingScope::Group, word).is_none();
+    let is_part =
+        |word: &str| !optional && !word.contains(['=', ':']) && table::find(SettingScope::Group, word).is_none();
     let mut last = first;
     while let Some((word, token)) =
         rest.next_if(|(word, _)| !last.is_quoted() && !last.ends_in_comma() && is_part(&word.text))
@@ -44,7 +45,7 @@ pub(super) fn read<'w>(
         None if name.chars().count() > LETTERS_MAX => "the group name is too long".to_owned(),
         None => return Some(name),
     };
-    let diagnostic = page.at(Severity::Error, "bad-group-name", &span, message);
+    let diagnostic = source.at(Severity::Error, "bad-group-name", &span, message);
     found.push(diagnostic.label(format!("use up to {LETTERS_MAX} letters, digits, spaces, `.`, `_` and `-`")));
     None
 }

@@ -10,35 +10,35 @@ use crate::syntax::words::{SourceWord, Spanned};
 use systole_types::RetryLimit;
 
 /// The operations that `#@ timeout` accepts.
-const PARTS: [&str; 3] = ["start", "stop", "monitor"];
+const OPERATIONS: [&str; 3] = ["start", "stop", "monitor"];
 
 /// The options that a `#@ RESOURCE:` line sets for one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ResourceOverrides {
     /// The text before the colon: a resource name, or `name#2` for the second resource with that name.
     pub resource: Spanned<String>,
-    pub watching: ServiceOptions,
+    pub options: ServiceOptions,
     pub retries: Option<RetryLimit>,
 }
 
 /// The defaults that ha.cf sets for all services.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ServiceDefaults {
-    pub watching: ServiceOptions,
+    pub options: ServiceOptions,
     pub retries: Option<RetryLimit>,
 }
 
 impl ServiceDefaults {
     /// Merges a later line, which overrides only the options that it sets.
     pub(crate) fn add(&mut self, later: ServiceDefaults) {
-        self.watching = later.watching.or(&self.watching);
+        self.options = later.options.or(&self.options);
         self.retries = later.retries.or(self.retries);
     }
 }
 
 /// Parses a service default in ha.cf. Reports an error and returns `None` if it is invalid.
 pub(super) fn ha_cf(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     known: &Extension,
     word: &SourceWord,
     values: &[SourceWord],
@@ -47,58 +47,66 @@ pub(super) fn ha_cf(
     let name = known.name;
     if values.is_empty() {
         let message = format!("`#@ {name}` needs a value");
-        let diagnostic = page.at(Severity::Error, "missing-value", &word.span, message);
+        let diagnostic = source.at(Severity::Error, "missing-value", &word.span, message);
         found.push(diagnostic.label("missing value").note(format!("for example: {}", known.example)));
         return None;
     }
-    let mut usual = ServiceDefaults::default();
+    let mut defaults = ServiceDefaults::default();
     if name == "timeout" {
         let faults = found.len();
-        values.iter().for_each(|value| part(page, value, &mut usual.watching, found));
-        return (found.len() == faults).then_some(usual);
+        values.iter().for_each(|value| parse_timeout(source, value, &mut defaults.options, found));
+        return (found.len() == faults).then_some(defaults);
     }
     if let Some(second) = values.get(1) {
         let message = format!("`#@ {name}` takes one value");
-        found.push(page.at(Severity::Error, "several-values", &second.span, message).label("unexpected extra value"));
+        found.push(source.at(Severity::Error, "several-values", &second.span, message).label("unexpected extra value"));
         return None;
     }
     let value = values.first()?;
-    let set = set(name, &value.text, &mut usual.watching, &mut usual.retries);
-    ok_or_report(page, value, set, &format!("invalid value `{}` for `#@ {name}`", value.text), found).then_some(usual)
+    let set = set(name, &value.text, &mut defaults.options, &mut defaults.retries);
+    ok_or_report(source, value, set, &format!("invalid value `{}` for `#@ {name}`", value.text), found)
+        .then_some(defaults)
 }
 
 /// Parses one `OPERATION=TIME` pair of `#@ timeout`.
-fn part(page: SourceText<'_>, value: &SourceWord, watching: &mut ServiceOptions, found: &mut Vec<Diagnostic>) {
+fn parse_timeout(
+    source: SourceText<'_>,
+    value: &SourceWord,
+    options: &mut ServiceOptions,
+    found: &mut Vec<Diagnostic>,
+) {
     let (name, time) = value.text.split_once('=').unwrap_or((&value.text, ""));
-    if !PARTS.contains(&name) {
+    if !OPERATIONS.contains(&name) {
         let message = format!("unknown operation `{name}` in `#@ timeout`");
-        let diagnostic = page.at(Severity::Error, "bad-value", &value.span, message);
-        found.push(match nearest(name, PARTS) {
+        let diagnostic = source.at(Severity::Error, "bad-value", &value.span, message);
+        found.push(match nearest(name, OPERATIONS) {
             Some(near) => diagnostic.label(format!("did you mean `{near}=`?")),
-            None => diagnostic.label(format!("expected one of: {}", PARTS.map(|p| format!("{p}=TIME")).join(", "))),
+            None => {
+                diagnostic.label(format!("expected one of: {}", OPERATIONS.map(|p| format!("{p}=TIME")).join(", ")))
+            }
         });
         return;
     }
     let word = if name == "monitor" { "timeout" } else { name };
-    let set = set(word, time, watching, &mut None);
-    ok_or_report(page, value, set, &format!("invalid duration in `{}`", value.text), found);
+    let set = set(word, time, options, &mut None);
+    ok_or_report(source, value, set, &format!("invalid duration in `{}`", value.text), found);
 }
 
 /// Parses a `#@ RESOURCE:` line. Invalid options are reported and skipped.
 pub(super) fn resource(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     first: &SourceWord,
     rest: &[SourceWord],
-    maybe: bool,
+    optional: bool,
     found: &mut Vec<Diagnostic>,
 ) -> Option<ResourceOverrides> {
     let name = first.text.strip_suffix(':').unwrap_or(&first.text);
     let span = first.span.start..first.span.start + name.len();
     let resource = Spanned { value: name.to_owned(), span };
-    let mut about = ResourceOverrides { resource, watching: ServiceOptions::default(), retries: None };
+    let mut overrides = ResourceOverrides { resource, options: ServiceOptions::default(), retries: None };
     if rest.is_empty() {
         let message = format!("missing settings after `#@ {name}:`");
-        let diagnostic = page.at(Severity::Error, "missing-value", &first.span, message);
+        let diagnostic = source.at(Severity::Error, "missing-value", &first.span, message);
         found.push(diagnostic.label("missing value").note(format!("for example: #@ {name}: monitor=15s timeout=10s")));
         return None;
     }
@@ -107,53 +115,53 @@ pub(super) fn resource(
         if table::find(SettingScope::Resource, key).is_none() {
             let known: Vec<String> = table::names(SettingScope::Resource).map(|name| format!("{name}=")).collect();
             let diagnostic =
-                unknown(page, word, maybe).note(format!("valid settings for a resource: {}", known.join(", ")));
+                unknown(source, word, optional).note(format!("valid settings for a resource: {}", known.join(", ")));
             found.push(match nearest(key, table::names(SettingScope::Resource)) {
-                Some(near) if !maybe => diagnostic.label(format!("did you mean `{near}=`?")),
+                Some(near) if !optional => diagnostic.label(format!("did you mean `{near}=`?")),
                 _ => diagnostic,
             });
             continue;
         }
-        let set = set(key, value, &mut about.watching, &mut about.retries);
-        ok_or_report(page, word, set, &format!("invalid setting `{}`", word.text), found);
+        let set = set(key, value, &mut overrides.options, &mut overrides.retries);
+        ok_or_report(source, word, set, &format!("invalid setting `{}`", word.text), found);
     }
-    check_expect(page, first, &about.watching, found);
-    Some(about)
+    check_expect(source, first, &overrides.options, found);
+    Some(overrides)
 }
 
 /// Rejects `expect=` if the health check reads no HTTP response.
-fn check_expect(page: SourceText<'_>, first: &SourceWord, watching: &ServiceOptions, found: &mut Vec<Diagnostic>) {
-    let reads = matches!(watching.check, None | Some(service_options::CheckSpec::Http(_)));
-    if watching.expect.is_some() && !reads {
+fn check_expect(source: SourceText<'_>, first: &SourceWord, options: &ServiceOptions, found: &mut Vec<Diagnostic>) {
+    let reads = matches!(options.check, None | Some(service_options::CheckSpec::Http(_)));
+    if options.expect.is_some() && !reads {
         let message = "`expect=` requires an HTTP health check: check=http://...";
-        found.push(page.at(Severity::Error, "expect-without-page", &first.span, message));
+        found.push(source.at(Severity::Error, "expect-without-page", &first.span, message));
     }
 }
 
 fn set(
     word: &str,
     value: &str,
-    watching: &mut ServiceOptions,
+    options: &mut ServiceOptions,
     retries: &mut Option<RetryLimit>,
 ) -> Result<(), SettingError> {
     match word {
-        "monitor" => watching.monitor = Some(service_options::monitor(value)?),
-        "timeout" => watching.timeout = Some(service_options::time(value)?),
-        "start" => watching.start = Some(service_options::time(value)?),
-        "stop" => watching.stop = Some(service_options::time(value)?),
+        "monitor" => options.monitor = Some(service_options::monitor(value)?),
+        "timeout" => options.timeout = Some(service_options::time(value)?),
+        "start" => options.start = Some(service_options::time(value)?),
+        "stop" => options.stop = Some(service_options::time(value)?),
         "retries" => *retries = Some(service_options::retries(value)?),
-        "check" => watching.check = Some(service_options::check(value)?),
-        "warm" => watching.warm = Some(service_options::yes_or_no(value)?),
-        "alone" => watching.alone = Some(service_options::yes_or_no(value)?),
-        "expect" => watching.expect = Some(service_options::expect(value)?),
-        _ => watching.stop_fail = Some(service_options::stop_fail(value)?),
+        "check" => options.check = Some(service_options::check(value)?),
+        "warm" => options.warm = Some(service_options::yes_or_no(value)?),
+        "alone" => options.alone = Some(service_options::yes_or_no(value)?),
+        "expect" => options.expect = Some(service_options::expect(value)?),
+        _ => options.stop_fail = Some(service_options::stop_fail(value)?),
     }
     Ok(())
 }
 
 /// Reports the error in `set`, if any. Returns whether the value was valid.
 fn ok_or_report(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     word: &SourceWord,
     set: Result<(), SettingError>,
     message: &str,
@@ -162,7 +170,7 @@ fn ok_or_report(
     match set {
         Ok(()) => true,
         Err(why) => {
-            found.push(super::literal::bad_value(page, word, message).label(why.to_string()));
+            found.push(super::literal::bad_value(source, word, message).label(why.to_string()));
             false
         }
     }

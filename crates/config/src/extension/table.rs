@@ -18,7 +18,7 @@ pub enum SettingScope {
 /// The definition of a `#@` setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extension {
-    pub place: SettingScope,
+    pub scope: SettingScope,
     pub name: &'static str,
     /// The allowed keywords; empty if the value has its own syntax.
     pub values: &'static [&'static str],
@@ -29,13 +29,13 @@ pub struct Extension {
 }
 
 /// Finds a setting by context and name.
-pub(crate) fn find(place: SettingScope, name: &str) -> Option<&'static Extension> {
-    EXTENSIONS.iter().find(|word| word.place == place && word.name == name)
+pub(crate) fn find(scope: SettingScope, name: &str) -> Option<&'static Extension> {
+    EXTENSIONS.iter().find(|setting| setting.scope == scope && setting.name == name)
 }
 
 /// Returns the names of all settings in a context.
-pub(crate) fn names(place: SettingScope) -> impl Iterator<Item = &'static str> + Clone {
-    EXTENSIONS.iter().filter(move |word| word.place == place).map(|word| word.name)
+pub(crate) fn names(scope: SettingScope) -> impl Iterator<Item = &'static str> + Clone {
+    EXTENSIONS.iter().filter(move |setting| setting.scope == scope).map(|setting| setting.name)
 }
 
 const fn ha_cf(
@@ -44,10 +44,10 @@ const fn ha_cf(
     example: &'static str,
     text: &'static str,
 ) -> Extension {
-    Extension { place: SettingScope::HaCf, name, values, example, text }
+    Extension { scope: SettingScope::HaCf, name, values, example, text }
 }
-const fn free(place: SettingScope, name: &'static str, example: &'static str, text: &'static str) -> Extension {
-    Extension { place, name, values: &[], example, text }
+const fn free(scope: SettingScope, name: &'static str, example: &'static str, text: &'static str) -> Extension {
+    Extension { scope, name, values: &[], example, text }
 }
 
 /// All settings, in the order of the manual.

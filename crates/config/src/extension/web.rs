@@ -9,7 +9,7 @@ pub const PORT: u16 = 6940;
 
 /// Parses the addresses of one line; the list is empty for `off`. Reports errors and returns `None` if any is invalid.
 pub(super) fn ha_cf(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     values: &[SourceWord],
     found: &mut Vec<Diagnostic>,
 ) -> Option<Vec<SocketAddr>> {
@@ -19,11 +19,11 @@ pub(super) fn ha_cf(
     let faults = found.len();
     let mut all = Vec::new();
     for (value, item) in values.iter().flat_map(|value| value.text.split(',').map(move |item| (value, item))) {
-        match place(item.trim()) {
-            Ok(place) => all.extend(place),
+        match parse_address(item.trim()) {
+            Ok(listen_address) => all.extend(listen_address),
             Err(why) => {
                 let message = format!("invalid listen address `{}` for `#@ web`", value.text);
-                let diagnostic = page.at(Severity::Error, "bad-value", &value.span, message).label(why);
+                let diagnostic = source.at(Severity::Error, "bad-value", &value.span, message).label(why);
                 found.push(
                     diagnostic.note(format!("for example: {PORT}, 192.168.1.1:{PORT}, [2001:db8::1]:{PORT}, off")),
                 );
@@ -38,7 +38,7 @@ fn loopback(port: u16) -> SocketAddr {
 }
 
 /// Parses an address, a port, both, or `on` or `off`.
-fn place(word: &str) -> Result<Option<SocketAddr>, &'static str> {
+fn parse_address(word: &str) -> Result<Option<SocketAddr>, &'static str> {
     // Accept a URL copied from a browser.
     let word = word.strip_prefix("http://").unwrap_or(word);
     let word = word.trim_end_matches('/');
@@ -48,8 +48,12 @@ fn place(word: &str) -> Result<Option<SocketAddr>, &'static str> {
         _ if word.starts_with("https://") => return Err("the status page does not support TLS; use a reverse proxy"),
         _ => {}
     }
-    if let Ok(place) = word.parse::<SocketAddr>() {
-        return if place.port() == 0 { Err("the port must be between 1 and 65535") } else { Ok(Some(place)) };
+    if let Ok(listen_address) = word.parse::<SocketAddr>() {
+        return if listen_address.port() == 0 {
+            Err("the port must be between 1 and 65535")
+        } else {
+            Ok(Some(listen_address))
+        };
     }
     let bare = word.trim_start_matches('[').trim_end_matches(']');
     if let Ok(address) = bare.parse::<IpAddr>() {
@@ -90,13 +94,13 @@ mod tests {
             ("*:80", "0.0.0.0:80"),
             ("*", "0.0.0.0:6940"),
         ] {
-            assert_eq!(place(word), Ok(meant.parse().ok()), "{word}");
+            assert_eq!(parse_address(word), Ok(meant.parse().ok()), "{word}");
         }
-        assert_eq!(place("OFF"), Ok(None));
+        assert_eq!(parse_address("OFF"), Ok(None));
         for word in
             ["alpha:6940", "0", "127.0.0.1:0", "70000", "192.168.1.1:x", "192.168.1.300", "https://192.168.1.1", ":"]
         {
-            assert!(place(word).is_err(), "{word}: {:?}", place(word));
+            assert!(parse_address(word).is_err(), "{word}: {:?}", parse_address(word));
         }
     }
 }

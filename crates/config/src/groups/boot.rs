@@ -9,18 +9,18 @@ use std::ops::Range;
 impl GroupBuilder<'_> {
     pub(super) fn started_at_boot(&mut self, resource: &Resource, span: &Range<usize>) {
         let Some(name) = service(resource) else { return };
-        let catalogue = &self.around.catalogue;
+        let catalogue = &self.facts.catalogue;
         let own = catalogue.own_name(&name);
         // An enabled socket or path unit starts its service on demand.
         let base = |unit: &str| unit.strip_suffix(".socket").or(unit.strip_suffix(".path")).unwrap_or(unit).to_owned();
-        let enabled = self.around.enabled_units.iter().map(|unit| catalogue.own_name(unit));
+        let enabled = self.facts.enabled_units.iter().map(|unit| catalogue.own_name(unit));
         let hit: Vec<&str> = enabled.filter(|unit| service_names::same(&base(unit), own)).collect();
         let Some(first) = hit.first() else { return };
         let also = if *first == name { String::new() } else { format!(" (as `{}`)", hit.join("`, `")) };
         let message = format!("`{name}` is enabled at boot{also}, but only Systole should start it");
         let units = hit.join(" ");
         let diagnostic =
-            self.page.at(Severity::Warning, "managed-and-enabled", span, message).label("enabled on this node");
+            self.source.at(Severity::Warning, "managed-and-enabled", span, message).label("enabled on this node");
         self.found.push(if catalogue.systemd_runs {
             diagnostic
                 .note(format!("on each node: systemctl disable --now {units}"))

@@ -18,7 +18,7 @@ pub(super) struct SeenResources {
     /// The first definition of each group.
     lines: BTreeMap<GroupId, GroupDefinition>,
     /// Maps each group's set of resources to its position and home node.
-    wholes: BTreeMap<BTreeSet<String>, (Range<usize>, NodeName)>,
+    resource_sets: BTreeMap<BTreeSet<String>, (Range<usize>, NodeName)>,
 }
 
 /// The group in which a resource was seen.
@@ -54,7 +54,7 @@ impl GroupBuilder<'_> {
                      of one",
                 other.key
             );
-            self.page.at(Severity::Error, "group-twice", &first.span, why)
+            self.source.at(Severity::Error, "group-twice", &first.span, why)
         } else if other.words == words {
             let message = format!("this group is already defined on line {number}; one line covers all nodes");
             self.redundant_line(entry, Severity::Error, "group-twice", message)
@@ -73,7 +73,7 @@ impl GroupBuilder<'_> {
             } else {
                 format!("append `{}` to line {number}, and delete this line", more.join(" "))
             };
-            self.page.at(Severity::Error, "group-twice", &first.span, message).label(label)
+            self.source.at(Severity::Error, "group-twice", &first.span, message).label(label)
         };
         self.found.push(diagnostic);
         true
@@ -82,38 +82,38 @@ impl GroupBuilder<'_> {
     /// Reports resources that are in two groups. If the home nodes differ, both nodes run the resource. Most services
     /// tolerate that, but an address or a disk does not.
     pub(super) fn report_duplicate_resources(&mut self, entry: &GroupEntry, resources: &[Resource], key: &str) {
-        let whole: BTreeSet<String> = resources.iter().filter_map(Resource::identity).collect();
-        let alone =
+        let identities: BTreeSet<String> = resources.iter().filter_map(Resource::identity).collect();
+        let is_single_node =
             |resource: &Resource| matches!(resource.kind, ResourceKind::Address) || is_single_node_disk(resource);
-        if resources.len() == entry.words.len() && !whole.is_empty() {
-            if let Some((place, home)) = self.seen.wholes.get(&whole) {
+        if resources.len() == entry.words.len() && !identities.is_empty() {
+            if let Some((place, home)) = self.seen.resource_sets.get(&identities) {
                 let elsewhere = *home != entry.home;
                 let number = self.number(place);
                 let message = format!("this line has the same resources as line {number}; one line covers all nodes");
-                let diagnostic = match (elsewhere, resources.iter().any(alone)) {
+                let diagnostic = match (elsewhere, resources.iter().any(is_single_node)) {
                     (true, true) => self.redundant_line(entry, Severity::Error, "resource-twice", message),
                     (false, _) => self.redundant_line(entry, Severity::Warning, "resource-twice", message),
                     // One instance per node may be intentional, so offer no fix.
                     (true, false) => self
-                        .page
+                        .source
                         .at(Severity::Warning, "resource-twice", &entry.home_span, message)
                         .label("both nodes will run these resources at the same time"),
                 };
                 self.found.push(diagnostic);
                 return;
             }
-            self.seen.wholes.insert(whole, (entry.home_span.clone(), entry.home.clone()));
+            self.seen.resource_sets.insert(identities, (entry.home_span.clone(), entry.home.clone()));
         }
         // Skip words that did not resolve to a resource; they have already been reported.
         let mut words = entry.words.iter();
         for resource in resources {
             let Some(word) = words.find(|word| word.value == resource.word) else { break };
             let Some(identity) = resource.identity() else { continue };
-            let warm = resource.watching.warm == Some(true);
+            let warm = resource.options.warm == Some(true);
             let here = ResourceUse { key: key.to_owned(), home: entry.home.clone(), warm };
             let Some(other) = self.seen.services.insert(identity, here.clone()) else { continue };
             if let Some((severity, message, label)) = duplicate_problem(resource, &here, &other) {
-                let diagnostic = self.page.at(severity, "resource-twice", &word.span, message);
+                let diagnostic = self.source.at(severity, "resource-twice", &word.span, message);
                 self.found.push(if label.is_empty() { diagnostic } else { diagnostic.label(label) });
             }
         }
@@ -128,19 +128,19 @@ impl GroupBuilder<'_> {
         message: String,
     ) -> Diagnostic {
         let home = &entry.home_span;
-        let diagnostic = self.page.at(severity, code, home, message).label("delete this line");
+        let diagnostic = self.source.at(severity, code, home, message).label("delete this line");
         // Offer no fix for a continued line or one with `#@` settings: `#` disables only one line, and the settings
         // would attach to the previous group. If any node name is unknown, this line may be the only correct one.
-        let doubtful = self.found.iter().any(|told| told.code == "unknown-node");
-        if doubtful || !entry.is_single_line(self.page) {
+        let doubtful = self.found.iter().any(|reported| reported.code == "unknown-node");
+        if doubtful || !entry.is_single_line(self.source) {
             return diagnostic;
         }
         let assumption = format!("line {} is redundant, because an earlier line covers all nodes", self.number(home));
-        self.page.fixed(diagnostic, vec![(home.start..home.start, "#".to_owned())], assumption)
+        self.source.fixed(diagnostic, vec![(home.start..home.start, "#".to_owned())], assumption)
     }
 
     fn number(&self, place: &Range<usize>) -> usize {
-        self.page.place(place, crate::syntax::words::printable).line
+        self.source.place(place, crate::syntax::words::printable).line
     }
 }
 
@@ -154,11 +154,11 @@ fn duplicate_problem(
     let name = &resource.word;
     let also = format!("also in group `{}`", other.key);
     let is_address = matches!(resource.kind, ResourceKind::Address);
-    let apart = here.home != other.home;
+    let homes_differ = here.home != other.home;
     if other.key == here.key {
         return Some((Severity::Warning, format!("`{name}` is listed twice in this group"), String::new()));
     }
-    if apart && (is_address || is_single_node_disk(resource)) {
+    if homes_differ && (is_address || is_single_node_disk(resource)) {
         let message =
             format!("`{name}` is in two groups with different home nodes, so it would be active on both nodes at once");
         return Some((Severity::Error, message, format!("{also}; one line covers all nodes")));
@@ -172,5 +172,5 @@ fn duplicate_problem(
     }
     let message =
         format!("`{name}` is in two groups with different home nodes, so each node runs it with separate data");
-    (apart && is_exclusive(resource) && !resource.is_disk()).then_some((Severity::Warning, message, also))
+    (homes_differ && is_exclusive(resource) && !resource.is_disk()).then_some((Severity::Warning, message, also))
 }

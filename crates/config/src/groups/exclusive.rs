@@ -116,7 +116,7 @@ fn file_system(resource: &Resource) -> Option<(String, String)> {
 
 /// Returns whether the resource must run on only one node. Warm services are exempt: they already run everywhere.
 pub(super) fn is_exclusive(resource: &Resource) -> bool {
-    let warm = resource.watching.warm == Some(true);
+    let warm = resource.options.warm == Some(true);
     !warm && name(resource).is_some_and(|name| keeps_data(&name.to_lowercase()))
 }
 

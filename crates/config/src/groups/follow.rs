@@ -15,14 +15,14 @@ const ROLE_ENDPOINTS: [&str; 7] =
 impl GroupBuilder<'_> {
     /// Warns about a role-dependent `check=` URL and about a `follow=` URL that is not local.
     pub(super) fn follow(&mut self, entry: &GroupEntry, resources: &[Resource]) {
-        for about in &entry.about {
-            let Some(CheckSpec::Http(url)) = &about.watching.check else { continue };
+        for overrides in &entry.overrides {
+            let Some(CheckSpec::Http(url)) = &overrides.options.check else { continue };
             if is_role_endpoint(url) {
                 let message = format!(
                     "http://{url} succeeds on only one node, so using it in `check=` stops healthy services \
                          on the others"
                 );
-                let diagnostic = self.page.at(Severity::Warning, "leader-checked", &about.resource.span, message);
+                let diagnostic = self.source.at(Severity::Warning, "leader-checked", &overrides.resource.span, message);
                 let help = format!(
                     "to run the group on the node where this URL succeeds, use instead: #@ follow=http://{url}"
                 );
@@ -38,7 +38,7 @@ impl GroupBuilder<'_> {
             let why =
                 if moves(&ip) { "is a service address that moves with the group" } else { "belongs to a single host" };
             let message = format!("`follow=` must query the local node, but {ip} {why}");
-            let diagnostic = self.page.at(Severity::Warning, "follow-elsewhere", &follow.span, message);
+            let diagnostic = self.source.at(Severity::Warning, "follow-elsewhere", &follow.span, message);
             let own = CheckUrl { host: "127.0.0.1".to_owned(), ..url.clone() };
             self.found.push(
                 diagnostic
@@ -55,5 +55,5 @@ impl GroupBuilder<'_> {
 /// Returns whether the URL depends on the node's role, so that it fails on healthy nodes with another role.
 fn is_role_endpoint(url: &CheckUrl) -> bool {
     let path = url.path.split('?').next().unwrap_or_default().trim_end_matches('/');
-    ROLE_ENDPOINTS.iter().any(|page| path.eq_ignore_ascii_case(page))
+    ROLE_ENDPOINTS.iter().any(|endpoint| path.eq_ignore_ascii_case(endpoint))
 }

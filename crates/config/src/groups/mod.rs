@@ -58,44 +58,44 @@ impl BuiltGroups {
 }
 
 /// Builds the groups. Invalid parts are reported and skipped.
-pub(crate) fn make<'a>(
-    page: SourceText<'a>,
+pub(crate) fn build<'a>(
+    source: SourceText<'a>,
     entries: &'a [GroupEntry],
     nodes: &[NodeName],
     guards: replica::ReplicaGuards,
-    around: &'a HostFacts,
+    facts: &'a HostFacts,
     found: &'a mut Vec<Diagnostic>,
 ) -> BuiltGroups {
     let words = entries.iter().flat_map(|entry| &entry.words).map(|word| word.value.as_str()).collect();
     let groups = BuiltGroups::default();
     let seen = SeenResources::default();
     let is_pair = nodes.len() == 2;
-    let mut maker = GroupBuilder { page, around, guards, is_pair, found, words, groups, seen };
+    let mut builder = GroupBuilder { source, facts, guards, is_pair, found, words, groups, seen };
     for entry in entries.iter().take(GROUPS_MAX) {
-        if too_many(page, maker.found) {
+        if too_many(source, builder.found) {
             break;
         }
-        maker.entry(entry, nodes);
+        builder.entry(entry, nodes);
     }
-    maker.check_hiding_names(entries);
-    maker.groups.set_labels();
+    builder.check_hiding_names(entries);
+    builder.groups.set_labels();
     if let Some(extra) = entries.get(GROUPS_MAX) {
         let message = format!("too many groups; the limit is {GROUPS_MAX}");
-        let diagnostic = page.at(Severity::Error, "too-many-groups", &extra.home_span, message);
-        maker.found.push(diagnostic.label("combine several resources into one group"));
+        let diagnostic = source.at(Severity::Error, "too-many-groups", &extra.home_span, message);
+        builder.found.push(diagnostic.label("combine several resources into one group"));
     }
-    let faulty = maker.found.iter().any(|d| d.file == page.file && d.severity == Severity::Error);
+    let faulty = builder.found.iter().any(|d| d.file == source.file && d.severity == Severity::Error);
     if entries.is_empty() && !faulty {
         let message = "haresources defines no groups, so the cluster has nothing to run";
-        let diagnostic = Diagnostic::of_file(Severity::Warning, "no-groups", page.file, page.path, message);
-        maker.found.push(diagnostic.note("for example: NODE IPaddr2::192.168.1.236/24/eth0:0 apache2"));
+        let diagnostic = Diagnostic::of_file(Severity::Warning, "no-groups", source.file, source.path, message);
+        builder.found.push(diagnostic.note("for example: NODE IPaddr2::192.168.1.236/24/eth0:0 apache2"));
     }
-    maker.groups
+    builder.groups
 }
 
 struct GroupBuilder<'a> {
-    page: SourceText<'a>,
-    around: &'a HostFacts,
+    source: SourceText<'a>,
+    facts: &'a HostFacts,
     guards: replica::ReplicaGuards,
     is_pair: bool,
     found: &'a mut Vec<Diagnostic>,
@@ -115,19 +115,19 @@ impl GroupBuilder<'_> {
         let Some((mut resources, interfaces)) = self.resources(entry) else { return };
         let mut retries = entry.retries;
         warm::of_group(entry, &mut resources);
-        for about in &entry.about {
-            retries = about.retries.or(retries);
-            self.apply_overrides(about, &mut resources);
+        for overrides in &entry.overrides {
+            retries = overrides.retries.or(retries);
+            self.apply_overrides(overrides, &mut resources);
         }
         if fresh {
             self.report_duplicate_resources(entry, &resources, &key);
         }
-        unmonitored::check(self.page, entry, &resources, &self.around.catalogue, self.found);
+        unmonitored::check(self.source, entry, &resources, &self.facts.catalogue, self.found);
         if retries.is_some() {
             self.groups.retries.insert(id);
         }
         let retries = retries.unwrap_or_default();
-        let warm = warm::check(self.page, entry, &resources, self.found);
+        let warm = warm::check(self.source, entry, &resources, self.found);
         self.follow(entry, &resources);
         let order = self.order(entry, nodes);
         let line = entry.words.iter().fold(entry.home.to_string(), |line, word| line + " " + &word.value);
@@ -135,11 +135,11 @@ impl GroupBuilder<'_> {
         // An ARP probe needs an address to probe.
         let addresses = resources.iter().any(|r| r.kind == ResourceKind::Address);
         let probe = if addresses { ArpProbeMode::On } else { ArpProbeMode::Off };
-        let copy = self.replica_settings(entry, &resources);
+        let replica = self.replica_settings(entry, &resources);
         if order.len() > 1 {
-            self.check_storage(entry, &resources, copy);
+            self.check_storage(entry, &resources, replica);
         }
-        let once = self.needs_deadtime(&resources, copy);
+        let has_data = self.needs_deadtime(&resources, replica);
         self.groups.core.push(GroupSettings {
             id,
             key: key.clone(),
@@ -148,10 +148,10 @@ impl GroupBuilder<'_> {
             interfaces,
             probe,
             retries,
-            has_data: once,
+            has_data,
             warm,
             follows: entry.follow.is_some(),
-            replica: copy,
+            replica,
         });
         let name = entry.name.clone();
         let home = entry.home.clone();
@@ -164,7 +164,7 @@ impl GroupBuilder<'_> {
         let mut interfaces: Vec<String> = Vec::new();
         let mut resources = Vec::new();
         for word in &entry.words {
-            if too_many(self.page, self.found) {
+            if too_many(self.source, self.found) {
                 return None;
             }
             let Some(mut resource) = self.resource(word) else { continue };
@@ -179,8 +179,8 @@ impl GroupBuilder<'_> {
     }
 
     /// Applies the options of a `#@ RESOURCE:` line to its resource.
-    fn apply_overrides(&mut self, about: &ResourceOverrides, resources: &mut [Resource]) {
-        let name = &about.resource.value;
+    fn apply_overrides(&mut self, overrides: &ResourceOverrides, resources: &mut [Resource]) {
+        let name = &overrides.resource.value;
         let (base, place) = match name.rsplit_once('#') {
             Some((base, place)) => (base, place.parse::<usize>().ok()),
             None => (name.as_str(), Some(1)),
@@ -193,12 +193,12 @@ impl GroupBuilder<'_> {
                 let message = format!(
                     "`{name}` takes no settings, because addresses and `MailTo` have no configurable health check"
                 );
-                self.found.push(self.page.at(Severity::Error, "not-watched", &about.resource.span, message));
+                self.found.push(self.source.at(Severity::Error, "not-watched", &overrides.resource.span, message));
             }
-            Some(resource) => resource.watching = about.watching.or(&resource.watching),
+            Some(resource) => resource.options = overrides.options.or(&resource.options),
             None => {
                 let message = format!("the group above has no resource `{name}`");
-                let diagnostic = self.page.at(Severity::Error, "unknown-member", &about.resource.span, message);
+                let diagnostic = self.source.at(Severity::Error, "unknown-member", &overrides.resource.span, message);
                 let names = known.iter().map(|word| word.split("::").next().unwrap_or_default());
                 self.found.push(match nearest(base, names) {
                     Some(near) => diagnostic.label(format!("did you mean `{near}:`?")),
@@ -211,20 +211,20 @@ impl GroupBuilder<'_> {
     }
 
     fn resource(&mut self, word: &Spanned<String>) -> Option<Resource> {
-        let resource = match lookup::resource(&word.value, &self.around.catalogue) {
+        let resource = match lookup::resource(&word.value, &self.facts.catalogue) {
             Ok(resource) => resource,
             Err(missing) => {
                 let name_end = word.span.start + word.value.split("::").next().unwrap_or_default().len();
                 let mut diagnostic =
-                    self.page.at(Severity::Error, "unknown-resource", &(word.span.start..name_end), missing.why);
+                    self.source.at(Severity::Error, "unknown-resource", &(word.span.start..name_end), missing.why);
                 diagnostic.notes = missing.notes;
                 // Do not correct a name to one that the file already uses: it is probably a different resource.
-                let free = |meant: &str| missing.sure && !self.words.contains(meant);
-                self.found.push(match missing.meant {
+                let free = |meant: &str| missing.is_unambiguous && !self.words.contains(meant);
+                self.found.push(match missing.suggestion {
                     Some(meant) => {
                         let free = free(&meant);
                         let diagnostic = diagnostic.label(format!("did you mean `{meant}`?"));
-                        if free { self.page.renamed(diagnostic, &word.span, &meant) } else { diagnostic }
+                        if free { self.source.renamed(diagnostic, &word.span, &meant) } else { diagnostic }
                     }
                     None => diagnostic.label("not found"),
                 });
@@ -243,7 +243,7 @@ impl GroupBuilder<'_> {
             ResourceKind::MailTo => self.mail(resource, &word.span),
             ResourceKind::Lsb { .. } | ResourceKind::Systemd { .. } => {
                 self.arguments(resource, &word.span);
-                unit::check(self.page, resource, &word.span, &self.around.catalogue, self.found);
+                unit::check(self.source, resource, &word.span, &self.facts.catalogue, self.found);
             }
             ResourceKind::Ocf { .. } => self.ocf_arguments(resource, &word.span),
             ResourceKind::Apache | ResourceKind::ResourceD { .. } => {}
@@ -255,7 +255,7 @@ impl GroupBuilder<'_> {
         if !resource.arguments.is_empty() {
             let message = "systemd units and init scripts take no arguments";
             self.found.push(
-                self.page
+                self.source
                     .at(Severity::Warning, "arguments-ignored", span, message)
                     .label("the text after `::` is ignored"),
             );
@@ -266,7 +266,7 @@ impl GroupBuilder<'_> {
         if resource.arguments.iter().any(|argument| argument.split_once('=').is_none_or(|(name, _)| name.is_empty())) {
             let message = "every argument of an OCF agent must have the form name=value";
             let diagnostic = self
-                .page
+                .source
                 .at(Severity::Warning, "ocf-arguments", span, message)
                 .label("this resource will fail to start");
             self.found
@@ -278,21 +278,21 @@ impl GroupBuilder<'_> {
         let spec = match AddressSpec::parse(&resource.arguments) {
             Ok(spec) => spec,
             Err(error) => {
-                let diagnostic = self.page.at(Severity::Error, "bad-address", span, error.to_string());
+                let diagnostic = self.source.at(Severity::Error, "bad-address", span, error.to_string());
                 self.found.push(diagnostic.note("for example: IPaddr2::192.168.1.236/24/eth0:0"));
                 return None;
             }
         };
         if spec.label.as_ref().is_some_and(|label| spec.label_on("").is_none() && !label.is_empty()) {
             let message = "the address label is too long for the kernel, so the address is added without a label";
-            let diagnostic = self.page.at(Severity::Warning, "long-label", span, message);
+            let diagnostic = self.source.at(Severity::Warning, "long-label", span, message);
             self.found.push(diagnostic.label("INTERFACE:LABEL is limited to 15 characters"));
         }
-        let known = &self.around.interfaces;
+        let known = &self.facts.interfaces;
         match spec.interface {
             Some(name) => {
                 if !known.is_empty() && !known.iter().any(|i| i.name == name) {
-                    let diagnostic = missing_interface(self.page, self.around, &name, span);
+                    let diagnostic = missing_interface(self.source, self.facts, &name, span);
                     // haresources is identical on all nodes, so it cannot name a different interface for each.
                     self.found.push(diagnostic.note(
                         "if the interface name differs between nodes, omit it: each node then selects the \
@@ -302,38 +302,38 @@ impl GroupBuilder<'_> {
                 Some(name)
             }
             None => {
-                let holder = known.iter().find(|i| i.name != "lo" && i.holds(spec.ip)).map(|i| i.name.clone());
-                if holder.is_none() && !known.is_empty() {
+                let interface = known.iter().find(|i| i.name != "lo" && i.holds(spec.ip)).map(|i| i.name.clone());
+                if interface.is_none() && !known.is_empty() {
                     let message = format!("{} is not in the subnet of any interface on this node", spec.ip);
-                    let diagnostic = self.page.at(Severity::Warning, "no-network", span, message);
+                    let diagnostic = self.source.at(Severity::Warning, "no-network", span, message);
                     self.found.push(diagnostic.label("specify the interface: ADDRESS/PREFIX/INTERFACE"));
                 }
-                holder
+                interface
             }
         }
     }
 
     fn mail(&mut self, resource: &Resource, span: &Range<usize>) {
         let Some(to) = resource.arguments.first().filter(|to| !to.is_empty()) else {
-            let diagnostic = self.page.at(Severity::Error, "no-recipient", span, "`MailTo` needs a recipient");
+            let diagnostic = self.source.at(Severity::Error, "no-recipient", span, "`MailTo` needs a recipient");
             self.found.push(diagnostic.label("for example: MailTo::root"));
             return;
         };
-        if !self.around.mailer {
+        if !self.facts.mailer {
             let message = "`MailTo` cannot send email because no mail program is installed; the group still runs";
             self.found.push(
-                self.page
+                self.source
                     .at(Severity::Warning, "no-mailer", span, message)
                     .note("install a package that provides `mail`, such as mailutils or s-nail"),
             );
         }
-        let users = &self.around.users;
+        let users = &self.facts.users;
         let unknown = |to: &&str| !to.is_empty() && !to.contains('@') && !users.iter().any(|user| user == to);
         if !users.is_empty()
             && let Some(to) = to.split(',').map(str::trim).find(unknown)
         {
             let message = format!("user `{to}` does not exist on this node; email is delivered only if it is an alias");
-            let diagnostic = self.page.at(Severity::Note, "no-user", span, message);
+            let diagnostic = self.source.at(Severity::Note, "no-user", span, message);
             self.found.push(match nearest(to, users.iter().map(String::as_str)) {
                 Some(near) => diagnostic.label(format!("did you mean `{near}`?")),
                 None => diagnostic,

@@ -19,7 +19,7 @@ impl GroupBuilder<'_> {
                 (Severity::Warning, format!("the group names `{other}` and `{name}` differ only in case; rename one"))
             }
         };
-        self.found.push(self.page.at(severity, "group-name-twice", &entry.home_span, message));
+        self.found.push(self.source.at(severity, "group-name-twice", &entry.home_span, message));
     }
 
     /// Warns of a name that is also the address or the service of another group.
@@ -32,7 +32,7 @@ impl GroupBuilder<'_> {
                     "the group name `{name}` is also a resource of another group, so commands may act on the \
                      wrong group"
                 );
-                let warning = self.page.at(Severity::Warning, "group-name-hides", &entry.home_span, message);
+                let warning = self.source.at(Severity::Warning, "group-name-hides", &entry.home_span, message);
                 self.found.push(warning.label("rename this group"));
             }
         }

@@ -12,7 +12,7 @@ impl GroupBuilder<'_> {
         let Some(named) = &entry.nodes else { return default_order(&entry.home, nodes) };
         let mut order = vec![entry.home.clone()];
         let mut fault = |message: String, label: String| {
-            self.found.push(self.page.at(Severity::Error, "bad-nodes", &named.span, message).label(label));
+            self.found.push(self.source.at(Severity::Error, "bad-nodes", &named.span, message).label(label));
         };
         for (place, name) in named.value.split(',').enumerate() {
             match nodes::find(nodes, name) {
@@ -31,7 +31,7 @@ impl GroupBuilder<'_> {
                     fault("empty node name in `nodes=`".into(), "expected nodes=a,b,c without spaces".into())
                 }
                 None => {
-                    let meant = nodes::meant(nodes, name).map(|meant| format!("did you mean `{meant}`?"));
+                    let meant = nodes::correct_spelling(nodes, name).map(|meant| format!("did you mean `{meant}`?"));
                     fault(
                         format!("node `{name}` is not defined in ha.cf"),
                         meant.unwrap_or_else(|| "unknown node".into()),

@@ -28,7 +28,7 @@ pub(crate) struct ReplicaGuards {
 impl GroupBuilder<'_> {
     /// Sets the replica script if the resource is a replica.
     pub(super) fn find_replica_script(&mut self, resource: &mut Resource, word: &Spanned<String>) {
-        let (ResourceKind::ResourceD { path }, catalogue) = (&resource.kind, &self.around.catalogue) else { return };
+        let (ResourceKind::ResourceD { path }, catalogue) = (&resource.kind, &self.facts.catalogue) else { return };
         resource.replica_script = catalogue.replica_scripts.get(path).cloned();
         if !is_drbddisk(resource) || resource.replica_script.is_some() {
             return;
@@ -40,12 +40,12 @@ impl GroupBuilder<'_> {
              are then lost";
         let better =
             format!("to prevent this, use `{}` and configure a witness", word.value.replacen(DRBDDISK, "drbd", 1));
-        self.found.push(self.page.at(Severity::Warning, "goes-on-alone", &word.span, message).label(better));
+        self.found.push(self.source.at(Severity::Warning, "goes-on-alone", &word.span, message).label(better));
     }
 
     /// Validates a group's replicas, and returns their settings for the core.
     pub(super) fn replica_settings(&mut self, entry: &GroupEntry, resources: &[Resource]) -> Option<ReplicaSettings> {
-        if let Some(stray) = resources.iter().find(|r| r.watching.alone.is_some() && r.replica_script.is_none()) {
+        if let Some(stray) = resources.iter().find(|r| r.options.alone.is_some() && r.replica_script.is_none()) {
             let message = format!("`alone=` applies only to replicas, and `{}` is not a replica", stray.word);
             self.reject_replica(
                 &span_of(entry, stray),
@@ -54,15 +54,15 @@ impl GroupBuilder<'_> {
                  custom replica script",
             );
         }
-        let copies = || resources.iter().filter(|resource| resource.replica_script.is_some());
-        let first = copies().next()?;
+        let replicas = || resources.iter().filter(|resource| resource.replica_script.is_some());
+        let first = replicas().next()?;
         let span = span_of(entry, first);
         let name = &first.word;
-        let risk = copies().all(|copy| copy.watching.alone.unwrap_or(is_drbddisk(copy)));
+        let risk = replicas().all(|replica| replica.options.alone.unwrap_or(is_drbddisk(replica)));
         let elsewhere =
-            |copy: &Resource| self.groups.groups.iter().flat_map(|g| &g.resources).any(|r| r.word == copy.word);
+            |replica: &Resource| self.groups.groups.iter().flat_map(|g| &g.resources).any(|r| r.word == replica.word);
         let id = GroupId::of_key(name);
-        if copies().any(elsewhere) || self.groups.core.iter().any(|g| g.replica.is_some_and(|other| other.id == id)) {
+        if replicas().any(elsewhere) || self.groups.core.iter().any(|g| g.replica.is_some_and(|other| other.id == id)) {
             self.reject_replica(
                 &span,
                 format!("replica `{name}` is used in two groups"),
@@ -74,7 +74,7 @@ impl GroupBuilder<'_> {
                 format!("replica `{name}` requires a cluster of exactly two nodes"),
                 "use the third host as a witness instead",
             );
-        } else if entry.follow.is_some() || copies().any(|copy| copy.watching.warm == Some(true)) {
+        } else if entry.follow.is_some() || replicas().any(|replica| replica.options.warm == Some(true)) {
             let message = format!(
                 "replica `{name}` cannot be combined with `warm=` or `follow=`, because Systole chooses its \
                  primary"
@@ -83,14 +83,18 @@ impl GroupBuilder<'_> {
         } else if !risk && !self.guards.arbiter {
             self.found.push(self.unguarded(&span, name));
         }
-        Some(ReplicaSettings { id, risk, reports: copies().any(|copy| self.speaks_protocol_2(copy)) })
+        Some(ReplicaSettings {
+            id,
+            grant_on_timeout: risk,
+            reports: replicas().any(|replica| self.speaks_protocol_2(replica)),
+        })
     }
 
     /// Returns true if a failover must wait for the full deadtime to protect the group's data. That is unnecessary if
     /// the old primary cannot commit without a write grant from the witness. Disks and replica scripts of protocol 1
     /// give no such guarantee.
-    pub(super) fn needs_deadtime(&self, resources: &[Resource], copy: Option<ReplicaSettings>) -> bool {
-        let has_quorum = self.guards.witness && copy.is_some_and(|copy| !copy.risk);
+    pub(super) fn needs_deadtime(&self, resources: &[Resource], replica: Option<ReplicaSettings>) -> bool {
+        let has_quorum = self.guards.witness && replica.is_some_and(|replica| !replica.grant_on_timeout);
         let is_protected = |resource: &Resource| has_quorum && self.speaks_protocol_2(resource) && !resource.is_disk();
         resources.iter().any(|resource| {
             (resource.replica_script.is_some() || exclusive::is_exclusive(resource)) && !is_protected(resource)
@@ -98,17 +102,17 @@ impl GroupBuilder<'_> {
     }
 
     fn speaks_protocol_2(&self, resource: &Resource) -> bool {
-        resource.replica_script.as_ref().is_some_and(|path| self.around.catalogue.reporting.contains(path))
+        resource.replica_script.as_ref().is_some_and(|path| self.facts.catalogue.reporting.contains(path))
     }
 
     fn reject_replica(&mut self, span: &Range<usize>, message: String, label: &str) {
-        self.found.push(self.page.at(Severity::Error, "bad-copy", span, message).label(label));
+        self.found.push(self.source.at(Severity::Error, "bad-copy", span, message).label(label));
     }
 
     fn unguarded(&self, span: &Range<usize>, word: &str) -> Diagnostic {
         let name = word.split("::").next().unwrap_or_default();
         let message = format!("`{word}` cannot fail over automatically: nothing can confirm that the primary is down");
-        self.page
+        self.source
             .at(Severity::Warning, "no-arbiter", span, message)
             .label("ha.cf has neither a witness nor a fence device")
             .note("add a witness to ha.cf, for example: #@ witness ssh:ha@nas:/srv/witness")

@@ -11,20 +11,22 @@ use systole_types::grant::ReplicaSettings;
 use systole_types::level::StorageKind;
 
 /// Classifies a group's storage. If the group has a disk, its database is assumed to store its files there.
-pub(crate) fn of(resources: &[Resource], copy: Option<ReplicaSettings>, follows: bool) -> StorageKind {
+pub(crate) fn of(resources: &[Resource], replica: Option<ReplicaSettings>, follows: bool) -> StorageKind {
     let disks = || {
         resources
             .iter()
             .filter(|resource| resource.is_disk() && !is_harmless_mount(resource) && !is_in_memory(resource))
     };
     let is_replicated = |disk: &Resource| disk.replica_script.is_some() || is_replicated_disk(disk);
-    match copy {
+    match replica {
         _ if disks().next().is_none() && database(resources, follows).is_some() => StorageKind::Local,
         // The replica of a database does not cover another disk of its group.
-        Some(ReplicaSettings { risk: false, .. }) if disks().next().is_some() && !disks().any(is_replicated) => {
+        Some(ReplicaSettings { grant_on_timeout: false, .. })
+            if disks().next().is_some() && !disks().any(is_replicated) =>
+        {
             StorageKind::SharedDisk
         }
-        Some(ReplicaSettings { risk: false, .. }) => StorageKind::Replica,
+        Some(ReplicaSettings { grant_on_timeout: false, .. }) => StorageKind::Replica,
         Some(_) => StorageKind::UnsafeReplica,
         None if disks().any(is_replicated_disk) => StorageKind::UnmanagedReplica,
         None if disks().next().is_some() => StorageKind::SharedDisk,
@@ -41,19 +43,24 @@ impl GroupBuilder<'_> {
     pub(super) fn check_file_system(&mut self, resource: &Resource, span: &Range<usize>) {
         let Some(kind) = unknown_file_system(resource) else { return };
         let message = format!("`{kind}` is not a known file system type, so the mount will probably fail");
-        let warning = self.page.at(Severity::Warning, "unknown-file-system", span, message);
+        let warning = self.source.at(Severity::Warning, "unknown-file-system", span, message);
         self.found
             .push(warning.label("usual types are ext4, xfs, btrfs and nfs").note("`blkid DEVICE` shows the type"));
     }
 
     /// Warns about a database that can fail over without its data, or to a second writer. Replicas have warnings of their own.
-    pub(super) fn check_storage(&mut self, entry: &GroupEntry, resources: &[Resource], copy: Option<ReplicaSettings>) {
+    pub(super) fn check_storage(
+        &mut self,
+        entry: &GroupEntry,
+        resources: &[Resource],
+        replica: Option<ReplicaSettings>,
+    ) {
         let follows = entry.follow.is_some();
         let Some(database) = database(resources, follows) else { return };
         let span = span_of(entry, database);
         let name = &database.word;
-        let warning = |code, message: String| self.page.at(Severity::Warning, code, &span, message);
-        let diagnostic = match of(resources, copy, follows) {
+        let warning = |code, message: String| self.source.at(Severity::Warning, code, &span, message);
+        let diagnostic = match of(resources, replica, follows) {
             StorageKind::Local => {
                 let message = format!("`{name}` is not replicated: it loses writes at each failover and failback");
                 warning("database-not-replicated", message)

@@ -10,7 +10,7 @@ fn full(name: &str) -> String {
 }
 
 pub(super) fn check(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     resource: &Resource,
     span: &Range<usize>,
     catalogue: &ResourceCatalogue,
@@ -21,13 +21,13 @@ pub(super) fn check(
     match &resource.kind {
         ResourceKind::Systemd { unit } if unit.contains("@.") => {
             let message = format!("`{name}` is a systemd template unit, which cannot start without an instance name");
-            let diagnostic = page.at(Severity::Warning, "unit-without-instance", span, message);
+            let diagnostic = source.at(Severity::Warning, "unit-without-instance", span, message);
             found.push(diagnostic.label(format!("use `{name}NAME`, for example `{name}office` for office.conf")));
         }
         ResourceKind::Systemd { unit } if !catalogue.units.contains(&full(name)) && catalogue.units.contains(unit) => {
             let own = unit.strip_suffix(".service").unwrap_or(unit);
             let message = format!("`{name}` is an alias of `{own}` that exists only while the unit is enabled");
-            let diagnostic = page.at(Severity::Note, "unit-other-name", span, message);
+            let diagnostic = source.at(Severity::Note, "unit-other-name", span, message);
             found.push(diagnostic.label(format!("use `{own}`")));
         }
         // Debian's init scripts delegate to systemd.
@@ -36,7 +36,7 @@ pub(super) fn check(
             if catalogue.masked.contains(&unit) {
                 let message =
                     format!("`{name}` is masked in systemd on this node, so its init script cannot start it either");
-                let diagnostic = page.at(Severity::Warning, "unit-masked", span, message);
+                let diagnostic = source.at(Severity::Warning, "unit-masked", span, message);
                 found.push(diagnostic.note(format!("on each node: systemctl unmask {name}")));
             }
         }

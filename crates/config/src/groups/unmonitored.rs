@@ -8,14 +8,14 @@ use crate::service_options::MonitorInterval;
 
 /// Adds a note for each such resource, unless it has an explicit `check=` or `monitor=off`.
 pub(super) fn check(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     entry: &GroupEntry,
     resources: &[Resource],
     catalogue: &ResourceCatalogue,
     found: &mut Vec<Diagnostic>,
 ) {
     for resource in resources {
-        if resource.watching.check.is_some() || resource.watching.monitor == Some(MonitorInterval::Off) {
+        if resource.options.check.is_some() || resource.options.monitor == Some(MonitorInterval::Off) {
             continue;
         }
         let name = resource.word.split("::").next().unwrap_or_default();
@@ -43,7 +43,7 @@ pub(super) fn check(
         let Some(word) = entry.words.iter().find(|word| word.value == resource.word) else {
             continue;
         };
-        let diagnostic = page.at(Severity::Note, code, &word.span, message);
+        let diagnostic = source.at(Severity::Note, code, &word.span, message);
         let help = format!("to monitor it, add below this line: #@ {name}: check=proc=NAME");
         found.push(diagnostic.label(label).note(help));
     }

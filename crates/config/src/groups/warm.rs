@@ -9,47 +9,51 @@ use crate::service_options::MonitorInterval;
 pub(super) fn of_group(entry: &GroupEntry, resources: &mut [Resource]) {
     let Some(warm) = &entry.warm else { return };
     for resource in resources.iter_mut().filter(|r| is_service(r)) {
-        resource.watching.warm = Some(warm.value);
+        resource.options.warm = Some(warm.value);
     }
 }
 
 /// Validates the `warm=` settings. Returns whether the group has a warm service.
 pub(super) fn check(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     entry: &GroupEntry,
     resources: &[Resource],
     found: &mut Vec<Diagnostic>,
 ) -> bool {
-    let one = entry.about.iter().find(|about| about.watching.warm == Some(true)).map(|about| &about.resource.span);
+    let one = entry
+        .overrides
+        .iter()
+        .find(|overrides| overrides.options.warm == Some(true))
+        .map(|overrides| &overrides.resource.span);
     let all = entry.warm.as_ref().filter(|warm| warm.value).map(|warm| &warm.span);
     let Some(span) = all.or(one) else { return false };
-    let mut tell = |severity, code, message: String, label: &str| {
-        found.push(page.at(severity, code, span, message).label(label));
+    let mut report = |severity, code, message: String, label: &str| {
+        found.push(source.at(severity, code, span, message).label(label));
     };
-    let warm = |r: &&Resource| r.watching.warm == Some(true);
+    let warm = |r: &&Resource| r.options.warm == Some(true);
     if !resources.iter().any(is_service) {
         let message =
             "`warm=yes` keeps a group's services running on every node, but this group has no service".to_owned();
-        tell(Severity::Error, "warm-without-service", message, "the group has only addresses and `MailTo`");
+        report(Severity::Error, "warm-without-service", message, "the group has only addresses and `MailTo`");
     } else if !resources.iter().any(|r| r.kind == ResourceKind::Address) {
         let message =
             "`warm=yes` keeps the services running on every node and moves only the service address, but this \
              group has no address"
                 .to_owned();
-        tell(
+        report(
             Severity::Error,
             "warm-without-address",
             message,
             "add an address, or start the services from the init system",
         );
     }
-    if let Some(resource) = resources.iter().filter(warm).find(|r| r.watching.monitor == Some(MonitorInterval::Off)) {
+    if let Some(resource) = resources.iter().filter(warm).find(|r| r.options.monitor == Some(MonitorInterval::Off)) {
         let message = format!(
             "`{}` runs on every node (`warm=yes`) but is not monitored, so the group could move to a node where \
              it has failed",
             resource.word
         );
-        tell(Severity::Warning, "warm-unwatched", message, "remove `monitor=off`");
+        report(Severity::Warning, "warm-unwatched", message, "remove `monitor=off`");
     }
     resources.iter().any(|r| warm(&r))
 }

@@ -15,11 +15,11 @@ use std::path::{Path, PathBuf};
 const SPEEDS: &[u32] = &[9600, 19200, 38400, 57600, 115_200, 230_400, 460_800];
 
 impl HaCfParser<'_> {
-    pub(super) fn medium(&mut self, directive: &Directive, word: &SourceWord, values: &[SourceWord]) {
+    pub(super) fn link_directive(&mut self, directive: &Directive, word: &SourceWord, values: &[SourceWord]) {
         match directive.form {
             ValueSyntax::Port => return self.udpport(directive, word, values),
             ValueSyntax::Baud => return self.baud(directive, word, values),
-            _ => self.file.media_tried = true,
+            _ => self.file.has_link_directive = true,
         }
         match directive.form {
             ValueSyntax::Devices => self.bcast(directive, word, values),
@@ -31,10 +31,10 @@ impl HaCfParser<'_> {
     }
 
     fn add(&mut self, value: LinkConfig, span: Range<usize>) {
-        if self.file.media.iter().any(|m| m.value == value) {
+        if self.file.links.iter().any(|m| m.value == value) {
             self.warn("medium-twice", &span, "duplicate link; remove it");
         } else {
-            self.file.media.push(Spanned { value, span });
+            self.file.links.push(Spanned { value, span });
         }
     }
 
@@ -49,7 +49,7 @@ impl HaCfParser<'_> {
             | LinkConfig::Ucast6 { port: used, .. } => *used != port,
             _ => false,
         };
-        if self.file.media.iter().any(|m| other(&m.value)) {
+        if self.file.links.iter().any(|m| other(&m.value)) {
             self.warn("too-late", &word.span, "`udpport` applies only to links defined after it; move it above them");
         }
     }
@@ -65,7 +65,7 @@ impl HaCfParser<'_> {
             }
         }
         let speed = self.baud;
-        if self.file.media.iter().any(|m| matches!(m.value, LinkConfig::Serial { baud, .. } if baud != speed)) {
+        if self.file.links.iter().any(|m| matches!(m.value, LinkConfig::Serial { baud, .. } if baud != speed)) {
             self.warn(
                 "too-late",
                 &word.span,
@@ -89,19 +89,19 @@ impl HaCfParser<'_> {
             self.report_error("bad-interface", word, message, "expected at most 15 characters, without `/` or `:`");
             return None;
         }
-        let known = &self.around.interfaces;
+        let known = &self.facts.interfaces;
         match known.iter().find(|i| i.name == word.text) {
             Some(fact) if broadcast && !fact.has_broadcast => {
                 let message = format!("interface `{}` does not support broadcast", word.text);
                 self.found.push(
-                    self.page
+                    self.source
                         .at(Severity::Warning, "no-broadcast", &word.span, message)
                         .note("use `ucast` or `mcast` on this interface"),
                 );
             }
             Some(_) => {}
             None if known.is_empty() => {}
-            None => self.found.push(missing_interface(self.page, self.around, &word.text, &word.span)),
+            None => self.found.push(missing_interface(self.source, self.facts, &word.text, &word.span)),
         }
         Some(word.text.clone())
     }
@@ -110,7 +110,7 @@ impl HaCfParser<'_> {
         if directive.name == "udp" {
             let devices: Vec<&str> = values.iter().map(|v| v.text.as_str()).collect();
             let diagnostic =
-                self.page.at(Severity::Warning, "old-name", &word.span, "`udp` is a deprecated alias of `bcast`");
+                self.source.at(Severity::Warning, "old-name", &word.span, "`udp` is a deprecated alias of `bcast`");
             self.found.push(diagnostic.suggest(format!("bcast {}", devices.join(" "))));
         }
         for value in values {
@@ -131,7 +131,7 @@ impl HaCfParser<'_> {
         if exact.is_none() {
             let span = word.span.start..values.last().map_or(word.span.end, |v| v.span.end);
             let message = format!("`{}` takes {N} values, but has {}", word.text, values.len());
-            let diagnostic = self.page.at(Severity::Error, "wrong-count", &span, message);
+            let diagnostic = self.source.at(Severity::Error, "wrong-count", &span, message);
             self.found.push(diagnostic.label(format!("expected: {} {form}", word.text)));
         }
         exact
@@ -201,10 +201,10 @@ impl HaCfParser<'_> {
     fn ucast(&mut self, directive: &Directive, word: &SourceWord, values: &[SourceWord]) {
         let Some([device, host]) = self.exactly(word, values, "device host") else { return };
         let Some(device) = self.device(device, false) else { return };
-        let six = directive.form == ValueSyntax::Ucast6;
-        if host.text.parse().is_ok_and(|ip: IpAddr| ip.is_ipv6() != six) {
-            let other = if six { "ucast" } else { "ucast6" };
-            let diagnostic = self.page.at(
+        let is_ipv6 = directive.form == ValueSyntax::Ucast6;
+        if host.text.parse().is_ok_and(|ip: IpAddr| ip.is_ipv6() != is_ipv6) {
+            let other = if is_ipv6 { "ucast" } else { "ucast6" };
+            let diagnostic = self.source.at(
                 Severity::Error,
                 "bad-address",
                 &host.span,
@@ -213,29 +213,29 @@ impl HaCfParser<'_> {
             self.found.push(diagnostic.suggest(format!("{other} {device} {}", host.text)));
             return;
         }
-        let own = |ip: IpAddr| self.around.interfaces.iter().flat_map(|i| &i.networks).any(|(own, _)| *own == ip);
+        let own = |ip: IpAddr| self.facts.interfaces.iter().flat_map(|i| &i.networks).any(|(own, _)| *own == ip);
         if host.text.parse().is_ok_and(own) {
             // Pairs share one ha.cf that names both addresses; each node leaves out its own.
             let message = format!("`{}` is this node's own address, so only the peer uses this line", host.text);
-            self.found.push(self.page.at(Severity::Note, "own-address", &host.span, message));
+            self.found.push(self.source.at(Severity::Note, "own-address", &host.span, message));
             return;
         }
         self.wrong_network(&device, host);
         let host = host.text.clone();
         let port = self.file.port;
-        let medium =
-            if six { LinkConfig::Ucast6 { device, host, port } } else { LinkConfig::Ucast { device, host, port } };
-        self.add(medium, word.span.start..values.last().map_or(word.span.end, |v| v.span.end));
+        let link =
+            if is_ipv6 { LinkConfig::Ucast6 { device, host, port } } else { LinkConfig::Ucast { device, host, port } };
+        self.add(link, word.span.start..values.last().map_or(word.span.end, |v| v.span.end));
     }
 
     /// Warns if the peer's address is in the subnet of another interface. Packets always leave through `device`, so
     /// they would not arrive.
     fn wrong_network(&mut self, device: &str, host: &SourceWord) {
         let Ok(ip) = host.text.parse::<IpAddr>() else { return };
-        let Some(right) = self.around.other_network(device, ip) else { return };
+        let Some(right) = self.facts.other_network(device, ip) else { return };
         let message =
             format!("heartbeats cannot reach `{ip}` through {device}: the address is in the subnet of {}", right.name);
-        let named = self.around.interfaces.iter().filter(|i| i.name == device);
+        let named = self.facts.interfaces.iter().filter(|i| i.name == device);
         let mut own = named.flat_map(|i| &i.networks).filter(|(own, _)| own.is_ipv4() == ip.is_ipv4());
         let has = match own.next() {
             Some((own, prefix)) => {
@@ -243,7 +243,7 @@ impl HaCfParser<'_> {
             }
             None => format!("{device} currently has no address of this IP version"),
         };
-        let diagnostic = self.page.at(Severity::Warning, "wrong-network", &host.span, message);
+        let diagnostic = self.source.at(Severity::Warning, "wrong-network", &host.span, message);
         self.found.push(diagnostic.label(format!("use `{} {ip}`, or change the address", right.name)).note(has));
     }
 
@@ -254,11 +254,11 @@ impl HaCfParser<'_> {
             return;
         }
         let tty = PathBuf::from(&word.text);
-        let known = &self.around.ttys;
+        let known = &self.facts.ttys;
         if !known.is_empty() && !known.contains(&tty) {
             let near = nearest(&word.text, known.iter().filter_map(|tty| Path::to_str(tty)));
             let mut diagnostic = self
-                .page
+                .source
                 .at(
                     Severity::Warning,
                     "no-tty",
@@ -278,13 +278,13 @@ impl HaCfParser<'_> {
 
 /// Builds the diagnostic for a missing interface. It is a warning, because the interface may appear later.
 pub(crate) fn missing_interface(
-    page: crate::diagnostic::SourceText<'_>,
-    around: &crate::host_facts::HostFacts,
+    source: crate::diagnostic::SourceText<'_>,
+    facts: &crate::host_facts::HostFacts,
     name: &str,
     span: &Range<usize>,
 ) -> Diagnostic {
-    let names: Vec<&str> = around.interfaces.iter().map(|i| i.name.as_str()).collect();
-    let diagnostic = page
+    let names: Vec<&str> = facts.interfaces.iter().map(|i| i.name.as_str()).collect();
+    let diagnostic = source
         .at(Severity::Warning, "no-interface", span, format!("network interface `{name}` does not exist on this node"))
         .note(format!("available interfaces: {}", names.join(", ")));
     match nearest(name, names.iter().copied().filter(|n| *n != "lo")) {

@@ -39,9 +39,9 @@ pub(crate) struct HaCf {
     /// The explicit values of keepalive, warntime, deadtime, initdead and deadping.
     pub times: BTreeMap<&'static str, Spanned<Duration>>,
     pub failback: Option<Failback>,
-    pub media: Vec<Spanned<LinkConfig>>,
+    pub links: Vec<Spanned<LinkConfig>>,
     /// The file has a link directive, whether valid or not.
-    pub media_tried: bool,
+    pub has_link_directive: bool,
     pub pings: Vec<Spanned<PingNode>>,
     pub logging: LoggingConfig,
     pub realtime: RealtimeConfig,
@@ -72,13 +72,13 @@ pub(crate) struct HaCf {
 }
 
 /// Parses ha.cf, adding diagnostics to `found`.
-pub(crate) fn parse(page: SourceText<'_>, around: &HostFacts, found: &mut Vec<Diagnostic>) -> HaCf {
-    parse_with(page, around, NodeLines::Split, found)
+pub(crate) fn parse(source: SourceText<'_>, facts: &HostFacts, found: &mut Vec<Diagnostic>) -> HaCf {
+    parse_with(source, facts, NodeLines::Split, found)
 }
 
 pub(crate) fn parse_with(
-    page: SourceText<'_>,
-    around: &HostFacts,
+    source: SourceText<'_>,
+    facts: &HostFacts,
     node_lines: NodeLines,
     found: &mut Vec<Diagnostic>,
 ) -> HaCf {
@@ -86,8 +86,8 @@ pub(crate) fn parse_with(
         nodes: Vec::new(),
         times: BTreeMap::new(),
         failback: None,
-        media: Vec::new(),
-        media_tried: false,
+        links: Vec::new(),
+        has_link_directive: false,
         pings: Vec::new(),
         logging: LoggingConfig { facility: None, logfile: None, debugfile: None, debug: 0 },
         realtime: RealtimeConfig { enabled: true, priority: None },
@@ -107,14 +107,14 @@ pub(crate) fn parse_with(
         services: ServiceDefaults::default(),
     };
     let given = BTreeMap::new();
-    let mut parser = HaCfParser { page, around, found, file, given, baud: 19200, node_lines };
+    let mut parser = HaCfParser { source, facts, found, file, given, baud: 19200, node_lines };
     let mut after_comment = false;
     let mut before = None;
-    for line in lines(page.text) {
-        if too_many(page, parser.found) {
+    for line in lines(source.text) {
+        if too_many(source, parser.found) {
             break;
         }
-        if let Some(tail) = before.and_then(|before| fence::tail(page, before, line)) {
+        if let Some(tail) = before.and_then(|before| fence::tail(source, before, line)) {
             parser.found.push(tail);
             continue;
         }
@@ -122,14 +122,14 @@ pub(crate) fn parse_with(
         before = Some(line);
         after_comment = line.is_comment() && line.extension().is_none();
     }
-    parser.pings_are_no_nodes();
+    parser.reject_cluster_nodes_as_pings();
     fence::hide(parser.found);
     parser.file
 }
 
 struct HaCfParser<'a> {
-    page: SourceText<'a>,
-    around: &'a HostFacts,
+    source: SourceText<'a>,
+    facts: &'a HostFacts,
     found: &'a mut Vec<Diagnostic>,
     file: HaCf,
     /// The last position of each single-valued directive or setting.
@@ -141,7 +141,8 @@ struct HaCfParser<'a> {
 impl HaCfParser<'_> {
     fn line(&mut self, line: SourceLine<'_>, after_comment: bool) {
         if let Some(line) = ExtensionLine::of(line) {
-            let setting = line.parse(self.found, |found| extension::ha_cf(self.page, &line, &self.around.users, found));
+            let setting =
+                line.parse(self.found, |found| extension::ha_cf(self.source, &line, &self.facts.users, found));
             if setting.is_some()
                 && let Some(first) = line.tokens.first()
                 && let Some(name) = extension::SINGLE_VALUED.into_iter().find(|name| *name == first.word.text)
@@ -156,23 +157,23 @@ impl HaCfParser<'_> {
                 Some(HaCfSetting::FastDead(fastdead)) => self.file.fastdead = fastdead,
                 Some(HaCfSetting::PingGateway(word)) => self.ping_gateway(&word),
                 Some(HaCfSetting::Witness(witness)) => self.witness(witness),
-                Some(HaCfSetting::Fence(said)) => self.file.fences.push(*said),
+                Some(HaCfSetting::Fence(fence_line)) => self.file.fences.push(*fence_line),
                 Some(HaCfSetting::Web(none)) if none.is_empty() => self.file.web.clear(),
-                Some(HaCfSetting::Web(places)) => self.file.web.extend(places),
+                Some(HaCfSetting::Web(addresses)) => self.file.web.extend(addresses),
                 Some(HaCfSetting::Notify(receivers)) => self.file.notify.extend(receivers),
-                Some(HaCfSetting::Services(usual)) => self.file.services.add(*usual),
+                Some(HaCfSetting::Services(defaults)) => self.file.services.add(*defaults),
                 None => {}
             }
             return;
         }
         if let Some((at, comment)) = line.comment().filter(|(_, comment)| comment.starts_with(b"#@")) {
-            self.found.push(extension::trailing(self.page, &(at..at + comment.len())));
+            self.found.push(extension::trailing(self.source, &(at..at + comment.len())));
         }
         let found = words(line.code().bytes, line.start, ha_cf_separator);
         let Some(first) = found.first() else { return };
         if line.bytes.len() > LINE_MAX {
             let message = format!("this line is longer than {LINE_MAX} bytes");
-            self.found.push(self.page.at(Severity::Error, "line-too-long", &first.span, message));
+            self.found.push(self.source.at(Severity::Error, "line-too-long", &first.span, message));
             return;
         }
         let mut all = joined::statements(found.clone());
@@ -193,7 +194,7 @@ impl HaCfParser<'_> {
                 return;
             };
             if let Some(word) = statement.iter().find(|word| !word.clean) {
-                self.found.push(unprintable(self.page, word));
+                self.found.push(unprintable(self.source, word));
                 return;
             }
             self.directive(directive, first, values);
@@ -203,7 +204,7 @@ impl HaCfParser<'_> {
     fn witness(&mut self, witness: Spanned<WitnessConfig>) {
         if self.file.witness.as_ref().is_some_and(|first| first.value != witness.value) {
             let diagnostic =
-                self.page.at(Severity::Error, "bad-witness", &witness.span, "only one witness can be configured");
+                self.source.at(Severity::Error, "bad-witness", &witness.span, "only one witness can be configured");
             self.found.push(diagnostic.label("with two witnesses, both nodes could have quorum at once"));
         }
         self.file.witness = Some(witness);
@@ -216,22 +217,22 @@ impl HaCfParser<'_> {
         for two in all.windows(2) {
             let (Some(last), Some(first)) = (two[0].last(), two[1].first()) else { continue };
             edits.push((first.span.start..first.span.start, "\n".to_owned()));
-            let grown = last.span.end == first.span.start;
-            let word = if grown { format!(" (in `{}{}`)", last.text, first.text) } else { String::new() };
+            let is_merged = last.span.end == first.span.start;
+            let word = if is_merged { format!(" (in `{}{}`)", last.text, first.text) } else { String::new() };
             begin.push(format!("`{}`{word}", first.text));
         }
         let Some(first) = all.get(1).and_then(|statement| statement.first()) else { return };
         let message =
             format!("{} directives are on one line; Heartbeat would read them as a single directive", all.len());
-        let diagnostic = self.page.at(Severity::Warning, LINE_END_MISSING, &first.span, message);
+        let diagnostic = self.source.at(Severity::Warning, LINE_END_MISSING, &first.span, message);
         let diagnostic = diagnostic.label("missing line break before this");
         let assumption = format!("a line break was missing before: {}", begin.join(", "));
-        self.found.push(self.page.fixed(diagnostic, edits, assumption));
+        self.found.push(self.source.fixed(diagnostic, edits, assumption));
     }
 
     fn unknown(&mut self, word: &SourceWord, line: SourceLine<'_>, after_comment: bool) {
-        let page = self.page;
-        let base = |message: String| page.at(Severity::Error, "unknown-directive", &word.span, message);
+        let source = self.source;
+        let base = |message: String| source.at(Severity::Error, "unknown-directive", &word.span, message);
         let names = || DIRECTIVES.iter().map(|d| d.name);
         let comment_out = vec![(word.span.start..word.span.start, "#".to_owned())];
         self.found.push(match nearest(&word.text, names()) {
@@ -239,7 +240,7 @@ impl HaCfParser<'_> {
                 let diagnostic =
                     base(format!("unknown directive `{}`", word.text)).label(format!("did you mean `{near}`?"));
                 match unambiguous_match(&word.text, names()) {
-                    Some(meant) => page.renamed(diagnostic, &word.span, meant),
+                    Some(meant) => source.renamed(diagnostic, &word.span, meant),
                     None => diagnostic.note("correct the directive, or comment it out with `#`"),
                 }
             }
@@ -249,11 +250,11 @@ impl HaCfParser<'_> {
                     "unknown directive `{}`; this line looks like a continuation of the comment above",
                     word.text
                 );
-                let diagnostic = page
+                let diagnostic = source
                     .at(Severity::Error, "comment-tail", &whole, message)
                     .label("start the line with `#`")
                     .note("every line of a wrapped comment needs its own `#`");
-                page.fixed(
+                source.fixed(
                     diagnostic,
                     comment_out,
                     format!("the line that starts with `{}` continues the comment above it", word.text),
@@ -263,7 +264,7 @@ impl HaCfParser<'_> {
                 let diagnostic = base(format!("unknown directive `{}`", word.text))
                     .label("not a directive")
                     .note("if this is a comment, start the line with `#`");
-                page.fixed(
+                source.fixed(
                     diagnostic,
                     comment_out,
                     format!("`{}` is not a directive, so its line was commented out", word.text),
@@ -276,7 +277,7 @@ impl HaCfParser<'_> {
         if values.is_empty() {
             let message = format!("`{}` needs a value", directive.name);
             let mut diagnostic =
-                self.page.at(Severity::Error, "missing-value", &word.span, message).label("missing value");
+                self.source.at(Severity::Error, "missing-value", &word.span, message).label("missing value");
             if !directive.example.is_empty() {
                 diagnostic = diagnostic.note(format!("for example: {}", directive.example));
             }
@@ -291,21 +292,23 @@ impl HaCfParser<'_> {
         }
         match directive.effect {
             DirectiveSupport::Works(_) if directive.fences() => {
-                self.file.fences.extend(fence::stonith(self.page, word, values.last().unwrap_or(word), self.found));
+                self.file.fences.extend(fence::stonith(self.source, word, values.last().unwrap_or(word), self.found));
             }
             DirectiveSupport::Works(_) => self.value(directive, word, values),
-            DirectiveSupport::Needless(why) => {
+            DirectiveSupport::Ignored(why) => {
                 if self.plausible(directive, values) {
                     let message = format!("`{}` has no effect: {why}", directive.name);
                     self.found.push(
-                        self.page.at(Severity::Note, "no-effect", &word.span, message).label("this line is ignored"),
+                        self.source.at(Severity::Note, "no-effect", &word.span, message).label("this line is ignored"),
                     );
                 }
             }
             DirectiveSupport::Missing(what) => {
                 let message = format!("`{}` has no effect: {what}", directive.name);
                 self.found.push(
-                    self.page.at(Severity::Warning, "not-supported", &word.span, message).label("this line is ignored"),
+                    self.source
+                        .at(Severity::Warning, "not-supported", &word.span, message)
+                        .label("this line is ignored"),
                 );
             }
             DirectiveSupport::Refused(instead) => self.refused(directive, word, values, instead),
@@ -319,7 +322,7 @@ impl HaCfParser<'_> {
             return;
         }
         let message = format!("`{}` is not supported", directive.name);
-        let diagnostic = self.page.at(Severity::Error, "refused", &word.span, message);
+        let diagnostic = self.source.at(Severity::Error, "refused", &word.span, message);
         let diagnostic = diagnostic.label("unsupported setting").note(instead);
         let example = if directive.example.is_empty() { None } else { Some(directive.example) };
         self.found.push(Diagnostic { suggestion: example.map(str::to_owned), ..diagnostic });
@@ -328,10 +331,11 @@ impl HaCfParser<'_> {
     /// Warns if a single-valued directive or setting is repeated. The last value wins, as in Heartbeat.
     fn warn_if_repeated(&mut self, name: &'static str, word: &SourceWord) {
         if let Some(earlier) = self.given.insert(name, word.span.clone()) {
-            let line = self.page.place(&earlier, crate::syntax::words::printable).line;
+            let line = self.source.place(&earlier, crate::syntax::words::printable).line;
             let message = format!("`{name}` is already set on line {line}; this line overrides it");
-            self.found
-                .push(self.page.at(Severity::Warning, "given-twice", &word.span, message).label("this value is used"));
+            self.found.push(
+                self.source.at(Severity::Warning, "given-twice", &word.span, message).label("this value is used"),
+            );
         }
     }
 
@@ -343,10 +347,10 @@ impl HaCfParser<'_> {
             let message = format!("`{}` takes one value; only the last one is used", directive.name);
             let span = first.span.start..last.span.end;
             let mut diagnostic = self
-                .page
+                .source
                 .at(Severity::Warning, "several-values", &span, message)
                 .label(format!("`{}` is used", last.text));
-            if self.page.text.get(first.span.end) == Some(&b',') && directive.form == ValueSyntax::Time {
+            if self.source.text.get(first.span.end) == Some(&b',') && directive.form == ValueSyntax::Time {
                 diagnostic = diagnostic.note("a comma separates values; use a point for decimals");
             }
             self.found.push(diagnostic);
@@ -361,17 +365,18 @@ impl HaCfParser<'_> {
         message: impl Into<String>,
         label: impl Into<String>,
     ) {
-        self.found.push(self.page.at(Severity::Error, code, &word.span, message).label(label));
+        self.found.push(self.source.at(Severity::Error, code, &word.span, message).label(label));
     }
 
     fn warn(&mut self, code: &'static str, span: &Range<usize>, message: impl Into<String>) {
-        self.found.push(self.page.at(Severity::Warning, code, span, message));
+        self.found.push(self.source.at(Severity::Warning, code, span, message));
     }
 }
 
 /// Builds the error for a word with control characters or invalid UTF-8.
-pub(crate) fn unprintable(page: SourceText<'_>, word: &SourceWord) -> Diagnostic {
-    page.at(Severity::Error, "unprintable", &word.span, "this word contains control characters or invalid UTF-8")
+pub(crate) fn unprintable(source: SourceText<'_>, word: &SourceWord) -> Diagnostic {
+    source
+        .at(Severity::Error, "unprintable", &word.span, "this word contains control characters or invalid UTF-8")
         .label("the invalid bytes are shown as `?`")
         .note("retype the word; such bytes are allowed only in comments")
 }

@@ -28,14 +28,14 @@ impl HaCfParser<'_> {
         let Some((name, hosts)) = values.split_first().filter(|(_, hosts)| !hosts.is_empty()) else {
             let span = word.span.start..values.last().map_or(word.span.end, |v| v.span.end);
             let diagnostic =
-                self.page.at(Severity::Error, "wrong-count", &span, "`ping_group` needs at least one host");
+                self.source.at(Severity::Error, "wrong-count", &span, "`ping_group` needs at least one host");
             self.found.push(diagnostic.label("expected: ping_group NAME HOST..."));
             return;
         };
         if name.text.parse::<IpAddr>().is_ok() {
             let message = format!("`{}` is treated as the name of the ping group, and is not pinged", name.text);
             let hosts: Vec<&str> = values.iter().map(|v| v.text.as_str()).collect();
-            let diagnostic = self.page.at(Severity::Warning, "group-name", &name.span, message);
+            let diagnostic = self.source.at(Severity::Warning, "group-name", &name.span, message);
             let diagnostic = diagnostic.label("the group name is probably missing");
             self.found.push(diagnostic.suggest(format!("ping_group routers {}", hosts.join(" "))));
         }
@@ -102,7 +102,7 @@ impl HaCfParser<'_> {
             );
             return None;
         }
-        let own = self.around.interfaces.iter().flat_map(|i| &i.networks).any(|(own, _)| *own == address);
+        let own = self.facts.interfaces.iter().flat_map(|i| &i.networks).any(|(own, _)| *own == address);
         if own || address.is_loopback() {
             let message =
                 format!("ping node `{text}` is this node's own address, so it replies even when the network is down");
@@ -112,11 +112,11 @@ impl HaCfParser<'_> {
     }
 
     /// Rejects ping nodes that are also cluster nodes. Runs last, because `node` lines may follow `ping` lines.
-    pub(super) fn pings_are_no_nodes(&mut self) {
+    pub(super) fn reject_cluster_nodes_as_pings(&mut self) {
         for Spanned { value, span } in &self.file.pings {
             if self.file.nodes.iter().any(|node| node.value == value.name) {
                 let message = format!("`{}` is a cluster node, so it cannot also be a ping node", value.name);
-                let diagnostic = self.page.at(Severity::Error, "ping-is-node", span, message);
+                let diagnostic = self.source.at(Severity::Error, "ping-is-node", span, message);
                 let label = if value.group { "rename the ping group" } else { "use a host outside the cluster" };
                 self.found.push(diagnostic.label(label).note("cluster nodes are already monitored by heartbeats"));
             }
@@ -134,13 +134,13 @@ impl HaCfParser<'_> {
         let is_ipfail = program == Some("ipfail");
         if is_ipfail {
             let message = "`ipfail` is not needed: Systole monitors ping nodes itself, even if the peer runs Heartbeat";
-            let diagnostic = self.page.at(Severity::Note, "no-effect", &word.span, message);
+            let diagnostic = self.source.at(Severity::Note, "no-effect", &word.span, message);
             self.found.push(diagnostic.label("this line is ignored"));
         }
         if program == Some("dopd") {
             self.file.dopd = true;
             let message = "`dopd` is not started: Systole itself marks the peer's DRBD data as outdated";
-            let diagnostic = self.page.at(Severity::Note, "no-effect", &word.span, message);
+            let diagnostic = self.source.at(Severity::Note, "no-effect", &word.span, message);
             self.found.push(diagnostic.label("set DRBD's `fence-peer` handler to `systole outdate-peer`"));
             return true;
         }

@@ -41,7 +41,7 @@ impl HaCfParser<'_> {
             | ValueSyntax::Ttys
             | ValueSyntax::Baud
             | ValueSyntax::Port => {
-                self.medium(directive, word, values);
+                self.link_directive(directive, word, values);
             }
         }
         if !directive.is_repeatable()
@@ -57,7 +57,7 @@ impl HaCfParser<'_> {
         let before = self.found.len();
         match directive.form {
             ValueSyntax::Boolean => drop(self.boolean(directive, values)),
-            ValueSyntax::Number(max) => drop(self.whole(directive, values, max)),
+            ValueSyntax::Number(max) => drop(self.integer(directive, values, max)),
             ValueSyntax::Path => drop(self.absolute(directive, values)),
             ValueSyntax::Time => {
                 if let Some(word) = self.last(directive, values)
@@ -98,7 +98,7 @@ impl HaCfParser<'_> {
             Ok(value) => drop(self.file.times.insert(directive.name, Spanned { value, span: word.span.clone() })),
             Err(error) => {
                 let diagnostic = self
-                    .page
+                    .source
                     .at(Severity::Error, "bad-time", &word.span, format!("invalid duration `{}`", word.text))
                     .label(error.to_string())
                     .note("use seconds (2, 0.5) or a number with a unit: 250us, 500ms, 10s, 1m, 1h");
@@ -139,7 +139,7 @@ impl HaCfParser<'_> {
         let span = word.span.start..values.last().map_or(word.span.end, |v| v.span.end);
         let message = format!("`nice_failback` is deprecated; this line means `auto_failback {text}`");
         let diagnostic =
-            self.page.at(Severity::Warning, "old-name", &span, message).suggest(format!("auto_failback {text}"));
+            self.source.at(Severity::Warning, "old-name", &span, message).suggest(format!("auto_failback {text}"));
         self.found.push(diagnostic);
     }
 
@@ -177,9 +177,9 @@ impl HaCfParser<'_> {
             "logfile" => self.file.logging.logfile = Some(path),
             "debugfile" => self.file.logging.debugfile = Some(path),
             _ => {
-                if let (Some((flaw, cure)), Some(word)) = (self.around.watchdogs.get(&path), values.last()) {
-                    let message = format!("{} {flaw}", path.display());
-                    self.found.push(self.page.at(Severity::Warning, "watchdog", &word.span, message).note(cure));
+                if let (Some((problem, advice)), Some(word)) = (self.facts.watchdogs.get(&path), values.last()) {
+                    let message = format!("{} {problem}", path.display());
+                    self.found.push(self.source.at(Severity::Warning, "watchdog", &word.span, message).note(advice));
                 }
                 self.file.watchdog = Some(path);
             }
@@ -200,7 +200,7 @@ impl HaCfParser<'_> {
         self.report_error("bad-facility", word, format!("unknown syslog facility `{}`", word.text), label);
     }
 
-    fn whole(&mut self, directive: &Directive, values: &[SourceWord], max: u32) -> Option<u32> {
+    fn integer(&mut self, directive: &Directive, values: &[SourceWord], max: u32) -> Option<u32> {
         let word = self.last(directive, values)?;
         let value = word.text.parse().ok().filter(|value| *value <= max);
         if value.is_none() {
@@ -211,7 +211,7 @@ impl HaCfParser<'_> {
     }
 
     fn number(&mut self, directive: &Directive, values: &[SourceWord], max: u32) {
-        let Some(value) = self.whole(directive, values, max).and_then(|v| u8::try_from(v).ok()) else { return };
+        let Some(value) = self.integer(directive, values, max).and_then(|v| u8::try_from(v).ok()) else { return };
         match directive.name {
             "debug" => self.file.logging.debug = value,
             _ if value == 0 => {

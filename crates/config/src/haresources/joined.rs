@@ -16,11 +16,11 @@ impl HaresourcesParser<'_> {
         let at = (2..all.len().saturating_sub(1)).find(|at| is_node(&all[*at]))?;
         let word = &all[at];
         let message = format!("node name `{}` starts a new group, which needs its own line", word.text);
-        let diagnostic = self.page.at(Severity::Error, "line-end-missing", &word.span, message);
+        let diagnostic = self.source.at(Severity::Error, "line-end-missing", &word.span, message);
         let edits = vec![(word.span.start..word.span.start, "\n".to_owned())];
         let assumption = format!("a line break was missing before `{}`", word.text);
         let diagnostic = diagnostic.label("missing line break before this");
-        self.found.push(self.page.fixed(diagnostic, edits, assumption));
+        self.found.push(self.source.fixed(diagnostic, edits, assumption));
         Some(at)
     }
 }

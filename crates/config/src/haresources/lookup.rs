@@ -21,9 +21,9 @@ const KINDS: [&str; 3] = ["systemd", "lsb", "ocf"];
 pub(crate) struct UnknownResource {
     pub why: String,
     /// The suggested correction.
-    pub meant: Option<String>,
+    pub suggestion: Option<String>,
     /// The correction is unambiguous, so `--fix` may apply it.
-    pub sure: bool,
+    pub is_unambiguous: bool,
     pub notes: Vec<String>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn resource(word: &str, catalogue: &ResourceCatalogue) -> Result<Reso
             word: word.to_owned(),
             kind,
             arguments,
-            watching: ServiceOptions::default(),
+            options: ServiceOptions::default(),
             replica_script: None,
         })
     };
@@ -77,7 +77,12 @@ fn filesystem(
     catalogue: &ResourceCatalogue,
 ) -> Result<(ResourceKind, Vec<String>), UnknownResource> {
     let refused = |why: &str, note: &str| {
-        Err(UnknownResource { why: why.to_owned(), meant: None, sure: false, notes: vec![note.to_owned()] })
+        Err(UnknownResource {
+            why: why.to_owned(),
+            suggestion: None,
+            is_unambiguous: false,
+            notes: vec![note.to_owned()],
+        })
     };
     let provider = "heartbeat".to_owned();
     let agent = "Filesystem".to_owned();
@@ -115,9 +120,9 @@ fn explicit(
         return Err(masked);
     }
     let missing = |why: String, rest: &str, known: Vec<&str>| {
-        let whole = |meant: &str| format!("{scheme}:{meant}{}", word.get(name.len()..).unwrap_or_default());
-        let sure = suggest::unambiguous_match(rest, known.iter().copied()).is_some();
-        Err(UnknownResource { why, meant: nearest(rest, known).map(whole), sure, notes: Vec::new() })
+        let whole = |suggestion: &str| format!("{scheme}:{suggestion}{}", word.get(name.len()..).unwrap_or_default());
+        let is_unambiguous = suggest::unambiguous_match(rest, known.iter().copied()).is_some();
+        Err(UnknownResource { why, suggestion: nearest(rest, known).map(whole), is_unambiguous, notes: Vec::new() })
     };
     match scheme {
         "systemd" => match unit(rest, catalogue) {
@@ -154,14 +159,14 @@ fn explicit(
         // `IPaddr2:192...` with one colon.
         _ if is_known(scheme, catalogue) => {
             let tail = word.get(scheme.len() + 1..).unwrap_or_default();
-            let meant = Some(format!("{scheme}::{tail}"));
+            let suggestion = Some(format!("{scheme}::{tail}"));
             let why = "resource arguments are separated by `::`, not by a single colon".to_owned();
-            Err(UnknownResource { why, meant, sure: true, notes: Vec::new() })
+            Err(UnknownResource { why, suggestion, is_unambiguous: true, notes: Vec::new() })
         }
         _ => Err(UnknownResource {
             why: format!("unknown resource class `{scheme}:`"),
-            meant: nearest(scheme, KINDS).map(|near| word.replacen(scheme, near, 1)),
-            sure: suggest::unambiguous_match(scheme, KINDS).is_some(),
+            suggestion: nearest(scheme, KINDS).map(|near| word.replacen(scheme, near, 1)),
+            is_unambiguous: suggest::unambiguous_match(scheme, KINDS).is_some(),
             notes: vec!["expected systemd:UNIT, ocf:PROVIDER:AGENT or lsb:SCRIPT".into()],
         }),
     }
@@ -193,27 +198,27 @@ fn masked(name: &str, catalogue: &ResourceCatalogue) -> Option<UnknownResource> 
     let hidden = catalogue.systemd_runs && catalogue.masked.contains(&unit);
     let why = format!("`{name}` is masked in systemd on this node, so it cannot start");
     let notes = vec![format!("on each node: systemctl unmask {name}")];
-    hidden.then_some(UnknownResource { why, meant: None, sure: false, notes })
+    hidden.then_some(UnknownResource { why, suggestion: None, is_unambiguous: false, notes })
 }
 
 fn not_found(name: &str, word: &str, catalogue: &ResourceCatalogue) -> UnknownResource {
     if let Some(masked) = masked(name, catalogue) {
         return masked;
     }
-    let whole = |meant: &str| format!("{meant}{}", word.get(name.len()..).unwrap_or_default());
+    let whole = |suggestion: &str| format!("{suggestion}{}", word.get(name.len()..).unwrap_or_default());
     let exists =
         |other: &str| catalogue.lsb.contains_key(other) || catalogue.systemd_runs && unit(other, catalogue).is_some();
     let why = format!("resource `{name}` not found on this node");
     if let Some(here) = service_names::installed_name(name, exists) {
         let notes = vec![format!("`{name}` is the name of this service on other distributions")];
-        return UnknownResource { why, meant: Some(whole(here)), sure: true, notes };
+        return UnknownResource { why, suggestion: Some(whole(here)), is_unambiguous: true, notes };
     }
 
     let names =
         catalogue.resource_d.keys().chain(catalogue.shipped.keys()).chain(catalogue.lsb.keys()).map(String::as_str);
-    let elsewhere = service_names::on_debian(name);
+    let debian_advice = service_names::on_debian(name);
     let mut known: Vec<&str> = Vec::new();
-    if elsewhere.is_none() {
+    if debian_advice.is_none() {
         known.extend(NATIVE);
         known.extend(names);
         if catalogue.systemd_runs {
@@ -222,19 +227,24 @@ fn not_found(name: &str, word: &str, catalogue: &ResourceCatalogue) -> UnknownRe
     }
     let near = nearest(name, known.iter().copied());
     let versions = if near.is_none() { suggest::versions(name, known.iter().copied()) } else { Vec::new() };
-    let meant = if let [only] = versions[..] { Some(only) } else { near };
+    let suggestion = if let [only] = versions[..] { Some(only) } else { near };
     let mut notes = vec!["searched built-in resources, resource.d, systemd units and init scripts".to_owned()];
     if !catalogue.systemd_runs && unit(name, catalogue).is_some() {
         notes.push("a systemd unit with this name exists, but systemd is not running".into());
     }
     if versions.len() > 1 {
         notes.push(format!("use one of the installed versions: `{}`", versions.join("`, `")));
-    } else if let Some(elsewhere) = elsewhere {
-        notes.push(elsewhere);
-    } else if meant.is_none() {
+    } else if let Some(debian_advice) = debian_advice {
+        notes.push(debian_advice);
+    } else if suggestion.is_none() {
         notes.push(format!("install `{name}` on all nodes before starting Systole"));
     }
-    UnknownResource { why, meant: meant.map(whole), sure: suggest::unambiguous_match(name, known).is_some(), notes }
+    UnknownResource {
+        why,
+        suggestion: suggestion.map(whole),
+        is_unambiguous: suggest::unambiguous_match(name, known).is_some(),
+        notes,
+    }
 }
 
 /// Recognises `192.168.1.1`, `192.168.1.1/24/eth0` and `fd00::1/64`, which cannot be script names. Any four groups of

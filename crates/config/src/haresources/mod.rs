@@ -38,7 +38,7 @@ pub(crate) struct GroupEntry {
     /// `#@ nodes=`, as written.
     pub nodes: Option<Spanned<String>>,
     /// The options from `#@ RESOURCE: ...` lines.
-    pub about: Vec<ResourceOverrides>,
+    pub overrides: Vec<ResourceOverrides>,
     /// The file offset just after the last word.
     end: usize,
 }
@@ -54,29 +54,30 @@ impl GroupEntry {
             warm: None,
             follow: None,
             nodes: None,
-            about: Vec::new(),
+            overrides: Vec::new(),
             end,
         }
     }
 
     /// Returns whether the entry is a single physical line without `#@` settings.
-    pub fn is_single_line(&self, page: SourceText<'_>) -> bool {
-        let text = page.text.get(self.home_span.start..self.end).unwrap_or_default();
-        let said = self.name.is_some() || self.retries.is_some() || self.warm.is_some() || self.follow.is_some();
-        let said = said || self.nodes.is_some();
-        !said && self.about.is_empty() && !text.contains(&b'\n')
+    pub fn is_single_line(&self, source: SourceText<'_>) -> bool {
+        let text = source.text.get(self.home_span.start..self.end).unwrap_or_default();
+        let has_settings =
+            self.name.is_some() || self.retries.is_some() || self.warm.is_some() || self.follow.is_some();
+        let has_settings = has_settings || self.nodes.is_some();
+        !has_settings && self.overrides.is_empty() && !text.contains(&b'\n')
     }
 }
 
 /// Parses the file. If `nodes` is empty because ha.cf is missing or invalid, any valid node name is accepted.
 pub(crate) fn parse(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     nodes: &[NodeName],
     catalogue: &ResourceCatalogue,
     found: &mut Vec<Diagnostic>,
 ) -> Vec<GroupEntry> {
     let mut parser = HaresourcesParser {
-        page,
+        source,
         nodes,
         catalogue,
         found,
@@ -86,8 +87,8 @@ pub(crate) fn parse(
         guessed: Vec::new(),
         named: false,
     };
-    for line in lines(page.text) {
-        if too_many(page, parser.found) {
+    for line in lines(source.text) {
+        if too_many(source, parser.found) {
             break;
         }
         parser.line(line);
@@ -110,7 +111,7 @@ pub(crate) fn addresses(text: &[u8]) -> BTreeSet<IpAddr> {
 }
 
 struct HaresourcesParser<'a> {
-    page: SourceText<'a>,
+    source: SourceText<'a>,
     nodes: &'a [NodeName],
     catalogue: &'a ResourceCatalogue,
     found: &'a mut Vec<Diagnostic>,
@@ -130,14 +131,14 @@ impl HaresourcesParser<'_> {
     fn line(&mut self, line: SourceLine<'_>) {
         if line.bytes.len() > LINE_MAX {
             let message = format!("this line is longer than {LINE_MAX} bytes");
-            let diagnostic = self.page.at(Severity::Error, "line-too-long", &(line.start..line.start), message);
+            let diagnostic = self.source.at(Severity::Error, "line-too-long", &(line.start..line.start), message);
             self.found.push(diagnostic.note("split a long group over several lines by ending them with `\\`"));
             return;
         }
         if self.pending.is_some() && line.is_comment() {
             let start = line.end() - line.bytes.trim_ascii_start().len();
             let message = "a comment is not allowed inside a continued line";
-            let diagnostic = self.page.at(Severity::Error, "comment-in-entry", &(start..line.end()), message);
+            let diagnostic = self.source.at(Severity::Error, "comment-in-entry", &(start..line.end()), message);
             self.found.push(diagnostic.label("the previous line ends in `\\`; move the comment above the group"));
             return;
         }
@@ -146,7 +147,7 @@ impl HaresourcesParser<'_> {
             return;
         }
         if let Some((at, comment)) = line.comment().filter(|(_, comment)| comment.starts_with(b"#@")) {
-            self.found.push(extension::trailing(self.page, &(at..at + comment.len())));
+            self.found.push(extension::trailing(self.source, &(at..at + comment.len())));
         }
         let code = line.code();
         let trimmed = code.bytes.trim_ascii_end();
@@ -158,7 +159,7 @@ impl HaresourcesParser<'_> {
             let at = line.start + content.len();
             let message = "the line continuation `\\` must be the last character on the line";
             self.found.push(
-                self.page
+                self.source
                     .at(Severity::Warning, "blank-after-backslash", &(at..line.end()), message)
                     .label("remove what follows; Heartbeat would not continue this line"),
             );
@@ -173,11 +174,11 @@ impl HaresourcesParser<'_> {
     }
 
     fn extension(&mut self, line: &ExtensionLine) {
-        let understood = line.parse(self.found, |found| extension::haresources(self.page, line, found));
+        let understood = line.parse(self.found, |found| extension::haresources(self.source, line, found));
         let Some(entry) = self.entries.last_mut() else {
             if !understood.is_empty() {
                 let message = "a `#@` setting must come after the group that it applies to";
-                let error = self.page.at(Severity::Error, "extension-without-entry", &line.marker, message);
+                let error = self.source.at(Severity::Error, "extension-without-entry", &line.marker, message);
                 line.parse(self.found, |found| found.push(error));
             }
             return;
@@ -189,13 +190,13 @@ impl HaresourcesParser<'_> {
                 GroupOption::Warm(warm) => entry.warm.replace(warm).map(|_| "warm"),
                 GroupOption::Follow(follow) => entry.follow.replace(follow).map(|_| "follow"),
                 GroupOption::Nodes(nodes) => entry.nodes.replace(nodes).map(|_| "nodes"),
-                GroupOption::About(about) => {
-                    entry.about.push(*about);
+                GroupOption::Overrides(overrides) => {
+                    entry.overrides.push(*overrides);
                     None
                 }
             };
             if let Some(name) = repeated
-                && !too_many(self.page, self.found)
+                && !too_many(self.source, self.found)
             {
                 let message = format!("`{name}=` is set twice for this group; the last value is used");
                 // The line may also contain a URL with a password.
@@ -204,7 +205,7 @@ impl HaresourcesParser<'_> {
                 } else {
                     SourceText::at
                 };
-                self.found.push(at(&self.page, Severity::Warning, "given-twice", &line.marker, message));
+                self.found.push(at(&self.source, Severity::Warning, "given-twice", &line.marker, message));
             }
         }
     }
@@ -212,7 +213,7 @@ impl HaresourcesParser<'_> {
     fn entry(&mut self, all: &[SourceWord]) {
         let Some(first) = all.first() else { return };
         if let Some(word) = all.iter().find(|word| !word.clean) {
-            self.found.push(unprintable(self.page, word));
+            self.found.push(unprintable(self.source, word));
             return;
         }
         if let Some(at) = self.joined(all) {
@@ -225,11 +226,11 @@ impl HaresourcesParser<'_> {
                 self.named = true;
                 if found.as_str() != first.text.to_ascii_lowercase() {
                     let message = format!("`{}` is treated as node `{found}`", first.text);
-                    let diagnostic = self.page.at(Severity::Warning, "node-other-form", &first.span, message);
+                    let diagnostic = self.source.at(Severity::Warning, "node-other-form", &first.span, message);
                     let edits = vec![(first.span.clone(), found.to_string())];
                     let diagnostic =
                         diagnostic.label(format!("ha.cf spells it `{found}`; Heartbeat requires an exact match"));
-                    self.found.push(self.page.fixed(diagnostic, edits, format!("`{}` is node {found}", first.text)));
+                    self.found.push(self.source.fixed(diagnostic, edits, format!("`{}` is node {found}", first.text)));
                 }
                 self.add(found.clone(), first, all, end);
             }
@@ -241,7 +242,7 @@ impl HaresourcesParser<'_> {
         let words = self.join(all.get(1..).unwrap_or_default());
         if words.is_empty() {
             let message = format!("the group for node `{}` has no resources", first.text);
-            let diagnostic = self.page.at(Severity::Error, "no-resources", &first.span, message);
+            let diagnostic = self.source.at(Severity::Error, "no-resources", &first.span, message);
             self.found.push(
                 diagnostic
                     .label("expected resources after the node name")
@@ -260,7 +261,7 @@ impl HaresourcesParser<'_> {
                 joined.push(Spanned { value: word.text.clone(), span: word.span.clone() });
                 continue;
             };
-            if too_many(self.page, self.found) {
+            if too_many(self.source, self.found) {
                 break;
             }
             let gap = last.span.end..word.span.start;
@@ -271,14 +272,16 @@ impl HaresourcesParser<'_> {
             };
             let message = format!("a space {side} `::` separates the argument from its resource");
             let whole = format!("{}{}", last.value, word.text);
-            let diagnostic =
-                self.page.at(Severity::Error, "blank-before-arguments", &span, message).label(format!("use `{whole}`"));
+            let diagnostic = self
+                .source
+                .at(Severity::Error, "blank-before-arguments", &span, message)
+                .label(format!("use `{whole}`"));
             let assumption = format!(
                 "`{}` is the argument of `{}`",
                 word.text.trim_start_matches(':'),
                 last.value.trim_end_matches(':')
             );
-            self.found.push(self.page.fixed(diagnostic, vec![(gap, String::new())], assumption));
+            self.found.push(self.source.fixed(diagnostic, vec![(gap, String::new())], assumption));
             *last = Spanned { value: whole, span: last.span.start..word.span.end };
         }
         joined
@@ -286,10 +289,10 @@ impl HaresourcesParser<'_> {
 
     /// Warns about CR LF line endings. Heartbeat's shell scripts would read the CR as part of the last word.
     fn carriage_returns(&mut self) {
-        let ends: Vec<usize> = lines(self.page.text).filter(|l| l.carriage_return).map(|l| l.end()).collect();
+        let ends: Vec<usize> = lines(self.source.text).filter(|l| l.carriage_return).map(|l| l.end()).collect();
         let Some(first) = ends.first() else { return };
         let message = "the file has Windows line endings (CR LF); Heartbeat would read the CR as part of the last word";
-        let diagnostic = self.page.at(Severity::Warning, "carriage-return", &(*first..*first), message);
+        let diagnostic = self.source.at(Severity::Warning, "carriage-return", &(*first..*first), message);
         let edits = ends.iter().map(|end| (*end..end + 1, String::new())).collect();
         self.found.push(Diagnostic {
             fix: Some(SuggestedFix { edits, assumption: String::new(), renamed: None }),

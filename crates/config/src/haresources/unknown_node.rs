@@ -23,11 +23,11 @@ impl HaresourcesParser<'_> {
         } else if lookup::resource(&first.text, self.catalogue).is_err()
             && self.split_node_and_resource(first, all, end)
         {
-        } else if let Some(home) = nodes::meant(self.nodes, &first.text) {
+        } else if let Some(home) = nodes::correct_spelling(self.nodes, &first.text) {
             let home = home.clone();
             self.named = true;
             let diagnostic = self.unknown_node(first).label(format!("did you mean `{home}`?"));
-            self.found.push(self.page.renamed(diagnostic, &first.span, home.as_str()));
+            self.found.push(self.source.renamed(diagnostic, &first.span, home.as_str()));
             self.add(home, first, all, end);
         } else if resource {
             self.without_node(first, all, end);
@@ -37,16 +37,16 @@ impl HaresourcesParser<'_> {
     }
 
     fn report_comment(&mut self, first: &SourceWord, end: usize, message: String) {
-        let diagnostic = self.page.at(Severity::Error, "remark", &(first.span.start..end), message);
+        let diagnostic = self.source.at(Severity::Error, "remark", &(first.span.start..end), message);
         let edits = vec![(first.span.start..first.span.start, "#".to_owned())];
         let assumption = format!("the line that starts with `{}` is a comment", first.text);
-        self.found.push(self.page.fixed(diagnostic.label("start the line with `#`"), edits, assumption));
+        self.found.push(self.source.fixed(diagnostic.label("start the line with `#`"), edits, assumption));
     }
 
     fn unknown_node(&self, first: &SourceWord) -> Diagnostic {
         let names: Vec<&str> = self.nodes.iter().map(NodeName::as_str).collect();
         let message = format!("node `{}` is not defined in ha.cf", first.text);
-        let diagnostic = self.page.at(Severity::Error, "unknown-node", &first.span, message);
+        let diagnostic = self.source.at(Severity::Error, "unknown-node", &first.span, message);
         diagnostic.note(format!("nodes in ha.cf: {}", names.join(", ")))
     }
 
@@ -56,7 +56,7 @@ impl HaresourcesParser<'_> {
             Ok(name) => self.add(name, first, all, end),
             Err(error) => {
                 let message = format!("invalid node name `{}`", first.text);
-                let diagnostic = self.page.at(Severity::Error, "bad-node-name", &first.span, message);
+                let diagnostic = self.source.at(Severity::Error, "bad-node-name", &first.span, message);
                 self.found.push(diagnostic.label(error.to_string()));
             }
         }
@@ -72,19 +72,19 @@ impl HaresourcesParser<'_> {
             let rest = first.text.get(name.len()..).filter(|rest| resource(rest))?;
             head.eq_ignore_ascii_case(name).then(|| (node.clone(), name.len(), rest.to_owned()))
         });
-        let mut ways: Vec<(NodeName, usize, String)> = split.collect();
-        ways.sort();
-        ways.dedup();
+        let mut candidates: Vec<(NodeName, usize, String)> = split.collect();
+        candidates.sort();
+        candidates.dedup();
         let message = format!("missing space between node and resource in `{}`", first.text);
-        let diagnostic = self.page.at(Severity::Error, "blank-missing", &first.span, message);
-        let told = |(_, at, rest): &(NodeName, usize, String)| format!("`{} {rest}`", &first.text[..*at]);
-        match &ways[..] {
+        let diagnostic = self.source.at(Severity::Error, "blank-missing", &first.span, message);
+        let describe = |(_, at, rest): &(NodeName, usize, String)| format!("`{} {rest}`", &first.text[..*at]);
+        match &candidates[..] {
             [] => return false,
-            [way @ (home, at, rest)] => {
+            [candidate @ (home, at, rest)] => {
                 let cut = first.span.start + at;
-                let diagnostic = diagnostic.label(format!("use {}", told(way)));
+                let diagnostic = diagnostic.label(format!("use {}", describe(candidate)));
                 let assumption = format!("`{}` is node {home} and the resource `{rest}`", first.text);
-                self.found.push(self.page.fixed(diagnostic, vec![(cut..cut, " ".to_owned())], assumption));
+                self.found.push(self.source.fixed(diagnostic, vec![(cut..cut, " ".to_owned())], assumption));
                 let node = SourceWord { text: home.to_string(), span: first.span.start..cut, clean: true };
                 let mut words = vec![node, SourceWord { text: rest.clone(), span: cut..first.span.end, clean: true }];
                 words.extend(all.iter().skip(1).cloned());
@@ -93,7 +93,7 @@ impl HaresourcesParser<'_> {
                 self.add(home, &node, &words, end);
             }
             several => {
-                let all: Vec<String> = several.iter().map(told).collect();
+                let all: Vec<String> = several.iter().map(describe).collect();
                 self.found.push(diagnostic.label(format!("did you mean {}?", all.join(" or "))));
             }
         }
@@ -104,7 +104,8 @@ impl HaresourcesParser<'_> {
     /// Handles any other first word. It is usually a placeholder from a manual, such as `master`, or comment text.
     fn unknown_first_word(&mut self, first: &SourceWord, all: &[SourceWord], end: usize) {
         let known = |word: &SourceWord| {
-            word.text.contains("::") || lookup::resource(&word.text, self.catalogue).map_or_else(|no| no.sure, |_| true)
+            word.text.contains("::")
+                || lookup::resource(&word.text, self.catalogue).map_or_else(|no| no.is_unambiguous, |_| true)
         };
         let rest = all.get(1..).unwrap_or_default();
         let group = !rest.is_empty() && rest.iter().all(known) && NodeName::new(&first.text).is_ok();
@@ -134,20 +135,20 @@ impl HaresourcesParser<'_> {
             first.text
         );
         self.guessed.push((self.found.len(), first.text.clone()));
-        self.found.push(self.page.fixed(diagnostic, edits, assumption));
+        self.found.push(self.source.fixed(diagnostic, edits, assumption));
         self.add(home, first, all, end);
     }
 
     /// Handles a line that starts with a resource: it either continues the previous line or lacks its node.
     fn without_node(&mut self, first: &SourceWord, all: &[SourceWord], end: usize) {
-        let page = self.page;
+        let source = self.source;
         let message = format!("the line starts with the resource `{}` instead of a node name", first.text);
-        let diagnostic = page.at(Severity::Error, "line-starts-with-resource", &first.span, message);
+        let diagnostic = source.at(Severity::Error, "line-starts-with-resource", &first.span, message);
         // A leading `::argument` belongs to a resource on the previous line. It is checked once the lines have been
         // joined.
         let resources = if first.text.starts_with("::") { Vec::new() } else { self.join(all) };
         if let Some(entry) = self.entries.last_mut() {
-            let above = page.place(&entry.home_span, crate::syntax::words::printable).line;
+            let above = source.place(&entry.home_span, crate::syntax::words::printable).line;
             // A second address may equally be a separate group, so offer no fix.
             let address = |word: &str| is_bare_address(word) || word.starts_with("IP");
             if address(&first.text) && entry.words.iter().any(|word| address(&word.value)) {
@@ -156,7 +157,7 @@ impl HaresourcesParser<'_> {
                 self.found.push(diagnostic.label(label).note(note));
                 return;
             }
-            let between = page.text.get(entry.end..first.span.start).unwrap_or_default();
+            let between = source.text.get(entry.end..first.span.start).unwrap_or_default();
             let edits = if between.iter().all(u8::is_ascii_whitespace) {
                 vec![(entry.end..first.span.start, " ".to_owned())]
             } else {
@@ -167,7 +168,7 @@ impl HaresourcesParser<'_> {
                 .label(format!("this probably belongs to the group on line {above}"))
                 .note("a group must be on one line; end a line with `\\` to continue it");
             let assumption = format!("`{}` belongs to the group on the previous line", first.text);
-            self.found.push(page.fixed(diagnostic, edits, assumption));
+            self.found.push(source.fixed(diagnostic, edits, assumption));
             entry.words.extend(resources);
             entry.end = end;
             return;
@@ -180,7 +181,7 @@ impl HaresourcesParser<'_> {
         let diagnostic = diagnostic.label("start the line with the node that normally runs the group");
         let assumption = format!("{home}, the first node in ha.cf, is the home node of `{}`", first.text);
         self.guessed.push((self.found.len(), String::new()));
-        self.found.push(page.fixed(diagnostic, edits, assumption));
+        self.found.push(source.fixed(diagnostic, edits, assumption));
         self.entries.push(GroupEntry::new(home, first.span.clone(), resources, end));
     }
 
@@ -196,8 +197,8 @@ impl HaresourcesParser<'_> {
         if !differ {
             return;
         }
-        for (place, _) in self.guessed.drain(..) {
-            if let Some(diagnostic) = self.found.get_mut(place) {
+        for (index, _) in self.guessed.drain(..) {
+            if let Some(diagnostic) = self.found.get_mut(index) {
                 diagnostic.fix = None;
                 diagnostic.suggestion = None;
                 diagnostic.notes.push(

@@ -28,11 +28,11 @@ pub struct HostFacts {
     /// A local mail transfer agent is available.
     pub mailer: bool,
     /// The longest heartbeat gap of each peer in the last week, as recorded by the daemon.
-    pub silences: BTreeMap<String, crate::profile::LongestSilence>,
+    pub longest_gaps: BTreeMap<String, crate::profile::LongestSilence>,
     /// The permissions of the configuration directory, if it is accessible.
     pub directory: Option<DirectoryFact>,
     /// Ignored files in the alternative configuration directory that differ from those in use.
-    pub unread: Vec<PathBuf>,
+    pub ignored_files: Vec<PathBuf>,
     /// The host name resolves only through DNS.
     pub unresolved: bool,
     /// The names in /etc/hosts, in lower case; `None` if they are not known.
@@ -67,11 +67,11 @@ impl HostFacts {
     }
 
     /// Returns the links that currently cannot carry heartbeats on this host.
-    pub fn unusable_links(&self, media: &[LinkConfig]) -> BTreeSet<LinkName> {
+    pub fn unusable_links(&self, link_configs: &[LinkConfig]) -> BTreeSet<LinkName> {
         let there = |device: &str| {
             self.interfaces.is_empty() || self.interfaces.iter().any(|i| i.name == device && i.reaches_other_hosts)
         };
-        let works = |medium: &&LinkConfig| match medium {
+        let works = |link_config: &&LinkConfig| match link_config {
             LinkConfig::Serial { tty, .. } => self.ttys.is_empty() || self.ttys.contains(tty),
             LinkConfig::Ucast { device, host, .. } | LinkConfig::Ucast6 { device, host, .. } => {
                 let elsewhere = |ip| self.other_network(device, ip).is_some();
@@ -81,8 +81,8 @@ impl HostFacts {
                 there(device)
             }
         };
-        let working: BTreeSet<LinkName> = media.iter().filter(works).map(LinkConfig::link).collect();
-        media.iter().map(LinkConfig::link).filter(|link| !working.contains(link)).collect()
+        let working: BTreeSet<LinkName> = link_configs.iter().filter(works).map(LinkConfig::link).collect();
+        link_configs.iter().map(LinkConfig::link).filter(|link| !working.contains(link)).collect()
     }
 }
 

@@ -23,23 +23,23 @@ const NAMES: &[&[&str]] = &[
 /// Services that are separate on other distributions, with the Debian service that includes them.
 const PARTS: &[(&str, &str)] = &[("nfslock", "nfs-kernel-server"), ("rpcidmapd", "nfs-kernel-server")];
 
-fn row(name: &str) -> Option<&'static [&'static str]> {
-    NAMES.iter().copied().find(|row| row.contains(&name))
+fn synonyms(name: &str) -> Option<&'static [&'static str]> {
+    NAMES.iter().copied().find(|names| names.contains(&name))
 }
 
 /// Returns whether both names refer to the same service.
 pub(crate) fn same(left: &str, right: &str) -> bool {
-    left == right || row(left).is_some_and(|row| row.contains(&right))
+    left == right || synonyms(left).is_some_and(|names| names.contains(&right))
 }
 
 /// Returns the canonical (Debian) name of a service.
 pub(crate) fn canonical_name(name: &str) -> &str {
-    row(name).and_then(|row| row.first()).copied().unwrap_or(name)
+    synonyms(name).and_then(|names| names.first()).copied().unwrap_or(name)
 }
 
 /// Returns another name of the service for which `exists` is true.
 pub(crate) fn installed_name(name: &str, exists: impl Fn(&str) -> bool) -> Option<&'static str> {
-    row(name)?.iter().copied().find(|other| *other != name && exists(other))
+    synonyms(name)?.iter().copied().find(|other| *other != name && exists(other))
 }
 
 /// Returns advice on the Debian equivalent of another distribution's service name.
@@ -47,6 +47,6 @@ pub(crate) fn on_debian(name: &str) -> Option<String> {
     if let Some((_, whole)) = PARTS.iter().find(|(part, _)| *part == name) {
         return Some(format!("Debian and Ubuntu start this service together with `{whole}`; remove it from the group"));
     }
-    let debian = row(name)?.first().filter(|debian| **debian != name)?;
+    let debian = synonyms(name)?.first().filter(|debian| **debian != name)?;
     Some(format!("Debian and Ubuntu call it `{debian}`; install it on all nodes before starting Systole"))
 }

@@ -22,7 +22,7 @@ impl Configuration {
                 links.push(link);
             }
         }
-        let slow = self.links.iter().filter(|medium| !keeps_up(medium, core.groups.len(), &core.timing));
+        let slow = self.links.iter().filter(|link_config| !keeps_up(link_config, core.groups.len(), &core.timing));
         Safeguards {
             nodes: core.nodes.len(),
             timing: core.timing,
@@ -36,8 +36,9 @@ impl Configuration {
     }
 
     fn of_group(&self, settings: &GroupSettings, group: &ResourceGroup) -> GroupSafeguards {
-        let ignores_failed_stop =
-            |resource: &Resource| resource.watching.stop_fail.or(self.watching.stop_fail) == Some(StopFail::Ignore);
+        let ignores_failed_stop = |resource: &Resource| {
+            resource.options.stop_fail.or(self.service_defaults.stop_fail) == Some(StopFail::Ignore)
+        };
         GroupSafeguards {
             label: settings.label().to_owned(),
             nodes: settings.nodes.clone(),

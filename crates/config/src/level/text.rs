@@ -5,7 +5,7 @@ use systole_types::level::{LevelLimit, StorageKind};
 use systole_types::{LinkName, Timing};
 
 /// The time after deadtime within which the cluster reacts to a killed daemon.
-const REACTED: Duration = Duration::from_secs(5);
+const REACTION_TIME: Duration = Duration::from_secs(5);
 
 /// Returns the guarantee that a level gives.
 pub fn means(level: u8) -> &'static str {
@@ -28,7 +28,7 @@ pub fn fault(limit: &LevelLimit, timing: &Timing) -> Option<String> {
     match limit {
         LevelLimit::SingleLink { link, .. } => Some(format!("silent {}", link.0)),
         LevelLimit::NoExpiry { node, link, .. } | LevelLimit::OutlivesDaemon { node, link: Some(link), .. } => {
-            let seconds = timing.deadtime().saturating_add(REACTED).as_millis().div_ceil(1000);
+            let seconds = timing.deadtime().saturating_add(REACTION_TIME).as_millis().div_ceil(1000);
             Some(format!("kill-both {node} and after {seconds} silent {}", link.0))
         }
         LevelLimit::OutlivesDaemon { node, link: None, .. } => Some(format!("kill-both {node}")),

@@ -32,17 +32,17 @@ pub struct ServiceOptions {
 impl ServiceOptions {
     /// Fills unset options from the given defaults.
     #[must_use]
-    pub fn or(&self, usual: &ServiceOptions) -> ServiceOptions {
+    pub fn or(&self, defaults: &ServiceOptions) -> ServiceOptions {
         ServiceOptions {
-            monitor: self.monitor.or(usual.monitor),
-            timeout: self.timeout.or(usual.timeout),
-            start: self.start.or(usual.start),
-            stop: self.stop.or(usual.stop),
-            stop_fail: self.stop_fail.or(usual.stop_fail),
-            check: self.check.clone().or_else(|| usual.check.clone()),
-            expect: self.expect.clone().or_else(|| usual.expect.clone()),
-            warm: self.warm.or(usual.warm),
-            alone: self.alone.or(usual.alone),
+            monitor: self.monitor.or(defaults.monitor),
+            timeout: self.timeout.or(defaults.timeout),
+            start: self.start.or(defaults.start),
+            stop: self.stop.or(defaults.stop),
+            stop_fail: self.stop_fail.or(defaults.stop_fail),
+            check: self.check.clone().or_else(|| defaults.check.clone()),
+            expect: self.expect.clone().or_else(|| defaults.expect.clone()),
+            warm: self.warm.or(defaults.warm),
+            alone: self.alone.or(defaults.alone),
         }
     }
 }
@@ -211,13 +211,13 @@ pub(crate) fn yes_or_no(text: &str) -> Result<bool, SettingError> {
 }
 
 pub(crate) fn check(text: &str) -> Result<CheckSpec, SettingError> {
-    if let Some(rest) = behind_scheme(text, "http") {
+    if let Some(rest) = strip_scheme(text, "http") {
         return url(rest, 80).map(CheckSpec::Http);
     }
-    if let Some(rest) = behind_scheme(text, "https") {
+    if let Some(rest) = strip_scheme(text, "https") {
         return url(rest, 443).map(CheckSpec::Https);
     }
-    if let Some(rest) = behind_scheme(text, "tcp") {
+    if let Some(rest) = strip_scheme(text, "tcp") {
         let CheckUrl { host, port, path } = url(rest, 0)?;
         if port == 0 || path != "/" || rest.ends_with('/') {
             return Err(SettingError::TcpAddress);
@@ -241,7 +241,7 @@ pub(crate) fn check(text: &str) -> Result<CheckSpec, SettingError> {
     }
 }
 
-fn behind_scheme<'a>(text: &'a str, scheme: &str) -> Option<&'a str> {
+fn strip_scheme<'a>(text: &'a str, scheme: &str) -> Option<&'a str> {
     text.split_once("://").filter(|(written, _)| written.eq_ignore_ascii_case(scheme)).map(|(_, rest)| rest)
 }
 
@@ -250,35 +250,35 @@ pub(crate) fn follow(text: &str) -> Result<CheckSpec, SettingError> {
     match check(text) {
         Ok(CheckSpec::Https(_)) => Err(SettingError::FollowHttps),
         Ok(found @ (CheckSpec::Http(_) | CheckSpec::Cmd(_))) => Ok(found),
-        Err(why) if behind_scheme(text, "http").is_some() || text.starts_with("cmd=") => Err(why),
+        Err(why) if strip_scheme(text, "http").is_some() || text.starts_with("cmd=") => Err(why),
         _ => Err(SettingError::NotOneOf(&["http://127.0.0.1:PORT/PATH", "cmd=/PATH"])),
     }
 }
 
 /// Parses a URL after its scheme. A default port of 0 means that there is none.
-fn url(rest: &str, usual: u16) -> Result<CheckUrl, SettingError> {
-    let (place, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
-    if place.rsplit_once('@').is_some_and(|(login, _)| login.contains(':')) {
+fn url(rest: &str, default_port: u16) -> Result<CheckUrl, SettingError> {
+    let (authority, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
+    if authority.rsplit_once('@').is_some_and(|(login, _)| login.contains(':')) {
         return Err(SettingError::Credentials);
     }
-    let (host, port) = match place.strip_prefix('[') {
+    let (host, port) = match authority.strip_prefix('[') {
         Some(inner) => {
             let (host, after) = inner.split_once(']').ok_or(SettingError::UnclosedBracket)?;
             (host, after.strip_prefix(':'))
         }
-        None => match place.rsplit_once(':') {
+        None => match authority.rsplit_once(':') {
             Some((host, _)) if host.contains(':') => {
-                return Err(SettingError::NoBrackets { address: place.to_owned() });
+                return Err(SettingError::NoBrackets { address: authority.to_owned() });
             }
             Some((host, port)) => (host, Some(port)),
-            None => (place, None),
+            None => (authority, None),
         },
     };
     if host.is_empty() {
         return Err(SettingError::NoHost);
     }
     let port = match port {
-        None => usual,
+        None => default_port,
         Some(port) => port.parse().ok().filter(|port| *port > 0).ok_or(SettingError::Port)?,
     };
     Ok(CheckUrl { host: host.to_owned(), port, path: path.to_owned() })

@@ -37,8 +37,8 @@ fn invalid_checks_are_explained() {
         ("cmd=true", "path of a program"),
         ("unti", "one of: http://HOST"),
     ] {
-        let said = check(text).unwrap_err().to_string();
-        assert!(said.contains(why), "{text}: {said}");
+        let message = check(text).unwrap_err().to_string();
+        assert!(message.contains(why), "{text}: {message}");
     }
 }
 

@@ -21,11 +21,11 @@ pub fn edited(kind: FileKind, before: &SourceFile, after: &SourceFile) -> Option
     let after = significant_lines(kind, after);
     let mut left: Vec<&Vec<String>> = before.iter().map(|(_, words)| words).collect();
     let mut moved = None;
-    for (place, (number, words)) in after.iter().enumerate() {
+    for (index, (number, words)) in after.iter().enumerate() {
         let line = || FileDifference::Line(*number, words[0].clone());
         let Some(at) = left.iter().position(|known| *known == words) else { return Some(line()) };
         left.remove(at);
-        if moved.is_none() && before.get(place).is_none_or(|(_, there)| there != words) {
+        if moved.is_none() && before.get(index).is_none_or(|(_, there)| there != words) {
             moved = Some(line());
         }
     }
@@ -36,7 +36,7 @@ pub fn edited(kind: FileKind, before: &SourceFile, after: &SourceFile) -> Option
 /// Returns the number and words of each line that is not empty or a comment.
 fn significant_lines(kind: FileKind, file: &SourceFile) -> Vec<(usize, Vec<String>)> {
     let plain = encoding::plain(file, kind, &mut Vec::new()).unwrap_or_else(|| file.clone());
-    let said = |(number, line): (usize, crate::syntax::words::SourceLine<'_>)| {
+    let significant = |(number, line): (usize, crate::syntax::words::SourceLine<'_>)| {
         let words: Vec<String> = match ExtensionLine::of(line) {
             Some(line) => {
                 let marker = if line.optional { "#@?" } else { "#@" };
@@ -46,7 +46,7 @@ fn significant_lines(kind: FileKind, file: &SourceFile) -> Vec<(usize, Vec<Strin
         };
         (!words.is_empty()).then_some((number + 1, words))
     };
-    lines(&plain.text).enumerate().filter_map(said).collect()
+    lines(&plain.text).enumerate().filter_map(significant).collect()
 }
 
 #[cfg(test)]

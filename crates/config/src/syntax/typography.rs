@@ -16,7 +16,7 @@ fn plain(word: &str) -> Option<String> {
 }
 
 /// Adds an explanation and a fix if quotes or dashes caused the error.
-pub(crate) fn explain(page: SourceText<'_>, diagnostic: Diagnostic) -> Diagnostic {
+pub(crate) fn explain(source: SourceText<'_>, diagnostic: Diagnostic) -> Diagnostic {
     if diagnostic.severity != Severity::Error {
         return diagnostic;
     }
@@ -25,7 +25,7 @@ pub(crate) fn explain(page: SourceText<'_>, diagnostic: Diagnostic) -> Diagnosti
     let Some(plain) = marked.and_then(plain) else { return diagnostic };
     let span = place.span.clone();
     let note = format!("remove quotes and typographic dashes: use `{plain}`");
-    page.renamed(diagnostic.note(note), &span, &plain)
+    source.renamed(diagnostic.note(note), &span, &plain)
 }
 
 #[cfg(test)]

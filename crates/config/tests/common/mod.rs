@@ -81,13 +81,13 @@ pub fn machine(uname: &str) -> HostFacts {
         users: vec!["root".into(), "daemon".into(), "alice".into()],
         mailer: true,
         directory: None,
-        unread: Vec::new(),
+        ignored_files: Vec::new(),
         unresolved: false,
         local_names: None,
         old_kernel: None,
         modes: std::collections::BTreeMap::new(),
         watchdogs: std::collections::BTreeMap::new(),
-        silences: std::collections::BTreeMap::new(),
+        longest_gaps: std::collections::BTreeMap::new(),
     }
 }
 

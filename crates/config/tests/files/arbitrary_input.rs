@@ -96,18 +96,18 @@ proptest! {
 
     #[test]
     fn a_configuration_or_an_error(files in files()) {
-        let reading = read(&files, &nico());
-        let sound = reading.count(Severity::Error) == 0;
-        prop_assert_eq!(reading.configuration.is_some(), sound);
-        prop_assert_eq!(reading.authkeys.is_some(), sound);
-        for diagnostic in &reading.diagnostics {
+        let parsed = read(&files, &nico());
+        let is_valid = parsed.count(Severity::Error) == 0;
+        prop_assert_eq!(parsed.configuration.is_some(), is_valid);
+        prop_assert_eq!(parsed.authkeys.is_some(), is_valid);
+        for diagnostic in &parsed.diagnostics {
             full(diagnostic);
             if let Some(place) = &diagnostic.place {
                 prop_assert!(place.line >= 1 && place.column >= 1);
                 prop_assert!(place.text.get(place.marked.clone()).is_some());
             }
         }
-        if let Some(configuration) = reading.configuration {
+        if let Some(configuration) = parsed.configuration {
             let json = serde_json::to_string(&configuration).unwrap();
             prop_assert_eq!(serde_json::from_str::<systole_config::Configuration>(&json).unwrap(), configuration);
         }

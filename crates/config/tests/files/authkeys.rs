@@ -6,11 +6,11 @@ use systole_config::{AuthKey, AuthMethod, DirectoryFact, FileKind, KeyRotation, 
 const SECRET: &str = "Tr0ub4dor&3-and-more";
 const SEALED: &str = "5ea1ed00112233445566778899aabbccddeeff00112233445566778899aabbcc";
 
-fn said(text: &str) -> Vec<String> {
-    let reading = read(&with_authkeys(text), &nico());
-    let has_error = reading.diagnostics.iter().any(|d| d.severity == Severity::Error);
-    assert_eq!(reading.authkeys.is_none(), has_error, "{text}");
-    reading.diagnostics.iter().map(brief).collect()
+fn diagnostics_for(text: &str) -> Vec<String> {
+    let parsed = read(&with_authkeys(text), &nico());
+    let has_error = parsed.diagnostics.iter().any(|d| d.severity == Severity::Error);
+    assert_eq!(parsed.authkeys.is_none(), has_error, "{text}");
+    parsed.diagnostics.iter().map(brief).collect()
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn several_keys_are_read() {
 }
 
 #[test]
-fn faults_and_their_places() {
+fn errors_are_reported_at_their_positions() {
     let s = SECRET;
     for (text, expected) in [
         (format!("auth 1\n1 sha1 {s}\n"), &[][..]),
@@ -76,12 +76,12 @@ fn faults_and_their_places() {
 }
 
 fn assert_reported_without_secret(secret: &str, text: &str, expected: &[&str]) {
-    assert_eq!(said(text), expected, "{text}");
-    let reading = read(&with_authkeys(text), &nico());
-    let shown: String = reading.diagnostics.iter().map(full).collect();
+    assert_eq!(diagnostics_for(text), expected, "{text}");
+    let parsed = read(&with_authkeys(text), &nico());
+    let shown: String = parsed.diagnostics.iter().map(full).collect();
     assert!(!shown.contains(secret), "{shown}");
-    assert!(!format!("{reading:?}").contains(secret), "debug of the reading");
-    assert!(!serde_json::to_string(&reading.diagnostics).unwrap().contains(secret));
+    assert!(!format!("{parsed:?}").contains(secret), "debug of the reading");
+    assert!(!serde_json::to_string(&parsed.diagnostics).unwrap().contains(secret));
     let fixed = fix(&with_authkeys(text), &nico());
     assert!(!format!("{fixed:?}").contains(secret), "debug of the fix");
 }
@@ -138,7 +138,7 @@ fn guessable_secrets_get_a_warning() {
     ] {
         let text = format!("auth 1\n1 sha1 {secret}\n");
         let expected: &[&str] = if weak { &["warning weak-secret authkeys:2:1"] } else { &[] };
-        assert_eq!(said(&text), expected, "{secret}");
+        assert_eq!(diagnostics_for(&text), expected, "{secret}");
         let shown: String = read(&with_authkeys(&text), &nico()).diagnostics.iter().map(full).collect();
         assert!(!shown.contains(secret), "{shown}");
     }
@@ -158,8 +158,11 @@ fn nodes_one_rotation_step_apart_accept_each_other() {
         assert_eq!(*last, [&b"# ours\nauth 1 # signs\n# the end\n"[..], &new.line()].concat());
         assert_eq!([accepts.next(), signs.next()], [Some(&new); 2]);
         for pair in [before, accepts, signs, rotation(&last)].map(|step| step.keys().protection().unwrap()).windows(2) {
-            for (who, whom) in [(&pair[0], &pair[1]), (&pair[1], &pair[0])] {
-                assert!(who.signs == whom.signs || who.accepted.contains(&whom.signs), "{who:?} {whom:?}");
+            for (receiver, sender) in [(&pair[0], &pair[1]), (&pair[1], &pair[0])] {
+                assert!(
+                    receiver.signs == sender.signs || receiver.accepted.contains(&sender.signs),
+                    "{receiver:?} {sender:?}"
+                );
             }
         }
     }
@@ -182,7 +185,7 @@ fn pasted_key_line_is_parsed_and_never_replaces_a_key_in_use() {
 #[test]
 fn key_summary_warns_when_crc_is_accepted() {
     let s = SECRET;
-    for (text, described, open) in [
+    for (text, described, warning) in [
         (format!("auth 1\n1 sha1 {s}\n"), "heartbeats are signed with sha1 (key 1)", None),
         (
             format!("auth 1\n1 sha1 {s}\n2 md5 other-{s}\n3 crc\n"),
@@ -198,8 +201,8 @@ fn key_summary_warns_when_crc_is_accepted() {
     ] {
         let protection = read(&with_authkeys(&text), &nico()).authkeys.unwrap().protection().unwrap();
         assert_eq!(protection.describe(), described);
-        assert_eq!(protection.crc_warning().is_some(), open.is_some(), "{text}");
-        assert!(protection.crc_warning().unwrap_or_default().contains(open.unwrap_or_default()), "{text}");
+        assert_eq!(protection.crc_warning().is_some(), warning.is_some(), "{text}");
+        assert!(protection.crc_warning().unwrap_or_default().contains(warning.unwrap_or_default()), "{text}");
     }
 }
 
@@ -247,13 +250,16 @@ fn writable_directory_gets_a_warning() {
 #[test]
 fn ignored_file_in_the_other_directory_gets_a_warning() {
     let mut machine = nico();
-    machine.unread = vec!["/etc/heartbeat/haresources".into()];
-    let reading = read(&with_authkeys(crate::common::GOOD_AUTHKEYS), &machine);
-    let [told] = &reading.diagnostics[..] else { panic!("{:?}", reading.diagnostics) };
-    assert_eq!((told.code, told.severity, told.file), ("file-not-read", Severity::Warning, FileKind::Haresources));
-    assert!(told.message.starts_with("/etc/heartbeat/haresources is ignored"), "{told:?}");
-    assert!(told.notes[0].contains("ln -s"), "{told:?}");
-    assert!(reading.configuration.is_some());
+    machine.ignored_files = vec!["/etc/heartbeat/haresources".into()];
+    let parsed = read(&with_authkeys(crate::common::GOOD_AUTHKEYS), &machine);
+    let [diagnostic] = &parsed.diagnostics[..] else { panic!("{:?}", parsed.diagnostics) };
+    assert_eq!(
+        (diagnostic.code, diagnostic.severity, diagnostic.file),
+        ("file-not-read", Severity::Warning, FileKind::Haresources)
+    );
+    assert!(diagnostic.message.starts_with("/etc/heartbeat/haresources is ignored"), "{diagnostic:?}");
+    assert!(diagnostic.notes[0].contains("ln -s"), "{diagnostic:?}");
+    assert!(parsed.configuration.is_some());
 }
 
 #[test]

@@ -9,8 +9,8 @@ fn full_of(pattern: &str) -> String {
 }
 
 fn bounded(files: &ConfigSources) {
-    let reading = read(files, &nico());
-    let found = reading.diagnostics;
+    let parsed = read(files, &nico());
+    let found = parsed.diagnostics;
     assert!(found.iter().any(|d| d.severity == Severity::Error));
     assert!(found.len() <= 2050, "{} findings", found.len());
     let shown: usize = found.iter().filter_map(|d| d.place.as_ref()).map(|place| place.text.len()).sum();
@@ -18,14 +18,14 @@ fn bounded(files: &ConfigSources) {
 }
 
 #[test]
-fn warnings_without_end() {
+fn number_of_warnings_is_bounded() {
     bounded(&with_ha_cf(&full_of("keepalive 1\n")));
     bounded(&with_ha_cf(&full_of("node a b c d e f g\n")));
     bounded(&with_haresources(&full_of("nico.test.local apache2 MailTo::nobody\n")));
 }
 
 #[test]
-fn one_line_without_end() {
+fn diagnostics_for_a_huge_line_are_bounded() {
     bounded(&with_haresources(&format!("nico.test.local {}", full_of("10.1.2.3 "))));
     bounded(&with_haresources(&format!("nico.test.local {}", full_of("10.1.2.3 \\\n"))));
     bounded(&with_haresources(&format!("nico.test.local {}", full_of(":: "))));
@@ -44,8 +44,8 @@ fn more_groups_than_a_beat_can_name_are_refused() {
         |count: u32| (0..count).map(|i| format!("nico.test.local 192.168.1.{}/24/eth0 MailTo::root{i}\n", i % 250));
     let lines =
         |count| groups(count).enumerate().map(|(i, line)| line.replace(" 192", &format!(" MailTo::a{i}@b 192")));
-    let said = |count| read(&with_haresources(&lines(count).collect::<String>()), &nico()).diagnostics;
-    let refused = |count| said(count).iter().any(|d| d.code == "too-many-groups");
+    let diagnostics_for = |count| read(&with_haresources(&lines(count).collect::<String>()), &nico()).diagnostics;
+    let refused = |count| diagnostics_for(count).iter().any(|d| d.code == "too-many-groups");
     assert!(refused(1025) && !refused(1024));
 }
 

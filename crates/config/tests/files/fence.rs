@@ -19,12 +19,12 @@ fn both(device: &str) -> String {
 }
 
 fn configuration(lines: &str) -> Configuration {
-    let reading = read(&files(lines), &nico());
-    reading.configuration.unwrap_or_else(|| panic!("{:#?}", reading.diagnostics))
+    let parsed = read(&files(lines), &nico());
+    parsed.configuration.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics))
 }
 
-fn said(reading: &ParseResult) -> String {
-    reading.diagnostics.iter().map(full).collect()
+fn rendered(parsed: &ParseResult) -> String {
+    parsed.diagnostics.iter().map(full).collect()
 }
 
 #[test]
@@ -120,9 +120,9 @@ fn a_wrong_line_is_refused_with_its_cause_and_without_its_secret() {
         ("stonith baytech 10.0.0.3 me hunter2".into(), "expected: stonith TYPE /PATH"),
     ] {
         let line: String = line;
-        let reading = read(&files(&line), &nico());
-        let all = said(&reading) + &fix(&files(&line), &nico()).assumptions.concat();
-        assert!(reading.configuration.is_none() && all.contains(expected), "{line}\n{all}");
+        let parsed = read(&files(&line), &nico());
+        let all = rendered(&parsed) + &fix(&files(&line), &nico()).assumptions.concat();
+        assert!(parsed.configuration.is_none() && all.contains(expected), "{line}\n{all}");
         assert!(!all.contains("hunter2"), "{line}\n{all}");
     }
 }
@@ -163,9 +163,9 @@ fn unusable_or_insecure_devices_get_a_warning() {
         sources.ha_cf.as_mut().unwrap().mode = mode;
         let mode_of = |path: &std::path::Path| there.iter().find(|(name, _)| path == *name).map(|(_, mode)| *mode);
         let modes = paths_of_fences(&sources).into_iter().map(|path| (path.clone(), mode_of(&path))).collect();
-        let reading = read(&sources, &HostFacts { modes, ..nico() });
-        let all = said(&reading);
-        assert!(reading.configuration.is_some() && !all.contains("hunter2"), "{lines}\n{all}");
+        let parsed = read(&sources, &HostFacts { modes, ..nico() });
+        let all = rendered(&parsed);
+        assert!(parsed.configuration.is_some() && !all.contains("hunter2"), "{lines}\n{all}");
         assert!(all.contains(expected) && all.is_empty() == expected.is_empty(), "{lines}\n{all}");
     }
 }
@@ -188,9 +188,9 @@ fn one_plug_for_two_nodes_is_a_warning() {
         ("fence_redfish ip=bmc systems_uri=/1", "fence_redfish ip=bmc systems_uri=/2", false),
     ] {
         let warns = |node| {
-            let reading = read(&files(&format!("#@ fence nico {one}\n#@ fence {node} {other}")), &nico());
-            assert!(reading.configuration.is_some(), "{}", said(&reading));
-            said(&reading).contains("control the same outlet")
+            let parsed = read(&files(&format!("#@ fence nico {one}\n#@ fence {node} {other}")), &nico());
+            assert!(parsed.configuration.is_some(), "{}", rendered(&parsed));
+            rendered(&parsed).contains("control the same outlet")
         };
         assert_eq!((warns("dracofeu"), warns("nico")), (expected, false), "{one}\n{other}");
     }

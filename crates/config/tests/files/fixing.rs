@@ -13,10 +13,10 @@ const HARESOURCES: &str = "# the web site\nnico.test.local IPaddr2::192.168.1.23
 
 /// A file with a few typing errors: letters left out, added, doubled or swapped.
 fn damaged(good: &'static str) -> impl Strategy<Value = Vec<u8>> {
-    let slip = (0..4_u8, any::<prop::sample::Index>(), prop::sample::select(&b" \n#:/\\1a.-\r,;\xa0"[..]));
-    proptest::collection::vec(slip, 0..8).prop_map(move |slips| {
+    let typo = (0..4_u8, any::<prop::sample::Index>(), prop::sample::select(&b" \n#:/\\1a.-\r,;\xa0"[..]));
+    proptest::collection::vec(typo, 0..8).prop_map(move |typos| {
         let mut text = good.as_bytes().to_vec();
-        for (kind, at, letter) in slips {
+        for (kind, at, letter) in typos {
             let at = at.index(text.len() - 1);
             match kind {
                 0 => drop(text.remove(at)),
@@ -36,12 +36,12 @@ fn texts(files: &ConfigSources) -> [String; 3] {
 
 /// Returns the words that appear neither in the fixed files nor in the reported assumptions.
 fn lost(files: &ConfigSources, fixed: &FixResult) -> Vec<String> {
-    let told = fixed.assumptions.join("\n");
+    let assumptions = fixed.assumptions.join("\n");
     let pairs = texts(&files.plain()).into_iter().zip(texts(&fixed.sources));
     let gone = |(before, after): (String, String)| {
         // Ignore whitespace, so that a split word counts as kept. Assumptions cannot mention words from authkeys.
         let after: String = after.split_whitespace().collect();
-        let gone = |word: &&str| *word != "\\" && !after.contains(*word) && !told.contains(*word);
+        let gone = |word: &&str| *word != "\\" && !after.contains(*word) && !assumptions.contains(*word);
         before.split_whitespace().filter(gone).map(str::to_owned).collect::<Vec<_>>()
     };
     pairs.flat_map(gone).collect()
@@ -69,10 +69,10 @@ proptest! {
     ) {
         let ha_cf = format!("{}node {}\n", GOOD_HA_CF.replace("node nico.test.local dracofeu\n", ""), nodes.join(" "));
         let lines: String = names.chunks(2).map(|pair| format!("{}\n", pair.join(" "))).collect();
-        let mut around = nico();
-        around.catalogue.lsb.insert("mysql".into(), "/etc/init.d/mysql".into());
+        let mut facts = nico();
+        facts.catalogue.lsb.insert("mysql".into(), "/etc/init.d/mysql".into());
         let files = sources(ha_cf.as_bytes(), lines.as_bytes(), GOOD_AUTHKEYS.as_bytes());
-        let fixed = fix(&files, &around);
+        let fixed = fix(&files, &facts);
         let words = |files: &ConfigSources| {
             let text = texts(files)[1].replace('#', " ");
             text.split_whitespace().map(str::to_owned).collect::<BTreeSet<String>>()
@@ -82,14 +82,14 @@ proptest! {
 }
 
 /// Returns haresources after `--fix`, and the diagnostics from before it.
-fn fix_haresources(text: &str, around: &HostFacts) -> (String, String) {
+fn fix_haresources(text: &str, facts: &HostFacts) -> (String, String) {
     let files = with_haresources(text);
-    let said = read(&files, around).diagnostics.iter().map(full).collect();
-    (texts(&fix(&files, around).sources)[1].clone(), said)
+    let report = read(&files, facts).diagnostics.iter().map(full).collect();
+    (texts(&fix(&files, facts).sources)[1].clone(), report)
 }
 
 #[test]
-fn a_forgotten_blank_comes_back_where_only_one_place_is_possible() {
+fn missing_space_is_inserted_only_if_unambiguous() {
     for (written, right) in [
         ("dracofeu192.168.1.5 postfix\n", "dracofeu 192.168.1.5 postfix\n"),
         ("dracofeuIPaddr2::192.168.1.5 postfix\n", "dracofeu IPaddr2::192.168.1.5 postfix\n"),
@@ -101,28 +101,28 @@ fn a_forgotten_blank_comes_back_where_only_one_place_is_possible() {
         let text = GOOD_HA_CF.replace("nico.test.local dracofeu", names);
         let mut files = with_haresources("n1110.0.0.5 postfix\n");
         files.ha_cf = with_ha_cf(&text).ha_cf;
-        let around = crate::common::machine("n1");
-        let said: String = read(&files, &around).diagnostics.iter().map(full).collect();
-        (texts(&fix(&files, &around).sources)[1].clone(), said)
+        let facts = crate::common::machine("n1");
+        let report: String = read(&files, &facts).diagnostics.iter().map(full).collect();
+        (texts(&fix(&files, &facts).sources)[1].clone(), report)
     };
     assert_eq!(nodes("n1 beta").0, "n1 110.0.0.5 postfix\n");
-    let (kept, said) = nodes("n1 n11");
+    let (kept, report) = nodes("n1 n11");
     assert_eq!(kept, "n1110.0.0.5 postfix\n");
-    assert!(said.contains("did you mean `n1 110.0.0.5` or `n11 10.0.0.5`"), "{said}");
+    assert!(report.contains("did you mean `n1 110.0.0.5` or `n11 10.0.0.5`"), "{report}");
 }
 
 #[test]
-fn names_that_differ_in_a_number_are_two() {
-    let mut around = nico();
-    around.catalogue.lsb.insert("mysql".into(), "/etc/init.d/mysql".into());
+fn numbered_names_are_not_corrected_as_typos() {
+    let mut facts = nico();
+    facts.catalogue.lsb.insert("mysql".into(), "/etc/init.d/mysql".into());
     for text in ["dracofeu mysql1 mysql2\n", "dracofeu mysqla mysqlb\n", "dracofeu mysql mysqll\n"] {
-        let (after, said) = fix_haresources(text, &around);
+        let (after, report) = fix_haresources(text, &facts);
         assert_eq!(after, text);
-        assert!(said.contains("did you mean `mysql`?"), "{said}");
+        assert!(report.contains("did you mean `mysql`?"), "{report}");
     }
-    let (after, said) = fix_haresources("dracofeu2 192.168.1.5\n", &nico());
+    let (after, report) = fix_haresources("dracofeu2 192.168.1.5\n", &nico());
     assert_eq!(after, "dracofeu2 192.168.1.5\n");
-    assert!(said.contains("the closest match is `dracofeu`; correct the node name"), "{said}");
+    assert!(report.contains("the closest match is `dracofeu`; correct the node name"), "{report}");
     // A single placeholder becomes the first node. Two different ones are ambiguous.
     assert_eq!(fix_haresources("master 192.168.1.5\n", &nico()).0, "nico.test.local 192.168.1.5\n");
     for text in ["master 192.168.1.5\nslave 192.168.1.6\n", "master 192.168.1.5\ndracofeu 192.168.1.6\n"] {
@@ -142,87 +142,88 @@ fn foreign_comment_syntax_is_commented_out() {
     ] {
         assert_eq!(fix_haresources(text, &nico()).0, after);
     }
-    let (after, said) = fix_haresources("the web server\ndracofeu postfix\n", &nico());
+    let (after, report) = fix_haresources("the web server\ndracofeu postfix\n", &nico());
     assert_eq!(after, "the web server\ndracofeu postfix\n");
-    assert!(said.contains("if this is a comment, start the line with `#`"), "{said}");
+    assert!(report.contains("if this is a comment, start the line with `#`"), "{report}");
 }
 
 #[test]
-fn a_line_for_each_machine_is_one_too_many() {
+fn group_repeated_for_each_node_is_a_duplicate() {
     let text = "nico.test.local 192.168.1.5 postfix\ndracofeu 192.168.1.5 postfix\n";
-    let (after, said) = fix_haresources(text, &nico());
-    assert!(said.contains("one line covers all nodes") && said.contains("delete this line"), "{said}");
+    let (after, report) = fix_haresources(text, &nico());
+    assert!(report.contains("one line covers all nodes") && report.contains("delete this line"), "{report}");
     assert_eq!(after, "nico.test.local 192.168.1.5 postfix\n#dracofeu 192.168.1.5 postfix\n");
     // A different spelling of the same address is a duplicate too.
-    let (after, said) = fix_haresources(&text.replace("feu 192.168.1.5", "feu IPaddr::192.168.1.5/24"), &nico());
-    assert!(said.contains("the same resources as line 1"), "{said}");
+    let (after, report) = fix_haresources(&text.replace("feu 192.168.1.5", "feu IPaddr::192.168.1.5/24"), &nico());
+    assert!(report.contains("the same resources as line 1"), "{report}");
     assert!(after.contains("\n#dracofeu"), "{after}");
-    let (after, said) = fix_haresources("nico.test.local 192.168.1.5 apache2\ndracofeu 192.168.1.5 postfix\n", &nico());
-    assert!(said.contains("append `postfix` to line 1, and delete this line"), "{said}");
+    let (after, report) =
+        fix_haresources("nico.test.local 192.168.1.5 apache2\ndracofeu 192.168.1.5 postfix\n", &nico());
+    assert!(report.contains("append `postfix` to line 1, and delete this line"), "{report}");
     assert!(after.contains("\ndracofeu 192"), "{after}");
 }
 
 #[test]
 fn services_have_the_names_of_this_distribution() {
-    let mut around = with_systemd(nico());
-    let (after, said) = fix_haresources("dracofeu 192.168.1.5 httpd nfs nfslock\n", &around);
+    let mut facts = with_systemd(nico());
+    let (after, report) = fix_haresources("dracofeu 192.168.1.5 httpd nfs nfslock\n", &facts);
     assert_eq!(after, "dracofeu 192.168.1.5 apache2 nfs nfslock\n");
     for part in ["did you mean `apache2`?", "call it `nfs-kernel-server`", "together with `nfs-kernel-server`"] {
-        assert!(said.contains(part), "{part} is missing in {said}");
+        assert!(report.contains(part), "{part} is missing in {report}");
     }
-    around.catalogue.units.insert("nfs-kernel-server.service".into());
-    assert_eq!(fix_haresources("dracofeu httpd nfs\n", &around).0, "dracofeu apache2 nfs-kernel-server\n");
+    facts.catalogue.units.insert("nfs-kernel-server.service".into());
+    assert_eq!(fix_haresources("dracofeu httpd nfs\n", &facts).0, "dracofeu apache2 nfs-kernel-server\n");
 }
 
 #[test]
 fn every_service_that_starts_at_boot_is_named_by_whatever_name() {
-    let mut around = with_systemd(nico());
+    let mut facts = with_systemd(nico());
     let names = ["apache2", "mariadb", "nfs-server", "named", "smbd", "squid", "cups"];
-    around.catalogue.units.extend(names.map(|name| format!("{name}.service")));
+    facts.catalogue.units.extend(names.map(|name| format!("{name}.service")));
     let aliases = [("mysql", "mariadb"), ("nfs-kernel-server", "nfs-server"), ("bind9", "named"), ("smb", "smbd")];
     for (alias, own) in aliases {
-        around.catalogue.units.insert(format!("{alias}.service"));
-        around.catalogue.aliases.insert(format!("{alias}.service"), format!("{own}.service"));
+        facts.catalogue.units.insert(format!("{alias}.service"));
+        facts.catalogue.aliases.insert(format!("{alias}.service"), format!("{own}.service"));
     }
-    around.enabled_units = names.map(|name| if name == "cups" { "cups.socket".into() } else { name.into() }).to_vec();
+    facts.enabled_units = names.map(|name| if name == "cups" { "cups.socket".into() } else { name.into() }).to_vec();
     let line = "dracofeu 192.168.1.5 apache2 mysql nfs-kernel-server bind9 smb squid cups\n";
-    let reading = read(&with_haresources(line), &around);
-    let told = reading.diagnostics.iter().filter(|d| d.code == "managed-and-enabled");
-    let commands: Vec<&str> = told.map(|d| d.notes[0].rsplit(' ').next().unwrap()).collect();
+    let parsed = read(&with_haresources(line), &facts);
+    let warnings = parsed.diagnostics.iter().filter(|d| d.code == "managed-and-enabled");
+    let commands: Vec<&str> = warnings.map(|d| d.notes[0].rsplit(' ').next().unwrap()).collect();
     assert_eq!(commands, ["apache2", "mariadb", "nfs-server", "named", "smbd", "squid", "cups.socket"]);
 }
 
 #[test]
 fn hash_tool_prefix_in_a_key_gets_a_warning() {
     let key = "0123456789abcdef0123456789abcdef01234567";
-    let said = |line: &str| {
-        let reading = read(&with_authkeys(&format!("auth 1\n1 sha1 {line}\n")), &nico());
-        let said: String = reading.diagnostics.iter().map(full).collect();
-        assert!(!said.contains(key), "{said}");
-        assert_eq!(reading.count(Severity::Error), 0, "{said}");
-        said
+    let report = |line: &str| {
+        let parsed = read(&with_authkeys(&format!("auth 1\n1 sha1 {line}\n")), &nico());
+        let report: String = parsed.diagnostics.iter().map(full).collect();
+        assert!(!report.contains(key), "{report}");
+        assert_eq!(parsed.count(Severity::Error), 0, "{report}");
+        report
     };
     for copied in [format!("(stdin)= {key}"), format!("SHA1(stdin)= {key}"), format!("MD5 (key) = {key}")] {
-        assert!(said(&copied).contains("printed before the key"), "{copied}: {}", said(&copied));
+        assert!(report(&copied).contains("printed before the key"), "{copied}: {}", report(&copied));
     }
-    assert_eq!(said(&format!("{key}  -")), "");
+    assert_eq!(report(&format!("{key}  -")), "");
 }
 
 #[test]
 fn quotes_and_dashes_of_a_word_processor_are_explained_and_fixed() {
-    let (after, said) = fix_haresources("\u{201c}dracofeu\u{201d} \u{201c}postfix\u{201d}\n", &nico());
-    assert!(said.contains("remove quotes and typographic dashes"), "{said}");
+    let (after, report) = fix_haresources("\u{201c}dracofeu\u{201d} \u{201c}postfix\u{201d}\n", &nico());
+    assert!(report.contains("remove quotes and typographic dashes"), "{report}");
     assert_eq!(after, "dracofeu postfix\n");
 }
 
 #[test]
-fn beats_are_sent_only_where_another_machine_can_be() {
+fn added_link_uses_an_interface_that_reaches_other_hosts() {
     let files = with_ha_cf("auto_failback on\nnode nico.test.local dracofeu\n");
     let with = |others: [bool; 3]| {
-        let mut around = nico();
-        around.interfaces[0].has_broadcast = true;
-        around.interfaces.iter_mut().zip(others).for_each(|(interface, others)| interface.reaches_other_hosts = others);
-        texts(&fix(&files, &around).sources)[0].clone()
+        let mut facts = nico();
+        facts.interfaces[0].has_broadcast = true;
+        facts.interfaces.iter_mut().zip(others).for_each(|(interface, others)| interface.reaches_other_hosts = others);
+        texts(&fix(&files, &facts).sources)[0].clone()
     };
     assert!(with([false, true, true]).ends_with("\nbcast eth0\n"));
     assert!(with([false, false, true]).ends_with("\nbcast eth1\n"));

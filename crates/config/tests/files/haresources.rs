@@ -6,19 +6,19 @@ use systole_config::ResourceKind::{self, *};
 use systole_config::{Severity, read};
 use systole_types::GroupId;
 
-fn said(text: &str) -> Vec<String> {
+fn diagnostics_for(text: &str) -> Vec<String> {
     read(&with_haresources(text), &nico()).diagnostics.iter().map(brief).collect()
 }
 
 fn kind(word: &str, systemd: bool) -> ResourceKind {
-    let around = if systemd { with_systemd(nico()) } else { nico() };
-    let reading = read(&with_haresources(&format!("dracofeu {word}\n")), &around);
-    let configuration = reading.configuration.unwrap_or_else(|| panic!("{:#?}", reading.diagnostics));
+    let facts = if systemd { with_systemd(nico()) } else { nico() };
+    let parsed = read(&with_haresources(&format!("dracofeu {word}\n")), &facts);
+    let configuration = parsed.configuration.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics));
     configuration.groups[0].resources[0].kind.clone()
 }
 
 #[test]
-fn words_are_found_in_the_order_of_the_design() {
+fn resources_are_resolved_in_the_documented_order() {
     let unit = |unit: &str| Systemd { unit: unit.into() };
     let lsb = |name: &str| Lsb { path: format!("/etc/init.d/{name}").into() };
     for (word, systemd, expected) in [
@@ -50,8 +50,8 @@ fn words_are_found_in_the_order_of_the_design() {
 #[test]
 fn a_line_becomes_a_group() {
     let text = "DRACOFEU 192.168.1.5 \\\n  postfix # mail\n#@ name=mail\nnico.test.local IPaddr2::10.0.0.1/8/eth1\n";
-    let reading = read(&with_haresources(text), &nico());
-    let c = reading.configuration.unwrap();
+    let parsed = read(&with_haresources(text), &nico());
+    let c = parsed.configuration.unwrap();
     assert_eq!(c.groups[0].line, "dracofeu 192.168.1.5 postfix");
     assert_eq!(c.groups[0].key, "192.168.1.5");
     assert_eq!(c.groups[0].id, GroupId::of_key("192.168.1.5"));
@@ -69,26 +69,27 @@ fn group_is_found_by_its_unique_resources() {
     let text = "dracofeu IPaddr2::192.168.1.5/24/eth0 postfix Filesystem::/dev/a::/a::ext4\n#@ name=apache2\n\
                 dracofeu 192.168.1.6 apache2 Filesystem::/dev/b::/b::ext4\n";
     let groups = read(&with_haresources(text), &nico()).configuration.unwrap().groups;
-    let called = systole_config::group_aliases(&groups);
+    let aliases = systole_config::group_aliases(&groups);
     let first = "IPaddr2::192.168.1.5/24/eth0";
     let second = "192.168.1.6";
     // A group name takes precedence over a service of another group.
     for (word, key) in [("192.168.1.5", first), ("postfix", first), ("apache2", first), ("192.168.1.6", second)] {
-        assert_eq!(called.get(word).map(String::as_str), Some(key), "{word}");
+        assert_eq!(aliases.get(word).map(String::as_str), Some(key), "{word}");
     }
-    assert_eq!(called.get("filesystem"), None, "it may be either");
+    assert_eq!(aliases.get("filesystem"), None, "it may be either");
 }
 
 /// With different home nodes, both nodes run the resource. That is not an error if each can have its own instance.
 #[test]
 fn shareable_resources_may_be_in_two_groups() {
-    let mut around = with_systemd(nico());
-    around.catalogue.units.extend(["mariadb.service", "postgresql.service", "redis.service"].map(str::to_owned));
-    around.catalogue.lsb.insert("slapd".into(), "/etc/init.d/slapd".into());
-    let found = |word: &str, about: &str| {
-        let text =
-            format!("dracofeu 192.168.1.5 {word}\n{about}\nnico.test.local 192.168.1.6 {word} apache2\n{about}\n");
-        let found = read(&with_haresources(&text), &around).diagnostics;
+    let mut facts = with_systemd(nico());
+    facts.catalogue.units.extend(["mariadb.service", "postgresql.service", "redis.service"].map(str::to_owned));
+    facts.catalogue.lsb.insert("slapd".into(), "/etc/init.d/slapd".into());
+    let found = |word: &str, overrides: &str| {
+        let text = format!(
+            "dracofeu 192.168.1.5 {word}\n{overrides}\nnico.test.local 192.168.1.6 {word} apache2\n{overrides}\n"
+        );
+        let found = read(&with_haresources(&text), &facts).diagnostics;
         found.iter().filter(|found| found.code != "database-not-replicated").map(brief).collect::<Vec<_>>()
     };
     for word in [
@@ -119,13 +120,13 @@ fn shareable_resources_may_be_in_two_groups() {
 }
 
 #[test]
-fn units_that_will_not_start_are_named_with_their_cure() {
-    let mut around = with_systemd(nico());
-    let catalogue = &mut around.catalogue;
+fn unstartable_units_are_reported_with_advice() {
+    let mut facts = with_systemd(nico());
+    let catalogue = &mut facts.catalogue;
     catalogue.units.extend(["redis-server.service", "php8.2-fpm.service"].map(str::to_owned));
     catalogue.aliases.insert("redis.service".into(), "redis-server.service".into());
     catalogue.masked.extend(["nginx.service", "floatip.service"].map(str::to_owned));
-    for (word, expected, cure) in [
+    for (word, expected, advice) in [
         ("nginx", "error unknown-resource haresources:1:10", "systemctl unmask nginx"),
         ("systemd:nginx", "error unknown-resource haresources:1:10", "systemctl unmask nginx"),
         ("floatip", "warning unit-masked haresources:1:10", "systemctl unmask floatip"),
@@ -133,16 +134,16 @@ fn units_that_will_not_start_are_named_with_their_cure() {
         ("redis", "note unit-other-name haresources:1:10", "use `redis-server`"),
         ("php-fpm", "error unknown-resource haresources:1:10", "did you mean `php8.2-fpm`?"),
     ] {
-        let found = read(&with_haresources(&format!("dracofeu {word}\n")), &around).diagnostics;
-        let told = found.iter().find(|d| brief(d) == expected).unwrap_or_else(|| panic!("{word}: {found:#?}"));
-        assert!(full(told).contains(cure), "{word}: {}", full(told));
+        let found = read(&with_haresources(&format!("dracofeu {word}\n")), &facts).diagnostics;
+        let diagnostic = found.iter().find(|d| brief(d) == expected).unwrap_or_else(|| panic!("{word}: {found:#?}"));
+        assert!(full(diagnostic).contains(advice), "{word}: {}", full(diagnostic));
     }
-    let reading = read(&with_haresources("dracofeu redis\n"), &around).configuration.unwrap();
-    assert_eq!(reading.groups[0].resources[0].kind, Systemd { unit: "redis-server.service".into() });
+    let parsed = read(&with_haresources("dracofeu redis\n"), &facts).configuration.unwrap();
+    assert_eq!(parsed.groups[0].resources[0].kind, Systemd { unit: "redis-server.service".into() });
 }
 
 #[test]
-fn faults_and_their_places() {
+fn errors_are_reported_at_their_positions() {
     for (text, expected) in [
         ("", &["warning no-groups haresources"][..]),
         ("nico 192.168.1.5\n", &["warning node-other-form haresources:1:1"]),
@@ -249,7 +250,7 @@ fn faults_and_their_places() {
         ("dracofeu postfix\r\n", &["warning carriage-return haresources:1:17"]),
         ("dracofeu post\u{1b}fix\n", &["error unprintable haresources:1:10"]),
     ] {
-        assert_eq!(said(text), expected, "{text}");
+        assert_eq!(diagnostics_for(text), expected, "{text}");
     }
 }
 
@@ -272,13 +273,13 @@ fn a_comment_between_two_halves_stays() {
 #[test]
 fn enabled_service_warning_shows_the_disable_command() {
     for (systemd, command) in [(true, "systemctl disable --now postfix"), (false, "update-rc.d postfix disable")] {
-        let mut around = if systemd { with_systemd(nico()) } else { nico() };
-        around.enabled_units = vec!["postfix".into()];
-        around.mailer = false;
-        let reading = read(&with_haresources("dracofeu postfix MailTo::root\n"), &around);
-        let notes: Vec<&String> = reading.diagnostics.iter().flat_map(|d| &d.notes).collect();
+        let mut facts = if systemd { with_systemd(nico()) } else { nico() };
+        facts.enabled_units = vec!["postfix".into()];
+        facts.mailer = false;
+        let parsed = read(&with_haresources("dracofeu postfix MailTo::root\n"), &facts);
+        let notes: Vec<&String> = parsed.diagnostics.iter().flat_map(|d| &d.notes).collect();
         assert!(notes.iter().any(|n| n.contains(command)), "{notes:?}");
-        assert!(reading.diagnostics.iter().any(|d| d.code == "no-mailer"));
+        assert!(parsed.diagnostics.iter().any(|d| d.code == "no-mailer"));
     }
 }
 
@@ -292,11 +293,11 @@ fn service_options_are_applied() {
                 #@ postfix: stop=90s stop-fail=ignore\nnico.test.local 192.168.1.6\n";
     let mut sources = with_haresources(text);
     sources.ha_cf = with_ha_cf(&format!("{GOOD_HA_CF}#@ retries 5/1h\n#@ monitor 20s\n")).ha_cf;
-    let reading = read(&sources, &nico());
-    assert_eq!(reading.count(Severity::Error), 0, "{:?}", reading.diagnostics);
-    let c = reading.configuration.unwrap();
+    let parsed = read(&sources, &nico());
+    assert_eq!(parsed.count(Severity::Error), 0, "{:?}", parsed.diagnostics);
+    let c = parsed.configuration.unwrap();
     let second = Duration::from_secs(1);
-    let postfix = &c.groups[0].resources[1].watching;
+    let postfix = &c.groups[0].resources[1].options;
     assert_eq!(postfix.monitor, Some(MonitorInterval::Every(15 * second)));
     assert_eq!((postfix.timeout, postfix.stop, postfix.start), (Some(10 * second), Some(90 * second), None));
     assert_eq!(postfix.stop_fail, Some(StopFail::Ignore));
@@ -304,17 +305,17 @@ fn service_options_are_applied() {
     assert!(matches!(&postfix.check, Some(CheckSpec::Http(url)) if url.to_string() == "192.168.1.5:8025/health"));
     assert_eq!(c.core.groups[0].retries, RetryLimit { count: 2, within: 300 * second });
     assert_eq!(c.core.groups[1].retries, RetryLimit { count: 5, within: 3600 * second });
-    assert_eq!(c.watching.monitor, Some(MonitorInterval::Every(20 * second)));
+    assert_eq!(c.service_defaults.monitor, Some(MonitorInterval::Every(20 * second)));
 }
 
 #[test]
 fn a_warm_group_is_one_with_a_warm_service() {
     let of = |words: &str| {
         let text = format!("dracofeu 192.168.1.5 postfix MailTo::root\n{words}");
-        let reading = read(&with_haresources(&text), &nico());
-        assert_eq!(reading.count(Severity::Error), 0, "{:?}", reading.diagnostics);
-        let c = reading.configuration.unwrap();
-        let warm: Vec<_> = c.groups[0].resources.iter().map(|r| r.watching.warm).collect();
+        let parsed = read(&with_haresources(&text), &nico());
+        assert_eq!(parsed.count(Severity::Error), 0, "{:?}", parsed.diagnostics);
+        let c = parsed.configuration.unwrap();
+        let warm: Vec<_> = c.groups[0].resources.iter().map(|r| r.options.warm).collect();
         (c.core.groups[0].warm, warm, c.core.digest)
     };
     let (cold, none, digest) = of("");
@@ -333,22 +334,22 @@ fn a_warm_group_is_one_with_a_warm_service() {
 #[test]
 fn follow_is_part_of_the_digest() {
     let of = |words: &str| {
-        let reading = read(&with_haresources(&format!("dracofeu 192.168.1.5\n{words}")), &nico());
-        assert_eq!(reading.count(Severity::Error), 0, "{:?}", reading.diagnostics);
-        reading.configuration.unwrap()
+        let parsed = read(&with_haresources(&format!("dracofeu 192.168.1.5\n{words}")), &nico());
+        assert_eq!(parsed.count(Severity::Error), 0, "{:?}", parsed.diagnostics);
+        parsed.configuration.unwrap()
     };
     let none = of("");
-    let page = of("#@ follow=http://127.0.0.1:8008/primary\n");
+    let url = of("#@ follow=http://127.0.0.1:8008/primary\n");
     let program = of("#@ follow=cmd=/usr/local/sbin/leads\n");
-    assert_eq!([&none, &page, &program].map(|c| c.core.groups[0].follows), [false, true, true]);
-    assert!(none.core.digest != page.core.digest && page.core.digest != program.core.digest);
-    let lines = systole_config::common_lines(&page);
+    assert_eq!([&none, &url, &program].map(|c| c.core.groups[0].follows), [false, true, true]);
+    assert!(none.core.digest != url.core.digest && url.core.digest != program.core.digest);
+    let lines = systole_config::common_lines(&url);
     assert_eq!(lines.last().unwrap(), "haresources: 1: #@ follow=http://127.0.0.1:8008/primary");
     assert_eq!(program.groups[0].follow.as_ref().unwrap().to_string(), "cmd=/usr/local/sbin/leads");
 }
 
 #[test]
 fn script_without_status_gets_a_note_unless_it_has_a_check() {
-    assert_eq!(said("dracofeu 192.168.1.5 floatip\n"), ["note script-without-status haresources:1:22"]);
-    assert_eq!(said("dracofeu 192.168.1.5 floatip\n#@ floatip: check=proc=floatd\n"), [""; 0]);
+    assert_eq!(diagnostics_for("dracofeu 192.168.1.5 floatip\n"), ["note script-without-status haresources:1:22"]);
+    assert_eq!(diagnostics_for("dracofeu 192.168.1.5 floatip\n#@ floatip: check=proc=floatd\n"), [""; 0]);
 }

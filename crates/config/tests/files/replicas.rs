@@ -7,24 +7,26 @@ use systole_types::level::StorageKind;
 const WITNESS: &str = "#@ witness dir:/mnt/nas\n";
 const DOPD: &str = "respawn hacluster /usr/lib/heartbeat/dopd\n";
 
-fn reading(more: &str, line: &str) -> ParseResult {
-    let mut around = with_systemd(nico());
+fn parse_group(more: &str, line: &str) -> ParseResult {
+    let mut facts = with_systemd(nico());
     let shipped = |name: &str| (name.to_owned(), format!("/usr/lib/systole/resource.d/{name}").into());
-    around.catalogue.shipped = ["drbd", "drbddisk", "postgresql-replica"].map(shipped).into();
-    around.catalogue.replica_scripts = ["drbd", "postgresql-replica"].map(|name| shipped(name).1).into();
-    around.catalogue.reporting = [shipped("postgresql-replica").1].into();
-    around.catalogue.units.extend(["drbd.service", "mariadb.service"].map(str::to_owned));
+    facts.catalogue.shipped = ["drbd", "drbddisk", "postgresql-replica"].map(shipped).into();
+    facts.catalogue.replica_scripts = ["drbd", "postgresql-replica"].map(|name| shipped(name).1).into();
+    facts.catalogue.reporting = [shipped("postgresql-replica").1].into();
+    facts.catalogue.units.extend(["drbd.service", "mariadb.service"].map(str::to_owned));
     let ha_cf = format!("{GOOD_HA_CF}{more}");
     let haresources = format!("dracofeu {line}\n");
-    read(&sources(ha_cf.as_bytes(), haresources.as_bytes(), GOOD_AUTHKEYS.as_bytes()), &around)
+    read(&sources(ha_cf.as_bytes(), haresources.as_bytes(), GOOD_AUTHKEYS.as_bytes()), &facts)
 }
 
 /// Returns the `risk` flag of the first group's replica, and the diagnostics for haresources.
 fn verdict(more: &str, line: &str) -> (Option<bool>, Vec<String>) {
-    let ParseResult { configuration, diagnostics, .. } = reading(more, line);
-    let said = diagnostics.iter().map(brief).filter(|said| said.contains(" haresources"));
-    let risk = configuration.and_then(|configuration| configuration.core.groups[0].replica).map(|copy| copy.risk);
-    (risk, said.map(|said| said.split(" haresources").take(1).collect()).collect())
+    let ParseResult { configuration, diagnostics, .. } = parse_group(more, line);
+    let reported = diagnostics.iter().map(brief).filter(|reported| reported.contains(" haresources"));
+    let risk = configuration
+        .and_then(|configuration| configuration.core.groups[0].replica)
+        .map(|replica| replica.grant_on_timeout);
+    (risk, reported.map(|reported| reported.split(" haresources").take(1).collect()).collect())
 }
 
 #[test]
@@ -42,8 +44,12 @@ fn replicas_are_recognised_by_script_and_validated() {
         (WITNESS, "postgresql-replica\n#@ follow=http://127.0.0.1:8008/primary", None, &["error bad-copy"]),
         (WITNESS, "drbd", None, &[]),
     ];
-    for (more, line, risk, said) in table {
-        assert_eq!(verdict(more, line), (risk, said.iter().map(|said| (*said).to_owned()).collect()), "{more}{line}");
+    for (more, line, risk, reported) in table {
+        assert_eq!(
+            verdict(more, line),
+            (risk, reported.iter().map(|reported| (*reported).to_owned()).collect()),
+            "{more}{line}"
+        );
     }
     let twice = verdict(WITNESS, "192.168.1.237 postgresql-replica\ndracofeu 192.168.1.238 postgresql-replica");
     assert!(twice.1.contains(&"error bad-copy".to_owned()), "{twice:?}");
@@ -81,7 +87,8 @@ fn a_database_gets_a_warning_unless_its_data_are_protected() {
         (FENCES, "drbddisk::r0 mariadb", StorageKind::UnmanagedReplica, Some("warning goes-on-alone")),
         (DOPD, "drbddisk::r0 mariadb", StorageKind::UnsafeReplica, Some("warning goes-on-alone")),
     ] {
-        let found = reading(more, line).configuration.map(|configuration| configuration.safeguards().groups[0].storage);
+        let found =
+            parse_group(more, line).configuration.map(|configuration| configuration.safeguards().groups[0].storage);
         let expected = (Some(storage), warning.map(str::to_owned).into_iter().collect());
         assert_eq!((found, verdict(more, line).1), expected, "{more}{line}");
     }
@@ -89,14 +96,14 @@ fn a_database_gets_a_warning_unless_its_data_are_protected() {
 
 #[test]
 fn drbd_without_a_resource_stays_its_unit() {
-    let kind = |line| reading(WITNESS, line).configuration.unwrap().groups.remove(0).resources.remove(0).kind;
+    let kind = |line| parse_group(WITNESS, line).configuration.unwrap().groups.remove(0).resources.remove(0).kind;
     assert_eq!(kind("drbd"), ResourceKind::Systemd { unit: "drbd.service".into() });
     assert_eq!(kind("drbd::r0"), ResourceKind::ResourceD { path: "/usr/lib/systole/resource.d/drbd".into() });
 }
 
 #[test]
 fn replica_id_survives_a_change_of_the_first_resource() {
-    let id = |line| reading(WITNESS, line).configuration.unwrap().core.groups[0].replica.unwrap().id;
+    let id = |line| parse_group(WITNESS, line).configuration.unwrap().core.groups[0].replica.unwrap().id;
     assert_eq!(id("192.168.1.237 drbd::r0"), id("192.168.1.238 drbd::r0"));
 }
 
@@ -110,6 +117,6 @@ fn only_data_under_a_witnessed_grant_fail_over_before_deadtime() {
         (WITNESS, "postgresql-replica drbd::r0", true),
         (WITNESS, "drbd::r0", true),
     ] {
-        assert_eq!(reading(more, line).configuration.unwrap().core.groups[0].has_data, waits, "{more}{line}");
+        assert_eq!(parse_group(more, line).configuration.unwrap().core.groups[0].has_data, waits, "{more}{line}");
     }
 }

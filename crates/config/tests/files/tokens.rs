@@ -18,9 +18,9 @@ pub fn with(file: FileKind, line: &str) -> ParseResult {
 
 /// Asserts that the configuration is valid, and returns whether it has this warning.
 #[track_caller]
-pub fn warns(reading: &ParseResult, code: &str) -> bool {
-    assert!(reading.configuration.is_some(), "{:#?}", reading.diagnostics);
-    reading.diagnostics.iter().any(|found| found.code == code && found.severity == Severity::Warning)
+pub fn warns(parsed: &ParseResult, code: &str) -> bool {
+    assert!(parsed.configuration.is_some(), "{:#?}", parsed.diagnostics);
+    parsed.diagnostics.iter().any(|found| found.code == code && found.severity == Severity::Warning)
 }
 
 const LINES: &[(FileKind, &str)] = &[
@@ -41,8 +41,8 @@ const BLANKS: &[&str] = &[" ", "\t", "  ", "\u{a0}", "\u{202f}", "\u{3000}", "\u
 const QUOTES: &[(&str, &str)] = &[("", ""), ("\"", "\""), ("'", "'"), ("“", "”"), ("„", "“"), ("«", "»"), ("»", "«")];
 
 fn password(written: &str) -> String {
-    let reading = with(HaCf, &format!("#@ fence dracofeu fence_ipmilan password={written} ip=bmc # the BMC"));
-    let configuration = reading.configuration.unwrap_or_else(|| panic!("{written}: {:?}", reading.diagnostics));
+    let parsed = with(HaCf, &format!("#@ fence dracofeu fence_ipmilan password={written} ip=bmc # the BMC"));
+    let configuration = parsed.configuration.unwrap_or_else(|| panic!("{written}: {:?}", parsed.diagnostics));
     let FenceMethod::Agent { options, .. } = &configuration.fences[0].device.method else { panic!("no agent") };
     assert_eq!(options.len(), 2);
     options[0].1.text().unwrap().to_owned()
@@ -156,7 +156,7 @@ fn doubtful_punctuation_stays_in_free_text_with_a_warning() {
         let read = with(Haresources, &format!("#@ apache2: expect={written}"));
         assert_eq!(warns(&read, "literal-punctuation"), warning, "{written}");
         assert_eq!(
-            read.configuration.unwrap().groups[0].resources[1].watching.expect,
+            read.configuration.unwrap().groups[0].resources[1].options.expect,
             Some(ExpectedResponse::Text(expected.into()))
         );
     }

@@ -15,9 +15,9 @@ fn every_fault_at_its_place() {
         (machine("nico.test.local"), file!["../snapshots/tutorial-nico.txt"]),
         (with_systemd(machine("dracofeu")), file!["../snapshots/tutorial-dracofeu-systemd.txt"]),
     ] {
-        let reading = read(&tutorial(), &with_apache_enabled(machine));
-        assert!(reading.configuration.is_none());
-        let briefs: Vec<String> = reading.diagnostics.iter().map(brief).collect();
+        let parsed = read(&tutorial(), &with_apache_enabled(machine));
+        assert!(parsed.configuration.is_none());
+        let briefs: Vec<String> = parsed.diagnostics.iter().map(brief).collect();
         assert_eq!(
             briefs,
             [
@@ -31,7 +31,7 @@ fn every_fault_at_its_place() {
                 "warning crc authkeys:2:1",
             ]
         );
-        let all: Vec<String> = reading.diagnostics.iter().map(full).collect();
+        let all: Vec<String> = parsed.diagnostics.iter().map(full).collect();
         assert_data_eq!(all.join("\n"), snapshot.raw());
     }
 }
@@ -47,9 +47,9 @@ fn fix_makes_them_start_on_both() {
             "nico.test.local IPaddr2::192.168.1.236/24/eth0:0 apache2 MailTo::root\n"
         );
         assert_eq!(fixed.chmod, [("/etc/ha.d/authkeys".into(), 0o600)]);
-        let reading = read(&fixed.sources, &machine);
-        assert_eq!(reading.count(Severity::Error), 0, "{:?}", reading.diagnostics);
-        let configuration = reading.configuration.unwrap();
+        let parsed = read(&fixed.sources, &machine);
+        assert_eq!(parsed.count(Severity::Error), 0, "{:?}", parsed.diagnostics);
+        let configuration = parsed.configuration.unwrap();
         let me = if uname.starts_with("nico") { "nico.test.local" } else { "dracofeu" };
         assert_eq!(configuration.core.me.as_str(), me);
         assert_eq!(configuration.links.len(), 2);
@@ -57,7 +57,7 @@ fn fix_makes_them_start_on_both() {
         let kinds: Vec<&ResourceKind> = configuration.groups[0].resources.iter().map(|r| &r.kind).collect();
         assert_eq!(kinds, [&ResourceKind::Address, &ResourceKind::Apache, &ResourceKind::MailTo]);
         assert_eq!(configuration.core.groups[0].interfaces, ["eth0"]);
-        assert_eq!(reading.authkeys.unwrap().active, 1);
+        assert_eq!(parsed.authkeys.unwrap().active, 1);
         let again = fix(&fixed.sources, &machine);
         assert!(again.files.is_empty() && again.chmod.is_empty());
     }

@@ -31,7 +31,7 @@ impl Cluster {
                 self.legacy.get_or_insert_with(|| LegacyState::joining(ResourceHalves::NONE)).on_peer_gone();
                 return;
             }
-            PeerPresence::Alive { .. } if peer.incarnation.protocol == PeerProtocol::Claims => {
+            PeerPresence::Alive { .. } if peer.incarnation.protocol == PeerProtocol::Systole => {
                 self.legacy = None;
                 return;
             }

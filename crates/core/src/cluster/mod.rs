@@ -106,7 +106,7 @@ impl Cluster {
         if self.incarnation.has_ended() {
             return;
         }
-        self.outbox.guard.note(self.clock.now, &input);
+        self.outbox.guard.record_input(self.clock.now, &input);
         if node::changes_beat(&self.groups, &input) {
             self.sender.send_now();
         }
@@ -132,7 +132,7 @@ impl Cluster {
             Input::JobDone { id, group, outcome } => self.job_done(id, group, outcome),
             Input::Requested { id, ask } => self.on_request(id, ask),
             Input::Stalled { for_ms } => self.stalled(Duration::from_millis(for_ms)),
-            Input::Reply(NetworkResponse::Probed { group, wire }) => self.on_arp_result(group, wire),
+            Input::Reply(NetworkResponse::Probed { group, wire: arp }) => self.on_arp_result(group, arp),
             Input::Reply(NetworkResponse::HostChecked { node, result: host_probe }) => {
                 self.on_host_check_result(&node, host_probe)
             }
@@ -148,10 +148,10 @@ impl Cluster {
             Input::Reply(NetworkResponse::Challenged { result }) => {
                 self.quorum.on_challenge_result(borrow_context!(self), result)
             }
-            Input::Reply(NetworkResponse::Grant { copy, line }) => self.on_witness_term(copy, line),
+            Input::Reply(NetworkResponse::Grant { copy: replica, line }) => self.on_witness_term(replica, line),
             Input::Reply(NetworkResponse::Fenced { node, off }) => self.on_fence_result(node, off),
             Input::GrantsWritten { records } => self.records_written(&records),
-            Input::ReplicaObserved { group, sight } => self.on_replica_observation(group, sight),
+            Input::ReplicaObserved { group, observation: link_state } => self.on_replica_observation(group, link_state),
             Input::RuleWritten { agreed } => self.quorum.rule_written(borrow_context!(self), agreed, &mut self.outbox),
             Input::Gaps { node, observed } => self.remember_gaps(&node, observed),
             Input::MaintenanceLoaded { pause } => self.merge_maintenance(pause),
@@ -278,7 +278,7 @@ impl Cluster {
 
     /// Returns whether all peers run Systole. If so, none of them will request a retransmission.
     pub fn all_peers_run_systole(&self) -> bool {
-        self.peers.values().all(|p| p.incarnation.protocol == PeerProtocol::Claims)
+        self.peers.values().all(|p| p.incarnation.protocol == PeerProtocol::Systole)
     }
 
     pub(crate) fn emit(&mut self, event: Event) {

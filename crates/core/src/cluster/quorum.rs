@@ -31,7 +31,7 @@ impl Cluster {
         }
         let identity = beat.vote.and_then(|vote| vote.store).map(|head| head.identity);
         // A granted term is never revoked, so accept it from a reply of any age.
-        for grant in &beat.copies {
+        for grant in &beat.grants {
             self.on_witness_term(grant.replica, identity.map(|identity| (identity, grant.term)));
         }
         self.quorum.on_witness_reply(borrow_context!(self), beat, identity);

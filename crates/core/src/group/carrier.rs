@@ -14,15 +14,16 @@ impl Cluster {
         let group = &self.groups[index];
         let now = self.clock.now;
         let before = group.hold().and_then(|hold| hold.carrier_loss);
-        let starting = || ServiceCarrierLoss { since: now, said: None, until: now + group.answer_timeout(self) };
+        let starting =
+            || ServiceCarrierLoss { since: now, announced_in: None, until: now + group.answer_timeout(self) };
         let no_carrier = (fitness == Fitness::NoCarrier).then(|| before.unwrap_or_else(starting));
         // Remove the addresses early: the peer sends ARP probes before it takes over, and another interface of this
         // node might answer them.
         let is_due = |no_carrier: &ServiceCarrierLoss| {
-            let Some(respite) = group.host_probe_grace(self) else { return false };
+            let Some(grace) = group.host_probe_grace(self) else { return false };
             !self.network.has_link_to_peer(&self.peers)
                 && group.can_suspend(self.context())
-                && self.clock.due(no_carrier.since + respite / 3)
+                && self.clock.due(no_carrier.since + grace / 3)
         };
         if let Some(ServiceCarrierLoss { until, .. }) = no_carrier.filter(is_due) {
             self.suspend(index, Interruption::NoCarrier, until);
@@ -40,8 +41,8 @@ impl ManagedGroup {
     /// receive our heartbeats, or may have lost its own carrier on the same switch.
     pub(super) fn may_release_without_carrier(&self, cx: RuleContext<'_>, to: &NodeName) -> bool {
         let Some(no_carrier) = self.hold().and_then(|hold| hold.carrier_loss) else { return false };
-        let heard = |said| cx.peers.get(to).is_some_and(|peer| peer.has_acknowledged(cx, said));
-        no_carrier.said.is_some_and(heard) && cx.clock.due(no_carrier.since + carrier_tolerance(cx.settings))
+        let heard = |announced_in| cx.peers.get(to).is_some_and(|peer| peer.has_acknowledged(cx, announced_in));
+        no_carrier.announced_in.is_some_and(heard) && cx.clock.due(no_carrier.since + carrier_tolerance(cx.settings))
             || cx.clock.due(no_carrier.until)
     }
 
@@ -49,7 +50,7 @@ impl ManagedGroup {
     /// Otherwise the group must be stopped, or suspended, before the peer declares this node dead.
     fn answer_timeout(&self, cluster: &Cluster) -> Duration {
         let longest = longest_without_carrier(&cluster.settings);
-        let before_verdict = self.host_probe_grace(cluster).map_or(longest, |respite| respite.min(longest));
+        let before_verdict = self.host_probe_grace(cluster).map_or(longest, |grace| grace.min(longest));
         if cluster.network.has_link_to_peer(&cluster.peers) {
             FAST_INTERVAL.min(before_verdict).max(carrier_tolerance(&cluster.settings))
         } else if self.can_suspend(cluster.context()) {
@@ -63,7 +64,7 @@ impl ManagedGroup {
 impl LocalNetwork {
     fn has_link_to_peer(&self, peers: &Peers) -> bool {
         let mut links = peers.values().flat_map(|peer| peer.links.states.iter());
-        links.any(|(link, sight)| sight.up && self.works(link))
+        links.any(|(link, link_state)| link_state.up && self.works(link))
     }
 }
 

@@ -187,7 +187,7 @@ impl ManagedGroup {
 impl Peer {
     pub(super) fn has_removed_addresses(&self, clock: &CoreClock, group: &ManagedGroup) -> bool {
         match self.claim(group.settings.id).map(|claim| claim.state) {
-            Some(ClaimState::Stopping) => group.others.letting_go.is_some_and(|at| clock.due(at + REMOVED_WITHIN)),
+            Some(ClaimState::Stopping) => group.others.stopping_since.is_some_and(|at| clock.due(at + REMOVED_WITHIN)),
             state => !state.is_some_and(ClaimState::is_held),
         }
     }

@@ -30,9 +30,9 @@ impl Cluster {
             let stale = self.clock.stalls.draining && self.groups[index].claim_state() == ClaimState::Stopping;
             let condition =
                 if stale && condition != GroupCondition::Stopped { GroupCondition::Partial } else { condition };
-            let untouched = self.maintenance.covers(id);
+            let in_maintenance = self.maintenance.covers(id);
             self.give_up_if_withheld(index);
-            let step = self.groups[index].on_inspected(condition, untouched, self.clock.now);
+            let step = self.groups[index].on_inspected(condition, in_maintenance, self.clock.now);
             self.apply_step(index, step);
         }
     }
@@ -42,7 +42,7 @@ impl Cluster {
             self.emit(Event::HandsDown);
         }
         self.incarnation.hands.up = false;
-        self.network.outside.forget();
+        self.network.neighbours.forget();
         self.quorum.lose_hands(self.clock.now);
         self.peers.values_mut().for_each(|peer| peer.fencing.lose_hands());
         for group in &mut self.groups {
@@ -62,7 +62,7 @@ impl Cluster {
         let id = group.settings.id;
         let key = group.settings.key.clone();
         let keeps = step.change.as_ref().is_some_and(|(change, _)| *change == GroupChange::Kept);
-        if keeps && let Err(broken) = self.outbox.guard.keep(id, self.clock.now) {
+        if keeps && let Err(broken) = self.outbox.guard.allow_adoption(id, self.clock.now) {
             let step = group.stop(&broken.what, self.clock.now);
             self.outbox.report_violation(broken, self.clock.now);
             return self.apply_step(index, step);
@@ -114,7 +114,7 @@ pub(super) fn start_decision(cluster: &Cluster, index: usize, proof: &SafeToTake
         decision.silence = from.and_then(silence).filter(news);
         decision.arp_probe = group.arp.asked_and_answered();
     } else if from.is_some() {
-        decision.letting_go = group.others.letting_go;
+        decision.letting_go = group.others.stopping_since;
     }
     decision
 }

@@ -21,7 +21,8 @@ pub(crate) struct LeaderCheckState {
     pub(crate) lead: LeaderState,
     since: Moment,
     /// The check's response, for messages.
-    said: String,
+    #[serde(rename = "said")]
+    response: String,
 }
 
 impl ManagedGroup {
@@ -48,10 +49,10 @@ impl ManagedGroup {
     }
 
     fn leader_response(&self) -> &str {
-        if self.following.said.is_empty() {
+        if self.following.response.is_empty() {
             "the leader check (`#@ follow=`) has not run yet"
         } else {
-            &self.following.said
+            &self.following.response
         }
     }
 
@@ -63,11 +64,11 @@ impl ManagedGroup {
 
 impl Cluster {
     /// Records a new result of the leader check.
-    pub(crate) fn on_leader_check(&mut self, id: GroupId, lead: LeaderState, said: String) {
+    pub(crate) fn on_leader_check(&mut self, id: GroupId, lead: LeaderState, response: String) {
         let now = self.clock.now;
         let Some(group) = self.groups.iter_mut().find(|group| group.settings.id == id) else { return };
         let changed = group.following.lead != lead;
         let since = if changed { now } else { group.following.since };
-        group.following = LeaderCheckState { lead, since, said };
+        group.following = LeaderCheckState { lead, since, response };
     }
 }

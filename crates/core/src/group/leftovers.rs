@@ -31,8 +31,8 @@ impl Cluster {
             LeftoverAction::Keep(proof) => {
                 let due = placement::failback_due(&self.groups[index], self);
                 let highest = highest_epoch(self.context(), self.groups[index].settings.id);
-                let untouched = self.maintenance.covers(self.groups[index].settings.id);
-                self.groups[index].keep(proof, highest, due, untouched, now)
+                let in_maintenance = self.maintenance.covers(self.groups[index].settings.id);
+                self.groups[index].keep(proof, highest, due, in_maintenance, now)
             }
             LeftoverAction::GiveUp(why) => self.groups[index].stop(&why, now),
         };
@@ -55,7 +55,7 @@ fn leftover_action(cluster: &Cluster, index: usize) -> LeftoverAction {
     let group = &cluster.groups[index];
     let Some(leftover) = group.leftover() else { return LeftoverAction::Wait };
     let id = group.settings.id;
-    let holder = cluster.peers.values().find(|p| p.claim(id).is_some_and(|claim| claim.state.runs()));
+    let active_peer = cluster.peers.values().find(|p| p.claim(id).is_some_and(|claim| claim.state.runs()));
     // After a split brain, a peer may have the same leftover. It then claims `Stopping` and `Fit`; a peer that has
     // not inspected the group yet claims `Unable`.
     let twin = cluster.peers.values().find(|p| {
@@ -71,7 +71,7 @@ fn leftover_action(cluster: &Cluster, index: usize) -> LeftoverAction {
             twin.name
         ));
     }
-    if cluster.maintenance.covers(id) && holder.is_none() {
+    if cluster.maintenance.covers(id) && active_peer.is_none() {
         // No peer takes over during maintenance, so the group can wait instead of being stopped.
         let proof = safety::examine_leftover(cluster, index, has_waited(cluster.context()));
         return match proof {
@@ -91,16 +91,16 @@ fn leftover_action(cluster: &Cluster, index: usize) -> LeftoverAction {
         Fitness::Failed | Fitness::Unable => return left("this node cannot run it now"),
     }
     // The legacy protocol cannot express the adoption of a running group.
-    if let Some(old) = cluster.peers.values().find(|p| p.incarnation.protocol == PeerProtocol::Heartbeat) {
-        return left(&format!("{} runs legacy Heartbeat, from which the group must be requested again", old.name));
+    if let Some(legacy) = cluster.peers.values().find(|p| p.incarnation.protocol == PeerProtocol::Heartbeat) {
+        return left(&format!("{} runs legacy Heartbeat, from which the group must be requested again", legacy.name));
     }
-    if let Some(holder) = holder {
-        return left(&format!("{} has taken it over", holder.name));
+    if let Some(active_peer) = active_peer {
+        return left(&format!("{} has taken it over", active_peer.name));
     }
     match safety::examine_leftover(cluster, index, has_waited(cluster.context())) {
         Ok(proof) if !cluster.clock.due(leftover.until) => LeftoverAction::Keep(proof),
         Ok(_) => left("its service address has expired"),
-        Err(doubt) if cluster.clock.due(leftover.until) => left(&why_unknown(&doubt)),
+        Err(blocker) if cluster.clock.due(leftover.until) => left(&why_unknown(&blocker)),
         Err(_) => LeftoverAction::Wait,
     }
 }
@@ -110,9 +110,9 @@ fn has_waited(cx: RuleContext<'_>) -> bool {
     cx.clock.due(cx.incarnation.started + cx.max_heartbeat_gap())
 }
 
-fn why_unknown(doubt: &StartBlocker) -> String {
+fn why_unknown(blocker: &StartBlocker) -> String {
     let of = |node: &NodeName| format!("{node} did not confirm in time that it has not taken over");
-    match doubt {
+    match blocker {
         StartBlocker::NotYetHeard { node } => format!("{node} is unreachable and may have taken over"),
         StartBlocker::NotConfirmed { by } | StartBlocker::WantedBy { by } | StartBlocker::Held { by } => of(by),
         other => other.to_string(),

@@ -98,7 +98,8 @@ pub(crate) struct GroupEpochs {
     pub(crate) heard: u64,
     /// The epoch in which this node last gave the group up. A peer's release with this or a lower epoch is stale, and
     /// does not allow a start.
-    pub(crate) given: Option<u64>,
+    #[serde(rename = "given")]
+    pub(crate) released: Option<u64>,
     /// The epoch in which this node stopped the group because it was cut off. The group returns here if no peer has
     /// started it since.
     #[serde(default)]
@@ -111,20 +112,24 @@ pub(crate) struct PeerObservations {
     /// The peers that crashed while running the group.
     pub(crate) crashes: CrashHistory,
     /// The peers that already knew the group's epoch when this daemon started, and so have been up for longer.
-    pub(crate) elders: BTreeSet<NodeName>,
+    #[serde(rename = "elders")]
+    pub(crate) longer_running: BTreeSet<NodeName>,
     /// The time since which the home node has been alive and able to run the group.
     pub(crate) home_fit_since: Option<Moment>,
     /// A failback was still pending when this node last stopped the group.
     #[serde(default)]
-    owed_home: bool,
+    #[serde(rename = "owed_home")]
+    failback_was_pending: bool,
     /// The last peer that reported running the group, and its epoch.
     #[serde(default)]
     pub(crate) last_active: Option<(NodeName, u64)>,
     /// The time at which the active peer first reported that it was stopping the group.
-    pub(crate) letting_go: Option<Moment>,
+    #[serde(rename = "letting_go")]
+    pub(crate) stopping_since: Option<Moment>,
     /// Until this time, maintenance may keep the service addresses up on an unreachable peer, even without its daemon.
     #[serde(default)]
-    pub(crate) stays: Moment,
+    #[serde(rename = "stays")]
+    pub(crate) addresses_kept_until: Moment,
 }
 
 /// The explanation of a group's state, for the log, `status` and `why`.
@@ -136,13 +141,14 @@ pub(crate) struct StateExplanation {
     /// The current reason why this node does not start the group.
     pub(crate) refusal: Option<String>,
     #[serde(default)]
-    pub(crate) told: RepeatFilter<String>,
+    #[serde(rename = "told")]
+    pub(crate) reported: RepeatFilter<String>,
     /// The timeline of the last start or stop on this node.
     pub(crate) decision: GroupDecision,
 }
 
 impl ManagedGroup {
-    pub(crate) fn new(settings: GroupSettings, copy: Option<LocalReplica>, now: Moment) -> Self {
+    pub(crate) fn new(settings: GroupSettings, replica: Option<LocalReplica>, now: Moment) -> Self {
         let why = "not yet checked which of the group's resources run on this node".to_owned();
         ManagedGroup {
             settings,
@@ -152,7 +158,7 @@ impl ManagedGroup {
             failures: FailureHistory::default(),
             warm: WarmServices::default(),
             following: LeaderCheckState::default(),
-            replica: copy,
+            replica,
             others: PeerObservations::default(),
             missing_interface: None,
             job: None,
@@ -162,7 +168,7 @@ impl ManagedGroup {
                 since: now,
                 why,
                 refusal: None,
-                told: RepeatFilter::default(),
+                reported: RepeatFilter::default(),
                 decision: GroupDecision::at(now),
             },
         }
@@ -207,7 +213,7 @@ impl ManagedGroup {
 
     /// Returns whether this node is entitled to the group's service addresses.
     pub(crate) fn has_addresses(&self) -> bool {
-        matches!(self.state, GroupState::Held(_) | GroupState::Stopping { in_order: true, .. })
+        matches!(self.state, GroupState::Held(_) | GroupState::Stopping { orderly: true, .. })
     }
 
     pub(crate) fn is_ordered_here(&self) -> bool {
@@ -220,7 +226,7 @@ impl ManagedGroup {
 
     /// Returns the sequence number of the first heartbeat that announced the current `Want` claim.
     fn want_sequence(&self) -> Option<Sequence> {
-        if let GroupState::Want { said, .. } = self.state { said } else { None }
+        if let GroupState::Want { announced_in, .. } = self.state { announced_in } else { None }
     }
 
     pub(crate) fn claim(&self, fitness: Fitness) -> Claim {

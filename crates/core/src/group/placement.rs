@@ -50,7 +50,7 @@ pub(crate) fn has_priority(settings: &GroupSettings, cluster: &Cluster, peer: &P
 /// released in that state would run nowhere.
 pub(crate) fn nobody_may_take(cluster: &Cluster) -> bool {
     let silent = |peer: &Peer| matches!(peer.presence, PeerPresence::NeverHeard | PeerPresence::Dead(_));
-    !cluster.quorum.judges_silence(cluster.context()) && cluster.peers.values().any(silent)
+    !cluster.quorum.may_fail_over(cluster.context()) && cluster.peers.values().any(silent)
 }
 
 /// Returns the most preferred live peer that can take the group.
@@ -93,8 +93,8 @@ pub(crate) fn place_active(group: &ManagedGroup, fitness: Fitness, cluster: &Clu
         return ActivePlacement::Go { reason: StopReason::Operator, to: Some(to) };
     }
     let leader = successor.clone().filter(|to| cluster.peers.get(to).is_some_and(|p| !is_silent(p, cluster)));
-    if let Some(said) = group.loses_lead(leader.is_some(), &cluster.clock) {
-        return ActivePlacement::Go { reason: StopReason::NotLeader(said), to: leader };
+    if let Some(response) = group.loses_lead(leader.is_some(), &cluster.clock) {
+        return ActivePlacement::Go { reason: StopReason::NotLeader(response), to: leader };
     }
     if fitness == Fitness::NoCarrier
         && successor.as_ref().is_some_and(|to| group.may_release_without_carrier(cluster.context(), to))
@@ -103,12 +103,12 @@ pub(crate) fn place_active(group: &ManagedGroup, fitness: Fitness, cluster: &Clu
     }
     let keepalive = cluster.keepalive();
     let deadtime = cluster.deadtime();
-    if let Some((node, reach_comparison)) = better_connected_peer(group, cluster)
-        && let (least, most) = (reach_comparison.min_delay(keepalive), reach_comparison.max_delay(keepalive))
+    if let Some((node, comparison)) = better_connected_peer(group, cluster)
+        && let (least, most) = (comparison.min_delay(keepalive), comparison.max_delay(keepalive))
         && group.reach.due_at(least, most, deadtime, cluster.clock.now).is_some_and(|at| cluster.clock.due(at))
         && cluster.peers.get(&node).is_some_and(|p| !is_silent(p, cluster))
     {
-        return ActivePlacement::Go { reason: reach_comparison.reason(), to: Some(node) };
+        return ActivePlacement::Go { reason: comparison.reason(), to: Some(node) };
     }
     if should_fail_back(group, cluster) || is_failover_needless(group, cluster) {
         return ActivePlacement::Go { reason: StopReason::Failback, to: group.settings.home().cloned() };
@@ -118,23 +118,23 @@ pub(crate) fn place_active(group: &ManagedGroup, fitness: Fitness, cluster: &Clu
 
 /// Returns the eligible peer that reaches the most hosts outside the cluster, if it reaches more than this node.
 pub(crate) fn better_connected_peer(group: &ManagedGroup, cluster: &Cluster) -> Option<(NodeName, ReachComparison)> {
-    let reach_comparison = |name| {
+    let comparison = |name| {
         let peer = cluster.peers.get(name).filter(|p| p.would_take(group.settings.id))?;
-        cluster.compare_reach(peer, group).filter(|reach_comparison| reach_comparison.more() > 0)
+        cluster.compare_reach(peer, group).filter(|comparison| comparison.more() > 0)
     };
     // `max_by_key` returns the last maximum, so iterate in reverse to let the preferred node win a tie.
-    let all = group.settings.nodes.iter().rev().filter_map(|name| Some((name, reach_comparison(name)?)));
-    let best = all.max_by_key(|(_, reach_comparison)| reach_comparison.more());
-    best.map(|(name, reach_comparison)| (name.clone(), reach_comparison))
+    let all = group.settings.nodes.iter().rev().filter_map(|name| Some((name, comparison(name)?)));
+    let best = all.max_by_key(|(_, comparison)| comparison.more());
+    best.map(|(name, comparison)| (name.clone(), comparison))
 }
 
 /// Returns whether a release caused by carrier loss is obsolete: our carrier is back, or the target cannot run the
 /// group either.
 pub(crate) fn is_release_obsolete(group: &ManagedGroup, fitness: Fitness, cluster: &Cluster) -> bool {
     let unfit = |p: &Peer| p.is_alive() && p.incarnation.beat.is_some() && !p.is_fit(group.settings.id);
-    let GroupState::Idle(gift) = &group.state else { return false };
-    let to = gift.to.as_ref().and_then(|to| cluster.peers.get(to));
-    gift.no_carrier && (fitness == Fitness::Fit || to.is_some_and(unfit))
+    let GroupState::Idle(release) = &group.state else { return false };
+    let to = release.to.as_ref().and_then(|to| cluster.peers.get(to));
+    release.no_carrier && (fitness == Fitness::Fit || to.is_some_and(unfit))
 }
 
 /// Returns a peer that also runs the group and wins the conflict, by a higher epoch or else by priority.
@@ -228,9 +228,9 @@ pub(crate) fn place_standby(group: &ManagedGroup, fitness: Fitness, cluster: &Cl
     {
         return StandbyPlacement::Leave;
     }
-    if let Some(holder) = cluster.peers.values().find(|p| p.holds(id)) {
-        let wish = StandbyPlacement::Want { of: Some(holder.name.clone()) };
-        return if group.is_ordered_here() { wish } else { StandbyPlacement::Leave };
+    if let Some(active_peer) = cluster.peers.values().find(|p| p.holds(id)) {
+        let want = StandbyPlacement::Want { of: Some(active_peer.name.clone()) };
+        return if group.is_ordered_here() { want } else { StandbyPlacement::Leave };
     }
     if group.is_ordered_here() || chosen(group, cluster) == Some(&cluster.settings.me) && !yields(group, cluster) {
         return StandbyPlacement::Want { of: None };
@@ -275,18 +275,13 @@ fn last_active<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a 
     if group.replica.is_some() {
         return None;
     }
-    let fails_back = group.others.owed_home && cluster.settings.failback != Failback::Off;
+    let fails_back = group.others.failback_was_pending && cluster.settings.failback != Failback::Off;
     if group.epochs.interrupted == Some(epoch) && !fails_back {
         return Some(&cluster.settings.me);
     }
-    let wishes = peer.is_fit(id) && peer.claim(id).is_some_and(|c| c.state == ClaimState::Want && c.epoch == epoch);
+    let wants = peer.is_fit(id) && peer.claim(id).is_some_and(|c| c.state == ClaimState::Want && c.epoch == epoch);
     let was_here = group.epochs.held == epoch;
-    group
-        .others
-        .last_active
-        .as_ref()
-        .filter(|(_, ran_in)| wishes && *ran_in == epoch && !was_here)
-        .map(|(node, _)| node)
+    group.others.last_active.as_ref().filter(|(_, ran_in)| wants && *ran_in == epoch && !was_here).map(|(node, _)| node)
 }
 
 /// Returns whether the node `name` is a candidate for the group.
@@ -295,21 +290,22 @@ fn last_active<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a 
 /// `Want`; if this node does too, priority decides.
 fn is_candidate(name: &NodeName, group: &ManagedGroup, cluster: &Cluster) -> bool {
     let Some(peer) = cluster.peers.get(name).filter(|p| p.incarnation.config_differs) else { return true };
-    let wishes = peer.claim(group.settings.id).is_some_and(|c| c.state == ClaimState::Want);
+    let wants = peer.claim(group.settings.id).is_some_and(|c| c.state == ClaimState::Want);
     // Give way only after the peer has seen our `Want`. Otherwise both nodes could withdraw at once, again and again.
-    let insists = || group.want_sequence().is_none_or(|said| peer.has_acknowledged(cluster.context(), said));
-    wishes && (group.claim_state() != ClaimState::Want || has_priority(&group.settings, cluster, peer) && insists())
+    let insists =
+        || group.want_sequence().is_none_or(|announced_in| peer.has_acknowledged(cluster.context(), announced_in));
+    wants && (group.claim_state() != ClaimState::Want || has_priority(&group.settings, cluster, peer) && insists())
 }
 
 /// Returns whether to leave the group to a peer that wants it and has been up for longer. That peer may know that this
 /// node crashed while running the group. A peer that has crashed with it too gets no such priority.
 fn yields(group: &ManagedGroup, cluster: &Cluster) -> bool {
     let id = group.settings.id;
-    let wishes = |p: &Peer| p.claim(id).is_some_and(|c| c.state == ClaimState::Want && c.to.is_none());
+    let wants = |p: &Peer| p.claim(id).is_some_and(|c| c.state == ClaimState::Want && c.to.is_none());
     // The peer must have acknowledged this incarnation, which rules out replayed heartbeats.
     let lives = |p: &Peer| p.is_fit(id) && p.has_acknowledged(cluster.context(), cluster.sender.first());
-    let elder = |p: &Peer| group.others.elders.contains(&p.name) && !group.others.crashes.knows(&p.name);
-    cluster.peers.values().any(|p| lives(p) && elder(p) && wishes(p))
+    let elder = |p: &Peer| group.others.longer_running.contains(&p.name) && !group.others.crashes.knows(&p.name);
+    cluster.peers.values().any(|p| lives(p) && elder(p) && wants(p))
 }
 
 /// Returns whether an operator moved the group here while its home node is alive. Such a group does not fail back.

@@ -42,9 +42,9 @@ impl Cluster {
             self.give_up_if_withheld(index);
         }
         let successor = placement::successor(&self.groups[index], self);
-        let untouched = self.maintenance.covers(group);
+        let in_maintenance = self.maintenance.covers(group);
         let now = self.clock.now;
-        let step = self.groups[index].done(id, outcome, successor, untouched, now);
+        let step = self.groups[index].done(id, outcome, successor, in_maintenance, now);
         self.apply_step(index, step);
     }
 
@@ -55,7 +55,9 @@ impl Cluster {
             Some(Fitness::Unable) => Fitness::Unable,
             _ if group.failures.failed.is_some() => Fitness::Failed,
             Some(obstacle) => obstacle,
-            None if group.lacks_lead() || group.lacks_warmth() && !self.is_started_whole(index) => Fitness::Unable,
+            None if group.lacks_lead() || group.lacks_warm_services() && !self.is_started_whole(index) => {
+                Fitness::Unable
+            }
             None if self.groups[index].is_replica_stale(self.context())
                 || group.is_free() && self.quorum.is_partly_partitioned(self.context()) =>
             {
@@ -85,7 +87,7 @@ impl Cluster {
         // Do not fail back to a home node that reaches fewer outside hosts: it would only return the group.
         let home = group.settings.home().and_then(|h| self.peers.get(h));
         let behind = home.is_some_and(|p| {
-            self.compare_reach(p, group).is_some_and(|reach_comparison| reach_comparison.theirs < reach_comparison.ours)
+            self.compare_reach(p, group).is_some_and(|comparison| comparison.theirs < comparison.ours)
         });
         let group = &mut self.groups[index];
         if behind {
@@ -116,11 +118,11 @@ impl Cluster {
         self.watch_carrier(index, fitness);
         let is_undecided = self.contest(index, fitness);
         let decision = {
-            let old = self.legacy_peer().map(|_| legacy::keep_with_legacy_peer(self, index));
+            let legacy = self.legacy_peer().map(|_| legacy::keep_with_legacy_peer(self, index));
             let overruled = self.groups[index]
                 .peer_has_grant(self.context())
                 .then_some(ActivePlacement::Go { reason: StopReason::Outdated, to: None });
-            let decided = overruled.or(old).or(is_undecided.then_some(ActivePlacement::Stay));
+            let decided = overruled.or(legacy).or(is_undecided.then_some(ActivePlacement::Stay));
             decided.unwrap_or_else(|| placement::place_active(&self.groups[index], fitness, self))
         };
         let decision = self.track_conflict(index, decision);
@@ -140,9 +142,9 @@ impl Cluster {
                 if matches!(reason, StopReason::FewerPings { .. } | StopReason::CutOff) {
                     self.groups[index].reach.note_move(deadtime, now);
                 }
-                let facts = stop_decision(self, index);
+                let timeline = stop_decision(self, index);
                 let step = self.groups[index].release(&reason, to, now);
-                self.groups[index].explanation.decision = facts;
+                self.groups[index].explanation.decision = timeline;
                 self.apply_step(index, step);
                 true
             }
@@ -187,8 +189,8 @@ impl Cluster {
         };
         let left_alone = self.maintenance.covers(self.groups[index].settings.id);
         let (decision, held_back) = match decision {
-            wish @ StandbyPlacement::Want { .. } if left_alone => {
-                (StandbyPlacement::Leave, wish != StandbyPlacement::Leave && knows_all_peer_claims(&self.peers))
+            want @ StandbyPlacement::Want { .. } if left_alone => {
+                (StandbyPlacement::Leave, want != StandbyPlacement::Leave && knows_all_peer_claims(&self.peers))
             }
             decision => (decision, false),
         };
@@ -242,17 +244,17 @@ impl Cluster {
                     .and_then(|node| self.peers.get(node))
                     .filter(|p| p.incarnation.protocol != PeerProtocol::Heartbeat);
                 let silent = silent.map(|p| (p.name.clone(), p.incarnation.generation));
-                let facts = start_decision(self, index, &proof);
+                let timeline = start_decision(self, index, &proof);
                 let hold = ActiveGroup { failback_pending: due && !sent, taken_from: silent, ..ActiveGroup::default() };
                 let step = self.groups[index].take(proof, highest, hold, now);
-                self.groups[index].explanation.decision = facts;
+                self.groups[index].explanation.decision = timeline;
                 self.apply_step(index, step);
                 self.forget_unstopped(id);
                 true
             }
-            Err(doubt) => {
-                if !doubt.is_transient() {
-                    self.log_refusal(index, doubt.to_string());
+            Err(blocker) => {
+                if !blocker.is_transient() {
+                    self.log_refusal(index, blocker.to_string());
                 }
                 false
             }
@@ -263,7 +265,7 @@ impl Cluster {
         let group = &mut self.groups[index];
         let now = self.clock.now;
         if group.explanation.refusal.replace(why.clone()).as_ref() != Some(&why)
-            && group.explanation.told.should_report(why.clone(), now)
+            && group.explanation.reported.should_report(why.clone(), now)
         {
             let key = group.settings.key.clone();
             let group = group.settings.id;
@@ -284,7 +286,7 @@ pub(crate) fn announced_fitness(cluster: &Cluster, index: usize) -> Fitness {
         PeerPresence::Alive { .. } => peer.is_legacy() || peer.is_blocked(id) || peer.hears_us(cluster) == Some(false),
         _ if cluster.quorum.is_newcomer(cluster.context(), peer) => false,
         PeerPresence::NeverHeard => true,
-        PeerPresence::Dead(_) => !cluster.quorum.judges_silence(cluster.context()),
+        PeerPresence::Dead(_) => !cluster.quorum.may_fail_over(cluster.context()),
     };
     let held =
         !cluster.settings.is_pair() && cluster.groups[index].is_free() && cluster.peers.values().any(|p| p.holds(id));
@@ -326,7 +328,7 @@ fn why_not_here(cluster: &Cluster, index: usize, fitness: Fitness) -> Option<Str
 }
 
 pub(crate) fn highest_epoch(cx: RuleContext<'_>, id: GroupId) -> u64 {
-    let said = cx.peers.values().filter_map(|p| p.last_claim(id)).map(|c| c.epoch);
+    let claimed = cx.peers.values().filter_map(|p| p.last_claim(id)).map(|c| c.epoch);
     let heard = cx.index_of(id).map(|index| cx.groups[index].epochs.heard);
-    said.chain(heard).max().unwrap_or(0)
+    claimed.chain(heard).max().unwrap_or(0)
 }

@@ -39,14 +39,17 @@ pub(crate) enum GroupState {
         /// The active node that is asked to release the group.
         of: Option<NodeName>,
         /// The sequence number of the first heartbeat that announced this state.
-        said: Option<Sequence>,
+        #[serde(rename = "said")]
+        announced_in: Option<Sequence>,
     },
     Held(ActiveGroup),
     Stopping {
-        gift: GroupRelease,
+        #[serde(rename = "gift")]
+        release: GroupRelease,
         /// True for an orderly stop, which keeps the addresses until the services have stopped. False if a peer may
         /// already have the addresses.
-        in_order: bool,
+        #[serde(rename = "in_order")]
+        orderly: bool,
     },
     /// A stop failed, so resources may still be running on this node.
     Blocked,
@@ -150,7 +153,8 @@ pub(crate) struct ServiceCarrierLoss {
     #[serde(default)]
     pub(crate) since: Moment,
     /// The sequence number of our first heartbeat that reported the loss.
-    pub(crate) said: Option<Sequence>,
+    #[serde(rename = "said")]
+    pub(crate) announced_in: Option<Sequence>,
     /// The deadline for the peer's acknowledgement. After it, the group is released anyway.
     pub(crate) until: Moment,
 }
@@ -161,9 +165,11 @@ pub(crate) struct LeftoverState {
     /// The time at which the addresses set by the previous daemon expire.
     pub(crate) until: Moment,
     /// The sequence number of our first heartbeat that reported the group.
-    pub(crate) said: Option<Sequence>,
+    #[serde(rename = "said")]
+    pub(crate) announced_in: Option<Sequence>,
     /// Some resources still have to be started or stopped.
-    pub(super) in_part: bool,
+    #[serde(rename = "in_part")]
+    pub(super) partial: bool,
 }
 
 impl GroupState {
@@ -182,7 +188,7 @@ impl GroupState {
     /// Returns the node that the group is released to or, for `Want`, requested from.
     pub(crate) fn to(&self) -> Option<&NodeName> {
         match self {
-            GroupState::Idle(gift) | GroupState::Stopping { gift, .. } => gift.to.as_ref(),
+            GroupState::Idle(release) | GroupState::Stopping { release, .. } => release.to.as_ref(),
             GroupState::Want { of, .. } => of.as_ref(),
             _ => None,
         }
@@ -191,23 +197,25 @@ impl GroupState {
     /// Returns the slot for the heartbeat number that peers must acknowledge, if this state needs an acknowledgement.
     fn awaited(&mut self) -> Option<&mut Option<Sequence>> {
         match self {
-            GroupState::Want { said, .. } | GroupState::Found(LeftoverState { said, .. }) => Some(said),
-            GroupState::Held(ActiveGroup { carrier_loss: Some(no_carrier), .. }) => Some(&mut no_carrier.said),
+            GroupState::Want { announced_in, .. } | GroupState::Found(LeftoverState { announced_in, .. }) => {
+                Some(announced_in)
+            }
+            GroupState::Held(ActiveGroup { carrier_loss: Some(no_carrier), .. }) => Some(&mut no_carrier.announced_in),
             _ => None,
         }
     }
 
     /// Records that heartbeat `number` announces this state, unless an earlier one did.
     pub(crate) fn mark_announced(&mut self, number: Sequence) {
-        if let Some(said) = self.awaited() {
-            said.get_or_insert(number);
+        if let Some(announced_in) = self.awaited() {
+            announced_in.get_or_insert(number);
         }
     }
 
     /// Forgets which heartbeat announced this state, so that peers must acknowledge a new one.
     pub(crate) fn forget_announcement(&mut self) {
-        if let Some(said) = self.awaited() {
-            *said = None;
+        if let Some(announced_in) = self.awaited() {
+            *announced_in = None;
         }
     }
 }
@@ -219,7 +227,8 @@ pub(crate) struct WarmServices {
     pub(crate) since: Option<Moment>,
     /// The error of the last attempt to start the warm services without the service address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) alone: Option<String>,
+    #[serde(rename = "alone")]
+    pub(crate) start_error: Option<String>,
 }
 
 impl WarmServices {

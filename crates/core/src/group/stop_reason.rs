@@ -89,7 +89,7 @@ impl StopReason {
             StopReason::CutOff => {
                 format!("this node reaches no neighbour on the service network, but the peer does{to}")
             }
-            StopReason::NotLeader(said) => format!("this node is no longer the leader: {said}{to}"),
+            StopReason::NotLeader(response) => format!("this node is no longer the leader: {response}{to}"),
             StopReason::Leaving => format!("this node is shutting down{to}"),
             StopReason::AddressesExpired => format!("this node stalled until the service address expired{to}"),
             StopReason::NoQuorum => "this node lost quorum, so another node may take over".to_owned(),

@@ -23,7 +23,7 @@ impl ManagedGroup {
         // back.
         if matches!(self.state, GroupState::Held(_)) && !matches!(state, GroupState::Held(_) | GroupState::Want { .. })
         {
-            self.epochs.given = Some(self.epochs.known);
+            self.epochs.released = Some(self.epochs.known);
         }
         self.state = state;
         self.explanation.since = now;
@@ -39,7 +39,7 @@ impl ManagedGroup {
     /// Takes the pending release out of the current state.
     fn take_release(&mut self) -> GroupRelease {
         match &mut self.state {
-            GroupState::Stopping { gift, .. } | GroupState::Idle(gift) => std::mem::take(gift),
+            GroupState::Stopping { release, .. } | GroupState::Idle(release) => std::mem::take(release),
             _ => GroupRelease::default(),
         }
     }
@@ -52,8 +52,12 @@ impl ManagedGroup {
 
     /// Enters `Want`, which asks the peers for their consent. Nothing is started yet.
     pub(super) fn want(&mut self, of: Option<NodeName>, now: Moment) {
-        let said = self.want_sequence();
-        self.enter(GroupState::Want { of, said }, now, "waiting for the other nodes to agree to a start on this node");
+        let announced_in = self.want_sequence();
+        self.enter(
+            GroupState::Want { of, announced_in },
+            now,
+            "waiting for the other nodes to agree to a start on this node",
+        );
     }
 
     /// Withdraws the `Want` claim.
@@ -68,37 +72,32 @@ impl ManagedGroup {
         let with = proof.switchover_source().cloned();
         self.epochs.known = self.epochs.known.max(highest_epoch).saturating_add(1);
         self.epochs.held = self.epochs.known;
-        self.others.elders.clear();
+        self.others.longer_running.clear();
         self.order = self.order.take().filter(|order| *order != MoveOrder::Here);
         self.enter(GroupState::Held(hold), now, &why);
         let cause = Some(GroupCause::Start(proof.cause()));
         GroupStep { with, cause, ..GroupStep::job_and_event(JobKind::Start, GroupChange::Acquiring, why) }
     }
 
-    /// Adopts a group that the previous daemon left running, consuming the proof. With `untouched` (maintenance),
+    /// Adopts a group that the previous daemon left running, consuming the proof. With `in_maintenance` (maintenance),
     /// missing resources are not started.
     pub(crate) fn keep(
         &mut self,
         proof: SafeToTake,
         highest_epoch: u64,
-        due_home: bool,
-        untouched: bool,
+        failback_pending: bool,
+        in_maintenance: bool,
         now: Moment,
     ) -> GroupStep {
         debug_assert_eq!(proof.group(), self.settings.id);
         let why = format!("kept running during a daemon restart: {}", proof.why());
         // Adoption is not a new start, so the epoch is not incremented.
         self.epochs.known = self.epochs.known.max(highest_epoch);
-        let in_part = self.leftover().is_some_and(|leftover| leftover.in_part);
-        let up = untouched || !in_part;
-        let failing = (untouched && in_part).then(|| DeferredFailure::new(IN_PART, now));
+        let in_part = self.leftover().is_some_and(|leftover| leftover.partial);
+        let up = in_maintenance || !in_part;
+        let failing = (in_maintenance && in_part).then(|| DeferredFailure::new(IN_PART, now));
         self.enter(
-            GroupState::Held(ActiveGroup {
-                up,
-                failback_pending: due_home,
-                deferred_failure: failing,
-                ..ActiveGroup::default()
-            }),
+            GroupState::Held(ActiveGroup { up, failback_pending, deferred_failure: failing, ..ActiveGroup::default() }),
             now,
             &why,
         );
@@ -112,8 +111,8 @@ impl ManagedGroup {
     /// Stops the group. The target node of an earlier stop is kept.
     pub(super) fn stop(&mut self, why: &str, now: Moment) -> GroupStep {
         let in_order = self.has_addresses();
-        let gift = self.take_release();
-        self.enter(GroupState::Stopping { gift, in_order }, now, why);
+        let release = self.take_release();
+        self.enter(GroupState::Stopping { release, orderly: in_order }, now, why);
         GroupStep::job_and_event(self.stop_kind(), GroupChange::Releasing, why)
     }
 
@@ -121,8 +120,8 @@ impl ManagedGroup {
     pub(super) fn hold_back(&mut self, why: &str, now: Moment) {
         let stopping = self.job.is_some_and(|(_, kind)| matches!(kind, JobKind::Stop | JobKind::Yield));
         self.epochs.known = self.epochs.known.saturating_sub(1);
-        let stop = GroupState::Stopping { gift: GroupRelease::default(), in_order: false };
-        self.enter(if stopping { stop } else { GroupState::Want { of: None, said: None } }, now, why);
+        let stop = GroupState::Stopping { release: GroupRelease::default(), orderly: false };
+        self.enter(if stopping { stop } else { GroupState::Want { of: None, announced_in: None } }, now, why);
         self.explanation.refusal = Some(why.to_owned());
     }
 
@@ -136,17 +135,17 @@ impl ManagedGroup {
         let why = reason.sentence(to.as_ref());
         let cause = Some(GroupCause::Stop { cause: reason.cause(), to: to.clone() });
         let with = if reason.is_planned() { to.clone() } else { None };
-        self.epochs.given = Some(self.epochs.known);
+        self.epochs.released = Some(self.epochs.known);
         self.order = self.order.take().filter(|order| *order == MoveOrder::Here);
         // Name no target if the peer may already run the group: that release could contradict a later one in the same
         // epoch.
         let to = if reason.is_loss() { None } else { to };
-        let gift = GroupRelease { to, no_carrier: *reason == StopReason::NoCarrier };
+        let release = GroupRelease { to, no_carrier: *reason == StopReason::NoCarrier };
         let in_order = self.has_addresses() && !reason.is_loss() && !self.is_suspended();
         let was_cut_off = matches!(reason, StopReason::NoCarrier | StopReason::NoQuorum | StopReason::Interrupted);
         self.epochs.interrupted = was_cut_off.then_some(self.epochs.known);
-        self.others.owed_home = self.hold().is_some_and(|hold| hold.failback_pending);
-        self.enter(GroupState::Stopping { gift, in_order }, now, &why);
+        self.others.failback_was_pending = self.hold().is_some_and(|hold| hold.failback_pending);
+        self.enter(GroupState::Stopping { release, orderly: in_order }, now, &why);
         GroupStep { with, cause, ..GroupStep::job_and_event(self.stop_kind(), GroupChange::Releasing, why) }
     }
 
@@ -184,7 +183,7 @@ impl ManagedGroup {
     pub(super) fn leave_failed(&mut self, why: &str, now: Moment) -> GroupStep {
         match &mut self.state {
             GroupState::Held(hold) => hold.deferred_failure = Some(DeferredFailure::new(why, now)),
-            GroupState::Found(leftover) => leftover.in_part = true,
+            GroupState::Found(leftover) => leftover.partial = true,
             _ => {}
         }
         // The failed service may be a warm one. It must not count as ready if the group is stopped later.
@@ -215,14 +214,14 @@ impl ManagedGroup {
         GroupStep { job: Some(JobKind::Stop), ..self.stop(why, now) }
     }
 
-    /// Handles the result of an inspection, made when the hands process starts or because of maintenance. `untouched`
+    /// Handles the result of an inspection, made when the hands process starts or because of maintenance. `in_maintenance`
     /// means that maintenance is still on.
-    pub(super) fn on_inspected(&mut self, condition: GroupCondition, untouched: bool, now: Moment) -> GroupStep {
-        let looked = self.job.take().is_some_and(|(_, kind)| kind == JobKind::Inspect);
+    pub(super) fn on_inspected(&mut self, condition: GroupCondition, in_maintenance: bool, now: Moment) -> GroupStep {
+        let was_inspection = self.job.take().is_some_and(|(_, kind)| kind == JobKind::Inspect);
         match (&self.state, condition) {
             // Without a valid address lifetime the group cannot be adopted. Stop it once the maintenance ends.
             (GroupState::Uninspected | GroupState::Found(_), GroupCondition::Running | GroupCondition::Partial)
-                if untouched =>
+                if in_maintenance =>
             {
                 self.mark_leftover(now, true);
                 return GroupStep::default();
@@ -233,7 +232,7 @@ impl ManagedGroup {
                 if runs && was_failing.is_some() {
                     self.explanation.why = "the group is running again; it was started outside Systole".into();
                 }
-                if untouched {
+                if in_maintenance {
                     let still = was_failing.map_or_else(|| IN_PART.to_owned(), |failing| failing.why);
                     if let Some(hold) = self.hold_mut() {
                         // Do not repeat an interrupted start during maintenance. The inspection at its end finds what
@@ -263,14 +262,15 @@ impl ManagedGroup {
             )
             | (GroupState::Idle(_) | GroupState::Want { .. }, GroupCondition::Stopped) => return GroupStep::default(),
             (GroupState::Held(_), _) => {
-                let when = if looked { "at the end of the maintenance" } else { "after the hands process restarted" };
+                let when =
+                    if was_inspection { "at the end of the maintenance" } else { "after the hands process restarted" };
                 let why = &format!("some of its resources were not running {when}");
                 self.restart(now, why);
                 return GroupStep::job_and_event(JobKind::Start, GroupChange::Acquiring, why);
             }
             (_, GroupCondition::Stopped) => {
-                let gift = self.take_release();
-                self.enter(GroupState::Idle(gift), now, "not running on this node");
+                let release = self.take_release();
+                self.enter(GroupState::Idle(release), now, "not running on this node");
                 return GroupStep::default();
             }
             _ => {}
@@ -287,26 +287,26 @@ impl ManagedGroup {
 
     /// Marks the group as left running by the previous daemon, with addresses that expire at `until`.
     fn mark_leftover(&mut self, until: Moment, in_part: bool) {
-        let said = self.leftover().and_then(|before| before.said);
-        self.state = GroupState::Found(LeftoverState { until, said, in_part });
+        let announced_in = self.leftover().and_then(|before| before.announced_in);
+        self.state = GroupState::Found(LeftoverState { until, announced_in, partial: in_part });
         self.explanation.why =
             "already running when the daemon started; checking whether another node has taken over".into();
     }
 
-    /// Handles the end of a job. The result of a superseded job is ignored. For `untouched`, see [`ManagedGroup::on_inspected`].
+    /// Handles the end of a job. The result of a superseded job is ignored. For `in_maintenance`, see [`ManagedGroup::on_inspected`].
     pub(crate) fn done(
         &mut self,
         id: JobId,
         outcome: JobOutcome,
         successor: Option<NodeName>,
-        untouched: bool,
+        in_maintenance: bool,
         now: Moment,
     ) -> GroupStep {
         let Some((_, kind)) = self.job.filter(|(ours, _)| *ours == id) else { return GroupStep::default() };
         if let JobOutcome::Found(condition) = outcome
             && kind == JobKind::Inspect
         {
-            return self.on_inspected(condition, untouched, now);
+            return self.on_inspected(condition, in_maintenance, now);
         }
         self.job = None;
         if self.settings.warm
@@ -328,14 +328,14 @@ impl ManagedGroup {
             (JobKind::Start, JobOutcome::Failed { why }) => {
                 self.failures.note(&self.settings.retries, self.explanation.since, now);
                 self.failures.give_up(&self.settings.retries, &why, now);
-                let gift = GroupRelease { to: successor, no_carrier: false };
-                self.enter(GroupState::Idle(gift), now, &format!("could not be started here: {why}"));
+                let release = GroupRelease { to: successor, no_carrier: false };
+                self.enter(GroupState::Idle(release), now, &format!("could not be started here: {why}"));
                 GroupStep::event(GroupChange::Failed, why)
             }
             (JobKind::Stop | JobKind::Yield, JobOutcome::Done) => {
                 let why = std::mem::take(&mut self.explanation.why);
-                let gift = self.take_release();
-                self.enter(GroupState::Idle(gift), now, &why);
+                let release = self.take_release();
+                self.enter(GroupState::Idle(release), now, &why);
                 GroupStep::event(GroupChange::Released, why)
             }
             // The state of the resources is unknown, so stopping them is the only safe action.

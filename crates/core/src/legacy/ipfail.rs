@@ -30,10 +30,10 @@ impl LegacyState {
         if ours > theirs {
             actions.push(LegacyAction::SendTo(from.clone(), MessageBody::YouAreDead));
         } else if ours == theirs {
-            self.poor_since = None;
+            self.fewer_pings_since = None;
             actions.push(LegacyAction::SendTo(from.clone(), MessageBody::AbortGiveup));
         } else {
-            self.poor_since = self.poor_since.or(Some(cx.clock.now));
+            self.fewer_pings_since = self.fewer_pings_since.or(Some(cx.clock.now));
         }
     }
 
@@ -44,11 +44,11 @@ impl LegacyState {
             actions.push(LegacyAction::SendPingCount);
         }
         if cx.pings.all_answer() {
-            self.poor_since = None;
+            self.fewer_pings_since = None;
         }
-        let due = self.poor_since.is_some_and(|since| cx.clock.due(since + DELAY));
-        if due && self.guard(cx.clock).is_ok() && !self.assigned.is_empty() {
-            self.poor_since = None;
+        let due = self.fewer_pings_since.is_some_and(|since| cx.clock.due(since + DELAY));
+        if due && self.check_handover(cx.clock).is_ok() && !self.assigned.is_empty() {
+            self.fewer_pings_since = None;
             self.lent |= self.assigned.ours;
             self.offer_unblocked(cx, ResourceHalves::ALL, actions);
         }

@@ -75,7 +75,8 @@ pub(crate) struct LegacyState {
     /// The subset of `assigned` that the peer handed over.
     received: ResourceHalves,
     /// Whether this node took the peer's home groups in a failover, so that a failback is due.
-    due: bool,
+    #[serde(rename = "due")]
+    failback_due: bool,
     /// Whether the peer has our home groups because this node could not run them. They are requested back once it can.
     lent: bool,
     /// Since when this node could run all its home groups. Used only while `lent` is set.
@@ -88,17 +89,22 @@ pub(crate) struct LegacyState {
     requested: Option<Moment>,
     /// The remaining repeats of `starting`, and the time of the next. Heartbeat ignores a `starting` that arrives
     /// during its takeover, and would then never fail back.
-    introduce: Option<(u8, Moment)>,
+    #[serde(rename = "introduce")]
+    starting_repeats: Option<(u8, Moment)>,
     /// Since when we are known to reach fewer ping nodes than the peer.
-    poor_since: Option<Moment>,
+    #[serde(rename = "poor_since")]
+    fewer_pings_since: Option<Moment>,
     /// Whether the shutdown has been announced to the peer.
-    farewell_said: bool,
+    #[serde(rename = "farewell_said")]
+    shutdown_announced: bool,
     /// The state of each group under `auto_failback legacy`.
-    single: BTreeMap<GroupId, LegacyGroupState>,
+    #[serde(rename = "single")]
+    groups: BTreeMap<GroupId, LegacyGroupState>,
     was_gone: bool,
     healing_until: Option<Moment>,
     /// The incarnation of the peer that this state refers to.
-    life: Option<Generation>,
+    #[serde(rename = "life")]
+    peer_generation: Option<Generation>,
     /// The sequence number of the latest resource report, so that a retransmitted older one is ignored.
     newest_report: Sequence,
 }
@@ -115,16 +121,21 @@ pub(crate) enum LegacyGroupState {
 }
 
 impl LegacyState {
-    /// The initial state. `right` is what this node already holds, as when the peer was switched from Systole to
+    /// The initial state. `assigned` is what this node already holds, as when the peer was switched from Systole to
     /// Heartbeat.
-    pub(crate) fn joining(right: ResourceHalves) -> LegacyState {
-        let phase = if right.is_empty() { JoinPhase::Joining } else { JoinPhase::Stable };
-        LegacyState { phase, assigned: right, due: right.theirs, ..LegacyState::default() }
+    pub(crate) fn joining(assigned: ResourceHalves) -> LegacyState {
+        let phase = if assigned.is_empty() { JoinPhase::Joining } else { JoinPhase::Stable };
+        LegacyState { phase, assigned, failback_due: assigned.theirs, ..LegacyState::default() }
     }
 
     /// Assigns all groups to this node and cancels any handover, because the peer is dead or has shut down.
     pub(crate) fn on_peer_gone(&mut self) {
-        *self = LegacyState { due: true, life: self.life, was_gone: true, ..LegacyState::joining(ResourceHalves::ALL) };
+        *self = LegacyState {
+            failback_due: true,
+            peer_generation: self.peer_generation,
+            was_gone: true,
+            ..LegacyState::joining(ResourceHalves::ALL)
+        };
     }
 
     /// Records the peer's current incarnation.
@@ -132,18 +143,19 @@ impl LegacyState {
     /// A restarted peer holds nothing until it reports otherwise. A peer that was declared dead and returns in the same
     /// incarnation was only partitioned, so it still holds whatever this node did not take (because its addresses kept
     /// answering ARP probes). `taken` contains the halves that this node took or that are empty.
-    fn observe_incarnation(&mut self, life: Option<Generation>, heal: Moment, taken: ResourceHalves) {
-        if self.life.is_some() && self.life != life {
-            *self = LegacyState { due: self.due, lent: self.lent, ..LegacyState::joining(self.assigned) };
-        } else if self.was_gone && life.is_some() && self.life == life {
+    fn observe_incarnation(&mut self, generation: Option<Generation>, heal: Moment, taken: ResourceHalves) {
+        if self.peer_generation.is_some() && self.peer_generation != generation {
+            *self =
+                LegacyState { failback_due: self.failback_due, lent: self.lent, ..LegacyState::joining(self.assigned) };
+        } else if self.was_gone && generation.is_some() && self.peer_generation == generation {
             self.healing_until = Some(heal);
             // A peer that never declared us dead releases nothing. Send `starting` to learn what it holds.
-            self.introduce = Some((STARTING_REPEATS, heal));
+            self.starting_repeats = Some((STARTING_REPEATS, heal));
             self.assigned = self.assigned.and(taken);
             self.claimed = ResourceHalves::ALL.minus(taken);
         }
         self.was_gone = false;
-        self.life = life;
+        self.peer_generation = generation;
     }
 
     /// Whether the grace period after a partition is running. Heartbeat then releases everything and restarts by
@@ -180,8 +192,8 @@ impl LegacyState {
             return false;
         }
         self.newest_report = at;
-        let said = ResourceHalves::from_peer_view(report.hold);
-        self.claimed = if report.full || said.is_empty() { said } else { self.claimed.or(said) };
+        let reported = ResourceHalves::from_peer_view(report.hold);
+        self.claimed = if report.full || reported.is_empty() { reported } else { self.claimed.or(reported) };
         self.leaving |= report.leaving;
         if matches!(self.phase, JoinPhase::Starting { .. }) {
             self.phase = JoinPhase::Received { since: now };
@@ -202,7 +214,7 @@ impl LegacyState {
     fn finish_joining(&mut self, now: Moment) {
         self.phase = JoinPhase::Stable;
         if self.claimed.ours {
-            self.introduce = Some((STARTING_REPEATS, now + LEGACY_TIMEOUT));
+            self.starting_repeats = Some((STARTING_REPEATS, now + LEGACY_TIMEOUT));
         } else {
             self.assigned.ours = true;
         }
@@ -210,16 +222,16 @@ impl LegacyState {
 
     /// Whether to send `starting` again now. That makes the peer reconsider a failback, but does not force one.
     fn should_repeat_starting(&mut self, clock: &CoreClock) -> bool {
-        let Some((left, at)) = self.introduce else { return false };
+        let Some((left, at)) = self.starting_repeats else { return false };
         let known = self.leaving || self.stable && !self.claimed.ours;
         if known || self.handover != LegacyHandover::None || left == 0 {
-            self.introduce = None;
+            self.starting_repeats = None;
             return false;
         }
         if !clock.due(at) {
             return false;
         }
-        self.introduce = Some((left - 1, clock.now + LEGACY_TIMEOUT));
+        self.starting_repeats = Some((left - 1, clock.now + LEGACY_TIMEOUT));
         self.stable = false;
         true
     }

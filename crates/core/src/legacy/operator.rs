@@ -44,7 +44,7 @@ impl LegacyState {
         clock: &CoreClock,
         which: GroupSelection,
     ) -> Result<Vec<LegacyAction>, HandoverRefusal> {
-        self.guard(clock)?;
+        self.check_handover(clock)?;
         self.requested = Some(clock.now);
         Ok(vec![LegacyAction::Send(MessageBody::Takeover { hold: halves(which).to_own_view() })])
     }
@@ -57,25 +57,26 @@ pub(crate) fn includes_failed_stop(cluster: &Cluster, which: GroupSelection) -> 
 
 /// Whether the group is assigned to this node, or a pending request or handover may still bring it here.
 pub(crate) fn may_come(cluster: &Cluster, index: usize) -> bool {
-    cluster.legacy.as_ref().is_some_and(|old| {
-        old.requested.is_some()
-            || old.handover != LegacyHandover::None
-            || old.assigned.has(is_ours(cluster.context(), index))
+    cluster.legacy.as_ref().is_some_and(|legacy| {
+        legacy.requested.is_some()
+            || legacy.handover != LegacyHandover::None
+            || legacy.assigned.has(is_ours(cluster.context(), index))
     })
 }
 
 /// Whether the peer reports that it holds the group and is stable.
 pub(crate) fn peer_holds(cluster: &Cluster, index: usize) -> bool {
-    let said = cluster
+    let reported = cluster
         .legacy
         .as_ref()
-        .is_some_and(|old| old.claimed.has(is_ours(cluster.context(), index)) && old.is_settled());
-    said && cluster.legacy_peer().is_some()
+        .is_some_and(|legacy| legacy.claimed.has(is_ours(cluster.context(), index)) && legacy.is_settled());
+    reported && cluster.legacy_peer().is_some()
 }
 
 /// Whether the group is assigned to this node with no handover in progress.
 pub(crate) fn stays(cluster: &Cluster, index: usize) -> bool {
-    let still =
-        |old: &LegacyState| old.handover == LegacyHandover::None && old.assigned.has(is_ours(cluster.context(), index));
+    let still = |legacy: &LegacyState| {
+        legacy.handover == LegacyHandover::None && legacy.assigned.has(is_ours(cluster.context(), index))
+    };
     cluster.legacy_peer().is_some() && cluster.legacy.as_ref().is_some_and(still)
 }

@@ -11,7 +11,7 @@ use systole_types::names::{GroupId, NodeName};
 impl LegacyState {
     /// Whether the protocol has assigned the group to this node.
     pub(crate) fn grants(&self, id: GroupId) -> bool {
-        self.single.get(&id) == Some(&LegacyGroupState::Granted)
+        self.groups.get(&id) == Some(&LegacyGroupState::Granted)
     }
 
     /// Requests our home groups, and answers each of the peer's requests once that group is released.
@@ -30,26 +30,26 @@ impl LegacyState {
             let here = cluster.groups[index].claim_state();
             let key = cluster.groups[index].settings.key.clone();
             let free = matches!(here, ClaimState::Idle | ClaimState::Want);
-            match self.single.get(&id).copied() {
+            match self.groups.get(&id).copied() {
                 Some(LegacyGroupState::Granted) if stayed && here.runs() && !is_ours(cluster.context(), index) => {
-                    self.single.insert(id, LegacyGroupState::Wanted { we_own: true });
+                    self.groups.insert(id, LegacyGroupState::Wanted { we_own: true });
                 }
                 None if here.runs() => {
-                    self.single.insert(id, LegacyGroupState::Granted);
+                    self.groups.insert(id, LegacyGroupState::Granted);
                 }
                 None if is_ours(cluster.context(), index)
                     && peer == NodeState::Active
                     && cluster.incarnation.state == NodeState::Active =>
                 {
-                    self.single.insert(id, LegacyGroupState::Asked { at: now });
+                    self.groups.insert(id, LegacyGroupState::Asked { at: now });
                     actions.push(LegacyAction::Send(MessageBody::IpRequest { key }));
                 }
                 Some(LegacyGroupState::Asked { at }) if cluster.clock.due(at + LEGACY_TIMEOUT) => {
-                    self.single.insert(id, LegacyGroupState::Asked { at: now });
+                    self.groups.insert(id, LegacyGroupState::Asked { at: now });
                     actions.push(LegacyAction::Send(MessageBody::IpRequest { key }));
                 }
                 Some(LegacyGroupState::Wanted { we_own }) if free => {
-                    self.single.remove(&id);
+                    self.groups.remove(&id);
                     if let Some(peer) = cluster.legacy_peer().cloned() {
                         actions.push(LegacyAction::SendTo(peer, MessageBody::IpRequestReply { key, we_own, ok: true }));
                     }
@@ -67,14 +67,14 @@ impl LegacyState {
                 let Some(index) = known(&key) else { return };
                 if groups[index].settings.home() == Some(from) {
                     let we_own = groups[index].claim_state().is_held();
-                    self.single.insert(groups[index].settings.id, LegacyGroupState::Wanted { we_own });
+                    self.groups.insert(groups[index].settings.id, LegacyGroupState::Wanted { we_own });
                 }
             }
             MessageBody::IpRequestReply { key, ok: true, .. } => {
                 let Some(index) = known(&key) else { return };
                 let id = groups[index].settings.id;
-                if matches!(self.single.get(&id), Some(LegacyGroupState::Asked { .. })) {
-                    self.single.insert(id, LegacyGroupState::Granted);
+                if matches!(self.groups.get(&id), Some(LegacyGroupState::Asked { .. })) {
+                    self.groups.insert(id, LegacyGroupState::Granted);
                 }
             }
             _ => {}

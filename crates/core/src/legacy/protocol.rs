@@ -41,7 +41,7 @@ impl LegacyState {
     }
 
     fn announce_legacy_shutdown(&mut self, settings: &ClusterSettings, actions: &mut Vec<LegacyAction>) {
-        if !std::mem::replace(&mut self.farewell_said, true) && settings.failback != Failback::Legacy {
+        if !std::mem::replace(&mut self.shutdown_announced, true) && settings.failback != Failback::Legacy {
             self.handover = LegacyHandover::None;
             actions.push(LegacyAction::Send(self.report(ResourceHalves::NONE, Some("shutdown"))));
         }
@@ -130,17 +130,17 @@ impl LegacyState {
         }
         // Evaluate this before the early return, so that its timer also runs while no handover may start.
         let fit = self.lent && self.own_half_is_fit(cluster);
-        if self.guard(&cluster.clock).is_err() || self.pause_until.is_some_and(|at| !cluster.clock.due(at)) {
+        if self.check_handover(&cluster.clock).is_err() || self.pause_until.is_some_and(|at| !cluster.clock.due(at)) {
             return;
         }
         let unable =
             halves_where(cluster.context(), |i| matches!(cluster.fitness(i), Fitness::NoCarrier | Fitness::Failed));
-        let right = self.assigned.minus(blocked_halves(cluster.context()));
-        let giving = unable.and(right).minus(self.claimed);
+        let assigned = self.assigned.minus(blocked_halves(cluster.context()));
+        let giving = unable.and(assigned).minus(self.claimed);
         if !giving.is_empty() {
             self.lent |= giving.ours;
             self.offer_unblocked(cluster.context(), giving, actions);
-        } else if cluster.settings.failback == Failback::On && self.due && right.theirs {
+        } else if cluster.settings.failback == Failback::On && self.failback_due && assigned.theirs {
             self.offer_unblocked(cluster.context(), ResourceHalves::THEIRS, actions);
         } else if cluster.settings.failback == Failback::On && fit {
             self.pause_until = Some(now + LEGACY_TIMEOUT);
@@ -203,8 +203,10 @@ pub(super) fn legacy_recovery_deadline(cx: RuleContext<'_>) -> Moment {
 /// Whether the legacy protocol allows this node to hold the group.
 fn may_hold(cluster: &Cluster, index: usize) -> bool {
     match (&cluster.legacy, cluster.groups.get(index)) {
-        (Some(old), Some(group)) if cluster.settings.failback == Failback::Legacy => old.grants(group.settings.id),
-        (Some(old), Some(_)) => old.assigned.has(is_ours(cluster.context(), index)),
+        (Some(legacy), Some(group)) if cluster.settings.failback == Failback::Legacy => {
+            legacy.grants(group.settings.id)
+        }
+        (Some(legacy), Some(_)) => legacy.assigned.has(is_ours(cluster.context(), index)),
         _ => false,
     }
 }
@@ -216,7 +218,7 @@ pub(crate) fn legacy_peer_holds(cluster: &Cluster, index: usize) -> bool {
     if cluster.settings.failback == Failback::Legacy {
         return !is_ours(cluster.context(), index) && group.is_free();
     }
-    cluster.legacy.as_ref().is_some_and(|old| old.claimed.has(is_ours(cluster.context(), index)))
+    cluster.legacy.as_ref().is_some_and(|legacy| legacy.claimed.has(is_ours(cluster.context(), index)))
 }
 
 /// Decides whether to keep or release a group that this node holds, with a legacy peer.
@@ -253,12 +255,12 @@ pub(crate) fn check_legacy_consent(cluster: &Cluster, index: usize) -> Option<Re
         return Some(Err(StartBlocker::NotAgreed { with: peer }));
     }
     let received = cluster.legacy.as_ref().is_some_and(|o| o.received.has(is_ours(cluster.context(), index)));
-    let ground = if received {
+    let evidence = if received {
         StartEvidence::Released { by: peer, because: ReleaseReason::Planned }
     } else {
         StartEvidence::Free
     };
-    Some(Ok(ground))
+    Some(Ok(evidence))
 }
 
 pub(crate) fn is_ours(cx: RuleContext<'_>, index: usize) -> bool {

@@ -42,8 +42,8 @@ impl LegacyState {
                 self.offer_unblocked(cluster.context(), halves, actions);
             }
             (_, MessageBody::PingCount { count }) => self.compare_pings(cluster.context(), from, count, actions),
-            (_, MessageBody::YouAreDead) => self.poor_since = self.poor_since.or(Some(cluster.clock.now)),
-            (_, MessageBody::AbortGiveup) => self.poor_since = None,
+            (_, MessageBody::YouAreDead) => self.fewer_pings_since = self.fewer_pings_since.or(Some(cluster.clock.now)),
+            (_, MessageBody::AbortGiveup) => self.fewer_pings_since = None,
             _ => {}
         }
     }

@@ -53,9 +53,9 @@ impl LegacyHandover {
 /// Why a handover cannot begin now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HandoverRefusal {
-    PeerInFlux,
-    WeInFlux,
-    UnderWay,
+    PeerUnstable,
+    StillJoining,
+    InProgress,
     PeerLeaving,
     PeerUnknown,
     LegacyFailback,
@@ -65,9 +65,9 @@ pub(crate) enum HandoverRefusal {
 impl fmt::Display for HandoverRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            HandoverRefusal::PeerInFlux => "the peer's resources are still in transition; try again shortly",
-            HandoverRefusal::WeInFlux => "this node is still joining the cluster; try again shortly",
-            HandoverRefusal::UnderWay => "another switchover is in progress; try again when it has finished",
+            HandoverRefusal::PeerUnstable => "the peer's resources are still in transition; try again shortly",
+            HandoverRefusal::StillJoining => "this node is still joining the cluster; try again shortly",
+            HandoverRefusal::InProgress => "another switchover is in progress; try again when it has finished",
             HandoverRefusal::PeerLeaving => "the peer is shutting down",
             HandoverRefusal::PeerUnknown => "no heartbeat has been received from the peer yet",
             HandoverRefusal::LegacyFailback => {
@@ -86,17 +86,17 @@ impl LegacyState {
     ///
     /// # Errors
     /// Fails if a handover is in progress or either node is not stable.
-    pub(crate) fn guard(&self, clock: &CoreClock) -> Result<(), HandoverRefusal> {
-        if self.handover == LegacyHandover::None { self.both_settled(clock) } else { Err(HandoverRefusal::UnderWay) }
+    pub(crate) fn check_handover(&self, clock: &CoreClock) -> Result<(), HandoverRefusal> {
+        if self.handover == LegacyHandover::None { self.both_settled(clock) } else { Err(HandoverRefusal::InProgress) }
     }
 
     fn both_settled(&self, clock: &CoreClock) -> Result<(), HandoverRefusal> {
         if self.leaving {
             Err(HandoverRefusal::PeerLeaving)
         } else if self.phase != super::JoinPhase::Stable {
-            Err(HandoverRefusal::WeInFlux)
+            Err(HandoverRefusal::StillJoining)
         } else if !self.stable || self.is_healing(clock) {
-            Err(HandoverRefusal::PeerInFlux)
+            Err(HandoverRefusal::PeerUnstable)
         } else {
             Ok(())
         }
@@ -105,9 +105,9 @@ impl LegacyState {
     /// Starts a handover to the peer, and returns the `me` message to send.
     ///
     /// # Errors
-    /// As [`LegacyState::guard`].
+    /// As [`LegacyState::check_handover`].
     pub(crate) fn offer(&mut self, halves: ResourceHalves, clock: &CoreClock) -> Result<MessageBody, HandoverRefusal> {
-        self.guard(clock)?;
+        self.check_handover(clock)?;
         self.handover = LegacyHandover::Asked { halves, at: clock.now };
         // Back off exponentially while offers go unanswered, from ten seconds to ten minutes.
         self.pause_until = Some(clock.now + backoff_delay(LEGACY_TIMEOUT, self.unanswered.saturating_add(1)));
@@ -141,7 +141,7 @@ impl LegacyState {
         self.assigned = self.assigned.minus(halves);
         self.received = self.received.minus(halves);
         if halves.theirs {
-            self.due = false;
+            self.failback_due = false;
         }
         Some(halves)
     }
@@ -169,7 +169,7 @@ impl LegacyState {
                 self.assigned = self.assigned.or(halves);
                 self.received = self.received.or(halves);
                 if halves.theirs {
-                    self.due = false;
+                    self.failback_due = false;
                 }
                 if halves.ours {
                     self.lent = false;

@@ -61,7 +61,7 @@ impl LocalNetwork {
     /// Returns whether any neighbour answers, or `None` while that is unknown. Without known neighbours, the port is
     /// assumed to work.
     fn reaches_neighbour(&self, clock: &CoreClock, since: Moment) -> Option<bool> {
-        let outside = &self.outside;
+        let outside = &self.neighbours;
         if outside.interfaces.is_empty() || outside.hosts.keys().count() < outside.interfaces.len() {
             return None;
         }

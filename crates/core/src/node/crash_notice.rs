@@ -26,10 +26,10 @@ impl Cluster {
         {
             return Vec::new();
         }
-        let goodbyes = if self.legacy_peer().is_some() { 1 } else { SHUTDOWN_NOTICES };
+        let notices = if self.legacy_peer().is_some() { 1 } else { SHUTDOWN_NOTICES };
         let first = self.sender.last_sequence.0.saturating_add(AHEAD);
         let numbers = (0..).map(|step| Sequence(first.saturating_add(step)));
-        let bodies = (0..goodbyes).flat_map(|_| [last_status(self), MessageBody::ShutDone]);
+        let bodies = (0..notices).flat_map(|_| [last_status(self), MessageBody::ShutDone]);
         numbers.zip(bodies).map(|(number, body)| self.message(None, Some(number), body)).collect()
     }
 

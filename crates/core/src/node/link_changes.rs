@@ -14,12 +14,12 @@ const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 impl Cluster {
     pub(crate) fn link_changed(&mut self, link: LinkName, open: bool, why: String) {
-        let Some(medium) = self.network.links.get_mut(&link) else { return };
-        let changed = medium.open != open || medium.detail != why;
+        let Some(local_link) = self.network.links.get_mut(&link) else { return };
+        let changed = local_link.open != open || local_link.detail != why;
         // No heartbeats can be expected on a serial link whose other end has no power.
-        let returns = open && !medium.open && medium.power != Some(PowerSignal::Lost);
-        medium.open = open;
-        medium.detail.clone_from(&why);
+        let returns = open && !local_link.open && local_link.power != Some(PowerSignal::Lost);
+        local_link.open = open;
+        local_link.detail.clone_from(&why);
         if returns {
             self.network.reconnect(self.clock.now, self.deadtime());
         }
@@ -68,9 +68,9 @@ impl Cluster {
 
     /// Records the peer's power state as signalled by a serial cable.
     pub(crate) fn power_changed(&mut self, link: &LinkName, power: PowerSignal) {
-        let Some(medium) = self.network.links.get_mut(link) else { return };
-        medium.proven |= power == PowerSignal::Lost;
-        match medium.power.replace(power) {
+        let Some(local_link) = self.network.links.get_mut(link) else { return };
+        local_link.proven |= power == PowerSignal::Lost;
+        match local_link.power.replace(power) {
             before if before == Some(power) => {}
             _ if power == PowerSignal::Lost => self.suspect_power_failure(link),
             // The cable was plugged in again, or the peer was powered on.
@@ -92,9 +92,9 @@ impl Cluster {
         // Ignore a flapping cable. One earlier loss is tolerated, because that is normal while both nodes boot.
         let held = now.since(self.network.reconnected);
         let holds = STABLE_AFTER.max(pause);
-        let losses = self.network.links.get_mut(link).map_or(0, |medium| {
-            let before = if held < holds { medium.losses } else { 0 };
-            medium.losses = before.saturating_add(1);
+        let losses = self.network.links.get_mut(link).map_or(0, |local_link| {
+            let before = if held < holds { local_link.losses } else { 0 };
+            local_link.losses = before.saturating_add(1);
             before
         });
         let enough = match losses {
@@ -106,7 +106,7 @@ impl Cluster {
             return;
         }
         for peer in self.peers.values_mut() {
-            let heard_there = peer.links.states.get(link).is_some_and(|sight| sight.up);
+            let heard_there = peer.links.states.get(link).is_some_and(|link_state| link_state.up);
             if heard_there && peer.links.carrier_loss.as_ref().is_none_or(|cut| now.since(cut.at) >= pause) {
                 peer.links.carrier_loss =
                     Some(LinkCarrierLoss { at: now, link: link.clone(), host_check: HostCheckState::Wanted });

@@ -10,7 +10,7 @@ use systole_types::names::{LinkName, NodeName};
 use systole_types::time::Moment;
 
 /// Maximum number of unknown senders to report, so that a flood of names cannot fill the log or the memory.
-const STRANGERS_MAX: usize = 16;
+const UNKNOWN_SENDERS_MAX: usize = 16;
 
 /// Maximum number of neighbours per heartbeat, which must fit on a serial link.
 const SEEN_MAX: usize = 8;
@@ -33,14 +33,16 @@ pub(crate) struct LocalNetwork {
     pub(crate) awaited_since: Moment,
     /// The neighbours that are being probed, with their results.
     #[serde(default)]
-    pub(crate) outside: NeighbourProbes,
+    #[serde(rename = "outside")]
+    pub(crate) neighbours: NeighbourProbes,
     #[serde(default)]
     pub(super) connectivity: Connectivity,
     /// Interfaces on which the network answers ARP from a cache, so that a reply does not prove that a host is up.
     #[serde(default)]
     pub(crate) arp_cached: BTreeSet<String>,
     /// Senders that are not in the configuration, or that use our name. Each is reported once.
-    strangers: BTreeSet<NodeName>,
+    #[serde(rename = "strangers")]
+    unknown_senders: BTreeSet<NodeName>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -107,10 +109,10 @@ impl LocalNetwork {
             reconnected: now,
             isolated_until: None,
             awaited_since: now,
-            outside: NeighbourProbes::default(),
+            neighbours: NeighbourProbes::default(),
             connectivity: Connectivity::Unchecked,
             arp_cached: BTreeSet::new(),
-            strangers: BTreeSet::new(),
+            unknown_senders: BTreeSet::new(),
         }
     }
 
@@ -121,7 +123,7 @@ impl LocalNetwork {
 
     /// Returns whether the link is open and has carrier.
     pub(crate) fn works(&self, link: &LinkName) -> bool {
-        self.links.get(link).is_some_and(|medium| medium.open) && !self.lacks_carrier(&link.0)
+        self.links.get(link).is_some_and(|local_link| local_link.open) && !self.lacks_carrier(&link.0)
     }
 
     /// Updates the time since which at least one link has worked.
@@ -141,6 +143,6 @@ impl LocalNetwork {
 
     /// Records an unknown sender, and returns whether to report it.
     pub(crate) fn is_new(&mut self, stranger: &NodeName) -> bool {
-        self.strangers.len() < STRANGERS_MAX && self.strangers.insert(stranger.clone())
+        self.unknown_senders.len() < UNKNOWN_SENDERS_MAX && self.unknown_senders.insert(stranger.clone())
     }
 }

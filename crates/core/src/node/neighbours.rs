@@ -17,17 +17,17 @@ use systole_types::status::LinkPartition;
 impl Cluster {
     /// Starts or stops the neighbour probes on each network where either node misses the other's heartbeats.
     pub(crate) fn update_neighbour_probes(&mut self) {
-        let looks = if self.network.is_checking_connectivity() {
+        let interfaces = if self.network.is_checking_connectivity() {
             service_links(self.context()).map(|link| link.0.as_ref().to_owned()).collect()
         } else {
             self.network.doubtful_networks(self.context())
         };
-        if looks != self.network.outside.interfaces {
-            self.network.outside.hosts.retain(|interface| looks.contains(interface));
-            self.network.outside.interfaces.clone_from(&looks);
+        if interfaces != self.network.neighbours.interfaces {
+            self.network.neighbours.hosts.retain(|interface| interfaces.contains(interface));
+            self.network.neighbours.interfaces.clone_from(&interfaces);
             // Let the peer know immediately that it should start or stop probing too.
             self.sender.send_now();
-            self.outbox.push(Output::Question(NetworkRequest::LookOutside { interfaces: looks }));
+            self.outbox.push(Output::Question(NetworkRequest::LookOutside { interfaces }));
         }
     }
 }
@@ -50,7 +50,7 @@ impl LocalNetwork {
         let late = cx.settings.timing.suspicion_timeout();
         let silent = |silence: &crate::peer::SilenceTimer| cx.clock.due(silence.reaches(late));
         self.works(link)
-            && peer.links.states.get(link).is_some_and(|sight| silent(&sight.silence))
+            && peer.links.states.get(link).is_some_and(|link_state| silent(&link_state.silence))
             && !silent(&peer.heard.silence)
     }
 
@@ -60,11 +60,11 @@ impl LocalNetwork {
         hosts: Vec<ExternalHost>,
         sender: &mut HeartbeatSender,
     ) {
-        if !self.outside.interfaces.contains(&interface) {
+        if !self.neighbours.interfaces.contains(&interface) {
             return;
         }
         let answers = |hosts: &[ExternalHost]| hosts.iter().map(|host| (host.id, host.answers)).collect::<Vec<_>>();
-        let before = self.outside.hosts.insert(interface, hosts.clone()).unwrap_or_default();
+        let before = self.neighbours.hosts.insert(interface, hosts.clone()).unwrap_or_default();
         // Send changed results immediately: the peer's placement depends on them.
         if answers(&before) != answers(&hosts) {
             sender.send_now();
@@ -73,12 +73,12 @@ impl LocalNetwork {
 
     /// Returns the results of the neighbour probes for our heartbeat.
     pub(super) fn neighbour_report(&self, cx: RuleContext<'_>) -> Option<NeighbourReport> {
-        if self.outside.interfaces.is_empty() || self.is_checking_connectivity() {
+        if self.neighbours.interfaces.is_empty() || self.is_checking_connectivity() {
             return None;
         }
         let peer = cx.partner()?;
         let misses = cx.settings.links.iter().any(|link| self.misses_on(cx, peer, link));
-        let seen = self.outside.seen().map(|host| NeighbourResult { id: host.id, answers: host.answers });
+        let seen = self.neighbours.seen().map(|host| NeighbourResult { id: host.id, answers: host.answers });
         Some(NeighbourReport { misses, seen: seen.collect() })
     }
 
@@ -87,25 +87,22 @@ impl LocalNetwork {
         if self.is_checking_connectivity() {
             return None;
         }
-        let missed = |link: &&LinkName| self.outside.interfaces.iter().any(|interface| **interface == *link.0);
+        let missed = |link: &&LinkName| self.neighbours.interfaces.iter().any(|interface| **interface == *link.0);
         let link = cx.settings.links.iter().find(missed)?.clone();
         let group = cx.groups.iter().find(|group| group.settings.interfaces.iter().any(|i| **i == *link.0))?;
-        let answered = self
-            .compare_neighbours(peer, group)
-            .map(|reach_comparison| (reach_comparison.ours > 0, reach_comparison.theirs > 0));
+        let answered =
+            self.compare_neighbours(peer, group).map(|comparison| (comparison.ours > 0, comparison.theirs > 0));
         Some(LinkPartition { link, answered })
     }
 
     /// Returns whether this node reaches neighbours on the group's network and the peer does not.
     pub(super) fn is_peer_cut_off(&self, peer: &Peer, group: &ManagedGroup) -> bool {
-        self.compare_neighbours(peer, group)
-            .is_some_and(|reach_comparison| reach_comparison.ours > reach_comparison.theirs)
+        self.compare_neighbours(peer, group).is_some_and(|comparison| comparison.ours > comparison.theirs)
     }
 
     /// Returns whether the peer reaches neighbours on the group's network and this node does not.
     pub(super) fn is_local_node_cut_off(&self, peer: &Peer, group: &ManagedGroup) -> bool {
-        self.compare_neighbours(peer, group)
-            .is_some_and(|reach_comparison| reach_comparison.theirs > reach_comparison.ours)
+        self.compare_neighbours(peer, group).is_some_and(|comparison| comparison.theirs > comparison.ours)
     }
 
     /// Compares both nodes' probe results on the group's networks. Returns `None` if they have no host in common.
@@ -118,7 +115,7 @@ impl LocalNetwork {
         let theirs = &peer.incarnation.beat.as_ref()?.neighbours.as_ref()?.seen;
         let on_its_networks =
             |(interface, _): &(&String, &Vec<ExternalHost>)| group.settings.interfaces.contains(interface);
-        let ours = self.outside.hosts.iter().filter(on_its_networks).flat_map(|(_, hosts)| hosts);
+        let ours = self.neighbours.hosts.iter().filter(on_its_networks).flat_map(|(_, hosts)| hosts);
         let known = ours.filter_map(|host| Some((host, theirs.iter().find(|seen| seen.id == host.id)?.answers)));
         let mut routers = None;
         let mut neighbours = None;
@@ -127,11 +124,11 @@ impl LocalNetwork {
             let (before_here, before_there) = found.unwrap_or_default();
             *found = Some((before_here || host.answers, before_there || there));
         }
-        let reach_comparison =
+        let comparison =
             |of| move |(ours, theirs): (bool, bool)| ReachComparison { ours: ours.into(), theirs: theirs.into(), of };
-        let routers = routers.map(reach_comparison(OutsideHostKind::Router));
-        let answered = routers.filter(|reach_comparison| reach_comparison.ours + reach_comparison.theirs > 0);
-        answered.or(neighbours.map(reach_comparison(OutsideHostKind::Neighbours))).or(routers)
+        let routers = routers.map(comparison(OutsideHostKind::Router));
+        let answered = routers.filter(|comparison| comparison.ours + comparison.theirs > 0);
+        answered.or(neighbours.map(comparison(OutsideHostKind::Neighbours))).or(routers)
     }
 }
 

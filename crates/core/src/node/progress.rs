@@ -33,24 +33,25 @@ impl Cluster {
             match progress(self, &self.requests.pending[index]) {
                 MoveProgress::Waiting => index += 1,
                 MoveProgress::Reached => {
-                    let ask = self.requests.pending.swap_remove(index);
+                    let request = self.requests.pending.swap_remove(index);
                     // A group that was already starting has not consumed its order. Clear it, or it would pull the
                     // group back after a later move.
-                    if ask.wanted == MoveDirection::Here {
-                        for (group, _) in &ask.groups {
+                    if request.direction == MoveDirection::Here {
+                        for (group, _) in &request.groups {
                             let order = &mut self.groups[*group].order;
                             *order = order.take().filter(|order| *order != MoveOrder::Here);
                         }
                     }
-                    let said = success_message(self, &ask);
-                    self.outbox.push(Output::Answer { id: ask.id, answer: ClusterResponse::Done { said } });
+                    let message = success_message(self, &request);
+                    self.outbox
+                        .push(Output::Answer { id: request.id, answer: ClusterResponse::Done { said: message } });
                 }
                 MoveProgress::Failed(why) => {
-                    let ask = self.requests.pending.swap_remove(index);
-                    for (group, _) in &ask.groups {
+                    let request = self.requests.pending.swap_remove(index);
+                    for (group, _) in &request.groups {
                         self.groups[*group].order = None;
                     }
-                    self.outbox.push(Output::Answer { id: ask.id, answer: ClusterResponse::Refused { why } });
+                    self.outbox.push(Output::Answer { id: request.id, answer: ClusterResponse::Refused { why } });
                     refused = true;
                 }
             }
@@ -59,10 +60,10 @@ impl Cluster {
     }
 }
 
-fn progress(cluster: &Cluster, ask: &PendingMove) -> MoveProgress {
+fn progress(cluster: &Cluster, request: &PendingMove) -> MoveProgress {
     let mut reached = true;
-    for (index, epoch) in &ask.groups {
-        let step = match ask.wanted {
+    for (index, epoch) in &request.groups {
+        let step = match request.direction {
             MoveDirection::Away => away(cluster, *index, *epoch),
             MoveDirection::Here => here(cluster, *index),
         };
@@ -74,7 +75,7 @@ fn progress(cluster: &Cluster, ask: &PendingMove) -> MoveProgress {
     }
     if reached {
         MoveProgress::Reached
-    } else if cluster.clock.due(ask.deadline.max(ask.worked_on + MOVE_TIMEOUT)) {
+    } else if cluster.clock.due(request.deadline.max(request.worked_on + MOVE_TIMEOUT)) {
         MoveProgress::Failed(format!("timed out waiting for the move to finish; see `{ShowStatus}`"))
     } else {
         MoveProgress::Waiting
@@ -124,8 +125,8 @@ fn here(cluster: &Cluster, index: usize) -> MoveProgress {
     let group = &cluster.groups[index];
     let stuck = cluster.peers.values().find(|peer| peer.is_alive() && peer.is_blocked(group.settings.id));
     if let (ClaimState::Want, Some(peer)) = (group.claim_state(), stuck) {
-        let doubt = StartBlocker::Blocked { on: peer.name.clone(), alive: true };
-        return MoveProgress::Failed(format!("{}: {doubt}", group.settings.label()));
+        let blocker = StartBlocker::Blocked { on: peer.name.clone(), alive: true };
+        return MoveProgress::Failed(format!("{}: {blocker}", group.settings.label()));
     }
     match (&group.failures.failed, group.claim_state()) {
         (_, ClaimState::Running) => MoveProgress::Reached,
@@ -140,11 +141,11 @@ fn here(cluster: &Cluster, index: usize) -> MoveProgress {
         (_, ClaimState::Want) if cluster.is_blocked_by_arp_reply(index) => {
             MoveProgress::Failed(address_in_use(cluster, index))
         }
-        (_, ClaimState::Want) if let Some(doubt) = cluster.quorum.vote_refused(cluster.context()) => {
-            MoveProgress::Failed(doubt.to_string())
+        (_, ClaimState::Want) if let Some(blocker) = cluster.quorum.vote_refused(cluster.context()) => {
+            MoveProgress::Failed(blocker.to_string())
         }
-        (_, ClaimState::Want) if let Some(doubt) = lasting_blocker(cluster, index) => {
-            MoveProgress::Failed(doubt.to_string())
+        (_, ClaimState::Want) if let Some(blocker) = lasting_blocker(cluster, index) => {
+            MoveProgress::Failed(blocker.to_string())
         }
         _ if let Some(why) = cluster.groups[index].why_replica_is_stale(cluster.context()) => MoveProgress::Failed(why),
         _ if let Some(blocker) = cluster.groups[index].switchover_blocker(cluster.context()) => {
@@ -162,7 +163,7 @@ fn here(cluster: &Cluster, index: usize) -> MoveProgress {
 fn address_in_use(cluster: &Cluster, index: usize) -> String {
     let why = cluster.groups[index].explanation.refusal.as_deref().unwrap_or("another host has the service address");
     match cluster.arp_result(index) {
-        ArpProbeProgress::Said(ArpProbeResult::Answered { serves: Some(true), .. }) => why.to_owned(),
+        ArpProbeProgress::Finished(ArpProbeResult::Answered { serves: Some(true), .. }) => why.to_owned(),
         _ => format!(
             "{why}. If that host is powered off, a switch is answering from its ARP cache: add `#@ probe off` \
              to ha.cf, then run `{Reload}`"
@@ -176,19 +177,19 @@ fn lasting_blocker(cluster: &Cluster, index: usize) -> Option<StartBlocker> {
     // A peer that receives no heartbeats gets one deadtime to lose quorum and stop its groups by itself.
     let waited = asked_at(cluster, index).is_some_and(|at| cluster.clock.due(at + cluster.deadtime()));
     match safety::examine(cluster, index).err()? {
-        doubt @ (StartBlocker::NoWriteGrant { .. } | StartBlocker::Unfenced { .. }) => {
-            Some(doubt).filter(|doubt| !doubt.is_transient())
+        blocker @ (StartBlocker::NoWriteGrant { .. } | StartBlocker::Unfenced { .. }) => {
+            Some(blocker).filter(|blocker| !blocker.is_transient())
         }
-        doubt @ StartBlocker::NeedsLease { .. } => Some(doubt),
+        blocker @ StartBlocker::NeedsLease { .. } => Some(blocker),
         StartBlocker::Held { by } | StartBlocker::NotConfirmed { by } | StartBlocker::WantedBy { by } if waited => {
             let is_deaf = |peer: &Peer| peer.known_to_hear_us(cluster) == Some(false);
-            cluster.peers.get(&by).is_some_and(is_deaf).then_some(StartBlocker::Deaf { node: by })
+            cluster.peers.get(&by).is_some_and(is_deaf).then_some(StartBlocker::OneWayLink { node: by })
         }
         _ => None,
     }
 }
 
-fn success_message(cluster: &Cluster, ask: &PendingMove) -> String {
+fn success_message(cluster: &Cluster, request: &PendingMove) -> String {
     let name = |i: usize| {
         let group = &cluster.groups[i];
         let holds = |p: &&Peer| {
@@ -197,20 +198,20 @@ fn success_message(cluster: &Cluster, ask: &PendingMove) -> String {
         let owner = cluster.peers.values().find(holds).map_or(&cluster.settings.me, |p| &p.name);
         format!("{} runs on {owner}", group.settings.label())
     };
-    ask.groups.iter().map(|(i, _)| name(*i)).collect::<Vec<_>>().join("; ")
+    request.groups.iter().map(|(i, _)| name(*i)).collect::<Vec<_>>().join("; ")
 }
 
 /// Refuses all pending requests, so that no client is left waiting when the daemon exits.
 pub(crate) fn finish_all(cluster: &mut Cluster, why: &str) {
     let handlers =
         cluster.groups.iter_mut().filter_map(|group| group.replica.as_mut()).flat_map(LocalReplica::take_handlers);
-    for id in cluster.requests.pending.drain(..).map(|ask| ask.id).chain(handlers) {
+    for id in cluster.requests.pending.drain(..).map(|request| request.id).chain(handlers) {
         cluster.outbox.push(Output::Answer { id, answer: ClusterResponse::Refused { why: why.to_owned() } });
     }
 }
 
 /// Returns the arrival time of the oldest pending request for the group.
 pub(crate) fn asked_at(cluster: &Cluster, index: usize) -> Option<Moment> {
-    let about = |ask: &&PendingMove| ask.groups.iter().any(|(group, _)| *group == index);
-    cluster.requests.pending.iter().filter(about).map(|ask| ask.deadline - MOVE_TIMEOUT).min()
+    let about = |request: &&PendingMove| request.groups.iter().any(|(group, _)| *group == index);
+    cluster.requests.pending.iter().filter(about).map(|request| request.deadline - MOVE_TIMEOUT).min()
 }

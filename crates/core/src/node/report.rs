@@ -66,11 +66,11 @@ fn node(cluster: &Cluster, name: &NodeName) -> Option<NodeStatus> {
 fn peer(cluster: &Cluster, peer: &Peer) -> NodeStatus {
     let beat = if peer.is_alive() { peer.incarnation.beat.as_ref() } else { None };
     let link = |name| {
-        let sight = peer.links.states.get(name)?;
+        let link_state = peer.links.states.get(name)?;
         Some(LinkStatus {
             link: name.clone(),
-            up: sight.up,
-            last_beat_ms: sight.last.map(|at| ms(cluster.clock.now.since(at))),
+            up: link_state.up,
+            last_beat_ms: link_state.last.map(|at| ms(cluster.clock.now.since(at))),
         })
     };
     NodeStatus {
@@ -79,7 +79,7 @@ fn peer(cluster: &Cluster, peer: &Peer) -> NodeStatus {
         state: peer.state,
         systole: match peer.incarnation.protocol {
             PeerProtocol::Unknown => None,
-            dialect => Some(dialect == PeerProtocol::Claims),
+            protocol => Some(protocol == PeerProtocol::Systole),
         },
         hears_us: peer.known_to_hear_us(cluster),
         same_configuration: beat.map(|b| cluster.settings.matches_digest(b.configuration)),
@@ -101,7 +101,7 @@ fn silence(cluster: &Cluster, peer: &Peer) -> SilenceStatus {
     let early = peer.fast_timeout(cluster);
     SilenceStatus {
         verdict_ms: ms(early.map_or(peer.failure_timeout(timing.deadtime()), |early| early.after)),
-        verdict: early.map_or_else(|why| why, |early| early.verdict),
+        verdict: early.map_or_else(|why| why, |early| early.reason),
         worst_gap_ms: observed.worst_ms,
         watched_s: observed.for_s,
         lost: peer.gaps.lost,
@@ -118,8 +118,9 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
     let id = group.settings.id;
     // A node that is stopping or inspecting the group blocks other starts, but is not listed as active.
     let owns = |state: ClaimState| matches!(state, ClaimState::Starting | ClaimState::Running | ClaimState::Blocked);
-    let by_word = |p: &Peer| cluster.legacy_peer() == Some(&p.name) && legacy::legacy_peer_holds(cluster, index);
-    let theirs = cluster.peers.values().filter(|p| p.claim(id).is_some_and(|c| owns(c.state)) || by_word(p));
+    let is_legacy_owner =
+        |p: &Peer| cluster.legacy_peer() == Some(&p.name) && legacy::legacy_peer_holds(cluster, index);
+    let theirs = cluster.peers.values().filter(|p| p.claim(id).is_some_and(|c| owns(c.state)) || is_legacy_owner(p));
     let ours = owns(group.claim_state()).then(|| cluster.settings.me.clone());
     let owners: Vec<NodeName> = ours.into_iter().chain(theirs.map(|p| p.name.clone())).collect();
     let spared = |p: &Peer| owners.contains(&p.name) || p.is_leaving();
@@ -166,11 +167,11 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
 
 /// Returns where a group may be running although no reachable node claims it.
 fn elsewhere(cluster: &Cluster, index: usize) -> Option<UnknownLocation> {
-    if let ArpProbeProgress::Said(ArpProbeResult::Answered { address, by, serves }) = cluster.arp_result(index) {
+    if let ArpProbeProgress::Finished(ArpProbeResult::Answered { address, by, serves }) = cluster.arp_result(index) {
         return Some(UnknownLocation::Answers { address: address.clone(), by: by.clone(), serves: *serves });
     }
-    let told = |p: &Peer| p.is_alive() || p.presence == PeerPresence::Left;
-    let unheard = cluster.peers.values().filter(|p| !told(p)).map(|p| p.name.clone());
+    let is_accounted_for = |p: &Peer| p.is_alive() || p.presence == PeerPresence::Left;
+    let unheard = cluster.peers.values().filter(|p| !is_accounted_for(p)).map(|p| p.name.clone());
     let nodes: Vec<NodeName> = unheard.collect();
     (!nodes.is_empty()).then_some(UnknownLocation::Unheard { nodes })
 }

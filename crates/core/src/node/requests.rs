@@ -24,7 +24,8 @@ pub(crate) struct OperatorRequests {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PendingMove {
     pub(crate) id: RequestId,
-    pub(crate) wanted: MoveDirection,
+    #[serde(rename = "wanted")]
+    pub(crate) direction: MoveDirection,
     /// The index of each group, and its epoch when the request arrived.
     pub(crate) groups: Vec<(usize, u64)>,
     pub(crate) deadline: Moment,
@@ -46,9 +47,11 @@ pub(crate) struct PendingMaintenance {
     pub(crate) id: RequestId,
     /// The number of the maintenance record to be confirmed.
     pub(crate) number: u64,
-    pub(crate) asked: Moment,
+    #[serde(rename = "asked")]
+    pub(crate) requested_at: Moment,
     /// The peers that were alive at the request. Each must confirm, even if it goes silent.
-    pub(super) living: Vec<NodeName>,
+    #[serde(rename = "living")]
+    pub(super) live_peers: Vec<NodeName>,
     /// The state to restore if a peer does not confirm.
     pub(crate) before: MaintenanceState,
 }
@@ -58,10 +61,13 @@ pub(crate) struct PendingMaintenance {
 pub(crate) struct PendingRestart {
     pub(crate) id: RequestId,
     pub(crate) within: Duration,
-    pub(crate) asked: Moment,
+    #[serde(rename = "asked")]
+    pub(crate) requested_at: Moment,
     /// The peers that were alive at the request. Each must confirm, even if it goes silent.
-    pub(super) living: Vec<NodeName>,
+    #[serde(rename = "living")]
+    pub(super) live_peers: Vec<NodeName>,
     /// The first heartbeat that announced the restart, and its time. The address lifetime counts from sending it, the
     /// peers' wait from receiving it, so the addresses expire first.
-    pub(crate) said: Option<(Sequence, Moment)>,
+    #[serde(rename = "said")]
+    pub(crate) announced: Option<(Sequence, Moment)>,
 }

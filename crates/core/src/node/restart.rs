@@ -57,8 +57,9 @@ pub(crate) fn begin(cluster: &mut Cluster, id: RequestId, within_ms: Option<u64>
     if let Some(why) = before.or_else(|| restart_blocker(cluster.context())) {
         return Some(ClusterResponse::Refused { why });
     }
-    let living = cluster.peers.values().filter(|p| p.is_alive()).map(|p| p.name.clone()).collect();
-    cluster.requests.restart = Some(PendingRestart { id, within, asked: cluster.clock.now, living, said: None });
+    let live_peers = cluster.peers.values().filter(|p| p.is_alive()).map(|p| p.name.clone()).collect();
+    cluster.requests.restart =
+        Some(PendingRestart { id, within, requested_at: cluster.clock.now, live_peers, announced: None });
     cluster.sender.send_now();
     None
 }
@@ -66,10 +67,14 @@ pub(crate) fn begin(cluster: &mut Cluster, id: RequestId, within_ms: Option<u64>
 impl Cluster {
     /// Exits once all peers have confirmed the restart. Cancels it on a timeout, or if a group begins to move.
     pub(crate) fn reconcile_restart(&mut self) {
-        let Some(PendingRestart { id, within, asked, living, said }) = self.requests.restart.clone() else { return };
-        let asked_ones = || self.peers.values().filter(|p| p.is_alive() || living.contains(&p.name));
+        let Some(PendingRestart { id, within, requested_at: asked, live_peers, announced }) =
+            self.requests.restart.clone()
+        else {
+            return;
+        };
+        let asked_ones = || self.peers.values().filter(|p| p.is_alive() || live_peers.contains(&p.name));
         let alone = asked_ones().next().is_none();
-        let missing = asked_ones().find(|p| !p.awaits_our_restart(self.context(), within, said));
+        let missing = asked_ones().find(|p| !p.awaits_our_restart(self.context(), within, announced));
         let why = restart_blocker(self.context()).or_else(|| {
             let name = &missing?.name;
             if !self.clock.due(asked + CONFIRMED_WITHIN) {
@@ -89,32 +94,32 @@ impl Cluster {
             return self.outbox.push(Output::Answer { id, answer: ClusterResponse::Refused { why } });
         }
         if missing.is_none() && !self.clock.stalls.draining {
-            self.end_for_restart(id, within, if alone { None } else { said.map(|(_, at)| at) });
+            self.end_for_restart(id, within, if alone { None } else { announced.map(|(_, at)| at) });
         }
     }
 
-    /// Exits for a restart. `said` is the time of the announcement, or `None` if no peer is reachable.
-    fn end_for_restart(&mut self, id: RequestId, within: Duration, said: Option<Moment>) {
+    /// Exits for a restart. `announced` is the time of the announcement, or `None` if no peer is reachable.
+    fn end_for_restart(&mut self, id: RequestId, within: Duration, announced: Option<Moment>) {
         let deadtime = self.deadtime();
         // An unreachable peer may still be alive, and waits only for deadtime.
-        let (since, wait) = said.map_or((self.sender.last_sent_at, deadtime), |at| (at, within.max(deadtime)));
+        let (since, wait) = announced.map_or((self.sender.last_sent_at, deadtime), |at| (at, within.max(deadtime)));
         // With a quorum, a peer that missed the announcement may take over as soon as our lease expires.
         let lease = self.quorum.lease(&self.settings);
-        let since = if said.is_none() && lease.is_needed() { lease.start().unwrap_or_default() } else { since };
+        let since = if announced.is_none() && lease.is_needed() { lease.start().unwrap_or_default() } else { since };
         let lifetime_s =
-            lifetime_s(wait).max(if said.is_none() && !lease.is_needed() { NEXT_COMES_WITHIN_S } else { 0 });
+            lifetime_s(wait).max(if announced.is_none() && !lease.is_needed() { NEXT_COMES_WITHIN_S } else { 0 });
         let names: Vec<&str> = self.peers.values().filter(|p| p.is_alive()).map(|p| p.name.as_str()).collect();
         let who = match names.as_slice() {
             [] => "no other node is reachable".to_owned(),
             [one] => format!("{one} waits up to {} for it", seconds(within)),
             many => format!("{} wait up to {} for it", many.join(" and "), seconds(within)),
         };
-        let said = format!(
+        let announced = format!(
             "systoled is exiting and its services keep running; {who}, and the service addresses stay up for \
              {lifetime_s} s"
         );
         self.requests.restart = None;
-        self.outbox.push(Output::Answer { id, answer: ClusterResponse::Done { said } });
+        self.outbox.push(Output::Answer { id, answer: ClusterResponse::Done { said: announced } });
         progress::finish_all(self, "this node is being restarted");
         self.emit(Event::RestartBegun { within_ms: ms(within), lifetime_s });
         self.persist_peers();
@@ -135,26 +140,26 @@ impl Cluster {
             return;
         }
         let Some(beat) = peer.incarnation.beat.clone() else { return };
-        let said = if peer.incarnation.proof.given && !beat.leaving { beat.back_within_ms } else { None };
+        let announced = if peer.incarnation.proof.given && !beat.leaving { beat.back_within_ms } else { None };
         let before = peer.restart.take();
-        peer.restart = match said {
-            Some(said_ms) if before.is_some() || !busy => {
-                let within = Duration::from_millis(said_ms.into()).min(LONGEST);
-                Some(AnnouncedRestart { until: now + within, within, life: peer.incarnation.generation })
+        peer.restart = match announced {
+            Some(announced_ms) if before.is_some() || !busy => {
+                let within = Duration::from_millis(announced_ms.into()).min(LONGEST);
+                Some(AnnouncedRestart { until: now + within, within, generation: peer.incarnation.generation })
             }
             Some(_) => None,
-            None => before.filter(|away| {
+            None => before.filter(|restart| {
                 let unsettled = beat.claims.iter().any(|c| c.state == ClaimState::Stopping);
-                away.life != peer.incarnation.generation && unsettled && now < away.until
+                restart.generation != peer.incarnation.generation && unsettled && now < restart.until
             }),
         };
         let (is_news, taken_back) = match (before, peer.restart) {
             (None, Some(_)) => (true, false),
-            (Some(before), None) => (before.life == peer.incarnation.generation, true),
+            (Some(before), None) => (before.generation == peer.incarnation.generation, true),
             _ => (false, false),
         };
         if is_news {
-            let within_ms = if taken_back { None } else { peer.restart.map(|away| ms(away.within)) };
+            let within_ms = if taken_back { None } else { peer.restart.map(|restart| ms(restart.within)) };
             self.emit(Event::PeerRestarting { node: from.clone(), within_ms });
         }
     }
@@ -162,11 +167,11 @@ impl Cluster {
 
 impl Peer {
     /// Returns whether the peer has acknowledged the announcement, and waits for at least `within`.
-    fn awaits_our_restart(&self, cx: RuleContext<'_>, within: Duration, said: Option<(Sequence, Moment)>) -> bool {
+    fn awaits_our_restart(&self, cx: RuleContext<'_>, within: Duration, announced: Option<(Sequence, Moment)>) -> bool {
         let me = &cx.settings.me;
-        let life = cx.incarnation.identity.generation;
-        let heard =
-            self.is_alive() && said.is_some_and(|(number, _)| self.incarnation.has_acknowledged(me, life, number));
+        let generation = cx.incarnation.identity.generation;
+        let heard = self.is_alive()
+            && announced.is_some_and(|(number, _)| self.incarnation.has_acknowledged(me, generation, number));
         let waits = |w: &RestartWait| w.node == *me && u64::from(w.for_ms) >= ms(within);
         heard
             && self.incarnation.proof.given
@@ -179,7 +184,7 @@ impl OperatorRequests {
     pub(super) fn note_restart_announced(&mut self, clock: &CoreClock, number: Sequence) {
         let now = clock.now;
         if let Some(restart) = &mut self.restart {
-            restart.said.get_or_insert((number, now));
+            restart.announced.get_or_insert((number, now));
         }
     }
 
@@ -240,8 +245,8 @@ fn restart_blocker(cx: RuleContext<'_>) -> Option<String> {
 /// Returns the restarting peers that this node waits for, to confirm that in its heartbeat.
 pub(super) fn awaited_restarts(peers: &Peers) -> Vec<RestartWait> {
     let of = |peer: &Peer| {
-        let away = peer.restart.filter(|away| away.life == peer.incarnation.generation)?;
-        Some(RestartWait { node: peer.name.clone(), for_ms: ms32(away.within) })
+        let restart = peer.restart.filter(|restart| restart.generation == peer.incarnation.generation)?;
+        Some(RestartWait { node: peer.name.clone(), for_ms: ms32(restart.within) })
     };
     peers.values().filter_map(of).collect()
 }

@@ -27,7 +27,7 @@ impl Cluster {
         }
         if long {
             self.clock.stalls.woke = Some((self.clock.now, Sequence(self.sender.last_sequence.0 + 1)));
-            self.network.outside.forget();
+            self.network.neighbours.forget();
             for group in &mut self.groups {
                 group.arp.forget();
                 group.reach.restart_timer();

@@ -12,8 +12,8 @@ use systole_types::time::Moment;
 
 /// Maximum number of unscheduled heartbeats per 100 ms. It is more than any decision needs, and bounds the traffic that
 /// a flood of changes or forged frames can cause.
-const OUT_OF_TURN_MAX: u32 = 20;
-const OUT_OF_TURN_SPAN: Duration = Duration::from_millis(100);
+const UNSCHEDULED_MAX: u32 = 20;
+const RATE_LIMIT_WINDOW: Duration = Duration::from_millis(100);
 /// The number of non-heartbeat sequence numbers to remember: more than the liveness requests sent within one deadtime.
 const OTHERS_MAX: usize = 64;
 
@@ -35,13 +35,16 @@ pub(crate) struct HeartbeatSender {
     #[serde(rename = "last_said")]
     pub(crate) last_sent_at: Moment,
     /// The start of the rate-limit window, and the number of unscheduled heartbeats sent in it.
-    out_of_turn: (Moment, u32),
+    #[serde(rename = "out_of_turn")]
+    unscheduled: (Moment, u32),
     /// Two past heartbeats at least two keepalives apart. A healthy peer must have received the older one.
     #[serde(default)]
-    marks: [(Moment, Sequence); 2],
+    #[serde(rename = "marks")]
+    checkpoints: [(Moment, Sequence); 2],
     /// The sequence numbers of the most recent messages that were not heartbeats.
     #[serde(default)]
-    others: VecDeque<Sequence>,
+    #[serde(rename = "others")]
+    non_heartbeats: VecDeque<Sequence>,
 }
 
 impl HeartbeatSender {
@@ -54,9 +57,9 @@ impl HeartbeatSender {
             next_beat: now,
             send_pending: true,
             last_sent_at: now,
-            out_of_turn: (now, 0),
-            marks: Default::default(),
-            others: VecDeque::new(),
+            unscheduled: (now, 0),
+            checkpoints: Default::default(),
+            non_heartbeats: VecDeque::new(),
         }
     }
 
@@ -65,8 +68,8 @@ impl HeartbeatSender {
         self.before_first = before_first;
         self.last_sequence = before_first;
         self.send_pending = true;
-        self.marks = Default::default();
-        self.others.clear();
+        self.checkpoints = Default::default();
+        self.non_heartbeats.clear();
         self.history.clear();
     }
 
@@ -114,17 +117,17 @@ impl HeartbeatSender {
 
     /// Allocates the sequence number for a message that is not a heartbeat.
     pub(crate) fn next_number(&mut self) -> Sequence {
-        if self.others.len() >= OTHERS_MAX {
-            self.others.pop_front();
+        if self.non_heartbeats.len() >= OTHERS_MAX {
+            self.non_heartbeats.pop_front();
         }
         let number = self.advance();
-        self.others.push_back(number);
+        self.non_heartbeats.push_back(number);
         number
     }
 
     /// Returns whether `number` belongs to a recent message that was not a heartbeat.
     pub(crate) fn is_no_beat(&self, number: Sequence) -> bool {
-        self.others.contains(&number)
+        self.non_heartbeats.contains(&number)
     }
 
     /// Allocates the sequence number for a heartbeat, and records it as sent.
@@ -132,16 +135,16 @@ impl HeartbeatSender {
         self.send_pending = false;
         self.last_sent_at = now;
         self.newest_beat = self.advance();
-        let [_, last] = self.marks;
+        let [_, last] = self.checkpoints;
         if now.since(last.0) >= keepalive * 2 {
-            self.marks = [last, (now, self.newest_beat)];
+            self.checkpoints = [last, (now, self.newest_beat)];
         }
         self.newest_beat
     }
 
     /// Returns a heartbeat number old enough that every connected peer must have received it, or a later one.
     pub(crate) fn arrived(&self) -> Sequence {
-        self.marks[0].1
+        self.checkpoints[0].1
     }
 
     /// Buffers a sent message if a peer may request a retransmission. Otherwise clears the buffer.
@@ -167,13 +170,13 @@ impl HeartbeatSender {
 
     /// Returns whether the rate limit allows another unscheduled heartbeat, and counts it.
     fn within_rate_limit(&mut self, clock: &CoreClock) -> bool {
-        let (since, said) = self.out_of_turn;
-        let begins = clock.now.since(since) >= OUT_OF_TURN_SPAN;
+        let (since, sent) = self.unscheduled;
+        let begins = clock.now.since(since) >= RATE_LIMIT_WINDOW;
         if begins {
-            self.out_of_turn = (clock.now, 1);
-        } else if said < OUT_OF_TURN_MAX {
-            self.out_of_turn = (since, said + 1);
+            self.unscheduled = (clock.now, 1);
+        } else if sent < UNSCHEDULED_MAX {
+            self.unscheduled = (since, sent + 1);
         }
-        begins || said < OUT_OF_TURN_MAX || clock.due(since + OUT_OF_TURN_SPAN)
+        begins || sent < UNSCHEDULED_MAX || clock.due(since + RATE_LIMIT_WINDOW)
     }
 }

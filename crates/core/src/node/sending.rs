@@ -70,8 +70,8 @@ impl Cluster {
 
     pub(super) fn send_shutdown_notice(&mut self) {
         // Send a legacy peer only one notice: it requests lost messages itself, and would act on every duplicate.
-        let goodbyes = if self.legacy_peer().is_some() { 1 } else { SHUTDOWN_NOTICES };
-        for again in 0..goodbyes {
+        let notices = if self.legacy_peer().is_some() { 1 } else { SHUTDOWN_NOTICES };
+        for again in 0..notices {
             if again > 0 {
                 // Repeat the heartbeat too: a shutdown notice counts only after a heartbeat that releases all groups.
                 self.send_heartbeat();
@@ -91,7 +91,7 @@ impl Cluster {
 
     pub(crate) fn beat(&self) -> Beat {
         // Also acknowledge peers whose messages were rejected as too old, so that they learn to raise their generation.
-        let named = |p: &&Peer| p.is_alive() || p.refused.life.is_some() || p.refused.overtaken;
+        let named = |p: &&Peer| p.is_alive() || p.rejected.old_generation.is_some() || p.rejected.overtaken;
         let hears = |p: &Peer| {
             Some(PeerAck {
                 node: p.name.clone(),
@@ -123,7 +123,7 @@ impl Cluster {
             neighbours: reachability,
             maintenance,
             vote,
-            copies,
+            grants: copies,
             replicas: self.context().replicas().filter_map(LocalReplica::report).collect(),
             configuration: self.announced_digest(),
             stalled_ms: ms32(self.clock.stalls.longest_recent(self.clock.now)),
@@ -135,7 +135,7 @@ impl Cluster {
 
     pub(crate) fn send(&mut self, sequence: Sequence, body: MessageBody) {
         let message = self.message(None, Some(sequence), body);
-        self.sender.keep(&message, self.peers.values().any(|p| p.incarnation.protocol != PeerProtocol::Claims));
+        self.sender.keep(&message, self.peers.values().any(|p| p.incarnation.protocol != PeerProtocol::Systole));
         self.outbox.push(Output::Send(message));
     }
 
@@ -173,7 +173,7 @@ impl Cluster {
             for (first, last) in requests.lost {
                 self.emit(Event::PacketsLost { node: node.clone(), first, last });
             }
-            for sequence in requests.ask {
+            for sequence in requests.numbers {
                 self.send_unsequenced(&node, MessageBody::Rexmit { first: sequence, last: sequence });
             }
             for sequence in requests.gone {

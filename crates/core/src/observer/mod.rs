@@ -54,13 +54,13 @@ pub struct Observer {
     version: String,
     keys: Option<KeyUse>,
     /// One uptime tracker per group, in the order of the cluster's groups.
-    tracks: Vec<UptimeTracker>,
+    trackers: Vec<UptimeTracker>,
     /// Each peer's version and keys. Valid for one incarnation only, as the peer may be downgraded.
-    told: BTreeMap<NodeName, PeerInfo>,
+    peer_info: BTreeMap<NodeName, PeerInfo>,
     /// The generation of each peer that has acknowledged our heartbeats.
     listeners: Vec<Option<Generation>>,
     /// The number of upcoming heartbeats that must carry remarks. `turn` selects their groups.
-    owed: usize,
+    remarks_due: usize,
     turn: usize,
     next_round: Moment,
     quorum: quorum::SafeguardNotifier,
@@ -82,10 +82,10 @@ impl Observer {
         Observer {
             version: version.to_owned(),
             keys: None,
-            tracks: vec![UptimeTracker::default(); cluster.groups.len()],
-            told: BTreeMap::new(),
+            trackers: vec![UptimeTracker::default(); cluster.groups.len()],
+            peer_info: BTreeMap::new(),
             listeners: Vec::new(),
-            owed: 0,
+            remarks_due: 0,
             turn: 0,
             next_round: cluster.clock.now,
             quorum: quorum::SafeguardNotifier::default(),
@@ -99,7 +99,7 @@ impl Observer {
     /// Updates the observer. Call this after every input.
     pub fn observe(&mut self, cluster: &Cluster) {
         let mut kept = false;
-        for (index, track) in self.tracks.iter_mut().enumerate() {
+        for (index, track) in self.trackers.iter_mut().enumerate() {
             kept |= follow(track, cluster, index);
         }
         let proven_generation =
@@ -107,7 +107,7 @@ impl Observer {
         let listeners = || cluster.peers.values().map(proven_generation);
         if kept || !listeners().eq(self.listeners.iter().copied()) {
             self.listeners = listeners().collect();
-            self.owed = REPEATS * self.beats_of_a_round();
+            self.remarks_due = REPEATS * self.beats_of_a_round();
         }
     }
 
@@ -115,19 +115,19 @@ impl Observer {
     /// heartbeats.
     pub fn use_keys(&mut self, keys: KeyUse) {
         self.keys = Some(keys);
-        self.owed = self.owed.max(REPEATS);
+        self.remarks_due = self.remarks_due.max(REPEATS);
     }
 
     fn beats_of_a_round(&self) -> usize {
-        self.tracks.len().div_ceil(PERIODS_MAX).max(1)
+        self.trackers.len().div_ceil(PERIODS_MAX).max(1)
     }
 
     /// Returns the remarks to attach to the outgoing heartbeat, if any are due.
     pub fn remarks(&mut self, cluster: &Cluster) -> Option<ObserverRemarks> {
-        if self.owed == 0 && self.next_round <= cluster.clock.now {
-            self.owed = self.beats_of_a_round();
+        if self.remarks_due == 0 && self.next_round <= cluster.clock.now {
+            self.remarks_due = self.beats_of_a_round();
         }
-        self.owed = self.owed.checked_sub(1)?;
+        self.remarks_due = self.remarks_due.checked_sub(1)?;
         self.next_round = cluster.clock.now + ROUND;
         self.turn = (self.turn + 1) % self.beats_of_a_round();
         let periods = self.first_hand(cluster).skip(self.turn * PERIODS_MAX).take(PERIODS_MAX).collect();
@@ -136,7 +136,7 @@ impl Observer {
 
     /// Returns all periods except those of groups that run on a peer, which has better data for them.
     fn first_hand(&self, cluster: &Cluster) -> impl Iterator<Item = (GroupId, UptimePeriod)> {
-        let all = cluster.groups.iter().zip(&self.tracks);
+        let all = cluster.groups.iter().zip(&self.trackers);
         let all = all.filter_map(|(group, track)| Some((group.settings.id, track.period(cluster.clock.now)?)));
         all.filter(|(_, period)| period.on.as_ref().is_none_or(|on| *on == cluster.settings.me))
     }
@@ -151,20 +151,20 @@ impl Observer {
         if !cluster.peers.get(&beat.from).is_some_and(believed) {
             return;
         }
-        self.told.insert(
+        self.peer_info.insert(
             beat.from.clone(),
             PeerInfo { generation: beat.generation, version: remarks.version, keys: remarks.keys },
         );
         for (group, period) in remarks.periods {
             if let Some(index) = cluster.index_of(group) {
-                self.tracks[index].merge(period, cluster.clock.now);
+                self.trackers[index].merge(period, cluster.clock.now);
             }
         }
     }
 
     /// Returns the periods to save for the next daemon, if they have changed since the last call.
     pub fn changed(&mut self, cluster: &Cluster) -> Option<SavedPeriods> {
-        let changed = self.tracks.iter_mut().fold(false, |any, track| any | track.take_change());
+        let changed = self.trackers.iter_mut().fold(false, |any, track| any | track.take_change());
         changed.then(|| SavedPeriods { at: cluster.clock.now, groups: self.first_hand(cluster).collect() })
     }
 
@@ -190,16 +190,16 @@ impl Observer {
             return;
         }
         for (group, period) in groups {
-            let unlooked = |index: &usize| matches!(cluster.groups[*index].state, GroupState::Uninspected);
-            if let Some(index) = cluster.index_of(group).filter(unlooked) {
-                self.tracks[index].restore(period, at);
+            let uninspected = |index: &usize| matches!(cluster.groups[*index].state, GroupState::Uninspected);
+            if let Some(index) = cluster.index_of(group).filter(uninspected) {
+                self.trackers[index].restore(period, at);
             }
         }
     }
 
     /// Adds the observer's data to a status that the cluster has just produced.
     pub fn complete(&self, cluster: &Cluster, status: &mut ClusterStatus) {
-        for (index, (group, track)) in status.groups.iter_mut().zip(&self.tracks).enumerate() {
+        for (index, (group, track)) in status.groups.iter_mut().zip(&self.trackers).enumerate() {
             group.starting.extend(track.on_trial().cloned());
             let fits = |period: &UptimePeriod| period.on.as_ref().is_none_or(|on| group.owners.contains(on));
             group.period = track.period(cluster.clock.now).filter(fits);
@@ -213,8 +213,8 @@ impl Observer {
             // A group that runs on the other side of a partition has no downtime.
             group.period.take_if(|_| matches!(group.partition, Some(PartitionStatus::RunsOn { .. })));
             group.failure = cluster.groups[index].failures.failed.as_ref().map(|failed| failed.why.clone());
-            if let Some(copy) = &mut group.replica {
-                cluster.groups[index].add_replica_details(cluster.context(), copy);
+            if let Some(replica) = &mut group.replica {
+                cluster.groups[index].add_replica_details(cluster.context(), replica);
             }
         }
         status.safeguards.extend(cluster.quorum.safeguard_check(cluster.context()));
@@ -226,10 +226,11 @@ impl Observer {
             let peer = cluster.peers.get(&node.name);
             node.stopped = peer.is_some_and(|peer| peer.presence == PeerPresence::Left);
             node.seen_by = peer.and_then(|peer| cluster.quorum.who_still_hears(cluster.context(), peer));
-            let life = peer.and_then(|peer| peer.incarnation.generation);
-            let told = self.told.get(&node.name).filter(|told| told.generation == life);
-            node.version = if node.me { Some(&self.version) } else { told.map(|told| &told.version) }.cloned();
-            node.keys = if node.me { self.keys } else { told.and_then(|told| told.keys) };
+            let generation = peer.and_then(|peer| peer.incarnation.generation);
+            let reported = self.peer_info.get(&node.name).filter(|reported| reported.generation == generation);
+            node.version =
+                if node.me { Some(&self.version) } else { reported.map(|reported| &reported.version) }.cloned();
+            node.keys = if node.me { self.keys } else { reported.and_then(|reported| reported.keys) };
         }
     }
 }
@@ -254,7 +255,7 @@ fn follow(track: &mut UptimeTracker, cluster: &Cluster, index: usize) -> bool {
     }
     let answered = matches!(
         cluster.arp_result(index),
-        ArpProbeProgress::Said(ArpProbeResult::Answered { serves: None | Some(true), .. })
+        ArpProbeProgress::Finished(ArpProbeResult::Answered { serves: None | Some(true), .. })
     );
     if answered || cluster.incarnation.is_leaving() {
         track.reset();

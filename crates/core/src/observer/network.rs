@@ -11,13 +11,13 @@ use systole_types::status::{DetectionLimit, DetectionTime, GroupNetwork};
 pub(super) fn status(cluster: &Cluster, index: usize) -> Option<GroupNetwork> {
     let group = cluster.groups.get(index)?;
     let answering = match cluster.arp_result(index) {
-        ArpProbeProgress::Said(ArpProbeResult::Answered { by, .. }) => cluster
+        ArpProbeProgress::Finished(ArpProbeResult::Answered { by, .. }) => cluster
             .peers
             .values()
             .find(|peer| peer.is_gone() && peer.hardware_addresses.values().any(|known| known == by)),
         _ => None,
     };
-    let can_fail_over = cluster.quorum.judges_silence(cluster.context()) && group.settings.nodes.len() > 1;
+    let can_fail_over = cluster.quorum.may_fail_over(cluster.context()) && group.settings.nodes.len() > 1;
     Some(GroupNetwork {
         detection: if can_fail_over { detection(cluster, index) } else { None },
         suspended: group.is_suspended(),

@@ -18,7 +18,8 @@ const KEPT_MAX: usize = 16;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PendingIncarnation {
     generation: Generation,
-    kept: BTreeMap<u64, Message>,
+    #[serde(rename = "kept")]
+    messages: BTreeMap<u64, Message>,
     links: BTreeMap<LinkName, Sequence>,
 }
 
@@ -36,45 +37,45 @@ impl PendingIncarnation {
         let chosen = candidate.insert(fitting.unwrap_or_else(|| PendingIncarnation::of(generation)));
         let newest = chosen.links.entry(link.clone()).or_insert(number);
         *newest = number.max(*newest);
-        if chosen.kept.contains_key(&number.0) {
+        if chosen.messages.contains_key(&number.0) {
             return false;
         }
-        chosen.kept.insert(number.0, message);
+        chosen.messages.insert(number.0, message);
         chosen.make_room();
         true
     }
 
     fn of(generation: Generation) -> PendingIncarnation {
-        PendingIncarnation { generation, kept: BTreeMap::new(), links: BTreeMap::new() }
+        PendingIncarnation { generation, messages: BTreeMap::new(), links: BTreeMap::new() }
     }
 
     fn fits(&self, generation: Generation, number: u64) -> bool {
-        let near = self.kept.keys().all(|n| n.abs_diff(number) <= JUMP_MAX);
+        let near = self.messages.keys().all(|n| n.abs_diff(number) <= JUMP_MAX);
         generation == self.generation && near
     }
 
     /// Drops a message if the buffer is full. Superseded heartbeats go first; the latest is always kept, because it
     /// says what the peer holds.
     fn make_room(&mut self) {
-        if self.kept.len() <= KEPT_MAX {
+        if self.messages.len() <= KEPT_MAX {
             return;
         }
-        let newest = self.kept.iter().rev().find(|(_, m)| is_status(m)).map(|(n, _)| *n);
-        let others = || self.kept.iter().filter(|(n, _)| Some(**n) != newest);
+        let newest = self.messages.iter().rev().find(|(_, m)| is_status(m)).map(|(n, _)| *n);
+        let others = || self.messages.iter().filter(|(n, _)| Some(**n) != newest);
         let spare = others().find(|(_, m)| is_status(m)).or_else(|| others().next()).map(|(n, _)| *n);
         if let Some(number) = spare {
-            self.kept.remove(&number);
+            self.messages.remove(&number);
         }
     }
 
     /// Whether a heartbeat is buffered. No other message can start an incarnation.
     pub(super) fn has_status(&self) -> bool {
-        self.kept.values().any(is_status)
+        self.messages.values().any(is_status)
     }
 
     /// Whether at least two messages are buffered. A single one proves nothing.
     pub(super) fn is_rising(&self) -> bool {
-        self.kept.len() >= 2
+        self.messages.len() >= 2
     }
 
     pub(crate) fn generation(&self) -> Generation {
@@ -88,7 +89,7 @@ impl PendingIncarnation {
 
     /// The buffered messages, in sequence order.
     pub(super) fn into_messages(self) -> impl Iterator<Item = Message> {
-        self.kept.into_values()
+        self.messages.into_values()
     }
 }
 

@@ -17,11 +17,11 @@ const ICMP_RATE_LIMIT: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Records a rejected frame from a peer.
-    pub(crate) fn on_rejected_frame(&mut self, link: LinkName, node: &NodeName, why: RejectReason, placed: bool) {
+    pub(crate) fn on_rejected_frame(&mut self, link: LinkName, node: &NodeName, why: RejectReason, known_source: bool) {
         let now = self.clock.now;
         let fresh = self.deadtime();
         let Some(peer) = self.peers.get_mut(node) else { return };
-        RejectionStreak::add(&mut peer.refused.streak, (why, link, placed), fresh, now);
+        RejectionStreak::add(&mut peer.rejected.streak, (why, link, known_source), fresh, now);
     }
 
     /// Reports peers from which only rejected frames arrive.
@@ -30,9 +30,11 @@ impl Cluster {
         let fresh = self.deadtime();
         let mut events = Vec::new();
         for peer in self.peers.values_mut().filter(|p| !p.is_alive()) {
-            if let Some(row) = peer.refused.streak.as_mut().filter(|row| !row.told && row.lasts(fresh, now)) {
-                row.told = true;
-                events.push(Event::PeerRefused { node: peer.name.clone(), link: row.link.clone(), why: row.why });
+            if let Some(streak) =
+                peer.rejected.streak.as_mut().filter(|streak| !streak.reported && streak.lasts(fresh, now))
+            {
+                streak.reported = true;
+                events.push(Event::PeerRefused { node: peer.name.clone(), link: streak.link.clone(), why: streak.why });
             }
         }
         events.into_iter().for_each(|event| self.outbox.emit(event));
@@ -44,19 +46,19 @@ impl Cluster {
         let after = one_way_timeout(self.context());
         let heard = |p: &Peer| p.hears_us(self);
         // Fast path: no peer has or had a one-way link.
-        if self.peers.values().all(|p| p.deaf.is_none() && heard(p) != Some(false)) {
+        if self.peers.values().all(|p| p.one_way.is_none() && heard(p) != Some(false)) {
             return;
         }
         let heard: Vec<(NodeName, Option<bool>)> = self.peers.values().map(|p| (p.name.clone(), heard(p))).collect();
         for (node, hears) in heard {
             let Some(peer) = self.peers.get_mut(&node) else { continue };
-            let before = peer.deaf;
-            let (since, told) = before.unwrap_or((now, false));
-            let deaf = hears == Some(false) && (told || self.clock.due(since + after));
-            peer.deaf = (hears == Some(false)).then_some((since, told || deaf));
+            let before = peer.one_way;
+            let (since, reported) = before.unwrap_or((now, false));
+            let deaf = hears == Some(false) && (reported || self.clock.due(since + after));
+            peer.one_way = (hears == Some(false)).then_some((since, reported || deaf));
             match hears {
-                Some(false) if deaf && !told => self.emit(Event::PeerDeaf { node, deaf: true }),
-                Some(true) if told => self.emit(Event::PeerDeaf { node, deaf: false }),
+                Some(false) if deaf && !reported => self.emit(Event::PeerDeaf { node, deaf: true }),
+                Some(true) if reported => self.emit(Event::PeerDeaf { node, deaf: false }),
                 _ => {}
             }
         }
@@ -65,8 +67,8 @@ impl Cluster {
     /// Records an ICMP port unreachable on a link. It can be attributed to a peer only in a pair.
     pub(crate) fn on_port_unreachable(&mut self, link: &LinkName) {
         let now = self.clock.now;
-        if let Some(sight) = self.partner_mut().and_then(|peer| peer.links.states.get_mut(link)) {
-            sight.refused = Some(now);
+        if let Some(link_state) = self.partner_mut().and_then(|peer| peer.links.states.get_mut(link)) {
+            link_state.port_closed_at = Some(now);
         }
     }
 }
@@ -74,22 +76,23 @@ impl Cluster {
 impl Peer {
     /// Whether the peer has acknowledged our current incarnation. `None` for dead and legacy peers.
     pub(crate) fn hears_us(&self, cluster: &Cluster) -> Option<bool> {
-        let speaks = self.is_alive() && self.incarnation.beat.is_some();
-        speaks.then(|| self.has_acknowledged(cluster.context(), cluster.sender.first()))
+        let has_heartbeat = self.is_alive() && self.incarnation.beat.is_some();
+        has_heartbeat.then(|| self.has_acknowledged(cluster.context(), cluster.sender.first()))
     }
 
     /// Like `hears_us`, for display. A negative result is withheld until the peer has had time to receive our
     /// heartbeats.
     pub(crate) fn known_to_hear_us(&self, cluster: &Cluster) -> Option<bool> {
-        self.hears_us(cluster).filter(|hears| *hears || self.deaf.is_some_and(|(_, told)| told))
+        self.hears_us(cluster).filter(|hears| *hears || self.one_way.is_some_and(|(_, reported)| reported))
     }
 
     /// The peer's abnormal conditions, for `systole status`.
     pub(crate) fn conditions(&self, cluster: &Cluster) -> Vec<PeerProblem> {
         let fresh = cluster.deadtime();
         let mut named = Vec::new();
-        let row = self.refused.streak.as_ref().filter(|row| !self.is_alive() && row.lasts(fresh, cluster.clock.now));
-        if let Some(RejectionStreak { why, link, last, .. }) = row {
+        let streak =
+            self.rejected.streak.as_ref().filter(|streak| !self.is_alive() && streak.lasts(fresh, cluster.clock.now));
+        if let Some(RejectionStreak { why, link, last, .. }) = streak {
             let link = link.clone();
             let last_ms = ms(cluster.clock.now.since(*last));
             named.push(match why {
@@ -110,8 +113,8 @@ impl Peer {
         if self.is_without_daemon(cluster.context()) {
             named.push(PeerProblem::NoDaemon);
         }
-        if let Some(away) = self.restart {
-            named.push(PeerProblem::Restarting { left_ms: ms(away.until.since(cluster.clock.now)) });
+        if let Some(restart) = self.restart {
+            named.push(PeerProblem::Restarting { left_ms: ms(restart.until.since(cluster.clock.now)) });
         }
         named
     }
@@ -119,7 +122,7 @@ impl Peer {
     /// Whether the peer's host is up but its daemon is not running. For display only.
     fn is_without_daemon(&self, cx: RuleContext<'_>) -> bool {
         let fresh = cx.keepalive().max(ICMP_RATE_LIMIT).saturating_mul(3);
-        let refused = self.links.states.values().filter_map(|sight| sight.refused).max();
+        let refused = self.links.states.values().filter_map(|link_state| link_state.port_closed_at).max();
         let refused = refused.filter(|at| self.heard.last.is_none_or(|heard| *at > heard));
         !self.is_alive() && refused.is_some_and(|at| cx.clock.now.since(at) <= fresh)
     }

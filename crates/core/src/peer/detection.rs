@@ -31,7 +31,7 @@ const LEGACY_REQUESTS_MAX: u32 = 3;
 /// A failure timeout from fast failure detection, and its reason.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FastTimeout {
-    pub(crate) verdict: TimeoutReason,
+    pub(crate) reason: TimeoutReason,
     pub(crate) after: Duration,
 }
 
@@ -61,7 +61,7 @@ impl Cluster {
             }
             let Some((node, limit)) = dead.iter().find(|(node, _)| *node == peer.name).cloned() else { continue };
             let last_heard = peer.heard.last;
-            let questioned = peer.heard.asked.first();
+            let questioned = peer.heard.requests.first();
             peer.mark_gone(
                 PeerPresence::Dead(SilenceTimeline { last_heard, questioned, verdict: now, limit }),
                 self.sender.last_sequence,
@@ -88,8 +88,8 @@ impl Cluster {
         for (node, sign) in due {
             let span_ms = ms(sign.probe_time(&self.settings));
             let Some(peer) = self.peers.get_mut(&node) else { return };
-            if let Some(examination @ HostCheckState::Wanted) = sign.host_check(peer) {
-                *examination = HostCheckState::Running;
+            if let Some(host_check @ HostCheckState::Wanted) = sign.host_check(peer) {
+                *host_check = HostCheckState::Running;
                 let question = NetworkRequest::CheckHost { node: peer.name.clone(), span_ms };
                 self.outbox.push(Output::Question(question));
             }
@@ -98,14 +98,14 @@ impl Cluster {
 
     pub(crate) fn on_host_check_result(&mut self, node: &NodeName, host_probe: HostCheckResult) {
         let Some(peer) = self.peers.get_mut(node) else { return };
-        if let Some(stop) = &mut peer.host_probe.outage
+        if let Some(outage) = &mut peer.host_probe.outage
             && host_probe == HostCheckResult::Beats
         {
-            stop.over.get_or_insert(self.clock.now);
+            outage.ended_at.get_or_insert(self.clock.now);
         }
         for sign in FailureSign::ALL {
-            if let Some(examination @ HostCheckState::Running) = sign.host_check(peer) {
-                *examination = HostCheckState::Over(host_probe);
+            if let Some(host_check @ HostCheckState::Running) = sign.host_check(peer) {
+                *host_check = HostCheckState::Over(host_probe);
             }
         }
     }
@@ -120,7 +120,7 @@ impl Cluster {
             failover_sources(self).find(|peer| peer.next_heartbeat_request(self).is_some_and(|at| self.clock.due(at)));
         let Some(node) = due.map(|peer| peer.name.clone()) else { return };
         if let Some(peer) = self.peers.get_mut(&node) {
-            peer.heard.asked.note(self.clock.now);
+            peer.heard.requests.note(self.clock.now);
         }
         self.send_to(&node, MessageBody::ReqNodes);
         // Reconcile again immediately, because the signs of failure depend on the number of unanswered requests.
@@ -131,7 +131,7 @@ impl Cluster {
 impl QuorumState {
     /// Whether this node may fail over from a silent peer. With more than two nodes that needs a quorum, since another
     /// node may still reach the peer.
-    pub(crate) fn judges_silence(&self, cx: RuleContext<'_>) -> bool {
+    pub(crate) fn may_fail_over(&self, cx: RuleContext<'_>) -> bool {
         cx.settings.is_pair()
             || self.rule(cx.settings) == QuorumRule::Majority
             || cx.peers.values().any(|peer| self.is_newcomer(cx, peer))
@@ -146,7 +146,7 @@ impl Peer {
         quorum: &QuorumState,
     ) -> Result<Duration, TimeoutReason> {
         let floor = cx.settings.timing.fastdead().floor().ok_or(TimeoutReason::Off)?;
-        if !quorum.judges_silence(cx) || !self.is_alive() {
+        if !quorum.may_fail_over(cx) || !self.is_alive() {
             return Err(TimeoutReason::NoUse);
         }
         if self.restart.is_some() {
@@ -174,7 +174,7 @@ impl Peer {
     pub(crate) fn fast_timeout(&self, cluster: &Cluster) -> Result<FastTimeout, TimeoutReason> {
         let signs = self.signs(cluster.context(), &cluster.quorum)?;
         // Rejected frames with the peer's name are arriving, so it may be alive (decision 16).
-        if self.refused.streak.is_some() {
+        if self.rejected.streak.is_some() {
             return Err(TimeoutReason::Unread);
         }
         // The peer does not receive our requests, so a missing reply proves nothing.
@@ -182,7 +182,7 @@ impl Peer {
             return Err(TimeoutReason::Deaf);
         }
         let early = |sign: FailureSign, after: Duration| FastTimeout {
-            verdict: sign.verdict(),
+            reason: sign.verdict(),
             after: after.min(cluster.deadtime()),
         };
         signs.map(|(sign, read)| Ok(early(sign, read.dead_after?))).fold(Err(TimeoutReason::NotEarlier), Result::or)
@@ -190,7 +190,7 @@ impl Peer {
 
     /// The reason to declare the peer dead now, if fast failure detection gives one.
     fn detect_fast_failure(&self, cluster: &Cluster) -> Option<TimeoutReason> {
-        let FastTimeout { verdict, after } = self.fast_timeout(cluster).ok()?;
+        let FastTimeout { reason: verdict, after } = self.fast_timeout(cluster).ok()?;
         let silence =
             if verdict == TimeoutReason::Early { self.silent_from(cluster.context()) } else { self.heard.silence };
         // A peer with a pending new incarnation is not silent.
@@ -202,13 +202,13 @@ impl Peer {
     /// Whether the peer holds groups that would fail over to this node, and no host answers ARP for any of their
     /// addresses.
     fn are_addresses_unanswered(&self, cluster: &Cluster) -> bool {
-        let old = self.is_legacy();
+        let is_legacy = self.is_legacy();
         let held = |index: &usize| {
-            self.holds(cluster.groups[*index].settings.id) || old && legacy::legacy_peer_holds(cluster, *index)
+            self.holds(cluster.groups[*index].settings.id) || is_legacy && legacy::legacy_peer_holds(cluster, *index)
         };
         let silent = |index: usize| {
             cluster.groups[index].settings.probe == ArpProbeMode::On
-                && matches!(cluster.arp_result(index), ArpProbeProgress::Said(ArpProbeResult::Silent))
+                && matches!(cluster.arp_result(index), ArpProbeProgress::Finished(ArpProbeResult::Silent))
         };
         let ours = |index: &usize| placement::is_next(&cluster.groups[*index], self, cluster);
         let mut held = (0..cluster.groups.len()).filter(held).filter(ours).peekable();
@@ -228,13 +228,13 @@ impl Peer {
         }
         let late = self.heard.silence.reaches(cluster.settings.timing.suspicion_timeout());
         let suspected = self.first_sign(cluster.context(), &cluster.quorum).map_or(late, |sign| sign.min(late));
-        match self.heard.asked.count {
+        match self.heard.requests.count {
             // The peer's last message may have been in flight when the carrier dropped, so wait briefly after it.
             0 if self.carrier_loss().is_some() => self.heard.last.map(|heard| suspected.max(heard + PROBE_PAUSE)),
             0 => Some(suspected),
             LEGACY_REQUESTS_MAX.. if self.is_legacy() => None,
-            1..RAPID_REQUESTS if !self.is_legacy() => Some(suspected.max(self.heard.asked.at + PROBE_PAUSE)),
-            _ => Some(suspected.max(self.heard.asked.at + SLOW_REQUEST_INTERVAL.max(cluster.deadtime() / 50))),
+            1..RAPID_REQUESTS if !self.is_legacy() => Some(suspected.max(self.heard.requests.at + PROBE_PAUSE)),
+            _ => Some(suspected.max(self.heard.requests.at + SLOW_REQUEST_INTERVAL.max(cluster.deadtime() / 50))),
         }
     }
 
@@ -248,7 +248,7 @@ impl Peer {
 /// The peers from which this node may take over if they fall silent.
 pub(crate) fn failover_sources(cluster: &Cluster) -> impl Iterator<Item = &Peer> {
     cluster.peers.values().filter(|peer| {
-        cluster.quorum.judges_silence(cluster.context()) && !cluster.quorum.is_newcomer(cluster.context(), peer)
+        cluster.quorum.may_fail_over(cluster.context()) && !cluster.quorum.is_newcomer(cluster.context(), peer)
     })
 }
 

@@ -15,22 +15,24 @@ pub(crate) struct FailedStops {
     before: BTreeSet<GroupId>,
     /// Failed stops in the latest unconfirmed heartbeat, with its number. Even a replay was true once, so older
     /// heartbeats must not clear them.
-    doubted: Option<((Generation, Sequence), BTreeSet<GroupId>)>,
+    #[serde(rename = "doubted")]
+    unconfirmed: Option<((Generation, Sequence), BTreeSet<GroupId>)>,
     /// The set that was last persisted.
     #[serde(default)]
-    pub(super) kept: BTreeSet<GroupId>,
+    #[serde(rename = "kept")]
+    pub(super) persisted: BTreeSet<GroupId>,
 }
 
 impl FailedStops {
     /// Restores the persisted set.
     pub(super) fn remembered(kept: BTreeSet<GroupId>) -> FailedStops {
-        FailedStops { before: kept.clone(), doubted: None, kept }
+        FailedStops { before: kept.clone(), unconfirmed: None, persisted: kept }
     }
 
     /// Clears the record, because the peer's current claims supersede it.
     pub(super) fn clear(&mut self) {
         self.before = BTreeSet::new();
-        self.doubted = None;
+        self.unconfirmed = None;
     }
 
     /// Keeps the failed stops from the last heartbeat of a peer that has restarted or is gone.
@@ -43,15 +45,15 @@ impl FailedStops {
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
         let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
         let number = (generation, sequence);
-        if self.doubted.as_ref().is_none_or(|(known, _)| *known < number) {
-            self.doubted = Some((number, blocked(beat).collect()));
+        if self.unconfirmed.as_ref().is_none_or(|(known, _)| *known < number) {
+            self.unconfirmed = Some((number, blocked(beat).collect()));
         }
     }
 
     /// Removes a group that is known to have stopped on the peer.
     pub(super) fn forget(&mut self, group: GroupId) {
         self.before.remove(&group);
-        if let Some((_, groups)) = &mut self.doubted {
+        if let Some((_, groups)) = &mut self.unconfirmed {
             groups.retain(|known| *known != group);
         }
     }
@@ -61,15 +63,15 @@ impl FailedStops {
     }
 
     fn groups(&self) -> impl Iterator<Item = &GroupId> {
-        self.before.iter().chain(self.doubted.iter().flat_map(|(_, groups)| groups))
+        self.before.iter().chain(self.unconfirmed.iter().flat_map(|(_, groups)| groups))
     }
 }
 
 impl Peer {
     /// All groups that may still run on the peer after a failed stop.
     pub(super) fn unstopped(&self) -> BTreeSet<GroupId> {
-        let said = self.live_beat().into_iter().flat_map(blocked);
-        said.chain(self.unstopped.groups().copied()).collect()
+        let current = self.live_beat().into_iter().flat_map(blocked);
+        current.chain(self.failed_stops.groups().copied()).collect()
     }
 }
 

@@ -9,8 +9,10 @@ pub(crate) struct PeerFencing {
     pub(super) attempt: FenceProgress,
     /// The request in progress: whether it powers the peer off, and whether a message has arrived since, which
     /// invalidates the result.
-    pub(crate) asked: Option<(bool, bool)>,
-    pub(crate) shot: Option<Moment>,
+    #[serde(rename = "asked")]
+    pub(crate) pending: Option<(bool, bool)>,
+    #[serde(rename = "shot")]
+    pub(crate) fenced_at: Option<Moment>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -35,12 +37,12 @@ impl PeerFencing {
 
     pub(super) fn record_contact(&mut self) {
         self.attempt = FenceProgress::None;
-        if let Some((_, heard)) = &mut self.asked {
+        if let Some((_, heard)) = &mut self.pending {
             *heard = true;
         }
     }
 
     pub(crate) fn lose_hands(&mut self) {
-        self.asked = None;
+        self.pending = None;
     }
 }

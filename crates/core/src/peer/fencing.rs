@@ -37,7 +37,7 @@ impl Cluster {
     /// Lifts the fencing rate limit for all live peers. Returns how many were rate-limited.
     pub(crate) fn reset_fence_limits(&mut self) -> usize {
         let limited = fence_limit_checks(self.context()).count();
-        self.peers.values_mut().filter(|peer| peer.is_alive()).for_each(|peer| peer.fencing.shot = None);
+        self.peers.values_mut().filter(|peer| peer.is_alive()).for_each(|peer| peer.fencing.fenced_at = None);
         limited
     }
 
@@ -47,12 +47,12 @@ impl Cluster {
             return;
         }
         for node in self.settings.fenced.clone() {
-            let Some(peer) = self.peers.get(&node).filter(|peer| peer.fencing.asked.is_none()) else { continue };
+            let Some(peer) = self.peers.get(&node).filter(|peer| peer.fencing.pending.is_none()) else { continue };
             if !peer.should_be_fenced(self) {
                 continue;
             }
             let now = self.clock.now;
-            let shoot = !peer.was_recently_fenced(&self.clock);
+            let power_off = !peer.was_recently_fenced(&self.clock);
             let (since, pause) = match peer.fencing.attempt {
                 FenceProgress::Failed { at, .. } => (at, RETRY_INTERVAL),
                 _ if peer.is_fenced_without_delay(self) => (now, Duration::ZERO),
@@ -66,11 +66,11 @@ impl Cluster {
                 fencing.attempt = FenceProgress::Wanted { since };
             }
             if due {
-                fencing.asked = Some((shoot, false));
-                if first && shoot {
+                fencing.pending = Some((power_off, false));
+                if first && power_off {
                     self.emit(Event::Fence { node: node.clone(), step: FenceStep::Shooting });
                 }
-                self.outbox.push(Output::Question(NetworkRequest::Fence { node, shoot }));
+                self.outbox.push(Output::Question(NetworkRequest::Fence { node, shoot: power_off }));
             }
         }
     }
@@ -78,16 +78,16 @@ impl Cluster {
     pub(crate) fn on_fence_result(&mut self, node: NodeName, off: Result<(), String>) {
         let now = self.clock.now;
         let Some(Peer { fencing, .. }) = self.peers.get_mut(&node) else { return };
-        let Some((shot, heard)) = fencing.asked.take() else { return };
-        fencing.shot = fencing.shot.max((shot && off.is_ok()).then_some(now));
-        let told = matches!(fencing.attempt, FenceProgress::Failed { .. } | FenceProgress::Off);
+        let Some((powered_off, heard)) = fencing.pending.take() else { return };
+        fencing.fenced_at = fencing.fenced_at.max((powered_off && off.is_ok()).then_some(now));
+        let reported = matches!(fencing.attempt, FenceProgress::Failed { .. } | FenceProgress::Off);
         if !heard && !fencing.is_off() {
             fencing.attempt =
                 off.clone().map_or_else(|why| FenceProgress::Failed { at: now, why }, |()| FenceProgress::Off);
         }
         match off {
             Ok(()) => self.emit(Event::Fence { node, step: FenceStep::Off }),
-            Err(why) if !told => self.emit(Event::Fence { node, step: FenceStep::Failed { why } }),
+            Err(why) if !reported => self.emit(Event::Fence { node, step: FenceStep::Failed { why } }),
             Err(_) => {}
         }
     }
@@ -120,7 +120,7 @@ impl Peer {
     }
 
     fn was_recently_fenced(&self, clock: &CoreClock) -> bool {
-        self.fencing.shot.is_some_and(|at| !clock.due(at + MIN_FENCE_INTERVAL))
+        self.fencing.fenced_at.is_some_and(|at| !clock.due(at + MIN_FENCE_INTERVAL))
     }
 
     /// Whether this node fences without delay. The active node goes first; if both are active, the first by name. With
@@ -150,7 +150,8 @@ impl Peer {
         // Always wait for deadtime: fast failure detection is not certain enough to power a node off.
         let silent = self.is_gone() && cluster.clock.due(self.heard.silence.reaches(cluster.deadtime()));
         // There is no fence race while host probes succeed: the peer's probes then succeed too, so it does not fence.
-        let races = || self.host_probe.outage.is_some_and(|stop| stop.over.is_none()) && self.could_fence_us(cluster);
+        let races =
+            || self.host_probe.outage.is_some_and(|outage| outage.ended_at.is_none()) && self.could_fence_us(cluster);
         silent
             && !self.fencing.is_off()
             && self.may_be_fenced(cluster)
@@ -171,7 +172,7 @@ pub(crate) fn is_fenced(cluster: &Cluster, silent: &NodeName) -> Result<(), Star
 /// A failed check for each peer that is back, and that this node would not fence again yet.
 pub(crate) fn fence_limit_checks(cx: RuleContext<'_>) -> impl Iterator<Item = SafeguardCheck> {
     cx.peers.values().filter(|peer| peer.is_alive()).filter_map(|Peer { name, fencing, .. }| {
-        let age = Some(cx.clock.now.since(fencing.shot?)).filter(|age| *age < MIN_FENCE_INTERVAL)?;
+        let age = Some(cx.clock.now.since(fencing.fenced_at?)).filter(|age| *age < MIN_FENCE_INTERVAL)?;
         let minutes = (MIN_FENCE_INTERVAL - age).as_secs() / 60 + 1;
         let reason = format!(
             "{name} was just fenced, and will not be fenced again for {minutes} min. If the cause is fixed, run here: {Cleanup}"

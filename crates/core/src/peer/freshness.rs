@@ -27,7 +27,7 @@ pub(crate) enum MessageFreshness {
     Late,
     New,
     /// From a newer incarnation, or far ahead in sequence. One such message is not trusted while the peer is alive.
-    Doubtful,
+    Unconfirmed,
 }
 
 impl Peer {
@@ -74,12 +74,12 @@ impl Cluster {
         let now = self.clock.now;
         let Some(peer) = self.peers.get_mut(&message.from) else { return };
         let (Some(heard), Some(known)) = (message.generation, peer.incarnation.generation) else { return };
-        if heard <= known && peer.refused.life < Some(heard) {
-            peer.refused.life = Some(heard);
-            if peer.refused.told.is_some_and(|at| now.since(at) < REFUSED_PAUSE) {
+        if heard <= known && peer.rejected.old_generation < Some(heard) {
+            peer.rejected.old_generation = Some(heard);
+            if peer.rejected.reported_at.is_some_and(|at| now.since(at) < REFUSED_PAUSE) {
                 return;
             }
-            peer.refused.told = Some(now);
+            peer.rejected.reported_at = Some(now);
             self.emit(Event::OldGeneration { node: message.from.clone(), heard, known });
         }
     }
@@ -94,8 +94,8 @@ impl Cluster {
         if message.sequence >= Some(peer.incarnation.window.last()) {
             return;
         }
-        if peer.is_gone() && !peer.refused.overtaken {
-            peer.refused.overtaken = true;
+        if peer.is_gone() && !peer.rejected.overtaken {
+            peer.rejected.overtaken = true;
             self.sender.send_now();
         }
         self.learn_of_us(message);
@@ -104,7 +104,7 @@ impl Cluster {
     pub(super) fn on_unconfirmed_message(&mut self, link: &LinkName, message: Message) {
         let from = message.from.clone();
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        peer.unstopped.record_unconfirmed(&message);
+        peer.failed_stops.record_unconfirmed(&message);
         let grew = PendingIncarnation::offer(&mut peer.candidate, link, message);
         // Reply immediately: a restarted peer needs our heartbeat, and a reply to a forged message does no harm.
         if grew && self.clock.now.since(self.sender.last_sent_at) >= FAST_INTERVAL {
@@ -198,7 +198,7 @@ impl Cluster {
         let failback = self.settings.failback;
         let mut events = Vec::new();
         for group in &mut self.groups {
-            group.others.elders.remove(node);
+            group.others.longer_running.remove(node);
             group.others.last_active.take_if(|(active, _)| active == node);
             // A daemon that stops during maintenance was stopped on purpose.
             if !held.contains(&group.settings.id) || self.maintenance.covers(group.settings.id) {
@@ -224,8 +224,10 @@ impl Cluster {
     pub(super) fn persist_peer(&mut self, node: &NodeName, at_once: bool) {
         let Some(peer) = self.peers.get_mut(node) else { return };
         let unstopped = peer.unstopped();
-        if let Some((generation, sequence)) = peer.incarnation.for_disk(at_once, unstopped != peer.unstopped.kept) {
-            peer.unstopped.kept.clone_from(&unstopped);
+        if let Some((generation, sequence)) =
+            peer.incarnation.for_disk(at_once, unstopped != peer.failed_stops.persisted)
+        {
+            peer.failed_stops.persisted.clone_from(&unstopped);
             self.outbox.push(Output::PersistPeer { node: node.clone(), generation, sequence, unstopped });
         }
     }
@@ -233,10 +235,10 @@ impl Cluster {
     /// Clears the record that a peer failed to stop the group, once the group has been taken over: either nothing was
     /// left, or an operator said so. Persisted, so that a restart does not block the group again.
     pub(crate) fn forget_unstopped(&mut self, group: GroupId) {
-        let left = self.peers.values_mut().filter(|peer| peer.unstopped.contains(group));
+        let left = self.peers.values_mut().filter(|peer| peer.failed_stops.contains(group));
         let nodes: Vec<NodeName> = left
             .map(|peer| {
-                peer.unstopped.forget(group);
+                peer.failed_stops.forget(group);
                 peer.name.clone()
             })
             .collect();
@@ -249,7 +251,7 @@ pub(super) fn freshness(cx: RuleContext<'_>, message: &Message) -> MessageFreshn
     let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else {
         return MessageFreshness::Old;
     };
-    let speaks = matches!(message.body, MessageBody::Status { .. });
+    let has_heartbeat = matches!(message.body, MessageBody::Status { .. });
     match peer.incarnation.generation {
         Some(known) if generation < known => MessageFreshness::Old,
         Some(known) if generation == known && peer.incarnation.window.has_begun() => {
@@ -261,17 +263,17 @@ pub(super) fn freshness(cx: RuleContext<'_>, message: &Message) -> MessageFreshn
                 SequencePosition::Next
                     if peer.incarnation.window.is_far(sequence) && peer.has_predictable_sequence(cx.clock) =>
                 {
-                    MessageFreshness::Doubtful
+                    MessageFreshness::Unconfirmed
                 }
                 // Accepting this jump gives up on the skipped messages, and only an acknowledged heartbeat tells
                 // the peer so. Wait for a heartbeat.
-                SequencePosition::Next if !speaks && !peer.incarnation.window.is_near(sequence) => {
-                    MessageFreshness::Doubtful
+                SequencePosition::Next if !has_heartbeat && !peer.incarnation.window.is_near(sequence) => {
+                    MessageFreshness::Unconfirmed
                 }
                 SequencePosition::Next => MessageFreshness::New,
             }
         }
         Some(known) if generation == known && sequence <= peer.incarnation.floor => MessageFreshness::Old,
-        _ => MessageFreshness::Doubtful,
+        _ => MessageFreshness::Unconfirmed,
     }
 }

@@ -22,7 +22,8 @@ impl Cluster {
     pub(crate) fn update_host_probes(&mut self) {
         let changed = |peer: &Peer| {
             let wanted = peer.needs_host_probe(self);
-            let networks = peer.links.states.iter().filter(|(link, sight)| wanted && sight.up && !is_serial(link));
+            let networks =
+                peer.links.states.iter().filter(|(link, link_state)| wanted && link_state.up && !is_serial(link));
             let links = networks.map(|(link, _)| link);
             links.clone().ne(&peer.host_probe.links).then(|| (peer.name.clone(), links.cloned().collect()))
         };
@@ -30,22 +31,22 @@ impl Cluster {
         for (node, links) in changes {
             if let Some(peer) = self.peers.get_mut(&node) {
                 // Keep the outage of a dead peer: if it was only stalled, the gap is recorded when it returns.
-                let stop = if peer.is_alive() { None } else { peer.host_probe.outage };
-                peer.host_probe = HostProbeState { links: links.clone(), outage: stop, ..HostProbeState::default() };
+                let outage = if peer.is_alive() { None } else { peer.host_probe.outage };
+                peer.host_probe = HostProbeState { links: links.clone(), outage, ..HostProbeState::default() };
             }
             self.outbox.push(Output::Question(NetworkRequest::HostProbe { node, links }));
         }
     }
 
-    pub(crate) fn on_host_probe_change(&mut self, node: Option<&NodeName>, echo: HostProbeChange) {
+    pub(crate) fn on_host_probe_change(&mut self, node: Option<&NodeName>, change: HostProbeChange) {
         let now = self.clock.now;
         let asked = |peer: &&mut Peer| node.is_none_or(|node| peer.name == *node) && !peer.host_probe.links.is_empty();
         let Some(Peer { host_probe, gaps, .. }) = self.peers.values_mut().find(asked) else { return };
-        match echo {
+        match change {
             HostProbeChange::Answers(protocol) => {
                 host_probe.answers = Some(protocol);
                 if let Some(outage) = &mut host_probe.outage {
-                    outage.over.get_or_insert(now);
+                    outage.ended_at.get_or_insert(now);
                 }
                 if let Some((gap, _)) = host_probe.open_gap.take().filter(|(_, until)| now <= *until) {
                     gaps.note_probe_gap(gap);
@@ -59,7 +60,7 @@ impl Cluster {
                     silence,
                     noticed: now,
                     host_check: HostCheckState::Wanted,
-                    over: None,
+                    ended_at: None,
                 });
             }
         }
@@ -74,13 +75,13 @@ impl Cluster {
         let deadtime = self.deadtime();
         let reconnected = self.network.reconnected;
         let Some(peer) = self.peers.get_mut(&message.from) else { return };
-        let Some(stop) = peer.host_probe.outage else { return };
-        let gap = stop.silence.lasting(stop.over.unwrap_or(now));
+        let Some(outage) = peer.host_probe.outage else { return };
+        let gap = outage.silence.lasting(outage.ended_at.unwrap_or(now));
         let isolated = matches!(
-            stop.host_check,
+            outage.host_check,
             HostCheckState::Over(HostCheckResult::None { witnessed: false } | HostCheckResult::Unknown)
         ) || peer.heard.last <= Some(reconnected);
-        let bridged = is_serial(heard_on) && stop.over.is_none() && peer.is_alive();
+        let bridged = is_serial(heard_on) && outage.ended_at.is_none() && peer.is_alive();
         let is_suspended = |claim: &Claim| self.settings.continuity && claim.fitness != Fitness::Fit;
         let serves = |claim: &Claim| claim.state.is_held() && !is_suspended(claim);
         let gave_up =
@@ -88,10 +89,10 @@ impl Cluster {
         if gap >= deadtime || gave_up || isolated || bridged {
             return;
         }
-        if stop.over.is_none() && peer.is_alive() {
+        if outage.ended_at.is_none() && peer.is_alive() {
             // After a stall, heartbeats and probe replies resume together. If only heartbeats do, our probes are being
             // dropped, so wait for a reply.
-            peer.host_probe.open_gap = Some((gap, now + stop.protocol.pace().missing_after()));
+            peer.host_probe.open_gap = Some((gap, now + outage.protocol.pace().missing_after()));
         } else {
             peer.gaps.note_probe_gap(gap);
         }

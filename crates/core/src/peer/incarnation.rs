@@ -20,7 +20,8 @@ pub(crate) enum PeerProtocol {
     #[default]
     Unknown,
     /// Systole's protocol, with claims in each heartbeat.
-    Claims,
+    #[serde(rename = "Claims")]
+    Systole,
     /// Heartbeat's own protocol only.
     Heartbeat,
 }
@@ -63,17 +64,19 @@ pub(crate) struct LivenessProof {
     /// The peer must acknowledge a sequence number above this, since older acknowledgements may be replays.
     pub(super) above: Sequence,
     /// Messages deferred until the proof arrives.
-    pub(crate) kept: VecDeque<Message>,
+    #[serde(rename = "kept")]
+    pub(crate) deferred: VecDeque<Message>,
     /// The number of heartbeats received. `hurried` counts the extra ones sent to get an acknowledgement. Both are
     /// capped.
     pub(crate) beats: u8,
-    pub(super) hurried: u8,
+    #[serde(rename = "hurried")]
+    pub(super) extra_heartbeats: u8,
 }
 
 impl LivenessProof {
-    /// Requires an acknowledgement of a message after `said`, our latest sequence number.
-    pub(crate) fn wanted(said: Sequence) -> LivenessProof {
-        LivenessProof { above: said, ..LivenessProof::default() }
+    /// Requires an acknowledgement of a message after `last_sent`, our latest sequence number.
+    pub(crate) fn wanted(last_sent: Sequence) -> LivenessProof {
+        LivenessProof { above: last_sent, ..LivenessProof::default() }
     }
 }
 
@@ -84,14 +87,14 @@ impl PeerIncarnation {
         PeerIncarnation { generation, floor: floor.unwrap_or_default(), ..PeerIncarnation::default() }
     }
 
-    /// Creates the state for the peer's next incarnation. `said` is our latest sequence number.
-    pub(crate) fn next(&self, generation: Generation, said: Sequence) -> PeerIncarnation {
+    /// Creates the state for the peer's next incarnation. `last_sent` is our latest sequence number.
+    pub(crate) fn next(&self, generation: Generation, last_sent: Sequence) -> PeerIncarnation {
         // A peer that lost its disk may reuse its generation, so keep the replay limit in that case.
         let floor = if self.generation == Some(generation) { self.floor } else { Sequence(0) };
         let generation = Some(generation);
-        let dialect = self.protocol;
-        let proof = LivenessProof::wanted(said);
-        PeerIncarnation { generation, floor, protocol: dialect, proof, ..PeerIncarnation::default() }
+        let protocol = self.protocol;
+        let proof = LivenessProof::wanted(last_sent);
+        PeerIncarnation { generation, floor, protocol, proof, ..PeerIncarnation::default() }
     }
 
     /// The sequence number to acknowledge, which may date from before our own restart.

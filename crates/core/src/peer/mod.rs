@@ -59,7 +59,8 @@ pub(crate) struct AnnouncedRestart {
     /// The restart time that the peer requested, capped at the maximum.
     pub(crate) within: Duration,
     /// The incarnation that announced the restart.
-    pub(crate) life: Option<Generation>,
+    #[serde(rename = "life")]
+    pub(crate) generation: Option<Generation>,
 }
 
 /// Whether a peer is alive, and if not, why.
@@ -80,7 +81,8 @@ pub(crate) enum PeerPresence {
 pub(crate) struct LastContact {
     pub(crate) last: Option<Moment>,
     pub(crate) silence: SilenceTimer,
-    pub(crate) asked: HeartbeatRequests,
+    #[serde(rename = "asked")]
+    pub(crate) requests: HeartbeatRequests,
     /// The host check that tells whether the peer's host is up although its daemon is silent.
     #[serde(default)]
     #[serde(rename = "examination")]
@@ -105,10 +107,12 @@ pub(crate) struct Peer {
     /// Statistics on the gaps between the peer's heartbeats.
     pub(crate) gaps: GapTracker,
     /// Rejected messages that claimed to be from this peer.
-    pub(crate) refused: RejectedMessages,
+    #[serde(rename = "refused")]
+    pub(crate) rejected: RejectedMessages,
     /// Since when the peer has not been receiving our heartbeats although we receive its, and whether that has been
     /// reported.
-    pub(crate) deaf: Option<(Moment, bool)>,
+    #[serde(rename = "deaf")]
+    pub(crate) one_way: Option<(Moment, bool)>,
     /// Set while the peer's daemon performs an announced restart.
     #[serde(rename = "away")]
     pub(crate) restart: Option<AnnouncedRestart>,
@@ -124,13 +128,18 @@ pub(crate) struct Peer {
     #[serde(default)]
     pub(crate) hardware_addresses: BTreeMap<String, String>,
     /// Groups that the peer failed to stop earlier. Kept until its current incarnation has proven that it is live.
-    pub(crate) unstopped: FailedStops,
+    #[serde(rename = "unstopped")]
+    pub(crate) failed_stops: FailedStops,
 }
 
 impl Peer {
     /// Creates a peer that has not been seen yet, with the state that `identity` has persisted about it.
     pub(crate) fn new(name: NodeName, links: &[LinkName], identity: &NodeIdentity, now: Moment) -> Self {
-        let known = identity.known.iter().find(|(node, ..)| *node == name).map(|(_, life, number)| (*life, *number));
+        let known = identity
+            .known
+            .iter()
+            .find(|(node, ..)| *node == name)
+            .map(|(_, generation, number)| (*generation, *number));
         let unstopped = identity.unstopped.get(&name).cloned().unwrap_or_default();
         Peer {
             name,
@@ -141,20 +150,20 @@ impl Peer {
             heard: LastContact {
                 last: None,
                 silence: SilenceTimer::starting(now),
-                asked: HeartbeatRequests::default(),
+                requests: HeartbeatRequests::default(),
                 host_check: None,
             },
             links: PeerLinks::unseen(links, now),
             host_probe: HostProbeState::default(),
             gaps: GapTracker::default(),
-            refused: RejectedMessages::default(),
-            deaf: None,
+            rejected: RejectedMessages::default(),
+            one_way: None,
             restart: None,
             known_off: false,
             fencing: PeerFencing::default(),
             isolated_since: None,
             hardware_addresses: BTreeMap::new(),
-            unstopped: FailedStops::remembered(unstopped),
+            failed_stops: FailedStops::remembered(unstopped),
         }
     }
 
@@ -199,8 +208,8 @@ impl Peer {
     /// Resets failure detection, because a message from the peer has been accepted.
     fn record_contact(&mut self, now: Moment) {
         let silence = SilenceTimer::starting(now);
-        self.heard = LastContact { last: Some(now), silence, asked: HeartbeatRequests::default(), host_check: None };
-        self.refused.streak = None;
+        self.heard = LastContact { last: Some(now), silence, requests: HeartbeatRequests::default(), host_check: None };
+        self.rejected.streak = None;
         self.host_probe.outage = None;
         self.known_off = false;
         self.fencing.record_contact();
@@ -210,20 +219,20 @@ impl Peer {
     /// incarnations.
     fn prove(&mut self) {
         self.incarnation.proof.given = true;
-        self.unstopped.clear();
+        self.failed_stops.clear();
     }
 
-    /// Marks the peer as dead or shut down. When it returns, it must acknowledge a message later than `said`, our
+    /// Marks the peer as dead or shut down. When it returns, it must acknowledge a message later than `last_sent`, our
     /// latest sequence number.
-    fn mark_gone(&mut self, presence: PeerPresence, said: Sequence) {
+    fn mark_gone(&mut self, presence: PeerPresence, last_sent: Sequence) {
         if let Some(beat) = &self.incarnation.beat {
-            self.unstopped.keep_from(beat);
+            self.failed_stops.keep_from(beat);
         }
         self.presence = presence;
         self.restart = None;
         self.state = NodeState::Dead;
         self.incarnation.window.forget_missing();
-        self.incarnation.proof = LivenessProof::wanted(said);
+        self.incarnation.proof = LivenessProof::wanted(last_sent);
     }
 
     /// The peer's latest claim on a group, if the peer is alive and runs Systole.
@@ -254,7 +263,7 @@ impl Peer {
 
     /// Whether the peer failed to stop the group, so that part of it may still run there.
     pub(crate) fn is_blocked(&self, group: GroupId) -> bool {
-        self.claim(group).is_some_and(|c| c.state == ClaimState::Blocked) || self.unstopped.contains(group)
+        self.claim(group).is_some_and(|c| c.state == ClaimState::Blocked) || self.failed_stops.contains(group)
     }
 
     /// Whether the peer could start the group: it is alive and healthy, is not shutting down or restarting, and has no
@@ -295,8 +304,8 @@ impl Peer {
 
     /// The failure timeout of a live peer: deadtime, extended during an announced restart.
     pub(crate) fn failure_timeout(&self, deadtime: Duration) -> Duration {
-        let away = self.restart.map(|away| self.heard.silence.lasting(away.until));
-        away.unwrap_or_default().max(deadtime)
+        let restart = self.restart.map(|restart| self.heard.silence.lasting(restart.until));
+        restart.unwrap_or_default().max(deadtime)
     }
 
     /// The timeout for the peer's first heartbeat. It gets a deadtime even if an operator has declared it off.
@@ -308,28 +317,28 @@ impl Peer {
         self.heard.silence.discount_stall(now, stall, long);
         self.links.discount_stall(now, stall, long);
         // No heartbeat requests were sent during our stall, so restart all checks.
-        if let Some(stop) = &mut self.host_probe.outage {
-            stop.silence.discount_stall(now, stall, long);
-            stop.noticed = now;
-            stop.host_check = HostCheckState::Wanted;
+        if let Some(outage) = &mut self.host_probe.outage {
+            outage.silence.discount_stall(now, stall, long);
+            outage.noticed = now;
+            outage.host_check = HostCheckState::Wanted;
         }
     }
 
-    /// Starts a new incarnation of the peer and discards the previous one's state. `said` is our latest sequence
+    /// Starts a new incarnation of the peer and discards the previous one's state. `last_sent` is our latest sequence
     /// number.
-    fn begin_incarnation(&mut self, generation: Generation, said: Sequence, now: Moment) {
+    fn begin_incarnation(&mut self, generation: Generation, last_sent: Sequence, now: Moment) {
         if self.restart.is_some() {
             // The announced restart explains the missing heartbeats, so restart the link timeouts.
             self.links.restart_timeouts(now);
         }
         if let Some(beat) = &self.incarnation.beat {
-            self.unstopped.keep_from(beat);
+            self.failed_stops.keep_from(beat);
         }
         if self.incarnation.generation != Some(generation) {
             self.links.forget_numbers();
         }
-        self.incarnation = self.incarnation.next(generation, said);
-        self.refused.overtaken = false;
+        self.incarnation = self.incarnation.next(generation, last_sent);
+        self.rejected.overtaken = false;
         if self.is_gone() {
             self.presence = PeerPresence::NeverHeard;
         }

@@ -27,10 +27,10 @@ impl Cluster {
         if peer.incarnation.proof.given || matches!(message.body, MessageBody::Status { .. } | MessageBody::ReqNodes) {
             return Some(message);
         }
-        if peer.incarnation.proof.kept.len() >= KEPT_MAX {
-            peer.incarnation.proof.kept.pop_front();
+        if peer.incarnation.proof.deferred.len() >= KEPT_MAX {
+            peer.incarnation.proof.deferred.pop_front();
         }
-        peer.incarnation.proof.kept.push_back(message);
+        peer.incarnation.proof.deferred.push_back(message);
         None
     }
 
@@ -49,14 +49,14 @@ impl Cluster {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.incarnation.proof.beats = peer.incarnation.proof.beats.saturating_add(1);
         let me = &self.settings.me;
-        let life = self.incarnation.identity.generation;
-        peer.incarnation.lags =
-            peer.incarnation.beat.is_some() && !peer.incarnation.has_acknowledged(me, life, self.sender.arrived());
+        let generation = self.incarnation.identity.generation;
+        peer.incarnation.lags = peer.incarnation.beat.is_some()
+            && !peer.incarnation.has_acknowledged(me, generation, self.sender.arrived());
         let enough = peer.incarnation.proof.beats >= BEATS_ENOUGH && !peer.incarnation.flow_control;
-        let old = peer.is_legacy();
+        let is_legacy = peer.is_legacy();
         let Some(peer) = self.peers.get(from) else { return };
         let newer = Sequence(peer.proof_above(&self.sender).0.saturating_add(1));
-        if (old && enough)
+        if (is_legacy && enough)
             || peer.incarnation.has_acknowledged(&self.settings.me, self.incarnation.identity.generation, newer)
         {
             self.prove(from);
@@ -66,7 +66,7 @@ impl Cluster {
     fn prove(&mut self, from: &NodeName) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.prove();
-        for message in std::mem::take(&mut peer.incarnation.proof.kept) {
+        for message in std::mem::take(&mut peer.incarnation.proof.deferred) {
             if self.peers.get(from).is_some_and(|p| p.presence != PeerPresence::Left) {
                 self.act_on(message);
             }
@@ -75,7 +75,7 @@ impl Cluster {
 
     pub(crate) fn count_extra_heartbeat(&mut self) {
         for peer in self.peers.values_mut().filter(|p| p.waits_for_ack()) {
-            peer.incarnation.proof.hurried += 1;
+            peer.incarnation.proof.extra_heartbeats += 1;
         }
     }
 }
@@ -90,7 +90,7 @@ impl Peer {
         self.is_legacy()
             && self.incarnation.flow_control
             && !self.incarnation.proof.given
-            && self.incarnation.proof.hurried < EXTRA_HEARTBEATS_MAX
+            && self.incarnation.proof.extra_heartbeats < EXTRA_HEARTBEATS_MAX
     }
 
     /// Returns whether the peer has acknowledged our message `number`, or a later one of this incarnation.

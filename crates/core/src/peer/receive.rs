@@ -52,7 +52,7 @@ impl Cluster {
                 self.seen_on(&message.from, link, message.sequence);
                 self.accept_late(message);
             }
-            MessageFreshness::Doubtful => self.on_unconfirmed_message(link, message),
+            MessageFreshness::Unconfirmed => self.on_unconfirmed_message(link, message),
             MessageFreshness::New => {
                 self.seen_on(&message.from, link, message.sequence);
                 let from = message.from.clone();
@@ -127,7 +127,7 @@ impl Cluster {
                 events.push(Event::PeerReturned { node: peer.name.clone() });
             }
             peer.presence = PeerPresence::Alive { since: now };
-            peer.refused.overtaken = false;
+            peer.rejected.overtaken = false;
             self.sender.send_now();
         }
         events.into_iter().for_each(|event| self.outbox.emit(event));
@@ -191,11 +191,11 @@ impl Cluster {
         let asked = beat.as_ref().is_some_and(|beat| self.quorum.asks_for_answer(&self.clock, &self.sender, beat));
         let Some(peer) = self.peers.get_mut(from) else { return };
         let changed = std::mem::replace(&mut peer.state, state) != state;
-        peer.incarnation.protocol = if beat.is_some() { PeerProtocol::Claims } else { PeerProtocol::Heartbeat };
+        peer.incarnation.protocol = if beat.is_some() { PeerProtocol::Systole } else { PeerProtocol::Heartbeat };
         let differs = beat.as_ref().is_some_and(|b| !self.settings.matches_digest(b.configuration));
         // A legacy heartbeat has no configuration digest; legacy/receive.rs detects mismatches from other messages.
-        let told = peer.incarnation.config_differs;
-        peer.incarnation.config_differs = if beat.is_some() { differs } else { told };
+        let reported = peer.incarnation.config_differs;
+        peer.incarnation.config_differs = if beat.is_some() { differs } else { reported };
         // A peer that requests or releases a group waits for our reply, so do not delay it until the next regular
         // heartbeat.
         let urgent = beat.as_ref().is_some_and(|new| calls_for_answer(peer, new, again));
@@ -208,12 +208,12 @@ impl Cluster {
         if changed {
             self.emit(Event::PeerState { node: from.clone(), state });
         }
-        if differs && !told {
+        if differs && !reported {
             self.emit(Event::ConfigurationDiffers { node: from.clone() });
         }
         self.learn_epochs(from);
-        if let Some(hears) = about_us {
-            self.raise_generation_past(&hears);
+        if let Some(ack) = about_us {
+            self.raise_generation_past(&ack);
         }
     }
 
@@ -228,9 +228,9 @@ impl Cluster {
             let claim = beat.claim(group.settings.id);
             match claim.map(|c| c.state) {
                 Some(ClaimState::Stopping) => {
-                    group.others.letting_go = group.others.letting_go.or(Some(self.clock.now))
+                    group.others.stopping_since = group.others.stopping_since.or(Some(self.clock.now))
                 }
-                Some(ClaimState::Starting | ClaimState::Running) => group.others.letting_go = None,
+                Some(ClaimState::Starting | ClaimState::Running) => group.others.stopping_since = None,
                 _ => {}
             }
             let is_new = |claim: &&Claim| group.others.last_active.as_ref().is_none_or(|(_, at)| *at < claim.epoch);
@@ -241,12 +241,12 @@ impl Cluster {
                 continue;
             }
             if group.epochs.known == 0 && claim.is_some_and(|claim| claim.epoch > 0) {
-                group.others.elders.insert(from.clone());
+                group.others.longer_running.insert(from.clone());
             }
             if group.epochs.heard > group.epochs.known {
                 group.epochs.known = group.epochs.heard;
-                if let GroupState::Idle(gift) = &mut group.state {
-                    gift.to = None;
+                if let GroupState::Idle(release) = &mut group.state {
+                    release.to = None;
                 }
             }
         }
@@ -254,13 +254,13 @@ impl Cluster {
 
     /// Raises our generation if a peer has seen a later message from us than we have sent. That happens after lost
     /// state or with a wrong clock, and the peer would reject all our messages.
-    pub(crate) fn raise_generation_past(&mut self, hears: &PeerAck) {
+    pub(crate) fn raise_generation_past(&mut self, ack: &PeerAck) {
         let ours = (self.incarnation.identity.generation, self.sender.last_sequence);
-        if (hears.generation, hears.sequence) <= ours {
+        if (ack.generation, ack.sequence) <= ours {
             return;
         }
         // Give up at the maximum generation, because sequence numbers must not be reused within one generation.
-        let Some(generation) = hears.generation.0.checked_add(1).map(Generation) else { return };
+        let Some(generation) = ack.generation.0.checked_add(1).map(Generation) else { return };
         self.incarnation.identity.generation = generation;
         self.incarnation.generation_raised = true;
         self.quorum.forget_sent();
@@ -283,10 +283,13 @@ impl Cluster {
 
     /// Applies a shutdown notice that arrived before the heartbeat that releases the peer's groups.
     fn apply_deferred_shutdown(&mut self, from: &NodeName, number: Sequence) {
-        let goodbye =
-            self.peers.get(from).and_then(|peer| peer.incarnation.shutdown_notice).filter(|goodbye| *goodbye > number);
-        if let Some(goodbye) = goodbye {
-            self.on_shutdown_notice(from, goodbye);
+        let shutdown_notice = self
+            .peers
+            .get(from)
+            .and_then(|peer| peer.incarnation.shutdown_notice)
+            .filter(|shutdown_notice| *shutdown_notice > number);
+        if let Some(shutdown_notice) = shutdown_notice {
+            self.on_shutdown_notice(from, shutdown_notice);
         }
     }
 
@@ -327,8 +330,8 @@ impl Cluster {
 /// still be queued on a serial link. Such an acknowledgement is replaced with the previous one.
 fn correct_acknowledgement(cluster: &Cluster, from: &NodeName, mut beat: Arc<Beat>) -> Arc<Beat> {
     let me = &cluster.settings.me;
-    let life = cluster.incarnation.identity.generation;
-    let ours = |h: &PeerAck| h.node == *me && h.generation == life;
+    let generation = cluster.incarnation.identity.generation;
+    let ours = |h: &PeerAck| h.node == *me && h.generation == generation;
     let named = beat.acks.iter().position(|h| ours(h) && cluster.sender.is_no_beat(h.sequence));
     if let Some(place) = named {
         let before = cluster.peers.get(from).and_then(|peer| peer.incarnation.beat.as_ref());
@@ -348,7 +351,11 @@ fn answers_now(message: &Message, me: &NodeName, (ours, above): (Generation, Seq
 /// Whether the peer's heartbeat needs an immediate reply. An unchanged request for a group is answered only if `again`
 /// is set; otherwise two nodes that both want a group would reply to each other in a loop.
 fn calls_for_answer(peer: &Peer, new: &Beat, again: bool) -> bool {
-    let wishes = new.claims.iter().any(|c| c.state == ClaimState::Want);
-    wishes && again
-        || peer.incarnation.beat.as_ref().is_none_or(|old| old.claims != new.claims || old.leaving != new.leaving)
+    let wants = new.claims.iter().any(|c| c.state == ClaimState::Want);
+    wants && again
+        || peer
+            .incarnation
+            .beat
+            .as_ref()
+            .is_none_or(|previous| previous.claims != new.claims || previous.leaving != new.leaving)
 }

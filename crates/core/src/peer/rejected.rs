@@ -25,8 +25,10 @@ pub(crate) struct RejectedMessages {
     pub(super) streak: Option<RejectionStreak>,
     /// The highest generation rejected as too old, so that each is reported only once. `told` is the time of the last
     /// report.
-    pub(crate) life: Option<Generation>,
-    pub(crate) told: Option<Moment>,
+    #[serde(rename = "life")]
+    pub(crate) old_generation: Option<Generation>,
+    #[serde(rename = "told")]
+    pub(crate) reported_at: Option<Moment>,
     /// Whether messages below the peer's highest sequence number arrive while it is considered gone.
     pub(crate) overtaken: bool,
 }
@@ -40,30 +42,32 @@ pub(crate) struct RejectionStreak {
     since: Moment,
     pub(crate) last: Moment,
     /// When the latest frame from a known address of the peer arrived, if any did.
-    placed: Option<Moment>,
-    pub(crate) told: bool,
+    #[serde(rename = "placed")]
+    known_source_at: Option<Moment>,
+    #[serde(rename = "told")]
+    pub(crate) reported: bool,
 }
 
 impl RejectionStreak {
-    /// Counts a rejected frame. `placed` means that it came from a known address of the peer.
+    /// Counts a rejected frame. `known_source` means that it came from a known address of the peer.
     pub(super) fn add(
-        row: &mut Option<RejectionStreak>,
-        (why, link, placed): (RejectReason, LinkName, bool),
+        streak: &mut Option<RejectionStreak>,
+        (why, link, known_source): (RejectReason, LinkName, bool),
         fresh: Duration,
         now: Moment,
     ) {
-        let before = row.take().filter(|r| r.why == why && now.since(r.last) < fresh);
+        let before = streak.take().filter(|r| r.why == why && now.since(r.last) < fresh);
         let count = before.as_ref().map_or(0, |r| r.count).saturating_add(1);
         let since = before.as_ref().map_or(now, |r| r.since);
-        let told = before.as_ref().is_some_and(|r| r.told);
-        let placed = if placed { Some(now) } else { before.and_then(|r| r.placed) };
-        *row = Some(RejectionStreak { why, link, count, since, last: now, placed, told });
+        let reported = before.as_ref().is_some_and(|r| r.reported);
+        let known_source = if known_source { Some(now) } else { before.and_then(|r| r.known_source_at) };
+        *streak = Some(RejectionStreak { why, link, count, since, last: now, known_source_at: known_source, reported });
     }
 
     /// Until when the streak shows that the peer is alive; `None` if it is too short. Each frame counts for `fresh`.
     pub(crate) fn until(&self, fresh: Duration) -> Option<Moment> {
         let strange = (self.last + fresh).min(self.since + UNKNOWN_SOURCE_MAX);
-        let until = self.placed.map_or(strange, |at| strange.max(at + fresh));
+        let until = self.known_source_at.map_or(strange, |at| strange.max(at + fresh));
         (self.count >= STREAK_MIN).then_some(until)
     }
 
@@ -79,8 +83,8 @@ impl Peer {
         if self.is_alive() {
             return None;
         }
-        let row = self.refused.streak.as_ref()?;
-        row.until(fresh).filter(|until| !clock.due(*until)).map(|_| row.why)
+        let streak = self.rejected.streak.as_ref()?;
+        streak.until(fresh).filter(|until| !clock.due(*until)).map(|_| streak.why)
     }
 }
 
@@ -98,12 +102,12 @@ mod tests {
         Moment(s * 1_000_000_000)
     }
 
-    fn row(seconds: impl Iterator<Item = u64>, placed: bool) -> RejectionStreak {
-        let mut row = None;
+    fn row(seconds: impl Iterator<Item = u64>, known_source: bool) -> RejectionStreak {
+        let mut streak = None;
         for s in seconds {
-            RejectionStreak::add(&mut row, (RejectReason::Key, LinkName("eth0".into()), placed), FRESH, at(s));
+            RejectionStreak::add(&mut streak, (RejectReason::Key, LinkName("eth0".into()), known_source), FRESH, at(s));
         }
-        row.unwrap_or_else(|| unreachable!())
+        streak.unwrap_or_else(|| unreachable!())
     }
 
     #[test]

@@ -31,10 +31,10 @@ impl Cluster {
     }
 
     fn retransmit(&mut self, to: &NodeName, first: Sequence, last: Sequence) {
-        let said = (self.sender.first(), self.sender.last_sequence);
-        for answer in self.sender.history.retransmit(first, last, said, self.clock.now) {
+        let last_sent = (self.sender.first(), self.sender.last_sequence);
+        for answer in self.sender.history.retransmit(first, last, last_sent, self.clock.now) {
             match answer {
-                RetransmitResponse::Say(message) => self.outbox.push(Output::Send(*message)),
+                RetransmitResponse::Resend(message) => self.outbox.push(Output::Send(*message)),
                 RetransmitResponse::Gone(first, info) => {
                     self.send_unsequenced(to, MessageBody::RexmitRefused { first, info: info.to_owned() })
                 }
@@ -68,7 +68,7 @@ impl Cluster {
     /// A Systole peer uses the request to ask for a heartbeat.
     pub(super) fn answer_nodes(&mut self, question: &Message) {
         let Some(peer) = self.peers.get(&question.from) else { return };
-        if peer.incarnation.protocol == PeerProtocol::Claims {
+        if peer.incarnation.protocol == PeerProtocol::Systole {
             self.sender.send_now();
         }
         if peer.is_legacy() {

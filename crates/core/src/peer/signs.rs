@@ -94,8 +94,8 @@ impl FailureSign {
     /// The host check for this sign. Each sign has its own, because a result from before the sign proves nothing.
     pub(super) fn host_check(self, peer: &mut Peer) -> Option<&mut HostCheckState> {
         match self {
-            FailureSign::Carrier => peer.links.carrier_loss.as_mut().map(|cut| &mut cut.host_check),
-            FailureSign::HostProbe => peer.host_probe.outage.as_mut().map(|stop| &mut stop.host_check),
+            FailureSign::Carrier => peer.links.carrier_loss.as_mut().map(|carrier_loss| &mut carrier_loss.host_check),
+            FailureSign::HostProbe => peer.host_probe.outage.as_mut().map(|outage| &mut outage.host_check),
             FailureSign::Expiry => Some(peer.heard.host_check.get_or_insert(HostCheckState::Wanted)),
             FailureSign::ClosedPort | FailureSign::LongSilence => None,
         }
@@ -117,8 +117,8 @@ impl Peer {
     /// How long the peer has to answer a heartbeat request. A serial link must carry three frames: our queued
     /// heartbeat, the request and the reply.
     pub(super) fn answer_time(&self) -> Duration {
-        let lines = self.links.states.iter().filter(|(link, sight)| sight.up && is_serial(link));
-        lines.map(|(_, sight)| SERIAL_LATENCY.max(sight.lag * 3)).fold(HOST_CHECK_TIME, Duration::max)
+        let serial_links = self.links.states.iter().filter(|(link, link_state)| link_state.up && is_serial(link));
+        serial_links.map(|(_, link_state)| SERIAL_LATENCY.max(link_state.lag * 3)).fold(HOST_CHECK_TIME, Duration::max)
     }
 
     /// The carrier loss since the peer's last message, if any.
@@ -126,7 +126,7 @@ impl Peer {
         self.links
             .carrier_loss
             .as_ref()
-            .filter(|cut| self.heard.last.is_some_and(|heard| cut.at + IN_FLIGHT_TIME > heard))
+            .filter(|carrier_loss| self.heard.last.is_some_and(|heard| carrier_loss.at + IN_FLIGHT_TIME > heard))
     }
 
     /// Evaluates one sign of failure. `floor` is the minimum timeout from `#@ fastdead`.
@@ -158,7 +158,7 @@ impl Peer {
         if quorum.rule(settings) == QuorumRule::Pair {
             return Some(Duration::ZERO);
         }
-        match self.vote(settings).map(|word| word.withdrawal_ms) {
+        match self.vote(settings).map(|vote| vote.withdrawal_ms) {
             None => Some(Duration::ZERO),
             Some(0) => None,
             Some(ms) => Some(protocol.pace().period + Duration::from_millis(ms.into()) + PROBE_PAUSE),
@@ -166,45 +166,48 @@ impl Peer {
     }
 
     /// Whether the link had been up for a minute and carried the peer's last heartbeats.
-    fn is_link_steady(&self, cx: RuleContext<'_>, link: &LinkName, sight: &PeerLink) -> bool {
+    fn is_link_steady(&self, cx: RuleContext<'_>, link: &LinkName, link_state: &PeerLink) -> bool {
         let Some(last) = self.heard.last else { return false };
         let tolerance = cx.keepalive() * 2 + SERIAL_LATENCY;
-        let brought = sight.last.is_some_and(|at| last.since(at) <= tolerance);
-        let long = sight.up_since.is_some_and(|at| last.since(at) >= STEADY);
-        let open = cx.network.links.get(link).is_some_and(|medium| medium.open);
+        let brought = link_state.last.is_some_and(|at| last.since(at) <= tolerance);
+        let long = link_state.up_since.is_some_and(|at| last.since(at) >= STEADY);
+        let open = cx.network.links.get(link).is_some_and(|local_link| local_link.open);
         // Carrier loss at the time of the last heartbeats is not a link fault: a direct link goes down with the peer.
-        let cut = self.links.carrier_loss.as_ref().is_some_and(|cut| cut.at + tolerance >= last);
-        sight.up && brought && long && open && (cut || !cx.network.lacks_carrier(&link.0))
+        let carrier_loss =
+            self.links.carrier_loss.as_ref().is_some_and(|carrier_loss| carrier_loss.at + tolerance >= last);
+        link_state.up && brought && long && open && (carrier_loss || !cx.network.lacks_carrier(&link.0))
     }
 
     /// The shortest silence among the peer's stable links. A busy serial link lags, and must miss a heartbeat of its
     /// own before it confirms the failure.
     pub(super) fn silent_from(&self, cx: RuleContext<'_>) -> SilenceTimer {
-        let steady = self.links.states.iter().filter(|(link, sight)| self.is_link_steady(cx, link, sight));
-        steady.map(|(_, sight)| sight.silence).fold(self.heard.silence, SilenceTimer::shorter)
+        let steady = self.links.states.iter().filter(|(link, link_state)| self.is_link_steady(cx, link, link_state));
+        steady.map(|(_, link_state)| link_state.silence).fold(self.heard.silence, SilenceTimer::shorter)
     }
 }
 
 /// Evaluates carrier loss. The carrier drops when a host loses power, but not when it hangs or is busy (decision 28).
 fn carrier_loss(cx: RuleContext<'_>, peer: &Peer) -> Option<SignEvaluation> {
-    let cut = peer.carrier_loss()?;
+    let carrier_loss = peer.carrier_loss()?;
     let timing = &cx.settings.timing;
-    let suspected = SignEvaluation { request_heartbeat_at: (!peer.is_legacy()).then_some(cut.at), ..NOTHING };
+    let suspected = SignEvaluation { request_heartbeat_at: (!peer.is_legacy()).then_some(carrier_loss.at), ..NOTHING };
     // Another link must have carried heartbeats until the carrier dropped. Otherwise both links may simply be broken.
-    let others = peer.links.states.iter().filter(|(link, _)| **link != cut.link && cx.network.works(link));
-    let heard = others.filter_map(|(_, sight)| sight.last).any(|at| cut.at.since(at) <= timing.suspicion_timeout());
-    if !heard || !can_check_host(cx, peer, cut.at) {
+    let others = peer.links.states.iter().filter(|(link, _)| **link != carrier_loss.link && cx.network.works(link));
+    let heard = others
+        .filter_map(|(_, link_state)| link_state.last)
+        .any(|at| carrier_loss.at.since(at) <= timing.suspicion_timeout());
+    if !heard || !can_check_host(cx, peer, carrier_loss.at) {
         return Some(suspected);
     }
     // A live peer reports its own carrier loss immediately, so probe it shortly after that heartbeat (detection.rs).
     let asked = match peer.heard.last {
-        Some(heard) if cx.settings.continuity => cut.at.max(heard + PROBE_PAUSE),
-        _ => cut.at,
+        Some(heard) if cx.settings.continuity => carrier_loss.at.max(heard + PROBE_PAUSE),
+        _ => carrier_loss.at,
     };
     let begin = asked + (HOST_CHECK_TIME - FailureSign::Carrier.probe_time(cx.settings));
     let asking = SignEvaluation { check_host_at: Some(begin), probe_arp_at: Some(begin), ..suspected };
-    let examined = peer.heard.silence.lasting(cut.at + HOST_CHECK_TIME);
-    Some(match cut.host_check {
+    let examined = peer.heard.silence.lasting(carrier_loss.at + HOST_CHECK_TIME);
+    Some(match carrier_loss.host_check {
         HostCheckState::Wanted | HostCheckState::Running => asking,
         HostCheckState::Over(HostCheckResult::None { witnessed: true }) => {
             SignEvaluation { dead_after: Ok(examined), ..asking }
@@ -219,24 +222,26 @@ fn carrier_loss(cx: RuleContext<'_>, peer: &Peer) -> Option<SignEvaluation> {
 /// Evaluates the host probe. A kernel replies even if its processes hang, so a host that stops replying is off, paused
 /// or unreachable (decision 34).
 fn host_probe(cx: RuleContext<'_>, quorum: &QuorumState, peer: &Peer, floor: Duration) -> Option<SignEvaluation> {
-    let stop = peer.host_probe.outage.filter(|stop| stop.over.is_none())?;
-    let suspected = SignEvaluation { request_heartbeat_at: Some(stop.noticed), ..NOTHING };
-    let end =
-        stop.silence.reaches(peer.host_probe_timeout(stop.protocol, floor)).max(stop.noticed + peer.answer_time());
-    let Some(withdrawn) = peer.withdrawal_time(cx.settings, quorum, stop.protocol) else { return Some(suspected) };
-    let end = end.max(stop.silence.reaches(withdrawn));
+    let outage = peer.host_probe.outage.filter(|outage| outage.ended_at.is_none())?;
+    let suspected = SignEvaluation { request_heartbeat_at: Some(outage.noticed), ..NOTHING };
+    let end = outage
+        .silence
+        .reaches(peer.host_probe_timeout(outage.protocol, floor))
+        .max(outage.noticed + peer.answer_time());
+    let Some(withdrawn) = peer.withdrawal_time(cx.settings, quorum, outage.protocol) else { return Some(suspected) };
+    let end = end.max(outage.silence.reaches(withdrawn));
     // If a local link has come back since the last heartbeat, the fault may have been ours. After losing all links,
     // give the switch a deadtime to recover.
     let steady = peer.heard.last.is_some_and(|heard| heard > cx.network.reconnected)
-        && cx.network.isolated_until.is_none_or(|at| stop.noticed.since(at) >= cx.deadtime());
+        && cx.network.isolated_until.is_none_or(|at| outage.noticed.since(at) >= cx.deadtime());
     // Request no ARP probes before the host check begins, so that a faster sign can schedule them.
     let begin = end - HOST_CHECK_TIME;
     let sooner = end < peer.heard.silence.reaches(cx.deadtime());
-    if !steady || !sooner || !can_check_host(cx, peer, stop.noticed) || !cx.clock.due(begin) {
+    if !steady || !sooner || !can_check_host(cx, peer, outage.noticed) || !cx.clock.due(begin) {
         return Some(suspected);
     }
     let asking = SignEvaluation { check_host_at: Some(begin), probe_arp_at: Some(begin), ..suspected };
-    Some(match stop.host_check {
+    Some(match outage.host_check {
         HostCheckState::Wanted | HostCheckState::Running => asking,
         // A host that answers ARP, but not for its service addresses, proves that our probes get through.
         HostCheckState::Over(HostCheckResult::None { witnessed: true } | HostCheckResult::ArpOnly) => {
@@ -260,12 +265,13 @@ fn can_check_host(cx: RuleContext<'_>, peer: &Peer, since: Moment) -> bool {
 /// Evaluates ICMP port unreachable. If the port is closed on every working network link, neither of the peer's
 /// processes is running (decision 25).
 fn closed_port(settings: &ClusterSettings, peer: &Peer) -> Option<SignEvaluation> {
-    if peer.incarnation.protocol != PeerProtocol::Claims || peer.heard.asked.count < UNANSWERED_MIN {
+    if peer.incarnation.protocol != PeerProtocol::Systole || peer.heard.requests.count < UNANSWERED_MIN {
         return None;
     }
     let refuses = |at: Option<Moment>| at.is_some_and(|at| peer.heard.last.is_some_and(|heard| at > heard));
-    let mut networks = peer.links.states.iter().filter(|(link, sight)| sight.up && !is_serial(link)).peekable();
-    let all = networks.peek().is_some() && networks.all(|(_, sight)| refuses(sight.refused));
+    let mut networks =
+        peer.links.states.iter().filter(|(link, link_state)| link_state.up && !is_serial(link)).peekable();
+    let all = networks.peek().is_some() && networks.all(|(_, link_state)| refuses(link_state.port_closed_at));
     all.then(|| SignEvaluation { dead_after: Ok(settings.timing.closed_port_timeout()), ..NOTHING })
 }
 
@@ -276,8 +282,8 @@ fn expiry(cx: RuleContext<'_>, quorum: &QuorumState, peer: &Peer, floor: Duratio
     // With a quorum, also wait for the lease, after which a live but unreachable daemon has released its groups.
     let lease = if quorum.rule(cx.settings) == QuorumRule::Pair { Duration::ZERO } else { timing.lease() };
     let expiry = floor.max(Duration::from_secs(timing.address_lifetime_s()?.into()).max(lease) + LATE);
-    let once = || cx.groups.iter().any(|group| group.settings.has_data && peer.holds(group.settings.id));
-    if expiry + HOST_CHECK_TIME >= cx.deadtime() || peer.is_legacy() || !cx.incarnation.hands.up || once() {
+    let holds_data = || cx.groups.iter().any(|group| group.settings.has_data && peer.holds(group.settings.id));
+    if expiry + HOST_CHECK_TIME >= cx.deadtime() || peer.is_legacy() || !cx.incarnation.hands.up || holds_data() {
         return None;
     }
     let asking =
@@ -303,13 +309,13 @@ fn long_silence(cx: RuleContext<'_>, quorum: &QuorumState, peer: &Peer) -> Resul
         return Err(TimeoutReason::Learning);
     }
     let limit = cx.settings.timing.adaptive_timeout(observed, peer.gaps.loss()).ok_or(TimeoutReason::NotEarlier)?;
-    let steady = peer.links.states.iter().filter(|(link, sight)| peer.is_link_steady(cx, link, sight));
-    let (links, lines) =
-        steady.fold((0, 0), |(links, lines), (link, _)| (links + 1, lines + u32::from(is_serial(link))));
+    let steady = peer.links.states.iter().filter(|(link, link_state)| peer.is_link_steady(cx, link, link_state));
+    let (links, serial_links) =
+        steady.fold((0, 0), |(links, serial_links), (link, _)| (links + 1, serial_links + u32::from(is_serial(link))));
     if links < 2 {
         return Err(TimeoutReason::OneLink);
     }
     // Two networks may share a switch, so without a serial link a ping node must confirm our connectivity.
-    let apart = lines > 0 && lines < links;
+    let apart = serial_links > 0 && serial_links < links;
     if apart || cx.pings.answered_within(limit, cx.clock.now) { Ok(limit) } else { Err(TimeoutReason::Unwitnessed) }
 }

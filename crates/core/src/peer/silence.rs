@@ -76,7 +76,8 @@ pub(crate) struct PeerLink {
     newest: Option<Sequence>,
     pub(crate) silence: SilenceTimer,
     /// When the peer's host last reported on this link that the heartbeat port is closed.
-    pub(crate) refused: Option<Moment>,
+    #[serde(rename = "refused")]
+    pub(crate) port_closed_at: Option<Moment>,
     /// The last measured delay of this link relative to the fastest one.
     #[serde(default)]
     pub(super) lag: Duration,
@@ -98,36 +99,36 @@ impl PeerLinks {
     pub(crate) fn unseen(links: &[LinkName], now: Moment) -> PeerLinks {
         let silence = SilenceTimer::starting(now);
         let lag = Duration::ZERO;
-        let sight = PeerLink {
+        let link_state = PeerLink {
             up: false,
             last: None,
             up_since: None,
             newest: None,
             silence,
-            refused: None,
+            port_closed_at: None,
             lag,
             awaited: None,
         };
-        PeerLinks { states: links.iter().map(|link| (link.clone(), sight.clone())).collect(), carrier_loss: None }
+        PeerLinks { states: links.iter().map(|link| (link.clone(), link_state.clone())).collect(), carrier_loss: None }
     }
 
     /// Records a message on a link, and returns true if that brings the link up. Ignores possible replays: numbers
     /// already seen on this link, or from before this node started.
     pub(crate) fn record(&mut self, link: &LinkName, number: Option<Sequence>, floor: Sequence, now: Moment) -> bool {
-        let Some(sight) = self.states.get_mut(link) else { return false };
-        if number.is_some() && number <= sight.newest.max(Some(floor).filter(|floor| floor.0 > 0)) {
+        let Some(link_state) = self.states.get_mut(link) else { return false };
+        if number.is_some() && number <= link_state.newest.max(Some(floor).filter(|floor| floor.0 > 0)) {
             return false;
         }
-        sight.newest = sight.newest.max(number);
-        sight.last = Some(now);
-        sight.silence = SilenceTimer::starting(now);
-        if !sight.up || sight.up_since.is_none() {
-            sight.up_since = Some(now);
+        link_state.newest = link_state.newest.max(number);
+        link_state.last = Some(now);
+        link_state.silence = SilenceTimer::starting(now);
+        if !link_state.up || link_state.up_since.is_none() {
+            link_state.up_since = Some(now);
         }
-        if let Some((_, since)) = sight.awaited.take_if(|(awaited, _)| Some(*awaited) <= number) {
-            sight.lag = now.since(since);
+        if let Some((_, since)) = link_state.awaited.take_if(|(awaited, _)| Some(*awaited) <= number) {
+            link_state.lag = now.since(since);
         }
-        let comes_up = !std::mem::replace(&mut sight.up, true);
+        let comes_up = !std::mem::replace(&mut link_state.up, true);
         for behind in self.states.values_mut().filter(|other| other.newest < number) {
             behind.awaited = behind.awaited.or(number.zip(Some(now)));
         }
@@ -136,15 +137,15 @@ impl PeerLinks {
 
     /// Forgets the sequence numbers, because a new incarnation may start at any number.
     pub(super) fn forget_numbers(&mut self) {
-        self.states.values_mut().for_each(|sight| (sight.newest, sight.awaited) = (None, None));
+        self.states.values_mut().for_each(|link_state| (link_state.newest, link_state.awaited) = (None, None));
     }
 
     /// Marks the links that have been silent for `span` as down, and returns their names.
     pub(crate) fn drop_silent(&mut self, clock: &CoreClock, span: Duration) -> Vec<LinkName> {
         let mut dropped = Vec::new();
-        for (name, sight) in self.states.iter_mut() {
-            if sight.up && clock.due(sight.silence.reaches(span)) {
-                sight.up = false;
+        for (name, link_state) in self.states.iter_mut() {
+            if link_state.up && clock.due(link_state.silence.reaches(span)) {
+                link_state.up = false;
                 dropped.push(name.clone());
             }
         }
@@ -153,11 +154,11 @@ impl PeerLinks {
 
     /// Restarts the timeouts of all links, after a silence that was not a link fault.
     pub(super) fn restart_timeouts(&mut self, now: Moment) {
-        self.states.values_mut().for_each(|sight| sight.silence = SilenceTimer::starting(now));
+        self.states.values_mut().for_each(|link_state| link_state.silence = SilenceTimer::starting(now));
     }
 
     pub(crate) fn discount_stall(&mut self, now: Moment, stall: Duration, long: bool) {
-        self.states.values_mut().for_each(|sight| sight.silence.discount_stall(now, stall, long));
+        self.states.values_mut().for_each(|link_state| link_state.silence.discount_stall(now, stall, long));
     }
 }
 
@@ -208,5 +209,6 @@ pub(crate) struct ProbeOutage {
     #[serde(rename = "examination")]
     pub(crate) host_check: HostCheckState,
     /// When the host replied again.
-    pub(super) over: Option<Moment>,
+    #[serde(rename = "over")]
+    pub(super) ended_at: Option<Moment>,
 }

@@ -8,7 +8,7 @@ use systole_types::vote::{ExclusionCause, ExclusionRequest, NodeIndex, Vote};
 /// One of the two other nodes, as seen by the third voter.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct VoterView {
-    pub(super) seat: NodeIndex,
+    pub(super) index: NodeIndex,
     /// The time since the node's last heartbeat, at most the third voter's uptime: it may have granted a lease just
     /// before it restarted.
     pub(super) silence: Duration,
@@ -20,21 +20,23 @@ pub(super) struct VoterView {
 /// The third voter's decision. It has a single field, so that both nodes can never be excluded at once.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Ballot {
-    pub(super) out: Option<NodeIndex>,
+    #[serde(rename = "out")]
+    pub(super) excluded: Option<NodeIndex>,
 }
 
 impl Ballot {
-    /// Updates the decision from the latest vote of `mover`, which may ask to exclude `other`.
-    pub(super) fn update(&mut self, mover: VoterView, other: VoterView) {
-        let Some(word) = mover.vote else { return };
-        if mover.silence >= mover.timeout {
+    /// Updates the decision from the latest vote of `requester`, which may ask to exclude `other`.
+    pub(super) fn update(&mut self, requester: VoterView, other: VoterView) {
+        let Some(vote) = requester.vote else { return };
+        if requester.silence >= requester.timeout {
             return;
         }
-        let undecided = self.out.is_none();
-        let Some(ExclusionRequest { cause, .. }) = word.exclusion_request.filter(|motion| motion.against == other.seat)
+        let undecided = self.excluded.is_none();
+        let Some(ExclusionRequest { cause, .. }) =
+            vote.exclusion_request.filter(|exclusion| exclusion.against == other.index)
         else {
             // Only the node that may have acted on an exclusion can lift it.
-            self.out = self.out.filter(|out| *out != other.seat || word.misses(other.seat));
+            self.excluded = self.excluded.filter(|out| *out != other.index || vote.misses(other.index));
             return;
         };
         let granted = match cause {
@@ -42,14 +44,14 @@ impl Ballot {
             // A node that already knows of the partition was alive after the sign of failure, and may have renewed its
             // lease.
             ExclusionCause::Sign => {
-                let unaware = other.vote.is_some_and(|word| !word.misses(mover.seat) && !word.missed);
+                let unaware = other.vote.is_some_and(|vote| !vote.misses(requester.index) && !vote.missed);
                 undecided && other.silence >= HOST_CHECK_TIME / 2 && unaware
             }
-            ExclusionCause::Silence => undecided && !word.isolated && other.vote.is_some_and(|word| word.isolated),
+            ExclusionCause::Silence => undecided && !vote.isolated && other.vote.is_some_and(|vote| vote.isolated),
             ExclusionCause::Taken => undecided,
         };
         if granted {
-            self.out = Some(other.seat);
+            self.excluded = Some(other.index);
         }
     }
 }

@@ -22,8 +22,8 @@ impl QuorumState {
     /// The send time of our heartbeat that `beat` acknowledges.
     fn acknowledged_in(&self, cx: RuleContext<'_>, beat: &Beat) -> Option<Moment> {
         let me = &cx.settings.me;
-        let life = cx.incarnation.identity.generation;
-        self.sent_at(beat.acks.iter().find(|h| h.node == *me && h.generation == life)?.sequence)
+        let generation = cx.incarnation.identity.generation;
+        self.sent_at(beat.acks.iter().find(|h| h.node == *me && h.generation == generation)?.sequence)
     }
 
     pub(super) fn answered_by(&self, cx: RuleContext<'_>, peer: &Peer) -> Option<Moment> {
@@ -33,14 +33,14 @@ impl QuorumState {
     /// Handles a reply of the witness daemon. Replays are harmless, because a lease starts when the acknowledged
     /// heartbeat was sent.
     pub(crate) fn on_witness_reply(&mut self, cx: RuleContext<'_>, beat: &Beat, identity: Option<u32>) {
-        let (Some(word), said @ Some(_)) = (beat.vote, self.acknowledged_in(cx, beat)) else { return };
-        if said >= self.witness.answered {
-            self.witness.answered = said;
-            self.witness.out = word.excluded;
-            self.witness.mark = identity;
-            self.witness.extended = Some(word).filter(|word| word.extended && cx.uses_extended_votes());
-            if word.excluded != Some(cx.node_index(&cx.settings.me)) {
-                self.by_witness = said;
+        let (Some(vote), sent_at @ Some(_)) = (beat.vote, self.acknowledged_in(cx, beat)) else { return };
+        if sent_at >= self.witness.answered {
+            self.witness.answered = sent_at;
+            self.witness.excluded = vote.excluded;
+            self.witness.identity = identity;
+            self.witness.extended = Some(vote).filter(|vote| vote.extended && cx.uses_extended_votes());
+            if vote.excluded != Some(cx.node_index(&cx.settings.me)) {
+                self.renewed_by_witness = sent_at;
             }
         }
     }
@@ -48,8 +48,8 @@ impl QuorumState {
     /// Processes the voters' replies, and updates our vote and the rule.
     pub(crate) fn process_votes(&mut self, cx: RuleContext<'_>, outbox: &mut OutputQueue) {
         let me = Some(cx.node_index(&cx.settings.me));
-        let answers = cx.peers.values().filter(|peer| peer.vote(cx.settings).is_none_or(|word| word.excluded != me));
-        self.by_node = answers.map(|peer| self.answered_by(cx, peer)).fold(self.by_node, Option::max);
+        let answers = cx.peers.values().filter(|peer| peer.vote(cx.settings).is_none_or(|vote| vote.excluded != me));
+        self.renewed_by_node = answers.map(|peer| self.answered_by(cx, peer)).fold(self.renewed_by_node, Option::max);
         self.read_peer_store_head(cx);
         self.read_response(cx);
         self.read_peer_number(cx, outbox);
@@ -63,8 +63,8 @@ impl QuorumState {
     fn read_peer_store_head(&mut self, cx: RuleContext<'_>) {
         let Some(peer) = cx.partner().filter(|peer| peer.is_alive()) else { return };
         let fresh = peer.heard.last == Some(cx.clock.now) && peer.incarnation.proof.given && !peer.incarnation.lags;
-        let announced = peer.vote(cx.settings).and_then(|word| word.store);
-        self.store.won &= self.exclusion_request(cx).is_some();
+        let announced = peer.vote(cx.settings).and_then(|vote| vote.store);
+        self.store.excludes_peer &= self.exclusion_request(cx).is_some();
         if fresh && let Some(newest) = announced {
             self.store.adopt_announced(newest);
         }
@@ -79,13 +79,13 @@ impl QuorumState {
             // Schedule a wake-up for when the peer times out, since our vote may change then.
             cx.clock.due(peer.heard.silence.reaches(timeout));
             let silence = peer.heard.silence.lasting(cx.clock.now);
-            VoterView { seat: cx.node_index(&peer.name), silence, timeout, vote: peer.vote(cx.settings) }
+            VoterView { index: cx.node_index(&peer.name), silence, timeout, vote: peer.vote(cx.settings) }
         };
         let mut voters = cx.peers.values().map(voter);
         let (Some(one), Some(other)) = (voters.next(), voters.next()) else { return };
         self.ballot.update(one, other);
         self.ballot.update(other, one);
-        self.ballot.out.take_if(|out| self.agreed.spares == Some(*out));
+        self.ballot.excluded.take_if(|out| self.agreed.spares == Some(*out));
     }
 
     /// Builds the vote for the next heartbeat and sends any due store request. Must run after the groups are
@@ -99,21 +99,21 @@ impl QuorumState {
         // Send no vote while there is a legacy peer. The witness answers only votes, so Heartbeat never receives its
         // messages.
         let third = if cx.peers.values().any(Peer::is_legacy) { None } else { cx.settings.third.as_ref() };
-        let word = third.map(|third| self.own_vote(cx, third.digest));
+        let vote = third.map(|third| self.own_vote(cx, third.digest));
         // A new store entry needs no extra heartbeat: an active node without its peer creates them constantly.
-        let urgent = |word: Option<Vote>| word.map(|word| Vote { store: None, asks: false, ..word });
+        let urgent = |vote: Option<Vote>| vote.map(|vote| Vote { store: None, wants_reply: false, ..vote });
         let before = self.vote;
-        let asks = word.is_some_and(|word| word.asks);
-        let begins = asks
+        let needs_reply = vote.is_some_and(|vote| vote.wants_reply);
+        let begins = needs_reply
             && before.is_none_or(|before| {
-                !before.asks || Some(before.exclusion_request) != word.map(|w| w.exclusion_request)
+                !before.wants_reply || Some(before.exclusion_request) != vote.map(|w| w.exclusion_request)
             });
-        if begins || urgent(word) != urgent(before) {
+        if begins || urgent(vote) != urgent(before) {
             sender.send_now();
         }
-        self.vote = word;
-        self.asks_since = match self.asks_since {
-            _ if !asks => None,
+        self.vote = vote;
+        self.requesting_since = match self.requesting_since {
+            _ if !needs_reply => None,
             Some(since) if !begins => Some(since),
             _ => Some(cx.clock.now),
         };
@@ -134,17 +134,17 @@ impl QuorumState {
     fn own_vote(&self, cx: RuleContext<'_>, third: u32) -> Vote {
         let missed = cx.peers.values().filter(|peer| self.is_missed(cx, peer));
         let (challenge, response) = self.challenge_fields(cx);
-        let motion = self.exclusion_request(cx);
+        let exclusion = self.exclusion_request(cx);
         let me = cx.node_index(&cx.settings.me);
         Vote {
-            third,
+            quorum_digest: third,
             number: self.agreed.number,
-            reaches: self.reaches_witness(cx),
-            asks: self.needs_answer(cx, motion),
+            reaches_witness: self.reaches_witness(cx),
+            wants_reply: self.needs_answer(cx, exclusion),
             misses: missed.fold(0, |bits, peer| bits | cx.node_index(&peer.name).bit()),
-            missed: cx.peers.values().any(|p| p.is_alive() && p.vote(cx.settings).is_some_and(|word| word.misses(me))),
-            exclusion_request: motion,
-            excluded: self.ballot.out,
+            missed: cx.peers.values().any(|p| p.is_alive() && p.vote(cx.settings).is_some_and(|vote| vote.misses(me))),
+            exclusion_request: exclusion,
+            excluded: self.ballot.excluded,
             spares: self.agreed.spares,
             withdrawal_ms: self.withdrawal_ms(cx),
             store: self.store.newest,
@@ -156,16 +156,16 @@ impl QuorumState {
         }
     }
 
-    fn needs_answer(&self, cx: RuleContext<'_>, motion: Option<ExclusionRequest>) -> bool {
+    fn needs_answer(&self, cx: RuleContext<'_>, exclusion: Option<ExclusionRequest>) -> bool {
         let needs_lease =
             cx.groups.iter().any(|group| !matches!(group.claim_state(), ClaimState::Idle | ClaimState::Blocked));
-        let moves = motion.is_some_and(|motion| motion.cause != ExclusionCause::Taken)
+        let moves = exclusion.is_some_and(|exclusion| exclusion.cause != ExclusionCause::Taken)
             && cx.peers.values().any(|peer| {
                 (peer.is_gone() || self.isolated_since(cx, peer).is_some()) && !self.is_excluded_by_vote(cx, peer)
             });
         let witness_late = self.witness_late_at(cx).is_some_and(|at| cx.clock.due(at)) && !self.is_witness_lost(cx);
         self.rule(cx.settings) != QuorumRule::Pair
-            && (self.doubt.is_some()
+            && (self.unanswered_sign_at.is_some()
                 || needs_lease && self.is_lease_old(cx, Duration::ZERO)
                 || moves
                 || self.is_step_unconfirmed(cx) && cx.partner().is_some_and(Peer::is_alive)
@@ -174,8 +174,8 @@ impl QuorumState {
 
     /// When to repeat a heartbeat that no voter has answered.
     pub(crate) fn next_vote_retry(&self, cx: RuleContext<'_>, sender: &HeartbeatSender) -> Option<Moment> {
-        let since = self.asks_since?;
-        let since = self.doubt.map_or(since, |doubt| doubt.max(since));
+        let since = self.requesting_since?;
+        let since = self.unanswered_sign_at.map_or(since, |blocker| blocker.max(since));
         let pause = match cx.clock.now.since(since) {
             asked if asked < HOST_CHECK_TIME => PROBE_PAUSE,
             asked if asked < FAST_RETRY_PERIOD || cx.groups.iter().any(|group| group.has_addresses()) => FAST_INTERVAL,
@@ -186,6 +186,6 @@ impl QuorumState {
 
     /// Whether to reply to this heartbeat immediately. Rate-limited, so that two nodes that both ask do not loop.
     pub(crate) fn asks_for_answer(&self, clock: &CoreClock, sender: &HeartbeatSender, beat: &Beat) -> bool {
-        beat.vote.is_some_and(|word| word.asks) && clock.now.since(sender.last_sent_at) >= PROBE_PAUSE / 2
+        beat.vote.is_some_and(|vote| vote.wants_reply) && clock.now.since(sender.last_sent_at) >= PROBE_PAUSE / 2
     }
 }

@@ -25,8 +25,8 @@ impl QuorumState {
     }
 
     pub(super) fn exclusion_request(&self, cx: RuleContext<'_>) -> Option<ExclusionRequest> {
-        let wishes = cx.groups.iter().any(|g| g.claim_state() == ClaimState::Want || g.leftover().is_some());
-        let gone = cx.peers.values().find(|peer| wishes && self.gone_since(cx, peer).is_some());
+        let wants = cx.groups.iter().any(|g| g.claim_state() == ClaimState::Want || g.leftover().is_some());
+        let gone = cx.peers.values().find(|peer| wants && self.gone_since(cx, peer).is_some());
         let target = if self.rule(cx.settings) == QuorumRule::Majority { gone } else { None };
         let asked = target.and_then(|peer| Some((&peer.name, self.exclusion_cause(cx, peer)?)));
         let taken = || {
@@ -43,7 +43,7 @@ impl QuorumState {
             return Some(ExclusionCause::Silence);
         }
         // A peer that had already lost contact with this node may have renewed its lease with the third voter since.
-        let unaware = peer.vote(cx.settings).is_some_and(|word| !word.misses(cx.node_index(&cx.settings.me)));
+        let unaware = peer.vote(cx.settings).is_some_and(|vote| !vote.misses(cx.node_index(&cx.settings.me)));
         (unaware && (peer.is_down() || peer.is_dead_by(TimeoutReason::Early))).then_some(ExclusionCause::Sign)
     }
 
@@ -52,10 +52,10 @@ impl QuorumState {
         let (Some(since), out) = (self.gone_since(cx, peer), Some(cx.node_index(&peer.name))) else { return false };
         let lately = since.max(cx.clock.now - cx.settings.timing.lease());
         match cx.third_voter() {
-            Some(ThirdVoter::Daemon(_)) => self.witness.out == out && self.by_witness >= Some(lately),
-            Some(ThirdVoter::Store { .. }) => self.store.won && self.by_witness >= Some(lately),
+            Some(ThirdVoter::Daemon(_)) => self.witness.excluded == out && self.renewed_by_witness >= Some(lately),
+            Some(ThirdVoter::Store { .. }) => self.store.excludes_peer && self.renewed_by_witness >= Some(lately),
             Some(ThirdVoter::Node) => third_node(cx.peers, peer).is_some_and(|third| {
-                third.vote(cx.settings).is_some_and(|word| word.excluded == out)
+                third.vote(cx.settings).is_some_and(|vote| vote.excluded == out)
                     && self.answered_by(cx, third) >= Some(lately)
             }),
             None => false,
@@ -92,7 +92,9 @@ impl QuorumState {
         let over =
             |watched: Moment| cx.clock.due(watched + cx.max_heartbeat_gap() + cx.settings.timing.witness_timeout());
         Err(match rule {
-            _ if peer.is_alive() && (unreached || watched.is_some_and(over)) => StartBlocker::Deaf { node: silent },
+            _ if peer.is_alive() && (unreached || watched.is_some_and(over)) => {
+                StartBlocker::OneWayLink { node: silent }
+            }
             QuorumRule::Majority if unreached || !self.is_agreed_store() => StartBlocker::NoVote { silent, voter },
             QuorumRule::Majority if node.is_some_and(|third| misses_too(cx, third, peer)) => StartBlocker::AwaitingVote,
             QuorumRule::Majority if watched.is_some_and(over) => StartBlocker::HeardBy { silent, voter },
@@ -119,15 +121,16 @@ impl QuorumState {
     pub(crate) fn vote_refused(&self, cx: RuleContext<'_>) -> Option<StartBlocker> {
         let gone = cx.peers.values().filter(|peer| self.gone_since(cx, peer).is_some());
         gone.filter_map(|peer| self.vote_on(cx, peer).err())
-            .find(|doubt| !doubt.is_transient() && self.override_requested.is_none())
+            .find(|blocker| !blocker.is_transient() && self.override_requested.is_none())
     }
 
     /// Whether this node has lost a peer that the third node still reaches. It would get no vote, so it leaves
     /// unassigned groups to the third node.
     pub(crate) fn is_partly_partitioned(&self, cx: RuleContext<'_>) -> bool {
-        let speaks = |third: &&Peer| third.vote(cx.settings).is_some();
-        let heard =
-            |peer: &Peer| third_node(cx.peers, peer).filter(speaks).is_some_and(|third| !misses_too(cx, third, peer));
+        let is_proven = |third: &&Peer| third.vote(cx.settings).is_some();
+        let heard = |peer: &Peer| {
+            third_node(cx.peers, peer).filter(is_proven).is_some_and(|third| !misses_too(cx, third, peer))
+        };
         self.rule(cx.settings) == QuorumRule::Majority
             && cx.peers.values().any(|peer| self.gone_since(cx, peer).is_some() && heard(peer))
     }
@@ -138,5 +141,5 @@ fn third_node<'a>(peers: &'a Peers, beside: &'a Peer) -> Option<&'a Peer> {
 }
 
 pub(crate) fn misses_too(cx: RuleContext<'_>, third: &Peer, silent: &Peer) -> bool {
-    third.vote(cx.settings).is_some_and(|word| word.misses(cx.node_index(&silent.name)))
+    third.vote(cx.settings).is_some_and(|vote| vote.misses(cx.node_index(&silent.name)))
 }

@@ -35,13 +35,13 @@ impl QuorumState {
         }
         let alone = leaves && self.knows_promises(cx) && leaves_one_node(cx);
         let last = cx.peers.values().find(|peer| alone && stays(peer)).map(|peer| cx.node_index(&peer.name));
-        last.filter(|last| self.ballot.out != Some(*last))
+        last.filter(|last| self.ballot.excluded != Some(*last))
     }
 
     /// Whether the shutdown must wait for the promise to be persisted, so that the last node receives it.
     pub(crate) fn is_promising(&self, cx: RuleContext<'_>) -> bool {
         self.knows_promises(cx)
-            && matches!(self.disk, RulePersistence::Writing(since) if !cx.clock.due(since + PERSIST_TIMEOUT))
+            && matches!(self.persistence, RulePersistence::Writing(since) if !cx.clock.due(since + PERSIST_TIMEOUT))
     }
 
     /// Accepts a departing peer's promise, only at the moment it arrives. The promise ends when any peer returns, since
@@ -51,17 +51,17 @@ impl QuorumState {
         let now = Some(cx.clock.now);
         let promises = |peer: &Peer| {
             let fresh = peer.heard.last == now && self.answered_by(cx, peer) >= Some(cx.clock.now - cx.deadtime());
-            fresh && peer.vote(cx.settings).is_some_and(|word| word.spares == me)
+            fresh && peer.vote(cx.settings).is_some_and(|vote| vote.spares == me)
         };
         let promised = self.knows_promises(cx) && self.agreed.spares.is_none() && cx.peers.values().any(promises);
         let before = self.overridden;
-        let company = cx.peers.values().any(stays);
-        self.overridden = (before || promised) && !company;
-        self.spared = (self.spared || promised) && !company && cx.uses_extended_votes();
-        if before && company {
+        let has_peer = cx.peers.values().any(stays);
+        self.overridden = (before || promised) && !has_peer;
+        self.spared = (self.spared || promised) && !has_peer && cx.uses_extended_votes();
+        if before && has_peer {
             // Start a lease now. The returning peer has not replied yet, but its timeout for this node cannot have
             // started earlier.
-            self.by_node = now;
+            self.renewed_by_node = now;
         }
     }
 
@@ -71,12 +71,12 @@ impl QuorumState {
         cx: RuleContext<'a>,
         silent: &'a Peer,
     ) -> Option<&'a systole_types::NodeName> {
-        let seat = Some(cx.node_index(&silent.name));
+        let node_index = Some(cx.node_index(&silent.name));
         let other = cx
             .peers
             .values()
-            .find(|peer| peer.is_alive() && peer.vote(cx.settings).is_some_and(|word| word.spares == seat));
-        if self.agreed.spares == seat { Some(&cx.settings.me) } else { other.map(|peer| &peer.name) }
+            .find(|peer| peer.is_alive() && peer.vote(cx.settings).is_some_and(|vote| vote.spares == node_index));
+        if self.agreed.spares == node_index { Some(&cx.settings.me) } else { other.map(|peer| &peer.name) }
     }
 }
 

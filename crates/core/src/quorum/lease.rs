@@ -72,7 +72,7 @@ impl QuorumState {
 
     fn lease_without_override(&self, settings: &ClusterSettings) -> Lease {
         self.rule(settings)
-            .lease_from(self.by_node, self.by_witness)
+            .lease_from(self.renewed_by_node, self.renewed_by_witness)
             .map_or(Lease::NotNeeded, |start| start.map_or(Lease::Missing, Lease::Since))
     }
 
@@ -113,8 +113,8 @@ impl QuorumState {
     /// probe works for every live peer.
     pub(super) fn withdrawal_ms(&self, cx: RuleContext<'_>) -> u32 {
         let noticed = |peer: &Peer| peer.host_probe.answers.map(|protocol| protocol.pace().missing_after());
-        let mut living = cx.peers.values().filter(|peer| peer.is_alive()).map(noticed);
-        let slowest = living.try_fold(Duration::ZERO, |slowest, noticed| Some(slowest.max(noticed?)));
+        let mut live_peers = cx.peers.values().filter(|peer| peer.is_alive()).map(noticed);
+        let slowest = live_peers.try_fold(Duration::ZERO, |slowest, noticed| Some(slowest.max(noticed?)));
         match (slowest, withdrawal_grace(cx.settings)) {
             (Some(noticed), Some(grace)) if self.may_withdraw(cx) => ms32(noticed + grace),
             _ => 0,
@@ -126,34 +126,36 @@ impl QuorumState {
     pub(crate) fn override_quorum(&mut self, cx: RuleContext<'_>) {
         self.override_requested = (self.rule(cx.settings) != QuorumRule::Pair).then_some(cx.clock.now);
         if self.agreed.spares.take().is_some() {
-            self.disk = RulePersistence::Unknown;
+            self.persistence = RulePersistence::Unknown;
         }
     }
 
     /// Whether the witness has recently granted or refused a lease.
     fn has_witness_voted(&self, cx: RuleContext<'_>) -> bool {
         let me = Some(NodeIndex::of(&cx.settings.me, &cx.settings.nodes));
-        let refused = self.store.barred || self.witness.out == me;
-        let answered = self.rule(cx.settings) == QuorumRule::Majority && is_lease_valid(cx, self.by_witness);
+        let refused = self.store.excludes_us || self.witness.excluded == me;
+        let answered = self.rule(cx.settings) == QuorumRule::Majority && is_lease_valid(cx, self.renewed_by_witness);
         answered || refused && !self.is_witness_lost(cx)
     }
 
     /// Whether the entry that excludes this node already existed when the store became reachable again. It may be from
     /// an old failover; a live peer would keep creating entries.
-    pub(super) fn is_barred_by_old_number(&self, cx: RuleContext<'_>) -> bool {
-        let row = &self.store;
+    pub(super) fn is_excluded_by_old_entry(&self, cx: RuleContext<'_>) -> bool {
+        let store = &self.store;
         let contact = &self.witness;
-        cx.uses_extended_votes() && row.barred && contact.steady_since.is_none_or(|since| row.moved <= since)
+        cx.uses_extended_votes()
+            && store.excludes_us
+            && contact.steady_since.is_none_or(|since| store.changed_at <= since)
     }
 
     fn reconcile_override(&mut self, cx: RuleContext<'_>) {
-        let Some(said) = self.override_requested else { return };
+        let Some(requested_at) = self.override_requested else { return };
         let mut heard = cx.peers.values().map(|peer| peer.heard.last).chain([self.witness.answered]);
         // A reachable witness prevents the override even without a vote: a standby only reads the store, which may yet
         // show that the active node is alive.
         let has_witness = self.rule(cx.settings) == QuorumRule::Majority && cx.third_voter() != Some(&ThirdVoter::Node);
         let may_vote = has_witness && self.is_agreed_store() && !self.is_witness_lost(cx);
-        if heard.any(|at| at > Some(said)) {
+        if heard.any(|at| at > Some(requested_at)) {
             self.override_requested = None;
         } else if !may_vote && !self.has_witness_voted(cx) && !cx.peers.values().any(stays) {
             self.override_requested = None;
@@ -164,7 +166,7 @@ impl QuorumState {
     /// Updates the override and the signs of failure. `None` if the groups must not be judged yet.
     pub(crate) fn check_lease(&mut self, cx: RuleContext<'_>) -> Option<LeaseCheck> {
         self.reconcile_override(cx);
-        if self.has_witness_voted(cx) && !self.spared && !self.is_barred_by_old_number(cx) {
+        if self.has_witness_voted(cx) && !self.spared && !self.is_excluded_by_old_entry(cx) {
             self.overridden = false;
         }
         // Messages queued during a stall may renew the lease, so process them first.
@@ -217,7 +219,7 @@ impl QuorumState {
         let lease = self.lease(cx.settings);
         let grace = if lease.is_needed() && self.may_withdraw(cx) { withdrawal_grace(cx.settings) } else { None };
         let Some(grace) = grace else {
-            self.doubt = None;
+            self.unanswered_sign_at = None;
             return false;
         };
         let unanswered = |at: &Moment| lease.start() < Some(*at);
@@ -225,10 +227,10 @@ impl QuorumState {
         let signs = signs.filter(unanswered).min();
         // Forget a sign of failure that clears within the grace period. After that the peer may have taken over, so
         // only a reply clears it.
-        let before = self.doubt.filter(unanswered);
+        let before = self.unanswered_sign_at.filter(unanswered);
         let before = before.filter(|at| signs.is_some() || cx.clock.now >= *at + grace);
-        self.doubt = before.or(signs);
-        self.doubt.is_some_and(|at| cx.clock.due(at + grace))
+        self.unanswered_sign_at = before.or(signs);
+        self.unanswered_sign_at.is_some_and(|at| cx.clock.due(at + grace))
     }
 }
 

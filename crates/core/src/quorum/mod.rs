@@ -43,13 +43,16 @@ pub(crate) struct QuorumState {
     /// The peer's latest rule number, if the peer supports [`in_force`](systole_types::vote::QuorumRule::in_force).
     #[serde(default)]
     peer_number: Option<u64>,
-    disk: RulePersistence,
+    #[serde(rename = "disk")]
+    persistence: RulePersistence,
     /// The sequence numbers and send times of our recent heartbeats.
     #[serde(rename = "said")]
     sent: VecDeque<(Sequence, Moment)>,
     /// The send time of our latest heartbeat that another node acknowledged. `by_witness` is the same for the witness.
-    by_node: Option<Moment>,
-    by_witness: Option<Moment>,
+    #[serde(rename = "by_node")]
+    renewed_by_node: Option<Moment>,
+    #[serde(rename = "by_witness")]
+    renewed_by_witness: Option<Moment>,
     #[serde(rename = "contact")]
     witness: WitnessContact,
     #[serde(rename = "row")]
@@ -59,7 +62,8 @@ pub(crate) struct QuorumState {
     /// This node's vote as the third voter, in a cluster of three nodes.
     ballot: Ballot,
     /// When a peer showed a sign of failure, if no voter has replied since. This node may be the one that is cut off.
-    doubt: Option<Moment>,
+    #[serde(rename = "doubt")]
+    unanswered_sign_at: Option<Moment>,
     /// When the hands process died while running host probes that peers rely on. Its successor cannot detect a
     /// partition that has already begun, so this counts as a sign of failure.
     #[serde(default)]
@@ -85,7 +89,8 @@ pub(crate) struct QuorumState {
     /// The vote to send in the next heartbeat. `asks_since` is when it began to request a reply.
     #[serde(rename = "word")]
     vote: Option<Vote>,
-    asks_since: Option<Moment>,
+    #[serde(rename = "asks_since")]
+    requesting_since: Option<Moment>,
 }
 
 /// Whether the hands process has confirmed that the quorum record is on disk.
@@ -103,17 +108,21 @@ struct WitnessContact {
     /// The send time of the latest request that the witness answered, whether or not it granted a lease.
     answered: Option<Moment>,
     /// The node that the witness excluded in its latest reply.
-    out: Option<NodeIndex>,
+    #[serde(rename = "out")]
+    excluded: Option<NodeIndex>,
     /// The identity of a witness daemon, if it stores write grants.
     #[serde(default)]
-    mark: Option<u32>,
+    #[serde(rename = "mark")]
+    identity: Option<u32>,
     /// Since when the witness has answered without interruption.
     steady_since: Option<Moment>,
     /// When this node was last partitioned from its peer. Losing the witness at that time does not mean that the
     /// witness failed.
-    apart_at: Option<Moment>,
+    #[serde(rename = "apart_at")]
+    partitioned_at: Option<Moment>,
     /// The witness store's latest error, for display.
-    trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    error: Option<String>,
     /// The number of requests in a row that a store has failed.
     #[serde(default)]
     failures: u32,
@@ -143,7 +152,7 @@ impl QuorumState {
             self.sent.pop_front();
         }
         self.sent.push_back((number, now));
-        if self.vote.is_some_and(|word| word.number == self.agreed.number) {
+        if self.vote.is_some_and(|vote| vote.number == self.agreed.number) {
             self.announced.get_or_insert(number);
         }
     }
@@ -158,15 +167,15 @@ impl QuorumState {
 
     /// Drops the requests that were pending when the hands process died, since they will never be answered.
     pub(crate) fn lose_hands(&mut self, now: Moment) {
-        if self.vote.is_some_and(|word| word.withdrawal_ms > 0) {
+        if self.vote.is_some_and(|vote| vote.withdrawal_ms > 0) {
             self.probes_lost = Some(now);
         }
-        self.disk = RulePersistence::Unknown;
-        self.store.asked = None;
-        self.challenges.asked = None;
+        self.persistence = RulePersistence::Unknown;
+        self.store.pending = None;
+        self.challenges.pending = None;
     }
 
     fn sent_at(&self, number: Sequence) -> Option<Moment> {
-        self.sent.iter().rev().find(|(said, _)| *said == number).map(|(_, at)| *at)
+        self.sent.iter().rev().find(|(sequence, _)| *sequence == number).map(|(_, at)| *at)
     }
 }

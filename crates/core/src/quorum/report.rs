@@ -15,22 +15,23 @@ impl QuorumState {
     pub(crate) fn status(&self, cx: RuleContext<'_>) -> Option<QuorumStatus> {
         let third = cx.third_voter()?;
         let age = |at: Option<Moment>| at.map(|at| ms(cx.clock.now.since(at)));
-        let named =
-            |seat: Option<NodeIndex>| cx.settings.nodes.iter().find(|node| Some(cx.node_index(node)) == seat).cloned();
+        let named = |node_index: Option<NodeIndex>| {
+            cx.settings.nodes.iter().find(|node| Some(cx.node_index(node)) == node_index).cloned()
+        };
         let node = |peer: &Peer| VoterStatus {
             name: peer.name.to_string(),
             witness: false,
             last_response_ms: age(peer.heard.last),
-            out: named(peer.vote(cx.settings).and_then(|word| word.excluded)),
+            out: named(peer.vote(cx.settings).and_then(|vote| vote.excluded)),
             trouble: self.peer_quorum_failure(cx, peer, third),
         };
         let witness = match third {
             ThirdVoter::Node => None,
-            ThirdVoter::Daemon(name) => Some((name.to_string(), self.witness.out)),
+            ThirdVoter::Daemon(name) => Some((name.to_string(), self.witness.excluded)),
             ThirdVoter::Store { name, .. } => {
-                let barred = self.store.barred.then_some(&cx.settings.me);
-                let won = if self.store.won { cx.partner().map(|peer| &peer.name) } else { None };
-                Some((name.clone(), barred.or(won).map(|node| cx.node_index(node))))
+                let excluded = self.store.excludes_us.then_some(&cx.settings.me);
+                let won = if self.store.excludes_peer { cx.partner().map(|peer| &peer.name) } else { None };
+                Some((name.clone(), excluded.or(won).map(|node| cx.node_index(node))))
             }
         };
         let witness = witness.map(|(name, out)| VoterStatus {
@@ -60,7 +61,7 @@ impl QuorumState {
             (None, None) => (SafeguardHealth::Healthy, self.quorum_caveat(cx)),
         };
         let (subject, evidence) = match third {
-            ThirdVoter::Node => ("the quorum of three nodes".to_owned(), self.by_node),
+            ThirdVoter::Node => ("the quorum of three nodes".to_owned(), self.renewed_by_node),
             witness => (witness.to_string(), self.witness.answered),
         };
         let age_ms = evidence.map(|at| ms(cx.clock.now.since(at)));
@@ -85,7 +86,8 @@ impl QuorumState {
     fn quorum_doubt(&self, cx: RuleContext<'_>) -> Option<String> {
         let of_nodes = cx.third_voter() == Some(&ThirdVoter::Node);
         let newcomer = cx.peers.values().find(|peer| self.is_newcomer(cx, peer));
-        let lacks_it = |peer: &Peer| peer.is_alive() && peer.vote(cx.settings).is_some_and(|word| !word.reaches);
+        let lacks_it =
+            |peer: &Peer| peer.is_alive() && peer.vote(cx.settings).is_some_and(|vote| !vote.reaches_witness);
         let can_challenge = cx.partner().is_some_and(Peer::is_alive);
         Some(match self.rule(cx.settings) {
             _ if self.overridden && !self.spared => "the quorum was overridden with `takeover --now`".to_owned(),
@@ -130,9 +132,9 @@ impl QuorumState {
 
     /// Has either node of a pair begun to leave the rule in force? Both finish that step, even if the witness is back by then.
     fn is_about_to_step(&self, cx: RuleContext<'_>) -> bool {
-        let word = cx.partner().filter(|peer| peer.is_alive()).and_then(|peer| peer.vote(cx.settings));
-        word.is_some_and(|word| {
-            self.disk != RulePersistence::Written || word.number != self.agreed.number || !word.reaches
+        let vote = cx.partner().filter(|peer| peer.is_alive()).and_then(|peer| peer.vote(cx.settings));
+        vote.is_some_and(|vote| {
+            self.persistence != RulePersistence::Written || vote.number != self.agreed.number || !vote.reaches_witness
         })
     }
 
@@ -165,7 +167,7 @@ impl QuorumState {
         }
         let third = cx.third_voter()?;
         let contact = &self.witness;
-        let moved = self.store.moved;
+        let moved = self.store.changed_at;
         let is_seen = match third {
             ThirdVoter::Node => {
                 let hears = |other: &&Peer| {
@@ -185,7 +187,7 @@ impl QuorumState {
             }
         };
         // A missing vote says something only if this node has asked for one.
-        let has_asked = self.exclusion_request(cx).is_some_and(|motion| motion.cause != ExclusionCause::Taken);
+        let has_asked = self.exclusion_request(cx).is_some_and(|exclusion| exclusion.cause != ExclusionCause::Taken);
         (is_seen || has_asked && matches!(self.vote_on(cx, peer), Err(StartBlocker::HeardBy { .. })))
             .then(|| third.to_string())
     }
@@ -195,10 +197,9 @@ impl QuorumState {
         let unheard = |peer: &Peer| {
             format!("the witness receives no heartbeats from {}: check that both nodes use the same witness", peer.name)
         };
-        let trouble = self.witness.trouble.clone().or_else(|| (!self.is_agreed_store()).then(other));
-        let trouble =
-            trouble.or_else(|| self.challenges.failure()).or_else(|| self.unheard_by_witness(cx).map(unheard));
-        trouble.or_else(|| self.is_witness_lost(cx).then(|| "it does not answer".to_owned()))
+        let error = self.witness.error.clone().or_else(|| (!self.is_agreed_store()).then(other));
+        let error = error.or_else(|| self.challenges.failure()).or_else(|| self.unheard_by_witness(cx).map(unheard));
+        error.or_else(|| self.is_witness_lost(cx).then(|| "it does not answer".to_owned()))
     }
 
     /// Explains why a live peer prevents the quorum from working.
@@ -211,15 +212,15 @@ impl QuorumState {
         if !peer.is_alive() {
             return None;
         }
-        let word = peer.vote(cx.settings)?;
-        if word.store.zip(self.store.newest).is_some_and(|(theirs, ours)| theirs.identity != ours.identity) {
+        let vote = peer.vote(cx.settings)?;
+        if vote.store.zip(self.store.newest).is_some_and(|(theirs, ours)| theirs.identity != ours.identity) {
             return Some(format!("{third} points to a different directory than on this node"));
         }
         // Give the peer as long as this node needed to trust the witness, plus the time to announce it.
         let since = self.witness.steady_since.max(peer.alive_since())?;
         let overdue =
             self.reaches_witness(cx) && cx.clock.now.since(since) > cx.deadtime() * 2 + cx.max_heartbeat_gap();
-        (overdue && !word.reaches)
+        (overdue && !vote.reaches_witness)
             .then(|| format!("{third} is unreachable, or the node's state directory is not writable"))
     }
 }

@@ -22,37 +22,37 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 impl QuorumState {
     /// Sends the store request that is due. Only one is in progress at a time, so none pile up if the store hangs.
     pub(super) fn send_store_request(&mut self, cx: RuleContext<'_>, outbox: &mut OutputQueue) {
-        let Some(ThirdVoter::Store { look_every, .. }) = cx.third_voter() else { return };
-        let row = &self.store;
-        let look_every = *look_every;
-        if row.asked.is_some()
-            || self.challenges.asked.is_some()
+        let Some(ThirdVoter::Store { look_every: poll_interval, .. }) = cx.third_voter() else { return };
+        let store = &self.store;
+        let poll_interval = *poll_interval;
+        if store.pending.is_some()
+            || self.challenges.pending.is_some()
             || !cx.incarnation.hands.up
             || cx.clock.stalls.draining
         {
             return;
         }
-        let cause = self.exclusion_request(cx).map(|motion| motion.cause);
+        let cause = self.exclusion_request(cx).map(|exclusion| exclusion.cause);
         let wanted = self.repair_first(cx, self.needed_store_operation(cx, cause));
-        let create = wanted.and_then(|purpose| row.next(purpose, cause == Some(ExclusionCause::Taken)));
+        let create = wanted.and_then(|purpose| store.next(purpose, cause == Some(ExclusionCause::Taken)));
         let create = if self.is_agreed_store() { create } else { None };
-        let troubled = self.witness.trouble.is_some();
+        let has_error = self.witness.error.is_some();
         let pause = match wanted {
-            Some(_) if create.is_some() && !troubled => Duration::ZERO,
+            Some(_) if create.is_some() && !has_error => Duration::ZERO,
             Some(StoreIntent::Renew) => FAST_INTERVAL,
-            Some(StoreIntent::Repair) => self.retry_pause(look_every),
+            Some(StoreIntent::Repair) => self.retry_pause(poll_interval),
             Some(_) => cx.settings.timing.renewal(),
             // Poll sooner after an error. `Falling` means that the store may have failed for the peer.
-            None if troubled || self.rule(cx.settings) == QuorumRule::Falling => self.retry_pause(look_every),
-            None => look_every,
+            None if has_error || self.rule(cx.settings) == QuorumRule::Falling => self.retry_pause(poll_interval),
+            None => poll_interval,
         };
-        if row.asked_at.is_none_or(|at| cx.clock.due(at + pause)) {
+        if store.requested_at.is_none_or(|at| cx.clock.due(at + pause)) {
             let purpose = match wanted {
                 Some(intent) if create.is_some() => intent,
-                _ => StoreIntent::Look,
+                _ => StoreIntent::Read,
             };
-            self.store.asked = Some(purpose);
-            self.store.asked_at = Some(cx.clock.now);
+            self.store.pending = Some(purpose);
+            self.store.requested_at = Some(cx.clock.now);
             self.store.floor = match self.store.newest {
                 Some(head) if cx.uses_extended_votes() => head.number,
                 _ => 0,
@@ -64,32 +64,32 @@ impl QuorumState {
     }
 
     /// The pause after a failed request. It doubles up to the regular period, because an object store bills failures too.
-    pub(super) fn retry_pause(&self, look_every: Duration) -> Duration {
+    pub(super) fn retry_pause(&self, poll_interval: Duration) -> Duration {
         let doublings = self.witness.failures.saturating_sub(1).min(8);
-        (RETRY_DELAY * (1 << doublings)).min(look_every)
+        (RETRY_DELAY * (1 << doublings)).min(poll_interval)
     }
 
     /// Gives priority to repairing a store that was rolled back. Until then a failover is unsafe, since a restarted
     /// peer would compete for a lower number. An excluded node repairs only after the peer's lease has expired, because
     /// the repair hides the entry that excludes it.
     fn repair_first(&self, cx: RuleContext<'_>, wanted: Option<StoreIntent>) -> Option<StoreIntent> {
-        let row = &self.store;
-        if row.rolled_back.is_none() || wanted == Some(StoreIntent::Renew) && !row.barred {
+        let store = &self.store;
+        if store.rolled_back.is_none() || wanted == Some(StoreIntent::Renew) && !store.excludes_us {
             return wanted;
         }
-        let may_repair = (!row.barred || self.is_store_quiet(cx)) && !self.challenges.has_fault();
-        if may_repair { Some(StoreIntent::Repair) } else { wanted.map(|_| StoreIntent::Look) }
+        let may_repair = (!store.excludes_us || self.is_store_quiet(cx)) && !self.challenges.has_fault();
+        if may_repair { Some(StoreIntent::Repair) } else { wanted.map(|_| StoreIntent::Read) }
     }
 
     fn is_store_quiet(&self, cx: RuleContext<'_>) -> bool {
-        let row = &self.store;
-        cx.clock.due(row.moved + cx.deadtime()) && row.is_quiet(cx.deadtime(), cx.clock.now)
+        let store = &self.store;
+        cx.clock.due(store.changed_at + cx.deadtime()) && store.is_quiet(cx.deadtime(), cx.clock.now)
     }
 
-    /// The store operation that is needed now. With `Look`, a standby checks whether the active node still renews its
+    /// The store operation that is needed now. With `Read`, a standby checks whether the active node still renews its
     /// lease.
     fn needed_store_operation(&self, cx: RuleContext<'_>, cause: Option<ExclusionCause>) -> Option<StoreIntent> {
-        let row = &self.store;
+        let store = &self.store;
         if self.rule(cx.settings) != QuorumRule::Majority {
             return None;
         }
@@ -97,19 +97,22 @@ impl QuorumState {
         let takes = matches!(cause, Some(ExclusionCause::Sign | ExclusionCause::Silence))
             && !self.is_excluded_by_vote(cx, peer);
         // No need to wait for deadtime: if the active node has created an entry unnoticed, creating ours fails.
-        let unchanged = cause == Some(ExclusionCause::Sign) && !row.barred && Some(row.moved) <= peer.heard.last;
-        if takes && (unchanged || row.won || cause == Some(ExclusionCause::Silence) && self.is_store_quiet(cx)) {
-            return Some(StoreIntent::Win);
+        let unchanged =
+            cause == Some(ExclusionCause::Sign) && !store.excludes_us && Some(store.changed_at) <= peer.heard.last;
+        if takes
+            && (unchanged || store.excludes_peer || cause == Some(ExclusionCause::Silence) && self.is_store_quiet(cx))
+        {
+            return Some(StoreIntent::Exclude);
         }
         let holds = cx.groups.iter().any(|group| group.has_addresses() || group.leftover().is_some());
-        if holds && self.overridden && !self.spared && self.is_barred_by_old_number(cx) {
-            return Some(if self.is_store_quiet(cx) { StoreIntent::Win } else { StoreIntent::Look });
+        if holds && self.overridden && !self.spared && self.is_excluded_by_old_entry(cx) {
+            return Some(if self.is_store_quiet(cx) { StoreIntent::Exclude } else { StoreIntent::Read });
         }
         let node_first = if peer.is_alive() { NODE_FIRST } else { Duration::ZERO };
-        if (holds || row.won) && (self.doubt.is_some() || self.is_lease_old(cx, node_first)) {
+        if (holds || store.excludes_peer) && (self.unanswered_sign_at.is_some() || self.is_lease_old(cx, node_first)) {
             return Some(StoreIntent::Renew);
         }
-        takes.then_some(StoreIntent::Look)
+        takes.then_some(StoreIntent::Read)
     }
 
     pub(crate) fn on_store_response(
@@ -119,34 +122,34 @@ impl QuorumState {
         sender: &mut HeartbeatSender,
         outbox: &mut OutputQueue,
     ) {
-        let (Some(purpose), Some(asked_at)) = (self.store.asked.take(), self.store.asked_at) else {
+        let (Some(intent), Some(asked_at)) = (self.store.pending.take(), self.store.requested_at) else {
             return;
         };
-        let trouble = answer.as_ref().err().cloned().or(self.slowness(cx, asked_at));
+        let error = answer.as_ref().err().cloned().or(self.slowness(cx, asked_at));
         let before = self.store.clone();
         let failures = self.witness.failures;
-        self.witness.failures = match trouble {
+        self.witness.failures = match error {
             Some(_) if cx.uses_extended_votes() => failures.saturating_add(1),
             None if self.challenges.error.is_some() => failures,
             _ => 0,
         };
-        self.witness.trouble = trouble;
-        let Ok((newest, made)) = answer else { return };
+        self.witness.error = error;
+        let Ok((newest, origin)) = answer else { return };
         self.witness.answered = Some(asked_at);
-        if self.store.apply_response(purpose, newest, made, cx.clock.now) && self.is_agreed_store() {
-            self.by_witness = Some(asked_at);
+        if self.store.apply_response(intent, newest, origin, cx.clock.now) && self.is_agreed_store() {
+            self.renewed_by_witness = Some(asked_at);
             self.challenges.error = None;
         }
         let rolled_back = if before.rolled_back.is_none() { self.store.rolled_back } else { None };
         if rolled_back.is_some() || before.newest.is_some_and(|before| before.identity != newest.identity) {
-            self.challenges.void();
+            self.challenges.discard_results();
         }
         if let Some(to) = rolled_back
             && !self.challenges.has_fault()
         {
             outbox.emit(Event::StoreRolledBack { from: before.floor, to });
         }
-        if purpose == StoreIntent::Repair {
+        if intent == StoreIntent::Repair {
             // Until the peer knows the new number, a failover would have to wait for deadtime.
             sender.send_now();
         }
@@ -174,8 +177,8 @@ impl QuorumState {
 
     /// The deadline of the store request in progress.
     pub(super) fn store_deadline(&self, cx: RuleContext<'_>) -> Option<Moment> {
-        let challenged_at = self.challenges.asked.map(|(_, at)| at);
-        let asked_at = self.store.asked.and(self.store.asked_at).or(challenged_at)?;
+        let challenged_at = self.challenges.pending.map(|(_, at)| at);
+        let asked_at = self.store.pending.and(self.store.requested_at).or(challenged_at)?;
         Some(asked_at.max(awake_since(cx)) + self.store_timeout(cx))
     }
 }

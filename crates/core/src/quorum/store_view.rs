@@ -14,14 +14,19 @@ pub(super) struct StoreView {
     pub(super) newest: Option<StoreHead>,
     /// When this node last found an entry that it had not created and the peer had not announced. The peer's lease may
     /// have started as late as this.
-    pub(super) moved: Moment,
+    #[serde(rename = "moved")]
+    pub(super) changed_at: Moment,
     /// Whether the latest entry excludes this node.
-    pub(super) barred: bool,
+    #[serde(rename = "barred")]
+    pub(super) excludes_us: bool,
     /// Whether this node has created an entry that excludes the peer, and the peer has created none since.
-    pub(super) won: bool,
+    #[serde(rename = "won")]
+    pub(super) excludes_peer: bool,
     /// The request in progress. `asked_at` is when the latest request was sent.
-    pub(super) asked: Option<StoreIntent>,
-    pub(super) asked_at: Option<Moment>,
+    #[serde(rename = "asked")]
+    pub(super) pending: Option<StoreIntent>,
+    #[serde(rename = "asked_at")]
+    pub(super) requested_at: Option<Moment>,
     /// The highest entry number known when the request was sent. A lower number in the response means that the store
     /// has lost writes.
     #[serde(default)]
@@ -34,11 +39,13 @@ pub(super) struct StoreView {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum StoreIntent {
-    Look,
+    #[serde(rename = "Look")]
+    Read,
     /// The active node renews its lease.
     Renew,
     /// A standby excludes its peer, in order to take over.
-    Win,
+    #[serde(rename = "Win")]
+    Exclude,
     /// A node closes the gap in a store that was rolled back. That gives it no lease.
     Repair,
 }
@@ -46,53 +53,55 @@ pub(super) enum StoreIntent {
 impl StoreView {
     /// Whether no lease of the peer can have started within the given time.
     pub(super) fn is_quiet(&self, timeout: Duration, now: Moment) -> bool {
-        self.newest.is_some() && now.since(self.moved) >= timeout
+        self.newest.is_some() && now.since(self.changed_at) >= timeout
     }
 
     /// The entry to create for an operation. `taken` means that this node runs groups that failed over from the peer.
-    pub(super) fn next(&self, purpose: StoreIntent, taken: bool) -> Option<NewStoreEntry> {
+    pub(super) fn next(&self, intent: StoreIntent, taken: bool) -> Option<NewStoreEntry> {
         let number = self.newest?.number.checked_add(1)?;
-        match purpose {
-            StoreIntent::Win => Some(NewStoreEntry { number, out: true }),
-            StoreIntent::Repair => Some(NewStoreEntry { number, out: false }),
-            StoreIntent::Renew if !self.barred => Some(NewStoreEntry { number, out: self.won || taken }),
-            StoreIntent::Renew | StoreIntent::Look => None,
+        match intent {
+            StoreIntent::Exclude => Some(NewStoreEntry { number, excludes_peer: true }),
+            StoreIntent::Repair => Some(NewStoreEntry { number, excludes_peer: false }),
+            StoreIntent::Renew if !self.excludes_us => {
+                Some(NewStoreEntry { number, excludes_peer: self.excludes_peer || taken })
+            }
+            StoreIntent::Renew | StoreIntent::Read => None,
         }
     }
 
     /// Applies the store's response. Returns true if this node created the entry and so has a lease.
     pub(super) fn apply_response(
         &mut self,
-        purpose: StoreIntent,
+        intent: StoreIntent,
         newest: StoreHead,
-        made: EntryOrigin,
+        origin: EntryOrigin,
         now: Moment,
     ) -> bool {
         if self.newest.is_some_and(|known| known.identity == newest.identity) && newest.number < self.floor {
             if self.rolled_back.replace(newest.number) != Some(newest.number) {
-                self.moved = now;
-                self.won = false;
+                self.changed_at = now;
+                self.excludes_peer = false;
             }
             return false;
         }
         let before = self.newest.replace(newest);
         self.rolled_back = None;
-        if made == EntryOrigin::AsAsked
-            && purpose != StoreIntent::Repair
+        if origin == EntryOrigin::AsAsked
+            && intent != StoreIntent::Repair
             && before.is_some_and(|before| before.identity == newest.identity)
         {
-            self.barred = false;
-            self.won |= purpose == StoreIntent::Win;
+            self.excludes_us = false;
+            self.excludes_peer |= intent == StoreIntent::Exclude;
             return true;
         }
         if before != Some(newest) {
-            self.moved = now;
-            self.barred = true;
-            self.won = false;
+            self.changed_at = now;
+            self.excludes_us = true;
+            self.excludes_peer = false;
         }
         // Never set `barred` for a known entry: once the peer has announced it in a heartbeat, it no longer excludes
         // this node.
-        self.barred &= made == EntryOrigin::Against;
+        self.excludes_us &= origin == EntryOrigin::Against;
         false
     }
 
@@ -100,9 +109,9 @@ impl StoreView {
     /// heartbeat timeout covers its lease.
     pub(super) fn adopt_announced(&mut self, theirs: StoreHead) {
         if self.newest.is_some_and(|ours| ours.identity == theirs.identity && ours.number <= theirs.number) {
-            self.won &= self.newest == Some(theirs);
+            self.excludes_peer &= self.newest == Some(theirs);
             self.newest = Some(theirs);
-            self.barred = false;
+            self.excludes_us = false;
         }
     }
 }
@@ -110,13 +119,13 @@ impl StoreView {
 #[cfg(test)]
 #[test]
 fn a_store_that_was_rolled_back_gives_no_lease_and_no_number_twice() {
-    let mut row = StoreView { newest: Some(StoreHead { identity: 1, number: 5 }), floor: 5, ..StoreView::default() };
-    assert!(!row.apply_response(
+    let mut store = StoreView { newest: Some(StoreHead { identity: 1, number: 5 }), floor: 5, ..StoreView::default() };
+    assert!(!store.apply_response(
         StoreIntent::Renew,
         StoreHead { identity: 1, number: 2 },
         EntryOrigin::AsAsked,
         Moment::default()
     ));
-    assert_eq!(row.rolled_back, Some(2));
-    assert_eq!(row.next(StoreIntent::Win, false), Some(NewStoreEntry { number: 6, out: true }));
+    assert_eq!(store.rolled_back, Some(2));
+    assert_eq!(store.next(StoreIntent::Exclude, false), Some(NewStoreEntry { number: 6, excludes_peer: true }));
 }

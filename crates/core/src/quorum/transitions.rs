@@ -49,7 +49,7 @@ impl QuorumState {
         let announced = self.announced;
         let confirmed = |peer: &Peer| announced.is_some_and(|sequence| peer.has_acknowledged(cx, sequence));
         let awaits = |peer: &Peer| {
-            peer.vote(cx.settings).is_some_and(|word| QuorumRule::awaits_confirmation(number, word.number))
+            peer.vote(cx.settings).is_some_and(|vote| QuorumRule::awaits_confirmation(number, vote.number))
         };
         cx.partner().is_some_and(|peer| peer.shares_extended_votes(cx) && awaits(peer) && !confirmed(peer))
     }
@@ -60,7 +60,7 @@ impl QuorumState {
             return None;
         }
         let store = if cx.has_witness_store() && self.is_agreed_store() { self.agreed.store } else { None };
-        self.witness.mark.or(store)
+        self.witness.identity.or(store)
     }
 
     /// When the regular reply of the witness daemon is overdue, and retries begin.
@@ -71,7 +71,7 @@ impl QuorumState {
 
     pub(super) fn is_witness_lost(&self, cx: RuleContext<'_>) -> bool {
         let overdue = self.witness_late_at(cx).map(|at| at + LOST_AFTER).or_else(|| self.store_deadline(cx));
-        let failed = self.witness.trouble.is_some() || self.challenges.has_failed();
+        let failed = self.witness.error.is_some() || self.challenges.has_failed();
         failed || self.unheard_by_witness(cx).is_some() || overdue.is_some_and(|at| cx.clock.due(at))
     }
 
@@ -96,10 +96,11 @@ impl QuorumState {
         match self.rule(cx.settings) {
             QuorumRule::Pair => {
                 let works = || self.witness.steady_since.is_some_and(steady) && self.is_store_verified(cx);
-                self.disk == RulePersistence::Written && (node || works())
+                self.persistence == RulePersistence::Written && (node || works())
             }
             _ => {
-                !self.is_witness_lost(cx) || self.witness.apart_at.is_some_and(|at| !cx.clock.due(at + RECONNECT_GRACE))
+                !self.is_witness_lost(cx)
+                    || self.witness.partitioned_at.is_some_and(|at| !cx.clock.due(at + RECONNECT_GRACE))
             }
         }
     }
@@ -113,20 +114,20 @@ impl QuorumState {
         let apart = cx.partner().is_some_and(|peer| peer.presence != PeerPresence::Left && missed(peer));
         let apart = apart || !self.withheld.is_empty();
         let contact = &mut self.witness;
-        contact.apart_at = contact.apart_at.max(apart.then_some(now));
+        contact.partitioned_at = contact.partitioned_at.max(apart.then_some(now));
         contact.steady_since = answers.then_some(contact.steady_since.unwrap_or(now));
-        let stranger = cx.peers.values().find(|peer| peer.ignores_quorum(cx.settings));
-        if let Some(node) = stranger.map(|peer| peer.name.clone())
+        let non_voter = cx.peers.values().find(|peer| peer.ignores_quorum(cx.settings));
+        if let Some(node) = non_voter.map(|peer| peer.name.clone())
             && self.rule(cx.settings) != QuorumRule::Pair
         {
             // Go straight to `Pair`: that peer ignores the quorum anyway, so a transition would protect nothing.
             self.agreed.number = self.agreed.number.next_multiple_of(4);
-            self.disk = RulePersistence::Unknown;
+            self.persistence = RulePersistence::Unknown;
             self.announced = None;
             let why = format!("{node} has different witness settings or runs an earlier version");
             outbox.emit(Event::Rule { rule: QuorumRule::Pair, why });
         }
-        let next = match self.disk {
+        let next = match self.persistence {
             RulePersistence::Unknown => Some(self.agreed),
             RulePersistence::Writing(_) => None,
             RulePersistence::Written => {
@@ -138,7 +139,7 @@ impl QuorumState {
         if let Some(agreed) = next
             && cx.incarnation.hands.up
         {
-            self.disk = RulePersistence::Writing(now);
+            self.persistence = RulePersistence::Writing(now);
             outbox.push(Output::PersistRule { agreed });
         }
     }
@@ -150,19 +151,20 @@ impl QuorumState {
         };
         let mut numbers = (u64::MAX, 0);
         let mut works = self.reaches_witness(cx);
-        let mut folder = self.agreed.store;
+        let mut store_identity = self.agreed.store;
         for peer in cx.peers.values() {
             if !answers(peer) {
                 return None;
             }
-            let word = peer.vote(cx.settings)?;
-            numbers = (numbers.0.min(word.number), numbers.1.max(word.number));
-            let marks = word.store.zip(self.store.newest).map(|(theirs, ours)| (theirs.identity, ours.identity));
-            works &= word.reaches && marks.is_none_or(|(theirs, ours)| theirs == ours);
-            folder = marks.filter(|(theirs, ours)| theirs == ours).map(|(mark, _)| mark).or(folder);
+            let vote = peer.vote(cx.settings)?;
+            numbers = (numbers.0.min(vote.number), numbers.1.max(vote.number));
+            let identities = vote.store.zip(self.store.newest).map(|(theirs, ours)| (theirs.identity, ours.identity));
+            works &= vote.reaches_witness && identities.is_none_or(|(theirs, ours)| theirs == ours);
+            store_identity =
+                identities.filter(|(theirs, ours)| theirs == ours).map(|(identity, _)| identity).or(store_identity);
         }
         // Require a fresh lease from a node, because the witness cannot renew it during a transition.
-        let leased = self.by_node.is_some_and(|at| cx.clock.now.since(at) < cx.settings.timing.renewal());
+        let leased = self.renewed_by_node.is_some_and(|at| cx.clock.now.since(at) < cx.settings.timing.renewal());
         let number = self.agreed.number;
         // Enter a transition only at the moment a heartbeat arrives. A node that has lost the witness may have lost its
         // peer too, or the peer may just have died, and a node cannot finish a transition alone.
@@ -171,30 +173,30 @@ impl QuorumState {
             || cx.partner().is_none_or(|peer| peer.heard.last == Some(cx.clock.now));
         let may_step = leased && heard && !cx.incarnation.is_leaving() && !self.is_step_unconfirmed(cx);
         let next = if may_step { QuorumRule::step(number, numbers, works) } else { None };
-        Some(QuorumRecord { number: next.unwrap_or(number), store: folder, ..self.agreed })
+        Some(QuorumRecord { number: next.unwrap_or(number), store: store_identity, ..self.agreed })
     }
 
     /// Applies a quorum record once the hands process has persisted it.
     pub(crate) fn rule_written(&mut self, cx: RuleContext<'_>, agreed: QuorumRecord, outbox: &mut OutputQueue) {
-        if !matches!(self.disk, RulePersistence::Writing(_)) || agreed.number < self.agreed.number {
+        if !matches!(self.persistence, RulePersistence::Writing(_)) || agreed.number < self.agreed.number {
             return;
         }
         if self.is_step_abandoned(cx, agreed.number) {
             // The new number was never announced, so the previous one can be written back.
             self.agreed = QuorumRecord { number: self.agreed.number, ..agreed };
-            self.disk = RulePersistence::Unknown;
+            self.persistence = RulePersistence::Unknown;
             return;
         }
         let before = self.rule(cx.settings);
         self.announced.take_if(|_| agreed.number != self.agreed.number);
-        self.disk = RulePersistence::Written;
+        self.persistence = RulePersistence::Written;
         self.agreed = agreed;
         self.emit_rule_change(cx, before, outbox);
     }
 
     /// Has the write of the rule missed its deadline, as on a disk that is full or hangs?
     pub(super) fn is_write_overdue(&self, cx: RuleContext<'_>) -> bool {
-        let RulePersistence::Writing(since) = self.disk else { return false };
+        let RulePersistence::Writing(since) = self.persistence else { return false };
         cx.clock.now.since(since.max(awake_since(cx))) > cx.deadtime().max(PERSIST_TIMEOUT)
     }
 
@@ -221,19 +223,19 @@ impl QuorumState {
 impl Peer {
     /// Whether both this node and the peer support [`Vote::extended`].
     pub(super) fn shares_extended_votes(&self, cx: RuleContext<'_>) -> bool {
-        cx.uses_extended_votes() && self.vote(cx.settings).is_some_and(|word| word.extended)
+        cx.uses_extended_votes() && self.vote(cx.settings).is_some_and(|vote| vote.extended)
     }
 
     /// The peer's latest vote, if the peer has the same quorum configuration.
     pub(crate) fn vote(&self, settings: &ClusterSettings) -> Option<Vote> {
         let third = settings.third.as_ref()?.digest;
-        self.incarnation.beat.as_ref()?.vote.filter(|vote| vote.third == third && vote.number < NUMBER_MAX)
+        self.incarnation.beat.as_ref()?.vote.filter(|vote| vote.quorum_digest == third && vote.number < NUMBER_MAX)
     }
 
     /// Whether a live peer takes no part in our quorum: it runs an older version or Heartbeat, or has another witness.
     pub(super) fn ignores_quorum(&self, settings: &ClusterSettings) -> bool {
-        let speaks = self.is_alive() && self.incarnation.proof.given && self.incarnation.beat.is_some();
-        self.is_legacy() || speaks && self.vote(settings).is_none()
+        let is_proven = self.is_alive() && self.incarnation.proof.given && self.incarnation.beat.is_some();
+        self.is_legacy() || is_proven && self.vote(settings).is_none()
     }
 }
 

@@ -20,7 +20,7 @@ use systole_types::vote::{NodeIndex, QuorumRule, StoreHead, Vote};
 pub struct WitnessVoter {
     me: NodeName,
     generation: Generation,
-    said: Sequence,
+    last_sequence: Sequence,
     started: Moment,
     nodes: [WitnessMember; 2],
     ballot: Ballot,
@@ -36,19 +36,19 @@ struct WitnessMember {
     /// The number, arrival time and vote of the node's latest heartbeat.
     newest: Option<((Generation, Sequence), Moment, Vote)>,
     /// How long the node has announced that it keeps its addresses while its daemon restarts.
-    restarts: Duration,
+    restart_timeout: Duration,
 }
 
 impl WitnessVoter {
     /// Creates a witness that has received no heartbeat and excludes neither node.
     pub fn new(me: NodeName, mut nodes: [NodeName; 2], generation: Generation, now: Moment) -> WitnessVoter {
         nodes.sort();
-        let nodes = nodes.map(|name| WitnessMember { name, newest: None, restarts: Duration::ZERO });
+        let nodes = nodes.map(|name| WitnessMember { name, newest: None, restart_timeout: Duration::ZERO });
         let ballot = Ballot::default();
         WitnessVoter {
             me,
             generation,
-            said: Sequence(0),
+            last_sequence: Sequence(0),
             started: now,
             nodes,
             ballot,
@@ -58,21 +58,29 @@ impl WitnessVoter {
     }
 
     /// The updated write grants, if this message changes them. The caller persists them and then sets
-    /// [`WitnessVoter::grants`]; only then do replies include them. `drawn` supplies a random identity on first use.
-    pub fn next_grants(&self, message: &Message, drawn: impl FnOnce() -> u32) -> Option<WitnessGrants> {
+    /// [`WitnessVoter::grants`]; only then do replies include them. `new_identity` supplies a random identity on first use.
+    pub fn next_grants(&self, message: &Message, new_identity: impl FnOnce() -> u32) -> Option<WitnessGrants> {
         let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return None };
-        let seat = NodeIndex(self.nodes.iter().position(|node| node.name == message.from)? as u8);
-        let Some(book) = &self.grants else {
-            return (!beat.copies.is_empty()).then(|| WitnessGrants { identity: drawn(), terms: BTreeMap::new() });
+        let node_index = NodeIndex(self.nodes.iter().position(|node| node.name == message.from)? as u8);
+        let Some(grants) = &self.grants else {
+            return (!beat.grants.is_empty())
+                .then(|| WitnessGrants { identity: new_identity(), terms: BTreeMap::new() });
         };
-        let granted = |word: &GrantAnnouncement| {
-            let kept = book.terms.get(&word.replica).copied().unwrap_or(GrantTerm::UNKNOWN);
-            Some((word.replica, grant(book.identity, kept, seat, *word)?))
+        let granted = |announcement: &GrantAnnouncement| {
+            let kept = grants.terms.get(&announcement.replica).copied().unwrap_or(GrantTerm::UNKNOWN);
+            Some((announcement.replica, grant(grants.identity, kept, node_index, *announcement)?))
         };
-        let mut granted =
-            beat.copies.iter().filter(|word| word.term.number < GrantTerm::NUMBER_MAX).filter_map(granted).peekable();
+        let mut granted = beat
+            .grants
+            .iter()
+            .filter(|announcement| announcement.term.number < GrantTerm::NUMBER_MAX)
+            .filter_map(granted)
+            .peekable();
         granted.peek()?;
-        Some(WitnessGrants { identity: book.identity, terms: book.terms.clone().into_iter().chain(granted).collect() })
+        Some(WitnessGrants {
+            identity: grants.identity,
+            terms: grants.terms.clone().into_iter().chain(granted).collect(),
+        })
     }
 
     /// Returns the reply to an authenticated heartbeat with a vote. A duplicate or replay changes nothing but is still
@@ -82,53 +90,53 @@ impl WitnessVoter {
             return None;
         };
         let number = message.generation.zip(message.sequence)?;
-        let word = beat.vote?;
-        let place = self.nodes.iter().position(|node| node.name == message.from)?;
+        let vote = beat.vote?;
+        let index = self.nodes.iter().position(|node| node.name == message.from)?;
         let deadtime = Duration::from_millis(*deadtime_ms);
-        if self.nodes[place].newest.is_none_or(|(newest, ..)| newest < number) {
-            self.nodes[place].newest = Some((number, now, word));
-            self.nodes[place].restarts = Duration::from_millis(beat.back_within_ms.unwrap_or(0).into());
-            self.ballot.update(self.voter(place, deadtime, now), self.voter(1 - place, deadtime, now));
+        if self.nodes[index].newest.is_none_or(|(newest, ..)| newest < number) {
+            self.nodes[index].newest = Some((number, now, vote));
+            self.nodes[index].restart_timeout = Duration::from_millis(beat.back_within_ms.unwrap_or(0).into());
+            self.ballot.update(self.voter(index, deadtime, now), self.voter(1 - index, deadtime, now));
         }
-        let ((generation, sequence), ..) = self.nodes[place].newest?;
-        let hears = vec![PeerAck { node: message.from.clone(), generation, sequence }];
-        self.said = Sequence(self.said.0.saturating_add(1));
-        let folder = self.grants.as_ref().map(|book| StoreHead { identity: book.identity, number: 0 });
-        let told = |word: &GrantAnnouncement| {
-            if word.asks != GrantRequest::Arbiter {
+        let ((generation, sequence), ..) = self.nodes[index].newest?;
+        let acks = vec![PeerAck { node: message.from.clone(), generation, sequence }];
+        self.last_sequence = Sequence(self.last_sequence.0.saturating_add(1));
+        let store = self.grants.as_ref().map(|grants| StoreHead { identity: grants.identity, number: 0 });
+        let granted_term = |vote: &GrantAnnouncement| {
+            if vote.request != GrantRequest::Arbiter {
                 return None;
             }
-            let line = *self.grants.as_ref()?.terms.get(&word.replica)?;
-            Some(GrantAnnouncement { replica: word.replica, term: line, asks: GrantRequest::Nobody, in_sync: false })
+            let term = *self.grants.as_ref()?.terms.get(&vote.replica)?;
+            Some(GrantAnnouncement { replica: vote.replica, term, request: GrantRequest::Nobody, in_sync: false })
         };
-        let vote = Some(Vote { excluded: self.ballot.out, store: folder, ..self.view_of_peer(place, deadtime, now) });
+        let vote = Some(Vote { excluded: self.ballot.excluded, store, ..self.view_of_peer(index, deadtime, now) });
         let answer =
-            Beat { acks: hears, vote, copies: beat.copies.iter().filter_map(told).collect(), ..Beat::default() };
-        Some(heartbeat_message(&self.me, (self.generation, self.said), None, answer))
+            Beat { acks, vote, grants: beat.grants.iter().filter_map(granted_term).collect(), ..Beat::default() };
+        Some(heartbeat_message(&self.me, (self.generation, self.last_sequence), None, answer))
     }
 
     /// Builds the part of a reply that says whether the witness sees the node's peer, and whether that peer has lost
     /// the node.
-    fn view_of_peer(&self, place: usize, deadtime: Duration, now: Moment) -> Vote {
-        let peer = self.voter(1 - place, deadtime, now);
+    fn view_of_peer(&self, index: usize, deadtime: Duration, now: Moment) -> Vote {
+        let peer = self.voter(1 - index, deadtime, now);
         let is_heard = peer.silence < peer.timeout;
         Vote {
             extended: true,
             disk_failed: self.disk_failed,
-            misses: if is_heard { 0 } else { peer.seat.bit() },
-            missed: is_heard && peer.vote.is_some_and(|word| word.misses(NodeIndex(place as u8))),
+            misses: if is_heard { 0 } else { peer.index.bit() },
+            missed: is_heard && peer.vote.is_some_and(|vote| vote.misses(NodeIndex(index as u8))),
             ..Vote::default()
         }
     }
 
-    fn voter(&self, place: usize, deadtime: Duration, now: Moment) -> VoterView {
-        let WitnessMember { newest, restarts, .. } = self.nodes[place];
+    fn voter(&self, index: usize, deadtime: Duration, now: Moment) -> VoterView {
+        let WitnessMember { newest, restart_timeout: restarts, .. } = self.nodes[index];
         let silence = now.since(newest.map_or(self.started, |(_, at, _)| at));
         VoterView {
-            seat: NodeIndex(place as u8),
+            index: NodeIndex(index as u8),
             silence,
             timeout: deadtime.max(restarts),
-            vote: newest.map(|(.., word)| word),
+            vote: newest.map(|(.., vote)| vote),
         }
     }
 
@@ -141,23 +149,23 @@ impl WitnessVoter {
 
     /// The node that the witness excludes from the quorum.
     pub fn excluded(&self) -> Option<&NodeName> {
-        self.nodes.get(usize::from(self.ballot.out?.0)).map(|node| &node.name)
+        self.nodes.get(usize::from(self.ballot.excluded?.0)).map(|node| &node.name)
     }
 
     /// The status of each node as the witness sees it.
     pub fn status(&self, now: Moment) -> Vec<WitnessedNode> {
-        let of = |(node, seat): (&WitnessMember, u8)| WitnessedNode {
+        let of = |(node, node_index): (&WitnessMember, u8)| WitnessedNode {
             node: node.name.clone(),
             last_beat_ms: node.newest.map(|(_, at, _)| ms(now.since(at))),
-            rule: node.newest.map(|(.., word)| QuorumRule::of(word.number)),
-            out: self.ballot.out == Some(NodeIndex(seat)),
+            rule: node.newest.map(|(.., vote)| QuorumRule::of(vote.number)),
+            out: self.ballot.excluded == Some(NodeIndex(node_index)),
         };
         self.nodes.iter().zip(0..).map(of).collect()
     }
 }
 
 fn heartbeat_message(from: &NodeName, number: (Generation, Sequence), deadtime_ms: Option<u64>, beat: Beat) -> Message {
-    let version = if beat.copies.is_empty() { BEAT_WITH_VOTE } else { BEAT_WITH_REPLICAS };
+    let version = if beat.grants.is_empty() { BEAT_WITH_VOTE } else { BEAT_WITH_REPLICAS };
     let beat = Some(Arc::new(Beat { version, ..beat }));
     let body = MessageBody::Status { state: NodeState::Active, deadtime_ms, flow_control: false, beat };
     let generation = Some(number.0);

@@ -19,40 +19,46 @@ impl ManagedGroup {
 
     /// Whether the peer has the write grant, in which case the group must stop here.
     pub(crate) fn peer_has_grant(&self, cx: RuleContext<'_>) -> bool {
-        self.replica_and_peer(cx).is_some_and(|(copy, peer)| copy.grant.is_stale() && !copy.bypasses_grants(peer))
+        self.replica_and_peer(cx)
+            .is_some_and(|(replica, peer)| replica.grant.is_stale() && !replica.bypasses_grants(peer))
     }
 
     /// Whether the local data are stale, so that a request for the write grant would fail.
     pub(crate) fn is_replica_stale(&self, cx: RuleContext<'_>) -> bool {
-        let Some((copy, peer)) = self.replica_and_peer(cx) else { return false };
-        let is_candidate = match copy.promotion(cx.clock, self, peer) {
+        let Some((replica, peer)) = self.replica_and_peer(cx) else { return false };
+        let is_candidate = match replica.promotion(cx.clock, self, peer) {
             PromotionDecision::Refused(_) => return true,
             PromotionDecision::Preferred | PromotionDecision::Pending => true,
             // A node that has won the comparison stays a candidate while it waits for the grant.
-            PromotionDecision::AsUsual => copy.settings.reports && copy.grant.record.asks != GrantRequest::Nobody,
+            PromotionDecision::AsUsual => {
+                replica.settings.reports && replica.grant.record.request != GrantRequest::Nobody
+            }
         };
         // Before the first term, the home node is assumed to have the data.
-        let begins = self.settings.home() == Some(&cx.settings.me) || copy.settings.risk || !self.is_free();
+        let begins =
+            self.settings.home() == Some(&cx.settings.me) || replica.settings.grant_on_timeout || !self.is_free();
         // The peer may be one term ahead: it has given the grant back, and this node is still persisting that.
-        let is_near = |line: GrantTerm| line == copy.term() || line.number == copy.term().number + 1;
-        let caught_up = copy.announcement_of(peer).is_some_and(|word| word.in_sync && is_near(word.term));
-        let lacks = if copy.term().number == 0 {
-            let known = copy.announcement_of(peer).is_some_and(|word| word.term.number > 0);
-            !(begins || is_candidate) || known && copy.grant.record.asks == GrantRequest::Nobody
+        let is_near = |term: GrantTerm| term == replica.term() || term.number == replica.term().number + 1;
+        let caught_up = replica
+            .announcement_of(peer)
+            .is_some_and(|announcement| announcement.in_sync && is_near(announcement.term));
+        let lacks = if replica.term().number == 0 {
+            let known = replica.announcement_of(peer).is_some_and(|announcement| announcement.term.number > 0);
+            !(begins || is_candidate) || known && replica.grant.record.request == GrantRequest::Nobody
         } else {
-            copy.grant.is_stale() && !caught_up
+            replica.grant.is_stale() && !caught_up
         };
-        let overridden = copy.grant_override == Some(GrantOverride::Loss) && !peer.holds(self.settings.id);
-        lacks && !overridden && !copy.bypasses_grants(peer)
+        let overridden = replica.grant_override == Some(GrantOverride::AcceptLoss) && !peer.holds(self.settings.id);
+        lacks && !overridden && !replica.bypasses_grants(peer)
     }
 }
 
 /// The final check before a group starts: this node must have the write grant, persisted.
 pub(crate) fn check_write_grant(cluster: &Cluster, index: usize) -> Result<(), StartBlocker> {
-    let Some((copy, peer)) = cluster.groups[index].replica_and_peer(cluster.context()) else { return Ok(()) };
-    let has = copy.grant.has_grant() && matches!(cluster.grant_store, GrantPersistence::Written);
-    let has = has && copy.promotion(&cluster.clock, &cluster.groups[index], peer) != PromotionDecision::Pending;
-    if has || copy.bypasses_grants(peer) {
+    let Some((replica, peer)) = cluster.groups[index].replica_and_peer(cluster.context()) else { return Ok(()) };
+    let has = replica.grant.has_grant() && matches!(cluster.grant_store, GrantPersistence::Written);
+    let has = has && replica.promotion(&cluster.clock, &cluster.groups[index], peer) != PromotionDecision::Pending;
+    if has || replica.bypasses_grants(peer) {
         Ok(())
     } else {
         Err(StartBlocker::NoWriteGrant { why: why_grant_is_pending(cluster, index) })

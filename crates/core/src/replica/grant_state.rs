@@ -26,8 +26,8 @@ impl GrantState {
         GrantState { me, record, in_sync: record.term.number > 0 && matches!(record.term.grant, WriteGrant::Both(_)) }
     }
 
-    pub(crate) fn announcement(&self, copy: GroupId) -> GrantAnnouncement {
-        GrantAnnouncement { replica: copy, term: self.record.term, asks: self.record.asks, in_sync: self.in_sync }
+    pub(crate) fn announcement(&self, replica: GroupId) -> GrantAnnouncement {
+        GrantAnnouncement { replica, term: self.record.term, request: self.record.request, in_sync: self.in_sync }
     }
 
     pub(super) fn has_grant(&self) -> bool {
@@ -51,63 +51,65 @@ impl GrantState {
         NodeIndex(self.me.0 ^ 1)
     }
 
-    fn next(&self, right: WriteGrant) -> GrantTerm {
-        GrantTerm { number: self.record.term.number + 1, grant: right }
+    fn next(&self, grant: WriteGrant) -> GrantTerm {
+        GrantTerm { number: self.record.term.number + 1, grant }
     }
 
     /// The record after adopting a term. If this node was overridden or had no record, it may have commits that the
     /// peer lacks, so its data are marked to be set aside.
-    fn adopt(&self, line: GrantTerm) -> GrantRecord {
+    fn adopt(&self, term: GrantTerm) -> GrantRecord {
         let before = self.record.term.number;
-        let overridden = self.record.aside || self.has_grant() || before == 0 || line.number > before + 2;
+        let overridden = self.record.aside || self.has_grant() || before == 0 || term.number > before + 2;
         GrantRecord {
-            term: line,
-            asks: GrantRequest::Nobody,
-            aside: overridden && line.grant == WriteGrant::Of(self.other()),
+            term,
+            request: GrantRequest::Nobody,
+            aside: overridden && term.grant == WriteGrant::Of(self.other()),
         }
     }
 
     /// The new record, if the peer's announcement changes it. A node that `holds` the group never gives the peer the
     /// grant.
     pub(super) fn on_announcement(&self, other: GrantAnnouncement, holds: bool) -> Option<GrantRecord> {
-        let GrantRecord { term: line, asks, aside } = self.record;
+        let GrantRecord { term, request, aside } = self.record;
         // A node that lost its state may have lost its data too, so accept a favourable term only if it directly
         // follows ours.
-        let is_next = other.term.number == line.number + 1;
-        let believed = match other.term.grant {
-            WriteGrant::Of(seat) if seat == self.me => is_next && asks != GrantRequest::Nobody,
-            WriteGrant::Of(_) => other.term.number > line.number,
-            WriteGrant::Both(_) => is_next && line.number > 0,
+        let is_next = other.term.number == term.number + 1;
+        let accepted = match other.term.grant {
+            WriteGrant::Of(node_index) if node_index == self.me => is_next && request != GrantRequest::Nobody,
+            WriteGrant::Of(_) => other.term.number > term.number,
+            WriteGrant::Both(_) => is_next && term.number > 0,
         };
-        let gives_way = asks != GrantRequest::Arbiter && (other.asks, self.me) > (asks, self.other());
-        if believed {
+        let gives_way = request != GrantRequest::Arbiter && (other.request, self.me) > (request, self.other());
+        if accepted {
             Some(self.adopt(other.term))
-        } else if other.asks != GrantRequest::Nobody && other.term.number >= line.number && gives_way && !holds {
+        } else if other.request != GrantRequest::Nobody && other.term.number >= term.number && gives_way && !holds {
             Some(self.adopt(GrantTerm { number: other.term.number + 1, grant: WriteGrant::Of(self.other()) }))
         } else {
-            (aside && other.in_sync && other.term == line).then_some(GrantRecord { aside: false, ..self.record })
+            (aside && other.in_sync && other.term == term).then_some(GrantRecord { aside: false, ..self.record })
         }
     }
 
     /// The record that requests the grant. The first term may be requested only if the peer has no term either.
-    pub(crate) fn request(&self, asks: GrantRequest, other: Option<GrantAnnouncement>) -> Option<GrantRecord> {
-        let new = self.record.asks == GrantRequest::Nobody || self.record.asks < asks && asks == GrantRequest::Arbiter;
-        let may = self.record.term.number > 0 || other.is_some_and(|word| word.term.number == 0);
-        (new && may && self.arbiter().is_some()).then_some(GrantRecord { asks, ..self.record })
+    pub(crate) fn request(&self, request: GrantRequest, other: Option<GrantAnnouncement>) -> Option<GrantRecord> {
+        let new = self.record.request == GrantRequest::Nobody
+            || self.record.request < request && request == GrantRequest::Arbiter;
+        let may = self.record.term.number > 0 || other.is_some_and(|announcement| announcement.term.number == 0);
+        (new && may && self.arbiter().is_some()).then_some(GrantRecord { request, ..self.record })
     }
 
-    /// The new record, if the term reported by the witness with identity `mark` decides our request.
-    pub(crate) fn on_witness_term(&self, mark: u32, line: GrantTerm) -> Option<GrantRecord> {
-        let asked = self.record.asks == GrantRequest::Arbiter && self.arbiter() == Some(GrantArbiter::Witness(mark));
-        let lost = line.number > self.record.term.number && line.grant == WriteGrant::Of(self.other());
-        (asked && (lost || line == self.next(WriteGrant::Of(self.me)))).then(|| self.adopt(line))
+    /// The new record, if the term reported by the witness with identity `identity` decides our request.
+    pub(crate) fn on_witness_term(&self, identity: u32, term: GrantTerm) -> Option<GrantRecord> {
+        let asked =
+            self.record.request == GrantRequest::Arbiter && self.arbiter() == Some(GrantArbiter::Witness(identity));
+        let lost = term.number > self.record.term.number && term.grant == WriteGrant::Of(self.other());
+        (asked && (lost || term == self.next(WriteGrant::Of(self.me)))).then(|| self.adopt(term))
     }
 
     /// The record that takes the grant once the peer is fenced. `last` is the peer's last announcement to this daemon;
     /// it must rule out that the peer fenced this node first and took the grant.
     pub(crate) fn fenced(&self, last: GrantAnnouncement) -> Option<GrantRecord> {
-        let before = last.term.number <= self.record.term.number && last.asks == GrantRequest::Nobody;
-        let asked = self.record.asks != GrantRequest::Nobody && self.arbiter() == Some(GrantArbiter::Fence);
+        let before = last.term.number <= self.record.term.number && last.request == GrantRequest::Nobody;
+        let asked = self.record.request != GrantRequest::Nobody && self.arbiter() == Some(GrantArbiter::Fence);
         (asked && before).then(|| self.take_next_term())
     }
 
@@ -145,9 +147,15 @@ impl GrantState {
     }
 }
 
-/// The witness's next term, if it grants the request of node `seat`. Each term is granted at most once.
-pub(crate) fn grant(mark: u32, kept: GrantTerm, seat: NodeIndex, word: GrantAnnouncement) -> Option<GrantTerm> {
-    let asked = word.asks == GrantRequest::Arbiter && word.term.grant == WriteGrant::Both(GrantArbiter::Witness(mark));
-    (asked && kept.number <= word.term.number)
-        .then(|| GrantTerm { number: word.term.number + 1, grant: WriteGrant::Of(seat) })
+/// The witness's next term, if it grants the request of node `node_index`. Each term is granted at most once.
+pub(crate) fn grant(
+    identity: u32,
+    kept: GrantTerm,
+    node_index: NodeIndex,
+    announcement: GrantAnnouncement,
+) -> Option<GrantTerm> {
+    let asked = announcement.request == GrantRequest::Arbiter
+        && announcement.term.grant == WriteGrant::Both(GrantArbiter::Witness(identity));
+    (asked && kept.number <= announcement.term.number)
+        .then(|| GrantTerm { number: announcement.term.number + 1, grant: WriteGrant::Of(node_index) })
 }

@@ -14,45 +14,45 @@ use systole_types::time::ms;
 impl ManagedGroup {
     /// The reason why a group that runs well on the peer must not be moved to this node.
     pub(crate) fn switchover_blocker<'a>(&'a self, cx: RuleContext<'a>) -> Option<&'a str> {
-        let (copy, peer) = self.replica_and_peer(cx)?;
+        let (replica, peer) = self.replica_and_peer(cx)?;
         let claim = peer.claim(self.settings.id)?;
         let runs_well = claim.state == ClaimState::Running && claim.fitness == Fitness::Fit;
-        if runs_well && self.is_free() { copy.detail(DetailKind::Blocker) } else { None }
+        if runs_well && self.is_free() { replica.detail(DetailKind::Blocker) } else { None }
     }
 
     /// The peer's own explanation of why its replica is not ready.
     pub(crate) fn peer_blocker<'a>(&'a self, cx: RuleContext<'a>) -> Option<&'a str> {
-        let (copy, peer) = self.replica_and_peer(cx)?;
-        let detail = copy.report_of(peer)?.detail.as_ref()?;
+        let (replica, peer) = self.replica_and_peer(cx)?;
+        let detail = replica.report_of(peer)?.detail.as_ref()?;
         matches!(detail.kind, DetailKind::Step | DetailKind::Blocker).then_some(&detail.text)
     }
 
     pub(crate) fn add_replica_details(&self, cx: RuleContext<'_>, status: &mut ReplicationStatus) {
-        let fit = match self.replica_and_peer(cx) {
-            Some((copy, _)) if copy.seen.trouble.is_none() => copy.seen.fit,
+        let sync_state = match self.replica_and_peer(cx) {
+            Some((replica, _)) if replica.observed.error.is_none() => replica.observed.sync_state,
             _ => None,
         };
         status.details = self.replica_details(cx);
-        status.connected = fit.is_some_and(|(_, fit)| fit != SyncState::Unknown);
+        status.connected = sync_state.is_some_and(|(_, sync_state)| sync_state != SyncState::Unknown);
         status.blocked = self.switchover_blocker(cx).is_some();
     }
 
     /// All details of this node, and the main one of the peer.
     fn replica_details(&self, cx: RuleContext<'_>) -> Vec<NodeDetail> {
-        let Some((copy, peer)) = self.replica_and_peer(cx) else { return Vec::new() };
+        let Some((replica, peer)) = self.replica_and_peer(cx) else { return Vec::new() };
         let on = |node: &NodeName, detail: &ReplicaDetail| NodeDetail {
             node: node.clone(),
             kind: detail.kind,
             text: detail.text.clone(),
             unchanged_ms: None,
         };
-        let step_age = copy.seen.step_since.map(|since| ms(cx.clock.now.since(since)));
-        let ours = copy.seen.facts.iter().flat_map(|facts| &facts.details).map(|detail| NodeDetail {
+        let step_age = replica.observed.step_since.map(|since| ms(cx.clock.now.since(since)));
+        let ours = replica.observed.facts.iter().flat_map(|facts| &facts.details).map(|detail| NodeDetail {
             unchanged_ms: if detail.kind == DetailKind::Step { step_age } else { None },
             ..on(&cx.settings.me, detail)
         });
-        let theirs = copy.report_of(peer).and_then(|report| report.detail.as_ref());
-        let awaits_setup = (copy.is_origin() && !peer.is_alive()).then(|| {
+        let theirs = replica.report_of(peer).and_then(|report| report.detail.as_ref());
+        let awaits_setup = (replica.is_origin() && !peer.is_alive()).then(|| {
             let text = format!(
                 "the group starts once {} is set up and runs systoled; until then, use this node's own address",
                 peer.name
@@ -64,15 +64,15 @@ impl ManagedGroup {
 
     /// The evidence that a failover of the group would keep every commit.
     pub(crate) fn replica_check(&self, cx: RuleContext<'_>) -> Option<SafeguardCheck> {
-        let (copy, peer) = self.replica_and_peer(cx)?;
+        let (replica, peer) = self.replica_and_peer(cx)?;
         let details = self.replica_details(cx);
         let (result, reason) = match details.iter().find(|detail| detail.kind != DetailKind::Note) {
             Some(NodeDetail { node, text, .. }) => {
                 (SafeguardHealth::Failed, Some(format!("on {node}, {}", text.trim_end_matches('.'))))
             }
-            None if !copy.is_in_sync(peer) => (SafeguardHealth::Failed, Some("it is not in sync".to_owned())),
-            None if copy.seen.trouble.is_some() => (SafeguardHealth::Failed, copy.seen.trouble.clone()),
-            None if copy.seen.fit.is_none() => {
+            None if !replica.is_in_sync(peer) => (SafeguardHealth::Failed, Some("it is not in sync".to_owned())),
+            None if replica.observed.error.is_some() => (SafeguardHealth::Failed, replica.observed.error.clone()),
+            None if replica.observed.sync_state.is_none() => {
                 (SafeguardHealth::Unknown, Some("the replica script has not reported its state yet".to_owned()))
             }
             None => (SafeguardHealth::Healthy, None),
@@ -84,9 +84,9 @@ impl ManagedGroup {
     /// The check, if this node should notify about it. A replica that is out of sync has events of its own, and the peer notifies
     /// about the problems that it has found.
     pub(crate) fn replica_check_to_notify(&self, cx: RuleContext<'_>) -> Option<SafeguardCheck> {
-        let (copy, peer) = self.replica_and_peer(cx).filter(|(copy, _)| copy.settings.reports)?;
-        let is_blocked = copy.is_in_sync(peer) && self.switchover_blocker(cx).is_some();
+        let (replica, peer) = self.replica_and_peer(cx).filter(|(replica, _)| replica.settings.reports)?;
+        let is_blocked = replica.is_in_sync(peer) && self.switchover_blocker(cx).is_some();
         self.replica_check(cx)
-            .filter(|check| check.is_healthy() || is_blocked || copy.detail(DetailKind::Risk).is_some())
+            .filter(|check| check.is_healthy() || is_blocked || replica.detail(DetailKind::Risk).is_some())
     }
 }

@@ -37,14 +37,18 @@ pub(crate) struct LocalReplica {
     /// When the persisted grant record last changed.
     changed: Moment,
     /// The witness's identity and the latest term that it has reported.
-    answer: Option<(u32, GrantTerm)>,
+    #[serde(rename = "answer")]
+    witness_term: Option<(u32, GrantTerm)>,
     /// The earliest time of the next grant request to the witness store; the maximum while one is in progress.
-    folder: Option<Moment>,
+    #[serde(rename = "folder")]
+    next_store_request: Option<Moment>,
     /// The latest instruction to the hands process. `None` until one has been sent.
     #[serde(rename = "steer")]
     instruction: Option<ReplicaInstruction>,
-    serials: u64,
-    seen: ObservedReplica,
+    #[serde(rename = "serials")]
+    last_serial: u64,
+    #[serde(rename = "seen")]
+    observed: ObservedReplica,
     /// Requests from replication handlers (such as DRBD's fence-peer) that wait for the write grant, with their
     /// deadlines.
     handlers: Vec<(RequestId, Moment)>,
@@ -52,7 +56,8 @@ pub(crate) struct LocalReplica {
     #[serde(rename = "leave")]
     grant_override: Option<GrantOverride>,
     /// Whether the switch to standalone has been reported.
-    told_alone: bool,
+    #[serde(rename = "told_alone")]
+    standalone_reported: bool,
     /// Whether this daemon has seen the local data as primary or in sync. If so, no power failure can have truncated
     /// the log unnoticed.
     #[serde(default)]
@@ -65,10 +70,13 @@ pub(crate) struct LocalReplica {
 /// The state of the local replica, as last reported by the hands process.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct ObservedReplica {
-    writes: bool,
+    #[serde(rename = "writes")]
+    is_primary: bool,
     /// The sync state, with the serial number of the instruction after which it was observed.
-    fit: Option<(u64, SyncState)>,
-    trouble: Option<String>,
+    #[serde(rename = "fit")]
+    sync_state: Option<(u64, SyncState)>,
+    #[serde(rename = "trouble")]
+    error: Option<String>,
     #[serde(default)]
     facts: Option<ReplicaFacts>,
     /// When the step in `facts` last changed.
@@ -79,9 +87,11 @@ struct ObservedReplica {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GrantOverride {
     /// The operator confirms that the peer is powered off.
-    Off,
+    #[serde(rename = "Off")]
+    PeerIsOff,
     /// The operator accepts losing any writes that the peer committed standalone.
-    Loss,
+    #[serde(rename = "Loss")]
+    AcceptLoss,
 }
 
 /// Progress of persisting the grant records. Until they are written, no primary starts or goes standalone, and the
@@ -102,14 +112,14 @@ impl LocalReplica {
             settings,
             grant: GrantState::booted(me, records.get(&settings.id).copied().unwrap_or(GrantRecord::UNKNOWN)),
             changed: now,
-            answer: None,
-            folder: None,
+            witness_term: None,
+            next_store_request: None,
             instruction: None,
-            serials: 0,
-            seen: ObservedReplica::default(),
+            last_serial: 0,
+            observed: ObservedReplica::default(),
             handlers: Vec::new(),
             grant_override: None,
-            told_alone: false,
+            standalone_reported: false,
             verified: false,
             comparing_since: None,
         }
@@ -122,11 +132,11 @@ impl LocalReplica {
     /// The report for this node's heartbeat.
     pub(crate) fn report(&self) -> Option<ReplicaReport> {
         self.settings.reports.then(|| ReplicaReport {
-            copy: self.settings.id,
-            primary: self.seen.writes,
+            replica: self.settings.id,
+            primary: self.observed.is_primary,
             data: self.data(),
             detail: self
-                .seen
+                .observed
                 .facts
                 .as_ref()
                 .and_then(|facts| facts.main_detail().or(facts.details.first()))
@@ -137,11 +147,11 @@ impl LocalReplica {
     /// The report of a peer that is alive.
     fn report_of<'a>(&self, peer: &'a Peer) -> Option<&'a ReplicaReport> {
         self.announcement_of(peer)?;
-        peer.incarnation.beat.as_ref()?.replicas.iter().find(|report| report.copy == self.settings.id)
+        peer.incarnation.beat.as_ref()?.replicas.iter().find(|report| report.replica == self.settings.id)
     }
 
     fn data(&self) -> Option<DataState> {
-        self.seen.facts.as_ref().map(|facts| facts.data)
+        self.observed.facts.as_ref().map(|facts| facts.data)
     }
 
     fn is_origin(&self) -> bool {
@@ -149,13 +159,13 @@ impl LocalReplica {
     }
 
     fn detail(&self, kind: DetailKind) -> Option<&str> {
-        self.seen.facts.as_ref()?.text(kind)
+        self.observed.facts.as_ref()?.text(kind)
     }
 
     pub(crate) fn lose_hands(&mut self) {
         self.instruction = None;
-        self.folder = None;
-        self.seen = ObservedReplica::default();
+        self.next_store_request = None;
+        self.observed = ObservedReplica::default();
     }
 
     fn term(&self) -> GrantTerm {
@@ -165,9 +175,11 @@ impl LocalReplica {
     /// The grant state in the peer's last heartbeat, even if the peer is dead.
     fn last_announcement(&self, peer: &Peer) -> Option<GrantAnnouncement> {
         let beat = peer.incarnation.beat.as_ref()?;
-        beat.copies
+        beat.grants
             .iter()
-            .find(|word| word.replica == self.settings.id && word.term.number < GrantTerm::NUMBER_MAX)
+            .find(|announcement| {
+                announcement.replica == self.settings.id && announcement.term.number < GrantTerm::NUMBER_MAX
+            })
             .copied()
     }
 
@@ -179,7 +191,7 @@ impl LocalReplica {
     /// Whether write grants are bypassed: `alone=yes` is set and the peer (an older version or Heartbeat) does not
     /// support them.
     fn bypasses_grants(&self, peer: &Peer) -> bool {
-        let speaks = peer.is_legacy() || peer.is_alive() && peer.incarnation.beat.is_some();
-        self.settings.risk && speaks && self.last_announcement(peer).is_none()
+        let is_reporting = peer.is_legacy() || peer.is_alive() && peer.incarnation.beat.is_some();
+        self.settings.grant_on_timeout && is_reporting && self.last_announcement(peer).is_none()
     }
 }

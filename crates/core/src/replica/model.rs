@@ -45,7 +45,7 @@ enum DatabaseMode {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct GrantModelNode {
-    standing: GrantState,
+    grant: GrantState,
     mode: DatabaseMode,
     /// Whether this node has every committed write.
     full: bool,
@@ -61,94 +61,108 @@ impl GrantModelNode {
     }
 
     fn with(mut self, record: GrantRecord) -> GrantModelNode {
-        self.standing.written(record);
+        self.grant.written(record);
         self
     }
 
-    fn restarted(self, seat: NodeIndex) -> GrantModelNode {
-        GrantModelNode { standing: GrantState::booted(seat, self.standing.record), heard: None, ..self }
+    fn restarted(self, node_index: NodeIndex) -> GrantModelNode {
+        GrantModelNode { grant: GrantState::booted(node_index, self.grant.record), heard: None, ..self }
     }
 }
 
 /// Adds the successor states in which the grant protocol takes a step.
 fn agree(
-    (me, he, kept): GrantModelState,
-    seat: NodeIndex,
+    (me, peer, kept): GrantModelState,
+    node_index: NodeIndex,
     arbiter: GrantArbiter,
-    mistake: Option<GrantBug>,
+    bug: Option<GrantBug>,
     next: &mut Vec<GrantModelState>,
 ) {
-    let standing = me.standing;
-    let other = NodeIndex(seat.0 ^ 1);
-    let mut hasty = standing;
-    hasty.in_sync |= mistake == Some(GrantBug::BothFirst);
-    let asks = if me.writes() { GrantRequest::AsPrimary } else { GrantRequest::AsStandby };
+    let grant_state = me.grant;
+    let other = NodeIndex(node_index.0 ^ 1);
+    let mut hasty = grant_state;
+    hasty.in_sync |= bug == Some(GrantBug::BothFirst);
+    let request = if me.writes() { GrantRequest::AsPrimary } else { GrantRequest::AsStandby };
     let records = [
-        me.heard.and_then(|word| standing.on_announcement(word, me.writes())),
-        me.heard.and_then(|word| hasty.return_grant(word, arbiter)),
-        standing.request(asks, me.heard),
-        standing.request(GrantRequest::Arbiter, me.heard).filter(|_| arbiter == WITNESS),
-        standing.on_witness_term(MARK, kept),
+        me.heard.and_then(|announcement| grant_state.on_announcement(announcement, me.writes())),
+        me.heard.and_then(|announcement| hasty.return_grant(announcement, arbiter)),
+        grant_state.request(request, me.heard),
+        grant_state.request(GrantRequest::Arbiter, me.heard).filter(|_| arbiter == WITNESS),
+        grant_state.on_witness_term(MARK, kept),
     ];
     next.extend(
-        records.into_iter().flatten().filter(|r| r.term.number <= TOP).map(|record| (me.with(record), he, kept)),
+        records.into_iter().flatten().filter(|r| r.term.number <= TOP).map(|record| (me.with(record), peer, kept)),
     );
-    next.push((GrantModelNode { heard: Some(he.standing.announcement(GroupId(0))), ..me }, he, kept));
+    next.push((GrantModelNode { heard: Some(peer.grant.announcement(GroupId(0))), ..me }, peer, kept));
     // The witness may also receive an outdated heartbeat.
-    let words = [Some(standing.announcement(GroupId(0))), he.heard].into_iter().flatten();
-    next.extend(words.filter_map(|word| grant(MARK, kept, seat, word)).map(|line| (me, he, line)));
-    let unheard =
-        GrantAnnouncement { replica: GroupId(0), term: GrantTerm::UNKNOWN, asks: GrantRequest::Nobody, in_sync: false };
-    let last = me.heard.or((mistake == Some(GrantBug::ShootsBack)).then_some(unheard));
-    if let Some(record) = last.and_then(|last| standing.fenced(last)).filter(|record| record.term.number <= TOP) {
-        next.push((me.with(record), GrantModelNode { mode: DatabaseMode::Off, ..he.restarted(other) }, kept));
+    let announcements = [Some(grant_state.announcement(GroupId(0))), peer.heard].into_iter().flatten();
+    next.extend(
+        announcements
+            .filter_map(|announcement| grant(MARK, kept, node_index, announcement))
+            .map(|term| (me, peer, term)),
+    );
+    let unheard = GrantAnnouncement {
+        replica: GroupId(0),
+        term: GrantTerm::UNKNOWN,
+        request: GrantRequest::Nobody,
+        in_sync: false,
+    };
+    let last = me.heard.or((bug == Some(GrantBug::ShootsBack)).then_some(unheard));
+    if let Some(record) = last.and_then(|last| grant_state.fenced(last)).filter(|record| record.term.number <= TOP) {
+        next.push((me.with(record), GrantModelNode { mode: DatabaseMode::Off, ..peer.restarted(other) }, kept));
     }
-    match mistake {
-        Some(GrantBug::Forgetful) => next.push((me, he, GrantTerm::UNKNOWN)),
-        Some(GrantBug::NoPromise) if he.standing.record.asks != GrantRequest::Nobody && !me.writes() => {
-            let promised =
-                standing.record.asks == GrantRequest::Arbiter && he.standing.record.term == standing.record.term;
-            next.extend(promised.then(|| (me, he.with(he.standing.take_next_term()), kept)));
+    match bug {
+        Some(GrantBug::Forgetful) => next.push((me, peer, GrantTerm::UNKNOWN)),
+        Some(GrantBug::NoPromise) if peer.grant.record.request != GrantRequest::Nobody && !me.writes() => {
+            let promised = grant_state.record.request == GrantRequest::Arbiter
+                && peer.grant.record.term == grant_state.record.term;
+            next.extend(promised.then(|| (me, peer.with(peer.grant.take_next_term()), kept)));
         }
         _ => {}
     }
 }
 
 /// Adds the successor states in which a database changes its mode or data.
-fn work((me, he, kept): GrantModelState, seat: NodeIndex, mistake: Option<GrantBug>, next: &mut Vec<GrantModelState>) {
-    let mut turn = |me: GrantModelNode| next.push((me, he, kept));
+fn work(
+    (me, peer, kept): GrantModelState,
+    node_index: NodeIndex,
+    bug: Option<GrantBug>,
+    next: &mut Vec<GrantModelState>,
+) {
+    let mut turn = |me: GrantModelNode| next.push((me, peer, kept));
     // Restart only the daemon, reboot the node, or stop only the database.
-    turn(me.restarted(seat));
-    turn(GrantModelNode { mode: DatabaseMode::Off, ..me.restarted(seat) });
+    turn(me.restarted(node_index));
+    turn(GrantModelNode { mode: DatabaseMode::Off, ..me.restarted(node_index) });
     turn(GrantModelNode { mode: DatabaseMode::Off, ..me });
-    if me.standing.has_grant() || me.writes() {
+    if me.grant.has_grant() || me.writes() {
         turn(GrantModelNode { mode: DatabaseMode::Both, ..me });
     }
     let mut alone = GrantModelNode { mode: DatabaseMode::Alone, ..me };
-    let unasked = mistake == Some(if me.writes() { GrantBug::AsksNobody } else { GrantBug::BootAlone });
-    if alone.standing.go_standalone() && me.writes() || unasked {
+    let unasked = bug == Some(if me.writes() { GrantBug::AsksNobody } else { GrantBug::BootAlone });
+    if alone.grant.go_standalone() && me.writes() || unasked {
         turn(alone);
     }
-    if me.standing.has_grant() && me.mode == DatabaseMode::Both && he.mode == DatabaseMode::Follows && he.full {
-        let mut fit = me;
-        fit.standing.in_sync = true;
-        turn(fit);
+    if me.grant.has_grant() && me.mode == DatabaseMode::Both && peer.mode == DatabaseMode::Follows && peer.full {
+        let mut sync_state = me;
+        sync_state.grant.in_sync = true;
+        turn(sync_state);
     }
-    let behind = me.heard.is_some_and(|word| word.term == me.standing.record.term && !word.in_sync);
-    if me.mode == DatabaseMode::Off && me.standing.is_stale() && behind && he.writes() {
-        turn(GrantModelNode { mode: DatabaseMode::Follows, full: he.full, ..me });
+    let behind =
+        me.heard.is_some_and(|announcement| announcement.term == me.grant.record.term && !announcement.in_sync);
+    if me.mode == DatabaseMode::Off && me.grant.is_stale() && behind && peer.writes() {
+        turn(GrantModelNode { mode: DatabaseMode::Follows, full: peer.full, ..me });
     }
-    if me.mode == DatabaseMode::Follows && he.writes() {
-        turn(GrantModelNode { full: he.full, ..me });
+    if me.mode == DatabaseMode::Follows && peer.writes() {
+        turn(GrantModelNode { full: peer.full, ..me });
     }
 }
 
 /// Returns all reachable states, or `None` if any of them loses a committed write.
-fn explore(arbiter: GrantArbiter, mistake: Option<GrantBug>) -> Option<BTreeSet<GrantModelState>> {
+fn explore(arbiter: GrantArbiter, bug: Option<GrantBug>) -> Option<BTreeSet<GrantModelState>> {
     let record =
         GrantRecord { term: GrantTerm { number: 1, grant: WriteGrant::Both(arbiter) }, ..GrantRecord::UNKNOWN };
-    let node = |seat, mode| GrantModelNode {
-        standing: GrantState::booted(NodeIndex(seat), record),
+    let node = |node_index, mode| GrantModelNode {
+        grant: GrantState::booted(NodeIndex(node_index), record),
         mode,
         full: true,
         heard: None,
@@ -157,16 +171,18 @@ fn explore(arbiter: GrantArbiter, mistake: Option<GrantBug>) -> Option<BTreeSet<
     let mut seen = BTreeSet::from_iter(open.clone());
     let mut next = Vec::new();
     while let Some((a, b, kept)) = open.pop() {
-        for (seat, (me, he)) in [(NodeIndex(0), (a, b)), (NodeIndex(1), (b, a))] {
-            if me.mode == DatabaseMode::Alone || me.mode == DatabaseMode::Both && he.mode == DatabaseMode::Follows {
+        for (node_index, (me, peer)) in [(NodeIndex(0), (a, b)), (NodeIndex(1), (b, a))] {
+            if me.mode == DatabaseMode::Alone || me.mode == DatabaseMode::Both && peer.mode == DatabaseMode::Follows {
                 if !me.full {
                     return None;
                 }
-                next.push((me, GrantModelNode { full: he.full && me.mode == DatabaseMode::Both, ..he }, kept));
+                next.push((me, GrantModelNode { full: peer.full && me.mode == DatabaseMode::Both, ..peer }, kept));
             }
-            agree((me, he, kept), seat, arbiter, mistake, &mut next);
-            work((me, he, kept), seat, mistake, &mut next);
-            let turned = next.drain(..).map(|(me, he, kept)| if seat.0 == 0 { (me, he, kept) } else { (he, me, kept) });
+            agree((me, peer, kept), node_index, arbiter, bug, &mut next);
+            work((me, peer, kept), node_index, bug, &mut next);
+            let turned = next
+                .drain(..)
+                .map(|(me, peer, kept)| if node_index.0 == 0 { (me, peer, kept) } else { (peer, me, kept) });
             open.extend(turned.filter(|state| seen.insert(*state)));
         }
     }
@@ -184,7 +200,7 @@ fn no_committed_write_is_lost() {
 #[test]
 fn a_failover_beside_a_running_primary_loses_no_write() {
     let is_premature = |(old, new, _): &GrantModelState| {
-        old.writes() && old.standing.record.term.number == 1 && new.mode == DatabaseMode::Alone
+        old.writes() && old.grant.record.term.number == 1 && new.mode == DatabaseMode::Alone
     };
     assert!(explore(WITNESS, None).is_some_and(|states| states.iter().any(is_premature)));
 }
@@ -192,8 +208,8 @@ fn a_failover_beside_a_running_primary_loses_no_write() {
 #[test]
 fn each_injected_bug_loses_a_write() {
     use GrantBug::{AsksNobody, BootAlone, BothFirst, Forgetful, NoPromise, ShootsBack};
-    for mistake in [BothFirst, Forgetful, NoPromise, BootAlone, AsksNobody] {
-        assert!(explore(WITNESS, Some(mistake)).is_none(), "{mistake:?}");
+    for bug in [BothFirst, Forgetful, NoPromise, BootAlone, AsksNobody] {
+        assert!(explore(WITNESS, Some(bug)).is_none(), "{bug:?}");
     }
     assert!(explore(GrantArbiter::Fence, Some(ShootsBack)).is_none());
 }

@@ -71,7 +71,7 @@ impl LocalReplica {
     pub(super) fn promotion(&self, clock: &CoreClock, group: &ManagedGroup, peer: &Peer) -> PromotionDecision {
         // A request for the grant cannot be withdrawn.
         let decided =
-            self.grant.record.asks != GrantRequest::Nobody || self.grant_override == Some(GrantOverride::Loss);
+            self.grant.record.request != GrantRequest::Nobody || self.grant_override == Some(GrantOverride::AcceptLoss);
         if decided || !self.is_comparing(group, peer) {
             PromotionDecision::AsUsual
         } else if self.term().number == 0 {
@@ -92,8 +92,8 @@ impl LocalReplica {
     /// were lost.
     fn first_promotion(&self, clock: &CoreClock, peer: &Peer) -> PromotionDecision {
         let is_earlier_version = self.report_of(peer).is_none();
-        let peer_has_term = self.announcement_of(peer).is_some_and(|word| word.term.number > 0);
-        if peer_has_term || is_earlier_version && (self.is_origin() || self.settings.risk) {
+        let peer_has_term = self.announcement_of(peer).is_some_and(|announcement| announcement.term.number > 0);
+        if peer_has_term || is_earlier_version && (self.is_origin() || self.settings.grant_on_timeout) {
             return PromotionDecision::AsUsual;
         }
         match self.compare(peer, false) {

@@ -15,9 +15,9 @@ use systole_types::status::ReplicationStatus;
 
 impl ManagedGroup {
     pub(crate) fn replica_event(&self, cx: RuleContext<'_>, change: ReplicationChange) -> Option<Event> {
-        let (copy, peer) = self.replica_and_peer(cx)?;
+        let (replica, peer) = self.replica_and_peer(cx)?;
         let node = peer.name.clone();
-        let number = copy.term().number;
+        let number = replica.term().number;
         // Every move leaves the replica briefly out of sync. The move has been reported, so raise no alarm.
         let moved = cx.clock.now.since(self.explanation.since) < GRANT_RESPONSE_TIMEOUT * 2;
         let change = if change == ReplicationChange::Alone && moved { ReplicationChange::Began } else { change };
@@ -29,24 +29,24 @@ impl ManagedGroup {
         if !self.is_replica_stale(cx) {
             return None;
         }
-        let (copy, peer) = self.replica_and_peer(cx)?;
+        let (replica, peer) = self.replica_and_peer(cx)?;
         let other = &peer.name;
         let serves = peer.holds(self.settings.id);
-        if let PromotionDecision::Refused(objection) = copy.promotion(cx.clock, self, peer) {
+        if let PromotionDecision::Refused(objection) = replica.promotion(cx.clock, self, peer) {
             return Some(objection.explain(peer));
         }
         let failed = peer.claim(self.settings.id).is_some_and(|claim| claim.fitness == Fitness::Failed);
-        if failed && copy.settings.reports {
+        if failed && replica.settings.reports {
             return Some(format!(
                 "only {other} has every commit, and the group failed there; `{ShowStatus}` on {other} shows what to fix"
             ));
         }
-        let loses = match copy.last_announcement(peer) {
+        let loses = match replica.last_announcement(peer) {
             _ if serves => return Some(format!("the replica on this node has not caught up with {other}")),
-            _ if copy.term().number == 0 => {
+            _ if replica.term().number == 0 => {
                 "the replica on this node is not known to have ever been in sync".to_owned()
             }
-            Some(word) if word.in_sync => format!(
+            Some(announcement) if announcement.in_sync => format!(
                 "{other} was allowed to write without its replica; the replica on this node was in sync at the \
                  last contact, so it lacks only writes committed since then"
             ),
@@ -58,11 +58,11 @@ impl ManagedGroup {
 
 /// Explains why the write grant has not arrived. `None` while the delay is still normal.
 pub(crate) fn why_grant_is_pending(cluster: &Cluster, index: usize) -> Option<String> {
-    let (copy, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
+    let (replica, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
     // An operator's override restarts the timeout, however long the group has already waited.
-    let overridden_at = if copy.grant_override.is_some() { asked_at(cluster, index) } else { None };
-    let since = copy.changed.max(cluster.groups[index].explanation.since).max(overridden_at.unwrap_or_default());
-    if copy.grant_override.is_some() && !cluster.clock.due(since + cluster.deadtime())
+    let overridden_at = if replica.grant_override.is_some() { asked_at(cluster, index) } else { None };
+    let since = replica.changed.max(cluster.groups[index].explanation.since).max(overridden_at.unwrap_or_default());
+    if replica.grant_override.is_some() && !cluster.clock.due(since + cluster.deadtime())
         || !cluster.clock.due(since + GRANT_RESPONSE_TIMEOUT * 3)
     {
         return None;
@@ -74,7 +74,7 @@ pub(crate) fn why_grant_is_pending(cluster: &Cluster, index: usize) -> Option<St
                 .to_owned(),
         );
     }
-    if copy.promotion(&cluster.clock, &cluster.groups[index], peer) == PromotionDecision::Pending {
+    if replica.promotion(&cluster.clock, &cluster.groups[index], peer) == PromotionDecision::Pending {
         return Some(format!(
             "waiting for the databases here and on {} to start, to promote the one with more data",
             peer.name
@@ -82,29 +82,32 @@ pub(crate) fn why_grant_is_pending(cluster: &Cluster, index: usize) -> Option<St
     }
     cluster.groups[index]
         .why_replica_is_stale(cluster.context())
-        .or_else(|| copy.why_grant_is_unanswered(cluster, peer))
+        .or_else(|| replica.why_grant_is_unanswered(cluster, peer))
 }
 
 pub(crate) fn replica_status(cluster: &Cluster, index: usize) -> Option<ReplicationStatus> {
-    let (copy, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
-    let standing = &copy.grant;
-    let word = copy.announcement_of(peer);
-    let agreed = word.is_some_and(|word| word.term == copy.term());
-    let frozen = !copy.is_standalone() && copy.should_go_standalone(cluster, index, peer);
+    let (replica, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
+    let grant_state = &replica.grant;
+    let announcement = replica.announcement_of(peer);
+    let agreed = announcement.is_some_and(|announcement| announcement.term == replica.term());
+    let frozen = !replica.is_standalone() && replica.should_go_standalone(cluster, index, peer);
     let why_pending = why_grant_is_pending(cluster, index);
     let why_frozen = if frozen { why_pending } else { None };
     Some(ReplicationStatus {
-        number: copy.term().number,
-        right: [(standing.has_grant(), &cluster.settings.me), (standing.is_stale(), &peer.name)]
+        number: replica.term().number,
+        right: [(grant_state.has_grant(), &cluster.settings.me), (grant_state.is_stale(), &peer.name)]
             .into_iter()
             .find_map(|(has, node)| has.then(|| node.clone())),
-        arbiter: standing.arbiter().unwrap_or_else(|| copy.arbiter(cluster)),
+        arbiter: grant_state.arbiter().unwrap_or_else(|| replica.arbiter(cluster)),
         agreed,
-        complete: copy.is_in_sync(peer),
-        behind_bytes: copy.seen.fit.and_then(|(_, fit)| if let SyncState::Behind(by) = fit { Some(by) } else { None }),
-        frozen: why_frozen.or_else(|| copy.standalone_failure()),
+        complete: replica.is_in_sync(peer),
+        behind_bytes: replica
+            .observed
+            .sync_state
+            .and_then(|(_, sync_state)| if let SyncState::Behind(by) = sync_state { Some(by) } else { None }),
+        frozen: why_frozen.or_else(|| replica.standalone_failure()),
         outdated: cluster.groups[index].why_replica_is_stale(cluster.context()),
-        trouble: copy.seen.trouble.clone(),
+        trouble: replica.observed.error.clone(),
         details: Vec::new(),
         connected: false,
         blocked: false,
@@ -115,30 +118,33 @@ impl LocalReplica {
     /// The error of a primary that has the grant but cannot switch to standalone, so that its commits still wait.
     fn standalone_failure(&self) -> Option<String> {
         let is_pending =
-            self.settings.reports && self.seen.writes && self.is_standalone() && self.sync_state().is_none();
-        if is_pending { self.seen.trouble.clone() } else { None }
+            self.settings.reports && self.observed.is_primary && self.is_standalone() && self.sync_state().is_none();
+        if is_pending { self.observed.error.clone() } else { None }
     }
 
     /// Whether both nodes have every commit. A peer with a later term is trusted, because this node may be unable to
     /// persist that term.
     pub(super) fn is_in_sync(&self, peer: &Peer) -> bool {
         match self.announcement_of(peer) {
-            Some(word) if word.term.number > self.term().number && word.term.grant != self.grant.own_grant() => {
-                word.in_sync
+            Some(announcement)
+                if announcement.term.number > self.term().number
+                    && announcement.term.grant != self.grant.own_grant() =>
+            {
+                announcement.in_sync
             }
-            Some(word) if word.term == self.term() => self.grant.in_sync || word.in_sync,
+            Some(announcement) if announcement.term == self.term() => self.grant.in_sync || announcement.in_sync,
             _ => self.grant.in_sync,
         }
     }
 
     fn why_grant_is_unanswered(&self, cluster: &Cluster, peer: &Peer) -> Option<String> {
         let other = &peer.name;
-        let gone_on = format!(
+        let loss_warning = format!(
             "{other} may have committed writes that this node lacks; to continue and lose them, run: \
                  {AcceptLoss}"
         );
         Some(match self.grant.arbiter()? {
-            _ if self.grant.record.asks == GrantRequest::Nobody && self.term().number > 0 => return None,
+            _ if self.grant.record.request == GrantRequest::Nobody && self.term().number > 0 => return None,
             _ if peer.is_alive() && self.last_announcement(peer).is_none() => {
                 format!(
                     "{other} does not have this replica configured: use the same haresources, replica script \
@@ -146,7 +152,9 @@ impl LocalReplica {
                 )
             }
             GrantArbiter::Witness(_) => {
-                format!("neither {other} nor the witness has allowed this node to write without its replica; {gone_on}")
+                format!(
+                    "neither {other} nor the witness has allowed this node to write without its replica; {loss_warning}"
+                )
             }
             _ if peer.is_alive() => {
                 format!("{other} has not allowed this node to write without its replica: check the log on {other}")
@@ -162,7 +170,7 @@ impl LocalReplica {
                      down; if you are sure that it is off, run: {TakeoverNow}"
                 )
             }
-            _ => format!("{other} is unreachable; {gone_on}"),
+            _ => format!("{other} is unreachable; {loss_warning}"),
         })
     }
 }

@@ -23,38 +23,39 @@ pub(super) const GRANT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 const GRANT_HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an unanswered grant request is repeated rapidly. After that, only regular heartbeats carry it.
 const FAST_RETRY_PERIOD: Duration = Duration::from_secs(10);
-/// The value of `LocalReplica::folder` while a request to the witness store is in progress.
+/// The value of `LocalReplica::next_store_request` while a request to the witness store is in progress.
 const NEVER: Moment = Moment(u64::MAX);
 
 /// The grant records to persist next. `None` if those on disk are known to be current.
 pub(crate) fn records_to_persist(cluster: &Cluster) -> Option<GrantRecords> {
     let next = |index: usize| {
-        let (copy, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
-        Some((copy.settings.id, copy.next_record(cluster, index, peer).unwrap_or(copy.grant.record)))
+        let (replica, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
+        Some((replica.settings.id, replica.next_record(cluster, index, peer).unwrap_or(replica.grant.record)))
     };
     let records: GrantRecords = (0..cluster.groups.len()).filter_map(next).collect();
-    let changes = cluster.context().replicas().any(|copy| records.get(&copy.settings.id) != Some(&copy.grant.record));
+    let changes =
+        cluster.context().replicas().any(|replica| records.get(&replica.settings.id) != Some(&replica.grant.record));
     (changes || matches!(cluster.grant_store, GrantPersistence::Unconfirmed)).then_some(records)
 }
 
 /// Whether this node needs the write grant and would get it by fencing the peer.
 pub(crate) fn grant_awaits_fence(cluster: &Cluster, index: usize) -> bool {
-    cluster.groups[index].replica_and_peer(cluster.context()).is_some_and(|(copy, peer)| {
-        let counts = copy.last_announcement(peer).is_some_and(|last| copy.grant.fenced(last).is_some());
-        counts && copy.needs_grant(cluster, index, peer).is_some()
+    cluster.groups[index].replica_and_peer(cluster.context()).is_some_and(|(replica, peer)| {
+        let counts = replica.last_announcement(peer).is_some_and(|last| replica.grant.fenced(last).is_some());
+        counts && replica.needs_grant(cluster, index, peer).is_some()
     })
 }
 
 /// When to send an extra heartbeat, because a grant request is unanswered or the peer has an older term.
 pub(crate) fn next_grant_retry(cluster: &Cluster) -> Option<Moment> {
-    let open = |copy: &LocalReplica| {
+    let open = |replica: &LocalReplica| {
         let unheard = cluster
             .context()
             .partner()
-            .and_then(|peer| copy.announcement_of(peer))
-            .is_some_and(|w| w.term < copy.term());
-        (unheard || copy.grant.record.asks != GrantRequest::Nobody)
-            && cluster.clock.now.since(copy.changed) < FAST_RETRY_PERIOD
+            .and_then(|peer| replica.announcement_of(peer))
+            .is_some_and(|w| w.term < replica.term());
+        (unheard || replica.grant.record.request != GrantRequest::Nobody)
+            && cluster.clock.now.since(replica.changed) < FAST_RETRY_PERIOD
     };
     cluster.context().replicas().any(open).then(|| cluster.sender.last_sent_at + FAST_INTERVAL.min(cluster.keepalive()))
 }
@@ -62,14 +63,16 @@ pub(crate) fn next_grant_retry(cluster: &Cluster) -> Option<Moment> {
 /// Whether the shutdown must still wait for the write grant to pass to the peer.
 pub(crate) fn is_handing_over(cx: RuleContext<'_>) -> bool {
     (0..cx.groups.len()).filter_map(|index| Some((index, cx.groups[index].replica_and_peer(cx)?))).any(
-        |(index, (copy, peer))| {
-            let open = match copy.announcement_of(peer) {
-                Some(word) if peer.is_leaving() => copy.grant.has_grant() || word.term != copy.term(),
-                Some(word) => !copy.grant.is_stale() || word.term != copy.term(),
+        |(index, (replica, peer))| {
+            let open = match replica.announcement_of(peer) {
+                Some(announcement) if peer.is_leaving() => {
+                    replica.grant.has_grant() || announcement.term != replica.term()
+                }
+                Some(announcement) => !replica.grant.is_stale() || announcement.term != replica.term(),
                 None => false,
             };
-            let can = copy.grant.in_sync || copy.grant.is_stale();
-            let since = cx.incarnation.leaves_since.max(cx.groups[index].explanation.since);
+            let can = replica.grant.in_sync || replica.grant.is_stale();
+            let since = cx.incarnation.shutdown_requested_at.max(cx.groups[index].explanation.since);
             open && can && cx.incarnation.hands.up && !cx.clock.due(since + GRANT_HANDOVER_TIMEOUT)
         },
     )
@@ -116,7 +119,7 @@ impl LocalReplica {
         if record != before.record {
             self.grant.written(record);
             self.changed = now;
-            self.answer = None;
+            self.witness_term = None;
             sender.send_now();
         }
         (before.has_grant() && self.grant.is_stale()).then_some(ReplicationChange::Overridden)
@@ -124,18 +127,20 @@ impl LocalReplica {
 
     /// Asks the witness store for the next term, if such a request is due.
     pub(crate) fn request_grant_from_store(&mut self, clock: &CoreClock, outbox: &mut OutputQueue) {
-        if self.asks_witness() && self.folder.is_none_or(|retry_at| retry_at != NEVER && clock.due(retry_at)) {
+        if self.asks_witness()
+            && self.next_store_request.is_none_or(|retry_at| retry_at != NEVER && clock.due(retry_at))
+        {
             let request = NetworkRequest::Grant { copy: self.settings.id, number: self.term().number + 1 };
             outbox.push(Output::Question(request));
-            self.folder = Some(NEVER);
+            self.next_store_request = Some(NEVER);
         }
     }
 
     /// Records the witness's identity and term, if `id` names this replica. `answer` is `None` if the request failed.
     pub(crate) fn on_witness_term(&mut self, id: GroupId, answer: Option<(u32, GrantTerm)>, now: Moment) {
         if self.settings.id == id {
-            self.answer = answer.filter(|(_, term)| term.number < GrantTerm::NUMBER_MAX).or(self.answer);
-            self.folder = Some(now + GRANT_RESPONSE_TIMEOUT);
+            self.witness_term = answer.filter(|(_, term)| term.number < GrantTerm::NUMBER_MAX).or(self.witness_term);
+            self.next_store_request = Some(now + GRANT_RESPONSE_TIMEOUT);
         }
     }
 
@@ -144,7 +149,7 @@ impl LocalReplica {
     }
 
     fn asks_witness(&self) -> bool {
-        self.grant.record.asks == GrantRequest::Arbiter
+        self.grant.record.request == GrantRequest::Arbiter
             && matches!(self.grant.arbiter(), Some(GrantArbiter::Witness(_)))
     }
 
@@ -152,13 +157,14 @@ impl LocalReplica {
         if self.bypasses_grants(peer) {
             return Some(GrantRecord::UNKNOWN);
         }
-        let standing = &self.grant;
+        let grant_state = &self.grant;
         let holds = cluster.groups[index].claim_state().is_held();
-        let heard = self.announcement_of(peer).and_then(|word| standing.on_announcement(word, holds));
-        let answered = || self.answer.and_then(|(mark, line)| standing.on_witness_term(mark, line));
+        let heard =
+            self.announcement_of(peer).and_then(|announcement| grant_state.on_announcement(announcement, holds));
+        let answered = || self.witness_term.and_then(|(identity, term)| grant_state.on_witness_term(identity, term));
         heard.or_else(answered).or_else(|| match self.needs_grant(cluster, index, peer) {
-            _ if standing.has_grant() => self.return_grant(cluster, index, peer),
-            Some(asks) => self.acquire_grant(cluster, peer, asks),
+            _ if grant_state.has_grant() => self.return_grant(cluster, index, peer),
+            Some(request) => self.acquire_grant(cluster, peer, request),
             None => None,
         })
     }
@@ -166,9 +172,9 @@ impl LocalReplica {
     /// The arbiter to record when the replicas are next in sync. It issues the grant if one node is unreachable.
     pub(super) fn arbiter(&self, cluster: &Cluster) -> GrantArbiter {
         match cluster.quorum.witness_identity(cluster.context()) {
-            Some(mark) => GrantArbiter::Witness(mark),
+            Some(identity) => GrantArbiter::Witness(identity),
             None if cluster.settings.fenced.len() == cluster.settings.nodes.len() => GrantArbiter::Fence,
-            None if self.settings.risk => GrantArbiter::Silence,
+            None if self.settings.grant_on_timeout => GrantArbiter::Silence,
             None => GrantArbiter::Nobody,
         }
     }
@@ -183,7 +189,8 @@ impl LocalReplica {
             // witness yet.
             let settled = cluster.clock.due(cluster.incarnation.started + cluster.deadtime());
             let stale = self.grant.arbiter() != Some(arbiter) || arbiter == GrantArbiter::Nobody;
-            let peer_asks = self.announcement_of(peer).is_some_and(|word| word.asks != GrantRequest::Nobody);
+            let peer_asks =
+                self.announcement_of(peer).is_some_and(|announcement| announcement.request != GrantRequest::Nobody);
             let needs = self.should_go_standalone(cluster, index, peer) || !self.grant.in_sync || inherits || peer_asks;
             return (needs || stale && settled).then_some(GrantRequest::AsPrimary);
         }
@@ -198,38 +205,39 @@ impl LocalReplica {
         (inherits || group.claim_state() == ClaimState::Want && takes()).then_some(GrantRequest::AsStandby)
     }
 
-    fn acquire_grant(&self, cluster: &Cluster, peer: &Peer, asks: GrantRequest) -> Option<GrantRecord> {
-        let standing = &self.grant;
+    fn acquire_grant(&self, cluster: &Cluster, peer: &Peer, request: GrantRequest) -> Option<GrantRecord> {
+        let grant_state = &self.grant;
         let last = self.last_announcement(peer);
-        let unanswered =
-            standing.record.asks != GrantRequest::Nobody && cluster.clock.due(self.changed + GRANT_RESPONSE_TIMEOUT);
-        let seized = || standing.seize(last.map_or(0, |word| word.term.number));
+        let unanswered = grant_state.record.request != GrantRequest::Nobody
+            && cluster.clock.due(self.changed + GRANT_RESPONSE_TIMEOUT);
+        let seized = || grant_state.seize(last.map_or(0, |announcement| announcement.term.number));
         let silent = peer.is_gone();
-        let arbiter = match standing.arbiter() {
-            Some(GrantArbiter::Nobody) if self.settings.risk => GrantArbiter::Silence,
+        let arbiter = match grant_state.arbiter() {
+            Some(GrantArbiter::Nobody) if self.settings.grant_on_timeout => GrantArbiter::Silence,
             Some(arbiter) => arbiter,
             None => {
-                return (self.grant_override == Some(GrantOverride::Loss) && self.is_grant_stuck_on_peer(peer))
+                return (self.grant_override == Some(GrantOverride::AcceptLoss) && self.is_grant_stuck_on_peer(peer))
                     .then(seized);
             }
         };
-        let turns = match arbiter {
+        let use_witness = match arbiter {
             GrantArbiter::Witness(_) => peer.is_gone_or_failing(cluster) || unanswered,
-            GrantArbiter::Silence if silent && asks == GrantRequest::AsPrimary => {
-                return Some(standing.take_next_term());
+            GrantArbiter::Silence if silent && request == GrantRequest::AsPrimary => {
+                return Some(grant_state.take_next_term());
             }
             GrantArbiter::Silence if silent => return Some(seized()),
             GrantArbiter::Fence | GrantArbiter::Silence | GrantArbiter::Nobody => false,
         };
-        let ask = standing.request(if turns { GrantRequest::Arbiter } else { asks }, self.announcement_of(peer));
-        let fenced = if peer.fencing.is_off() { last.and_then(|last| standing.fenced(last)) } else { None };
+        let ask =
+            grant_state.request(if use_witness { GrantRequest::Arbiter } else { request }, self.announcement_of(peer));
+        let fenced = if peer.fencing.is_off() { last.and_then(|last| grant_state.fenced(last)) } else { None };
         // Seizing the grant loses nothing if the peer cannot have gone standalone: there is no arbiter, or the arbiter
         // is a fence device and this daemon saw the peer fail without asking for the grant.
         let harmless = arbiter == GrantArbiter::Nobody && self.term().number > 0 || fenced.is_some();
         match self.grant_override {
             Some(_) if silent && harmless => Some(seized()),
-            Some(GrantOverride::Loss)
-                if unanswered || ask.is_none() && standing.record.asks == GrantRequest::Nobody =>
+            Some(GrantOverride::AcceptLoss)
+                if unanswered || ask.is_none() && grant_state.record.request == GrantRequest::Nobody =>
             {
                 Some(seized())
             }
@@ -239,7 +247,8 @@ impl LocalReplica {
 
     /// Whether it is pointless to wait for the peer to give the grant back. The peer may not even know that it has it.
     fn is_grant_stuck_on_peer(&self, peer: &Peer) -> bool {
-        self.announcement_of(peer).is_none_or(|word| !word.in_sync || word.term.number + 1 < self.term().number)
+        self.announcement_of(peer)
+            .is_none_or(|announcement| !announcement.in_sync || announcement.term.number + 1 < self.term().number)
     }
 
     /// Returns the record that gives the grant back, once the replicas are in sync. Without an arbiter the primary

@@ -45,15 +45,16 @@ impl LocalReplica {
 
     /// The sync state, if it was observed after the latest instruction took effect.
     pub(super) fn sync_state(&self) -> Option<SyncState> {
-        self.seen
-            .fit
-            .filter(|(serial, _)| Some(*serial) == self.instruction.map(|steer| steer.serial))
-            .map(|(_, fit)| fit)
+        self.observed
+            .sync_state
+            .filter(|(serial, _)| Some(*serial) == self.instruction.map(|instruction| instruction.serial))
+            .map(|(_, sync_state)| sync_state)
     }
 
     /// Whether this is a primary whose replica is disconnected or far behind.
     pub(super) fn has_lost_replica(&self) -> bool {
-        self.seen.writes && self.seen.fit.is_some_and(|(_, fit)| fit > SyncState::Behind(NEAR_BYTES))
+        self.observed.is_primary
+            && self.observed.sync_state.is_some_and(|(_, sync_state)| sync_state > SyncState::Behind(NEAR_BYTES))
     }
 
     /// Whether a replication handler is waiting for the write grant.
@@ -71,20 +72,20 @@ impl LocalReplica {
     }
 
     pub(crate) fn observe(&mut self, clock: &CoreClock, observation: ReplicaObservation, sender: &mut HeartbeatSender) {
-        let ReplicaObservation { serial, writes, fit, facts } = observation;
+        let ReplicaObservation { serial, is_primary: writes, fit: sync_state, facts } = observation;
         let now = clock.now;
         // Progress can wait for the next heartbeat; a promotion should not.
-        let urgent = self.settings.reports && (self.seen.writes != writes || self.data() != Some(facts.data));
+        let urgent = self.settings.reports && (self.observed.is_primary != writes || self.data() != Some(facts.data));
         if self.detail(DetailKind::Step) != facts.text(DetailKind::Step) {
-            self.seen.step_since = Some(now);
+            self.observed.step_since = Some(now);
         }
-        self.verified |= writes || fit == Ok(SyncState::InSync);
-        let seen = &mut self.seen;
+        self.verified |= writes || sync_state == Ok(SyncState::InSync);
+        let seen = &mut self.observed;
         seen.facts = Some(*facts);
-        let before = if seen.writes == writes { seen.fit } else { None };
-        seen.writes = writes;
-        seen.fit = fit.as_ref().ok().map(|fit| (serial, *fit)).or(before);
-        seen.trouble = fit.err();
+        let before = if seen.is_primary == writes { seen.sync_state } else { None };
+        seen.is_primary = writes;
+        seen.sync_state = sync_state.as_ref().ok().map(|sync_state| (serial, *sync_state)).or(before);
+        seen.error = sync_state.err();
         if urgent {
             sender.send_now();
         }
@@ -95,7 +96,7 @@ impl LocalReplica {
     pub(super) fn should_go_standalone(&self, cluster: &Cluster, index: usize, peer: &Peer) -> bool {
         let group = &cluster.groups[index];
         let stays = match group.hold() {
-            Some(hold) if self.seen.writes && cluster.fitness(index) != Fitness::NoCarrier => Some(hold),
+            Some(hold) if self.observed.is_primary && cluster.fitness(index) != Fitness::NoCarrier => Some(hold),
             _ => None,
         };
         let tried = |up: bool| up || cluster.clock.due(group.explanation.since + STANDALONE_DELAY);
@@ -111,20 +112,22 @@ impl LocalReplica {
         sender: &mut HeartbeatSender,
         outbox: &mut OutputQueue,
     ) -> Option<ReplicationChange> {
-        let RolePlan { group, role, grant: standing, keep_primary, comparing } = plan;
+        let RolePlan { group, role, grant: grant_state, keep_primary, comparing } = plan;
         self.comparing_since = comparing.then_some(self.comparing_since.unwrap_or(clock.now));
-        if std::mem::replace(&mut self.grant, standing) != standing {
+        if std::mem::replace(&mut self.grant, grant_state) != grant_state {
             sender.send_now();
         }
         if self.instruction.is_none() || role != self.role() {
-            self.serials += 1;
+            self.last_serial += 1;
         }
-        let steer = ReplicaInstruction { serial: self.serials, role, keep_primary };
-        if self.instruction.replace(steer) != Some(steer) {
-            outbox.push(Output::Steer { group, steer });
+        let instruction = ReplicaInstruction { serial: self.last_serial, role, keep_primary };
+        if self.instruction.replace(instruction) != Some(instruction) {
+            outbox.push(Output::Steer { group, steer: instruction });
         }
-        let alone = role == ReplicaRole::Standalone || self.told_alone && !standing.in_sync && standing.has_grant();
-        let changed = std::mem::replace(&mut self.told_alone, alone) != alone && (alone || standing.in_sync);
+        let alone = role == ReplicaRole::Standalone
+            || self.standalone_reported && !grant_state.in_sync && grant_state.has_grant();
+        let changed =
+            std::mem::replace(&mut self.standalone_reported, alone) != alone && (alone || grant_state.in_sync);
         changed.then_some(if alone { ReplicationChange::Alone } else { ReplicationChange::Complete })
     }
 
@@ -137,20 +140,22 @@ impl LocalReplica {
 
     fn next_role(&self, cluster: &Cluster, index: usize, peer: &Peer) -> ReplicaRole {
         let group = &cluster.groups[index];
-        let standing = &self.grant;
+        let grant_state = &self.grant;
         if group.is_free() {
             // Rejoin only if the peer reports this replica as out of sync. Otherwise it may give the grant back in the
             // middle of the rejoin.
-            let behind = self.last_announcement(peer).is_some_and(|word| word.term == self.term() && !word.in_sync);
+            let behind = self
+                .last_announcement(peer)
+                .is_some_and(|announcement| announcement.term == self.term() && !announcement.in_sync);
             // Do not rejoin before the peer's database has been promoted.
             let promoted = self.report_of(peer).is_some_and(|report| report.primary);
             let starts = |claim: &Claim| !promoted && matches!(claim.state, ClaimState::Want | ClaimState::Starting);
             let early =
                 peer.claim(group.settings.id).is_some_and(starts) && !matches!(self.role(), ReplicaRole::Rejoin { .. });
-            let follows = standing.is_stale() && behind && !early && !cluster.maintenance.covers(group.settings.id);
-            return if follows { ReplicaRole::Rejoin { aside: standing.record.aside } } else { ReplicaRole::Watch };
+            let follows = grant_state.is_stale() && behind && !early && !cluster.maintenance.covers(group.settings.id);
+            return if follows { ReplicaRole::Rejoin { aside: grant_state.record.aside } } else { ReplicaRole::Watch };
         }
-        let entitled = standing.has_grant() || self.bypasses_grants(peer);
+        let entitled = grant_state.has_grant() || self.bypasses_grants(peer);
         let settled = matches!(cluster.grant_store, GrantPersistence::Written);
         match (self.role(), self.sync_state()) {
             (ReplicaRole::Standalone, _) if !entitled => ReplicaRole::Watch,
@@ -165,7 +170,11 @@ impl LocalReplica {
                 ReplicaRole::Rejoin { .. } => ReplicaRole::Watch,
                 role => role,
             },
-            (_, Some(fit)) if self.seen.writes && fit <= SyncState::Behind(NEAR_BYTES) && group.hold().is_some() => {
+            (_, Some(sync_state))
+                if self.observed.is_primary
+                    && sync_state <= SyncState::Behind(NEAR_BYTES)
+                    && group.hold().is_some() =>
+            {
                 ReplicaRole::Synchronous
             }
             (ReplicaRole::Rejoin { .. }, _) => ReplicaRole::Watch,
@@ -205,25 +214,28 @@ impl Peer {
 
 /// Decides the role of the replica, and whether the peer counts as in sync.
 pub(crate) fn plan_role(cluster: &Cluster, index: usize) -> Option<RolePlan> {
-    let (copy, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
-    let role = copy.next_role(cluster, index, peer);
-    let mut standing = copy.grant;
+    let (replica, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
+    let role = replica.next_role(cluster, index, peer);
+    let mut grant_state = replica.grant;
     // A peer that is several terms behind has lost its state, and perhaps its data too.
-    let lags = copy.announcement_of(peer).is_some_and(|word| word.term.number + 1 < copy.term().number);
-    let both = if copy.seen.writes { role == ReplicaRole::Synchronous } else { cluster.groups[index].is_free() };
-    let sync_state = if role == copy.role() { copy.sync_state() } else { None };
+    let lags =
+        replica.announcement_of(peer).is_some_and(|announcement| announcement.term.number + 1 < replica.term().number);
+    let both =
+        if replica.observed.is_primary { role == ReplicaRole::Synchronous } else { cluster.groups[index].is_free() };
+    let sync_state = if role == replica.role() { replica.sync_state() } else { None };
     match sync_state {
-        _ if role == ReplicaRole::Standalone => _ = standing.go_standalone(),
-        _ if copy.is_origin() => standing.in_sync = false,
-        _ if lags => standing.in_sync = false,
-        _ if cluster.groups[index].is_free() && standing.has_grant() && copy.has_lost_its_log_tail(peer) => {
-            standing.in_sync = true
+        _ if role == ReplicaRole::Standalone => _ = grant_state.go_standalone(),
+        _ if replica.is_origin() => grant_state.in_sync = false,
+        _ if lags => grant_state.in_sync = false,
+        _ if cluster.groups[index].is_free() && grant_state.has_grant() && replica.has_lost_its_log_tail(peer) => {
+            grant_state.in_sync = true
         }
-        Some(SyncState::InSync) if both && standing.has_grant() => standing.in_sync = true,
-        Some(SyncState::Behind(_)) if copy.seen.writes => standing.in_sync = false,
+        Some(SyncState::InSync) if both && grant_state.has_grant() => grant_state.in_sync = true,
+        Some(SyncState::Behind(_)) if replica.observed.is_primary => grant_state.in_sync = false,
         _ => {}
     }
-    let keep_primary = standing.has_grant() && !standing.in_sync && copy.could_go_back(&cluster.groups[index], peer);
-    let comparing = copy.is_comparing(&cluster.groups[index], peer);
-    Some(RolePlan { group: cluster.groups[index].settings.id, role, grant: standing, keep_primary, comparing })
+    let keep_primary =
+        grant_state.has_grant() && !grant_state.in_sync && replica.could_go_back(&cluster.groups[index], peer);
+    let comparing = replica.is_comparing(&cluster.groups[index], peer);
+    Some(RolePlan { group: cluster.groups[index].settings.id, role, grant: grant_state, keep_primary, comparing })
 }

@@ -40,7 +40,7 @@ const WEB: [&str; 5] = ["apache", "httpd", "nginx", "lighttpd", "caddy"];
 pub struct CheckTiming {
     pub period: Duration,
     pub deadline: Duration,
-    pub settling: Duration,
+    pub start_grace: Duration,
 }
 
 /// The default interval between health checks. OCF metadata can override it.
@@ -89,7 +89,7 @@ impl ActionFailure {
     /// Describes an action that could not be run to completion.
     pub fn of(action: AgentAction, why: &CallError) -> ActionFailure {
         let killed = matches!(why, CallError::Ended { status, .. } if process::was_killed(*status));
-        ActionFailure { why: format!("{} failed: {why}", action.word()), killed }
+        ActionFailure { why: format!("{} failed: {why}", action.as_str()), killed }
     }
 }
 
@@ -103,7 +103,7 @@ pub enum AgentAction {
 
 impl AgentAction {
     /// Returns the action as a script argument.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             AgentAction::Start => "start",
             AgentAction::Stop => "stop",
@@ -124,23 +124,23 @@ impl AgentAction {
 #[derive(Debug, Default)]
 pub struct ActionOutput {
     pub output: String,
-    pub left: Option<LeftoverGroup>,
+    pub leftover: Option<LeftoverGroup>,
 }
 
 /// A resource and how to run it.
 #[derive(Debug)]
 pub struct ServiceAgent {
     /// The resource as written in haresources.
-    pub word: String,
+    pub resource: String,
     kind: AgentKind,
     /// Timeouts that replace the defaults for this kind of agent.
     limits: Option<ActionTimeouts>,
     /// The settings for this service, which take precedence.
-    own: ServiceOptions,
+    options: ServiceOptions,
     /// The settings for all services.
-    usual: ServiceOptions,
+    defaults: ServiceOptions,
     /// The local replica, if the service's data is replicated.
-    pub copy: Option<ReplicaHandle>,
+    pub replica: Option<ReplicaHandle>,
     seen_stopped: AtomicBool,
 }
 
@@ -178,29 +178,29 @@ impl ServiceAgent {
             }
         };
         Some(ServiceAgent {
-            word: resource.word.clone(),
+            resource: resource.word.clone(),
             kind,
             limits: None,
-            own: resource.watching.clone(),
-            usual: ServiceOptions::default(),
-            copy: None,
+            options: resource.options.clone(),
+            defaults: ServiceOptions::default(),
+            replica: None,
             seen_stopped: AtomicBool::new(false),
         })
     }
 
-    /// Applies the settings for all services (`usual`), the group's failure limit, which also counts restarts by
+    /// Applies the settings for all services (`defaults`), the group's failure limit, which also counts restarts by
     /// systemd, and optional replacements for the default timeouts.
     #[must_use]
     pub fn configured(
         mut self,
-        usual: &ServiceOptions,
+        defaults: &ServiceOptions,
         retries: RetryLimit,
         limits: Option<ActionTimeouts>,
     ) -> ServiceAgent {
         if let AgentKind::Systemd(unit) = &mut self.kind {
             unit.allow(retries);
         }
-        ServiceAgent { usual: usual.clone(), limits, ..self }
+        ServiceAgent { defaults: defaults.clone(), limits, ..self }
     }
 
     /// Preloads OCF metadata or Apache's settings, so that a failover need not wait for them.
@@ -239,10 +239,10 @@ impl ServiceAgent {
 
     /// Whether a script's start succeeded but left nothing running. Always false if a custom health check replaces the
     /// script's status.
-    pub async fn exited_after_start(&self, turn: &ProcessLock) -> bool {
-        let counts = self.is_monitored() && matches!(self.own.check, None | Some(CheckSpec::Unit));
+    pub async fn exited_after_start(&self, process_lock: &ProcessLock) -> bool {
+        let counts = self.is_monitored() && matches!(self.options.check, None | Some(CheckSpec::Unit));
         match &self.kind {
-            AgentKind::Script(script) if counts => script.exited_after_start(&self.limits().await, turn).await,
+            AgentKind::Script(script) if counts => script.exited_after_start(&self.limits().await, process_lock).await,
             _ => false,
         }
     }
@@ -252,37 +252,37 @@ impl ServiceAgent {
         match &self.kind {
             AgentKind::Script(script) => {
                 let words = std::iter::once(script.path.display().to_string()).chain(script.arguments.iter().cloned());
-                words.chain([action.word().to_owned()]).collect::<Vec<_>>().join(" ")
+                words.chain([action.as_str().to_owned()]).collect::<Vec<_>>().join(" ")
             }
             AgentKind::Ocf(_) | AgentKind::Systemd(_) | AgentKind::Apache(_) => {
-                format!("{} {}", self.word, action.word())
+                format!("{} {}", self.resource, action.as_str())
             }
         }
     }
 
     /// Waits until the main process or unit exits, and returns the reason. Never returns for scripts and OCF agents. A
-    /// unit's state changes go to `tell`.
-    pub async fn wait_for_exit(&self, tell: systemd::StateCallback<'_>) -> String {
+    /// unit's state changes go to `on_state`.
+    pub async fn wait_for_exit(&self, on_state: systemd::StateCallback<'_>) -> String {
         match &self.kind {
             AgentKind::Apache(apache) => apache.ended().await,
-            AgentKind::Systemd(unit) => unit.wait_for_exit(self.status_limit().await, tell).await,
+            AgentKind::Systemd(unit) => unit.wait_for_exit(self.status_limit().await, on_state).await,
             AgentKind::Script(_) | AgentKind::Ocf(_) => std::future::pending().await,
         }
     }
 
     /// Whether the service also runs on the standby nodes.
     pub fn is_warm(&self) -> bool {
-        self.own.warm == Some(true)
+        self.options.warm == Some(true)
     }
 
     /// Whether the service is monitored, as it is unless `monitor off` is set.
     pub fn is_monitored(&self) -> bool {
-        self.own.monitor.or(self.usual.monitor) != Some(MonitorInterval::Off)
+        self.options.monitor.or(self.defaults.monitor) != Some(MonitorInterval::Off)
     }
 
     /// Returns the interval for polling `status`, or `None` if exit events or a custom health check replace polling.
     pub async fn interval(&self) -> Option<Duration> {
-        if !matches!(self.own.check, None | Some(CheckSpec::Unit)) {
+        if !matches!(self.options.check, None | Some(CheckSpec::Unit)) {
             return None;
         }
         let stated = match &self.kind {
@@ -290,17 +290,17 @@ impl ServiceAgent {
             AgentKind::Script(_) => None,
             AgentKind::Ocf(ocf) => ocf.interval().await,
         };
-        Some(period(self.own.monitor).or(stated).or(period(self.usual.monitor)).unwrap_or(PERIOD))
+        Some(period(self.options.monitor).or(stated).or(period(self.defaults.monitor)).unwrap_or(PERIOD))
     }
 
     /// Returns the custom health check and its expected response, if configured.
     pub fn check(&self) -> (Option<&CheckSpec>, Option<&ExpectedResponse>) {
-        (self.own.check.as_ref(), self.own.expect.as_ref())
+        (self.options.check.as_ref(), self.options.expect.as_ref())
     }
 
     /// Whether a failed stop is treated as a success.
     pub fn ignores_failed_stops(&self) -> bool {
-        self.own.stop_fail.or(self.usual.stop_fail) == Some(StopFail::Ignore)
+        self.options.stop_fail.or(self.defaults.stop_fail) == Some(StopFail::Ignore)
     }
 
     /// Returns the timeout of the status action.
@@ -310,12 +310,12 @@ impl ServiceAgent {
 
     /// Returns the timing of the service's health check.
     pub fn check_timing(&self) -> CheckTiming {
-        let monitor = self.own.monitor.or(self.usual.monitor);
-        let deadline = self.own.timeout.or(self.usual.timeout).unwrap_or(CHECK_TIMEOUT);
+        let monitor = self.options.monitor.or(self.defaults.monitor);
+        let deadline = self.options.timeout.or(self.defaults.timeout).unwrap_or(CHECK_TIMEOUT);
         CheckTiming {
             period: period(monitor).unwrap_or(PERIOD),
             deadline,
-            settling: self.own.start.unwrap_or(START_GRACE),
+            start_grace: self.options.start.unwrap_or(START_GRACE),
         }
     }
 
@@ -327,7 +327,7 @@ impl ServiceAgent {
             let any = address.ip().is_loopback();
             return Some(((!any).then_some(address.ip()), address.port()));
         }
-        WEB.iter().any(|name| self.word.contains(name)).then_some((None, 80))
+        WEB.iter().any(|name| self.resource.contains(name)).then_some((None, 80))
     }
 
     /// Returns the shorter stop timeout that applies after a failure, if Systole can kill the service itself.
@@ -341,16 +341,16 @@ impl ServiceAgent {
     }
 
     /// Queries the service's state, and passes it on to its replica, if any.
-    pub async fn status(&self, turn: &ProcessLock) -> AgentStatus {
+    pub async fn status(&self, process_lock: &ProcessLock) -> AgentStatus {
         let limits = self.limits().await;
         let state = match &self.kind {
-            AgentKind::Script(script) => script.status(&limits, turn).await,
-            AgentKind::Ocf(ocf) => ocf.status(&limits, turn).await,
+            AgentKind::Script(script) => script.status(&limits, process_lock).await,
+            AgentKind::Ocf(ocf) => ocf.status(&limits, process_lock).await,
             AgentKind::Systemd(unit) => unit.status(&limits).await,
             AgentKind::Apache(apache) => apache.status().await,
         };
-        if let (Some(copy), AgentStatus::Running | AgentStatus::Stopped) = (&self.copy, &state) {
-            copy.set_primary(state == AgentStatus::Running);
+        if let (Some(replica), AgentStatus::Running | AgentStatus::Stopped) = (&self.replica, &state) {
+            replica.set_primary(state == AgentStatus::Running);
         }
         self.seen_stopped.fetch_or(state == AgentStatus::Stopped, Relaxed);
         state
@@ -365,34 +365,34 @@ impl ServiceAgent {
     ///
     /// # Errors
     /// Fails if the agent reports failure, cannot be run or times out.
-    pub async fn start(&self, turn: &ProcessLock) -> Result<ActionOutput, ActionFailure> {
-        self.act(AgentAction::Start, self.limits().await, turn).await
+    pub async fn start(&self, process_lock: &ProcessLock) -> Result<ActionOutput, ActionFailure> {
+        self.act(AgentAction::Start, self.limits().await, process_lock).await
     }
 
     /// Makes one attempt to stop the service, with the timeout `within`.
-    pub async fn stop(&self, within: Duration, turn: &ProcessLock) -> Result<ActionOutput, ActionFailure> {
-        self.act(AgentAction::Stop, ActionTimeouts { stop: within, ..self.limits().await }, turn).await
+    pub async fn stop(&self, within: Duration, process_lock: &ProcessLock) -> Result<ActionOutput, ActionFailure> {
+        self.act(AgentAction::Stop, ActionTimeouts { stop: within, ..self.limits().await }, process_lock).await
     }
 
     async fn act(
         &self,
         action: AgentAction,
         limits: ActionTimeouts,
-        turn: &ProcessLock,
+        process_lock: &ProcessLock,
     ) -> Result<ActionOutput, ActionFailure> {
-        let _busy = match &self.copy {
-            Some(copy) => Some(copy.hold().await),
+        let _busy = match &self.replica {
+            Some(replica) => Some(replica.hold().await),
             None => None,
         };
         let begun = Instant::now();
         let done = match &self.kind {
-            AgentKind::Script(script) => script.act(action, &limits, turn).await,
-            AgentKind::Ocf(ocf) => ocf.act(action, &limits, turn).await,
+            AgentKind::Script(script) => script.act(action, &limits, process_lock).await,
+            AgentKind::Ocf(ocf) => ocf.act(action, &limits, process_lock).await,
             AgentKind::Systemd(unit) => unit.act(action, &limits).await,
             AgentKind::Apache(apache) if action == AgentAction::Stop => apache.stop(limits.stop).await,
-            AgentKind::Apache(apache) => apache.start(limits.start, turn).await,
+            AgentKind::Apache(apache) => apache.start(limits.start, process_lock).await,
         };
-        if let Some(replica) = &self.copy {
+        if let Some(replica) = &self.replica {
             replica.set_primary(action == AgentAction::Start && done.is_ok());
         }
         match done {
@@ -412,9 +412,9 @@ fn period(monitor: Option<MonitorInterval>) -> Option<Duration> {
 /// Start and stop are judged by the exit code alone.
 fn judge(action: AgentAction, finished: FinishedProcess) -> Result<ActionOutput, ActionFailure> {
     if finished.status.success() {
-        return Ok(ActionOutput { output: finished.output.last_lines(), left: finished.left });
+        return Ok(ActionOutput { output: finished.output.last_lines(), leftover: finished.leftover });
     }
     let words = describe_exit(finished.status);
-    let why = format!("{} failed with {words}{}", action.word(), finished.output.error_suffix());
+    let why = format!("{} failed with {words}{}", action.as_str(), finished.output.error_suffix());
     Err(ActionFailure { why, killed: process::was_killed(finished.status) })
 }

@@ -5,7 +5,7 @@ use super::{AgentKind, ServiceAgent};
 impl ServiceAgent {
     /// Returns the resource name without its arguments, which may be secret.
     pub fn public_name(&self) -> &str {
-        self.word.split("::").next().unwrap_or_default()
+        self.resource.split("::").next().unwrap_or_default()
     }
 
     /// Returns the name of the systemd unit, if the service is one.

@@ -8,7 +8,7 @@ use systole_host::machine::processes;
 use systole_host::machine::processes::ProcessStat;
 
 /// A subdirectory of the run directory with one file per running agent, named by pid and holding its start time.
-const PLACE: &str = "agents";
+const DIRECTORY: &str = "agents";
 
 static RUNNING: OnceLock<PathBuf> = OnceLock::new();
 
@@ -18,18 +18,19 @@ pub fn kill_previous(run_dir: &Path) {
         // The recorded agents belong to this incarnation.
         return;
     }
-    let place = run_dir.join(PLACE);
+    let directory = run_dir.join(DIRECTORY);
     // If this fails, agents still run but are not recorded.
-    let _ = std::fs::create_dir(&place);
-    kill_recorded(&place);
-    let _ = RUNNING.set(place);
+    let _ = std::fs::create_dir(&directory);
+    kill_recorded(&directory);
+    let _ = RUNNING.set(directory);
 }
 
-fn kill_recorded(place: &Path) {
-    for file in std::fs::read_dir(place).into_iter().flatten().flatten().map(|entry| entry.path()) {
+fn kill_recorded(directory: &Path) {
+    for file in std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()) {
         let pid = file.file_name().and_then(|name| name.to_str()?.parse().ok());
-        let same = |kin: &ProcessStat| std::fs::read_to_string(&file).is_ok_and(|text| text == kin.started.to_string());
-        if let Some(leader) = pid.and_then(ProcessStat::of).filter(same).and_then(|kin| Pid::from_raw(kin.pid)) {
+        let same =
+            |stat: &ProcessStat| std::fs::read_to_string(&file).is_ok_and(|text| text == stat.started.to_string());
+        if let Some(leader) = pid.and_then(ProcessStat::of).filter(same).and_then(|stat| Pid::from_raw(stat.pid)) {
             processes::signal(leader, Signal::KILL);
         }
         let _ = std::fs::remove_file(&file);
@@ -43,11 +44,12 @@ pub struct AgentPidFile(Option<PathBuf>);
 impl AgentPidFile {
     /// Records the leader of a process group. Errors are ignored.
     pub fn new(leader: Option<Pid>) -> AgentPidFile {
-        let file =
-            RUNNING.get().zip(leader.and_then(|pid| ProcessStat::of(pid.as_raw_pid()))).and_then(|(place, kin)| {
-                let file = place.join(kin.pid.to_string());
-                std::fs::write(&file, kin.started.to_string()).ok().map(|()| file)
-            });
+        let file = RUNNING.get().zip(leader.and_then(|pid| ProcessStat::of(pid.as_raw_pid()))).and_then(
+            |(directory, stat)| {
+                let file = directory.join(stat.pid.to_string());
+                std::fs::write(&file, stat.started.to_string()).ok().map(|()| file)
+            },
+        );
         AgentPidFile(file)
     }
 }
@@ -75,8 +77,8 @@ mod tests {
         sleep.arg("1000").process_group(0).stdout(Stdio::null()).stderr(Stdio::null());
         let mut sleepers = [(); 2].map(|()| sleep.spawn().unwrap());
         for (sleeper, late) in sleepers.iter().zip([0, 1]) {
-            let kin = ProcessStat::of(i32::try_from(sleeper.id()).unwrap()).unwrap();
-            std::fs::write(room.path().join(kin.pid.to_string()), (kin.started + late).to_string()).unwrap();
+            let stat = ProcessStat::of(i32::try_from(sleeper.id()).unwrap()).unwrap();
+            std::fs::write(room.path().join(stat.pid.to_string()), (stat.started + late).to_string()).unwrap();
         }
         kill_recorded(room.path());
         assert_eq!(sleepers[0].wait().unwrap().signal(), Some(Signal::KILL.as_raw()));

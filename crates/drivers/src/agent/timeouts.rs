@@ -51,22 +51,22 @@ impl ServiceAgent {
     /// for all services, and the defaults for its kind.
     pub(super) async fn limits(&self) -> ActionTimeouts {
         let given = self.limits.unwrap_or_else(|| ActionTimeouts::usual(&self.kind));
-        let usual = given.with_overrides(self.usual.start, self.usual.stop, self.usual.timeout);
+        let defaults = given.with_overrides(self.defaults.start, self.defaults.stop, self.defaults.timeout);
         let stated = match &self.kind {
-            AgentKind::Ocf(ocf) => ocf.limits(usual).await,
-            _ => usual,
+            AgentKind::Ocf(ocf) => ocf.limits(defaults).await,
+            _ => defaults,
         };
-        stated.with_overrides(self.own.start, self.own.stop, self.own.timeout)
+        stated.with_overrides(self.options.start, self.options.stop, self.options.timeout)
     }
 
     /// Returns the configured interval between health checks, if any.
     pub fn configured_period(&self) -> Option<Duration> {
-        super::period(self.own.monitor.or(self.usual.monitor))
+        super::period(self.options.monitor.or(self.defaults.monitor))
     }
 
     /// Returns the configured start timeout, if any.
     pub fn configured_start_limit(&self) -> Option<Duration> {
-        self.own.start.or(self.usual.start)
+        self.options.start.or(self.defaults.start)
     }
 
     /// Returns the effective start timeout.
@@ -76,8 +76,8 @@ impl ServiceAgent {
 
     /// Adds advice on raising the timeout to the failure of an action that timed out.
     pub(super) async fn with_timeout_advice(&self, action: AgentAction, why: ActionFailure) -> ActionFailure {
-        let name = self.word.split("::").next().unwrap_or_default();
-        let word = action.word();
+        let name = self.resource.split("::").next().unwrap_or_default();
+        let word = action.as_str();
         let more = action.limit(&self.limits().await).as_secs().max(1) * 2;
         ActionFailure::from(format!(
             "{why}; to raise the timeout, add below the group in haresources: #@ {name}: {word}={more}s"

@@ -19,9 +19,9 @@ pub struct ExecutorContext {
     pub reports: UnboundedSender<TaskReport>,
     pub services: ServiceReporter,
     pub standby: StandbyFindings,
-    pub commons: SharedServices,
+    pub shared_services: SharedServices,
     /// The persisted group definitions, or `None` without a run directory.
-    pub(super) book: Option<reload::GroupsFile>,
+    pub(super) groups_file: Option<reload::GroupsFile>,
 }
 
 impl ExecutorContext {

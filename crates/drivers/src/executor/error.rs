@@ -61,7 +61,7 @@ pub struct StuckMember {
 
 impl StuckMember {
     pub(super) fn new(member: &GroupMember, error: MemberStopError) -> StuckMember {
-        StuckMember { member: member.words(), error }
+        StuckMember { member: member.name(), error }
     }
 }
 

@@ -16,26 +16,26 @@ impl GroupRunner {
         let mut stopped = 0;
         let mut unknown = 0;
         // Warm services run on every node, so they do not show which node is active.
-        for (at, member) in self.members.iter().enumerate().filter(|(_, member)| !member.is_warm()) {
+        for (index, member) in self.members.iter().enumerate().filter(|(_, member)| !member.is_warm()) {
             match self.state(member).await {
                 None | Some(AgentStatus::Absent(_) | AgentStatus::Inconclusive) => {}
-                Some(AgentStatus::Running | AgentStatus::Degraded(_)) if self.runs_for_other_group(at) => {}
+                Some(AgentStatus::Running | AgentStatus::Degraded(_)) if self.runs_for_other_group(index) => {}
                 Some(AgentStatus::Running | AgentStatus::Degraded(_)) => {
                     running += 1;
-                    self.memory().record_running(at);
+                    self.memory().record_running(index);
                 }
                 Some(AgentStatus::Stopped) => stopped += 1,
                 Some(AgentStatus::Unknown(why)) if !member.is_exact() => {
-                    self.log(LogLevel::Warn, format!("{}: {why}; cannot tell whether it is running", member.words()));
+                    self.log(LogLevel::Warn, format!("{}: {why}; cannot tell whether it is running", member.name()));
                 }
                 Some(AgentStatus::Unknown(why) | AgentStatus::Partial(why)) => {
-                    self.log(LogLevel::Warn, format!("{}: {why}", member.words()));
+                    self.log(LogLevel::Warn, format!("{}: {why}", member.name()));
                     unknown += 1;
                 }
             }
         }
         let condition = match (running, stopped, unknown) {
-            (0, 0, 0) if self.memory().knowledge == GroupPresence::Present => GroupCondition::Running,
+            (0, 0, 0) if self.memory().presence == GroupPresence::Present => GroupCondition::Running,
             (0, _, 0) => GroupCondition::Stopped,
             (_, 0, 0) => GroupCondition::Running,
             _ => GroupCondition::Partial,
@@ -51,27 +51,27 @@ impl GroupRunner {
             condition => condition,
         };
         // An expiring address that is still present shows that this node held its lease until recently.
-        let there = if condition == GroupCondition::Stopped { None } else { kernel::present(&self.specs()).ok() };
-        let there = there.unwrap_or_default();
+        let present = if condition == GroupCondition::Stopped { None } else { kernel::present(&self.specs()).ok() };
+        let present = present.unwrap_or_default();
         let condition = match condition {
             // An address is missing, or expired during a slow status call.
-            GroupCondition::Running if there.len() < self.specs().len() => GroupCondition::Partial,
+            GroupCondition::Running if present.len() < self.specs().len() => GroupCondition::Partial,
             condition => condition,
         };
-        let lasting = there.first().and_then(|_| kernel::snapshot().ok()?.lasting_s(&there));
+        let lasting = present.first().and_then(|_| kernel::snapshot().ok()?.lasting_s(&present));
         let condition = match (condition, lasting) {
             (GroupCondition::Running, Some(for_s)) => GroupCondition::Lasts { for_s },
             (GroupCondition::Partial, Some(for_s)) => GroupCondition::LastsInPart { for_s },
             (condition, _) => condition,
         };
         if !matches!(condition, GroupCondition::Stopped | GroupCondition::Partial) {
-            self.shared.network.addresses.lock().adopt(&there);
+            self.shared.network.addresses.lock().adopt(&present);
             self.note_routes();
             let announces = self.announces();
             self.memory().adopted = !announces;
         }
         let nothing = condition == GroupCondition::Stopped;
-        self.memory().knowledge = if nothing { GroupPresence::Absent } else { GroupPresence::Present };
+        self.memory().presence = if nothing { GroupPresence::Absent } else { GroupPresence::Present };
         condition
     }
 
@@ -83,16 +83,16 @@ impl GroupRunner {
             }
         }
         let failed = self.memory().failed;
-        let Some((at, agent)) = failed.and_then(|at| Some((at, self.agent(at)?))) else { return false };
-        let Some((question, counts)) = self.health_check(agent).await else { return false };
-        let known = counts || self.memory().answered.contains(&at);
-        known && monitor::run_check(&question, agent.check_timing().deadline, &self.turn).await.is_some()
+        let Some((index, agent)) = failed.and_then(|index| Some((index, self.agent(index)?))) else { return false };
+        let Some((check, counts)) = self.health_check(agent).await else { return false };
+        let known = counts || self.memory().passed_check.contains(&index);
+        known && monitor::run_check(&check, agent.check_timing().deadline, &self.process_lock).await.is_some()
     }
 
     /// Whether no member reports running, apart from services that another group uses.
     pub async fn has_ended(&self) -> bool {
-        for (at, member) in self.members.iter().enumerate() {
-            if !self.is_idle(at, member).await {
+        for (index, member) in self.members.iter().enumerate() {
+            if !self.is_idle(index, member).await {
                 return false;
             }
         }
@@ -100,8 +100,8 @@ impl GroupRunner {
     }
 
     /// Whether a member does not report running, or runs for another group.
-    pub async fn is_idle(&self, at: usize, member: &GroupMember) -> bool {
-        self.other_user(at).is_some()
+    pub async fn is_idle(&self, index: usize, member: &GroupMember) -> bool {
+        self.other_user(index).is_some()
             || matches!(
                 self.state(member).await,
                 None | Some(AgentStatus::Stopped | AgentStatus::Inconclusive | AgentStatus::Absent(_))
@@ -112,12 +112,12 @@ impl GroupRunner {
     pub async fn state(&self, member: &GroupMember) -> Option<AgentStatus> {
         match member {
             GroupMember::Mail(_) | GroupMember::Broken { .. } => None,
-            GroupMember::Agent(agent) => Some(agent.status(&self.turn).await),
+            GroupMember::Agent(agent) => Some(agent.status(&self.process_lock).await),
             // If only some addresses are present, a start adds the rest and a stop removes them.
             GroupMember::Addresses { specs, .. } => Some(match kernel::present(specs) {
                 Err(error) => AgentStatus::Partial(error.to_string()),
-                Ok(there) if there.len() == specs.len() => AgentStatus::Running,
-                Ok(there) if !there.is_empty() => {
+                Ok(present) if present.len() == specs.len() => AgentStatus::Running,
+                Ok(present) if !present.is_empty() => {
                     AgentStatus::Partial("only some of the addresses are present".to_owned())
                 }
                 Ok(_) => AgentStatus::Stopped,

@@ -15,7 +15,7 @@ use systole_config::{Configuration, Resource, ResourceGroup, ResourceKind};
 pub enum GroupMember {
     /// Consecutive addresses in haresources, which are added in one netlink write.
     Addresses {
-        words: Vec<String>,
+        name: Vec<String>,
         specs: Vec<AddressSpec>,
     },
     Agent(Box<ServiceAgent>),
@@ -39,19 +39,19 @@ impl GroupMember {
     }
 
     /// Returns a short name for display. Several addresses are shown as a count.
-    pub fn short(&self) -> String {
+    pub fn short_name(&self) -> String {
         match self {
             GroupMember::Addresses { specs, .. } if specs.len() > 1 => format!("{} addresses", specs.len()),
             GroupMember::Addresses { specs, .. } => specs.iter().map(|spec| spec.ip.to_string()).collect(),
-            _ => self.words(),
+            _ => self.name(),
         }
     }
 
     /// Returns the member as written in haresources.
-    pub fn words(&self) -> String {
+    pub fn name(&self) -> String {
         match self {
-            GroupMember::Addresses { words, .. } => words.join(" "),
-            GroupMember::Agent(agent) => agent.word.clone(),
+            GroupMember::Addresses { name: words, .. } => words.join(" "),
+            GroupMember::Agent(agent) => agent.resource.clone(),
             GroupMember::Mail(_) => "MailTo".to_owned(),
             GroupMember::Broken { word, .. } => word.clone(),
         }
@@ -64,33 +64,33 @@ pub fn of_group(
     configuration: &Configuration,
     environment: &Arc<ScriptEnvironment>,
     bus: &SystemdBus,
-    around: &ExecutorOptions,
-    copies: Option<&GroupReplicas>,
+    options: &ExecutorOptions,
+    replicas: Option<&GroupReplicas>,
 ) -> Vec<GroupMember> {
     let me = configuration.core.me.as_str();
-    let usual = &configuration.watching;
+    let defaults = &configuration.service_defaults;
     let settings = configuration.core.groups.iter().find(|settings| settings.id == group.id);
     let retries = settings.map(|settings| settings.retries).unwrap_or_default();
     let one = |resource: &Resource| match (&resource.kind, ServiceAgent::new(resource, &group.key, environment, bus)) {
         (_, Some(mut agent)) => {
-            agent.copy = copies.and_then(|copies| copies.handle(&resource.word));
-            GroupMember::Agent(Box::new(agent.configured(usual, retries, around.limits)))
+            agent.replica = replicas.and_then(|replicas| replicas.handle(&resource.word));
+            GroupMember::Agent(Box::new(agent.configured(defaults, retries, options.limits)))
         }
         (ResourceKind::MailTo, None) => {
             let name = group.name.as_ref().unwrap_or(&group.key);
-            GroupMember::Mail(MailTo::new(&resource.arguments, name, me, around.mailer.clone()))
+            GroupMember::Mail(MailTo::new(&resource.arguments, name, me, options.mailer.clone()))
         }
         (_, None) => address(&resource.word, &resource.arguments),
     };
     let mut members: Vec<GroupMember> = Vec::new();
     for resource in &group.resources {
         match one(resource) {
-            GroupMember::Addresses { mut words, mut specs } => match members.last_mut() {
-                Some(GroupMember::Addresses { words: before, specs: known }) => {
+            GroupMember::Addresses { name: mut words, mut specs } => match members.last_mut() {
+                Some(GroupMember::Addresses { name: before, specs: known }) => {
                     before.append(&mut words);
                     known.append(&mut specs);
                 }
-                _ => members.push(GroupMember::Addresses { words, specs }),
+                _ => members.push(GroupMember::Addresses { name: words, specs }),
             },
             other => members.push(other),
         }
@@ -101,7 +101,7 @@ pub fn of_group(
 fn address(word: &str, arguments: &[String]) -> GroupMember {
     let word = word.to_owned();
     match AddressSpec::parse(arguments) {
-        Ok(spec) => GroupMember::Addresses { words: vec![word], specs: vec![spec] },
+        Ok(spec) => GroupMember::Addresses { name: vec![word], specs: vec![spec] },
         Err(why) => GroupMember::Broken { word, why },
     }
 }

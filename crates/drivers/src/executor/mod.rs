@@ -53,7 +53,7 @@ struct RunningJob {
 pub struct Executor {
     shared: Arc<ExecutorContext>,
     pub groups: BTreeMap<GroupId, Arc<GroupRunner>>,
-    copies: BTreeMap<GroupId, GroupReplicas>,
+    replicas: BTreeMap<GroupId, GroupReplicas>,
     running: BTreeMap<GroupId, RunningJob>,
     /// Groups that the last daemon ran, and that are no longer in haresources.
     dropped: Vec<reload::RemovedGroup>,
@@ -76,26 +76,26 @@ pub struct ExecutorOptions {
 /// the groups that were removed entirely.
 fn runners(
     configuration: &Configuration,
-    around: &ExecutorOptions,
+    options: &ExecutorOptions,
     shared: &Arc<ExecutorContext>,
     before: &[ResourceGroup],
-    copies: &BTreeMap<GroupId, GroupReplicas>,
+    replicas: &BTreeMap<GroupId, GroupReplicas>,
 ) -> (BTreeMap<GroupId, Arc<GroupRunner>>, Vec<reload::RemovedGroup>) {
     let environment = Arc::new(ScriptEnvironment::new(configuration));
     let bus = SystemdBus::default();
     let core = &configuration.core;
     let labels = systole_config::labels(&configuration.groups);
     let runner = |group: &ResourceGroup| {
-        let group = &shared.commons.with_common_drivers(group);
-        let members = member::of_group(group, configuration, &environment, &bus, around, copies.get(&group.id));
+        let group = &shared.shared_services.with_common_drivers(group);
+        let members = member::of_group(group, configuration, &environment, &bus, options, replicas.get(&group.id));
         let label = labels.get(&group.key).unwrap_or(&group.key).clone();
         GroupRunner::new(group, label, members, Arc::clone(shared), core.nodes.len() == 2)
     };
     let with_earlier = |group: &ResourceGroup| {
         let runner_of = runner(group);
-        runner_of.memory().earlier = reload::ending(before, group).map(|earlier| {
+        runner_of.memory().earlier = reload::removed_resources(before, group).map(|earlier| {
             let mut earlier = runner(&earlier);
-            earlier.turn = runner_of.turn.clone();
+            earlier.process_lock = runner_of.process_lock.clone();
             Arc::new(earlier)
         });
         let runner = Arc::new(runner_of);
@@ -104,7 +104,7 @@ fn runners(
     };
     let groups = configuration.groups.iter().map(with_earlier).collect();
     let to_drop = |run_dir: &PathBuf| reload::to_drop(run_dir, before, &configuration.groups, runner);
-    (groups, around.run_dir.iter().flat_map(to_drop).collect())
+    (groups, options.run_dir.iter().flat_map(to_drop).collect())
 }
 
 impl Executor {
@@ -112,28 +112,28 @@ impl Executor {
     pub fn with(
         configuration: &Configuration,
         reports: UnboundedSender<TaskReport>,
-        around: &ExecutorOptions,
+        options: &ExecutorOptions,
     ) -> Executor {
         let services = ServiceReporter::new(reports.clone());
         let network =
             ServiceNetwork::new(configuration.service_addresses(), configuration.address_lifetime_s(), reports.clone());
-        let before = around.run_dir.as_deref().and_then(reload::read).unwrap_or_default();
-        let book =
-            around.run_dir.as_deref().map(|run_dir| reload::GroupsFile::new(run_dir, &configuration.groups, &before));
-        let commons = SharedServices::of(&configuration.groups, &before);
+        let before = options.run_dir.as_deref().and_then(reload::read).unwrap_or_default();
+        let groups_file =
+            options.run_dir.as_deref().map(|run_dir| reload::GroupsFile::new(run_dir, &configuration.groups, &before));
+        let shared_services = SharedServices::of(&configuration.groups, &before);
         let standby = StandbyFindings::new(reports.clone());
-        let shared = Arc::new(ExecutorContext { network, reports, services, standby, commons, book });
-        let copies_of =
+        let shared = Arc::new(ExecutorContext { network, reports, services, standby, shared_services, groups_file });
+        let replicas_of =
             |group: &ResourceGroup| Some((group.id, GroupReplicas::of(group, configuration, &shared.reports)?));
-        let copies = configuration.groups.iter().filter_map(copies_of).collect();
-        let (groups, dropped) = runners(configuration, around, &shared, &before, &copies);
+        let replicas = configuration.groups.iter().filter_map(replicas_of).collect();
+        let (groups, dropped) = runners(configuration, options, &shared, &before, &replicas);
         let specs = groups.values().map(|runner| (runner.id, runner.specs())).collect();
         let ping_nodes = configuration.pings.iter().flat_map(|ping| ping.hosts.clone()).collect();
         let runners = groups.clone();
         let mut watchers = shared.network.watch(specs, ping_nodes, move |group| runners.get(&group)?.is_here());
         watchers.push(Task::spawn(preflight::repeat(groups.values().cloned().collect())));
         watchers.extend(configuration.groups.iter().filter_map(|group| follow::begin(group, &shared.reports)));
-        Executor { groups, copies, running: BTreeMap::new(), spared: Default::default(), watchers, dropped, shared }
+        Executor { groups, replicas, running: BTreeMap::new(), spared: Default::default(), watchers, dropped, shared }
     }
 
     /// Cancels a group's job. Jobs run on this thread, so an unfinished one cannot complete concurrently.
@@ -177,7 +177,7 @@ impl Executor {
                 // Wait for the previous task to end, whatever its result.
                 let _ = before.await;
             }
-            runner.turn.wait().await;
+            runner.process_lock.wait().await;
             let order = if job.addresses_first { StopOrder::AddressesFirst } else { StopOrder::Reverse };
             let outcome = runner.work(job.kind, job.with.as_ref(), order).await;
             let runs = match job.kind {
@@ -243,7 +243,7 @@ impl Executor {
         }
         // Stop reporting and repairing changes.
         self.watchers.clear();
-        self.copies.values().for_each(GroupReplicas::suspend);
+        self.replicas.values().for_each(GroupReplicas::suspend);
         for runner in groups.iter().filter_map(|group| self.groups.get(group)) {
             runner.stop_monitoring();
             runner.leave_addresses(seconds_left(lifetime_s, since_ns));
@@ -259,8 +259,8 @@ impl Executor {
 
     /// Returns each group's process lock, so that a test can wait until no agent runs.
     #[cfg(any(test, feature = "testing"))]
-    pub fn turns(&self) -> Vec<crate::agent::process::ProcessLock> {
-        self.groups.values().map(|runner| runner.turn.clone()).collect()
+    pub fn process_locks(&self) -> Vec<crate::agent::process::ProcessLock> {
+        self.groups.values().map(|runner| runner.process_lock.clone()).collect()
     }
 
     /// Probes a group's addresses in the background, and reports the result.
@@ -279,13 +279,13 @@ impl GroupExecutor for Executor {
     fn carry_out(&mut self, operation: GroupRequest) {
         match operation {
             GroupRequest::Do(job) => self.run(job),
-            GroupRequest::Keep { groups, since_ns } => self.renew_leases(&groups, since_ns),
+            GroupRequest::RenewAddresses { groups, since_ns } => self.renew_leases(&groups, since_ns),
             GroupRequest::Maintain { groups, since_ns, lifetime_s } => self.maintain(&groups, since_ns, lifetime_s),
             GroupRequest::Leave { groups, since_ns, lifetime_s } => self.leave(&groups, since_ns, lifetime_s),
             GroupRequest::Withhold { groups } => self.withhold(&groups),
             GroupRequest::Steer { group, steer } => {
-                if let Some(copies) = self.copies.get(&group) {
-                    copies.steer(steer);
+                if let Some(replicas) = self.replicas.get(&group) {
+                    replicas.instruct(steer);
                 }
             }
             GroupRequest::Probe { group, span_ms } => self.probe(group, Duration::from_millis(span_ms)),
@@ -310,11 +310,11 @@ impl GroupExecutor for Executor {
     /// Inspects all groups concurrently, and preloads data that a failover needs. Starts monitoring the groups that are
     /// running.
     async fn inspect_all(&mut self) -> Vec<(GroupId, GroupCondition)> {
-        if let Some(book) = &self.shared.book {
-            let run_dir = book.run_dir();
+        if let Some(groups_file) = &self.shared.groups_file {
+            let run_dir = groups_file.run_dir();
             orphans::kill_previous(run_dir);
             self.shared.network.addresses.lock().source_routes.recover(run_dir);
-            if let Err(error) = book.write() {
+            if let Err(error) = groups_file.write() {
                 let text = format!(
                     "cannot write to {}: {error}; resources removed from haresources will not be stopped \
                          after a reload",
@@ -323,24 +323,24 @@ impl GroupExecutor for Executor {
                 self.shared.log(LogLevel::Warn, text);
             }
         }
-        let still = self.shared.commons.lock_all().await;
+        let service_locks = self.shared.shared_services.lock_all().await;
         self.dropped.drain(..).for_each(reload::RemovedGroup::stop);
         if self.shared.network.filter.sweep(self.groups.values().any(|runner| runner.hands_over())) {
             self.shared
                 .log(LogLevel::Info, "Removed the nftables rules and routes of an interrupted switchover.".to_owned());
         }
-        let look = |runner: Arc<GroupRunner>| async move {
+        let inspection = |runner: Arc<GroupRunner>| async move {
             runner.prepare().await;
             runner.inspect().await
         };
-        let looks: Vec<_> =
-            self.groups.iter().map(|(id, runner)| (*id, tokio::spawn(look(Arc::clone(runner))))).collect();
+        let inspections: Vec<_> =
+            self.groups.iter().map(|(id, runner)| (*id, tokio::spawn(inspection(Arc::clone(runner))))).collect();
         let mut found = Vec::new();
-        for (id, look) in looks {
+        for (id, inspection) in inspections {
             // If the inspection panicked, assume that something is running.
-            found.push((id, look.await.unwrap_or(GroupCondition::Partial)));
+            found.push((id, inspection.await.unwrap_or(GroupCondition::Partial)));
         }
-        drop(still);
+        drop(service_locks);
         // Start monitoring only at this point: the heart process ignores failures of a group whose state it has not
         // received.
         let runs =
@@ -356,7 +356,7 @@ impl GroupExecutor for Executor {
     /// Stops all groups concurrently after the heart process has exited, each in reverse start order and within its own
     /// timeouts. Returns whether every stop succeeded.
     async fn release_everything(&mut self) -> bool {
-        self.copies.values().for_each(GroupReplicas::suspend);
+        self.replicas.values().for_each(GroupReplicas::suspend);
         let left = self.spares_for();
         let mut spared = BTreeSet::new();
         if let Some(left) = left {
@@ -369,10 +369,10 @@ impl GroupExecutor for Executor {
         let ending = |group: &GroupId| !spared.contains(group);
         let busy: Vec<GroupId> = self.running.keys().copied().filter(ending).collect();
         self.groups.values().for_each(|runner| runner.stop_monitoring());
-        let given_up: Vec<_> = busy.into_iter().filter_map(|group| self.cancel_job(group)).collect();
+        let cancelled: Vec<_> = busy.into_iter().filter_map(|group| self.cancel_job(group)).collect();
         let runners = self.groups.iter().filter(|(group, _)| ending(group)).map(|(_, runner)| Arc::clone(runner));
         let stops: Vec<_> = runners.map(|runner| tokio::spawn(async move { runner.release().await })).collect();
-        for task in given_up {
+        for task in cancelled {
             let _ = task.await;
         }
         let mut all = true;
@@ -391,7 +391,7 @@ fn runs_whole(outcome: &JobOutcome) -> bool {
 
 impl Drop for Executor {
     fn drop(&mut self) {
-        self.copies.values().for_each(GroupReplicas::suspend);
+        self.replicas.values().for_each(GroupReplicas::suspend);
         // Monitoring tasks hold their runners, so break the reference cycle.
         self.groups.values().for_each(|runner| runner.stop_monitoring());
         for running in self.running.values() {

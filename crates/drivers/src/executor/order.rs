@@ -36,7 +36,7 @@ impl GroupRunner {
             return true;
         }
         let stop = async {
-            self.turn.wait().await;
+            self.process_lock.wait().await;
             self.work(JobKind::Stop, None, StopOrder::Reverse).await
         };
         let mut stop = std::pin::pin!(stop);

@@ -101,7 +101,7 @@ async fn service_problem(group: &str, before: &[GroupMember], agent: &ServiceAge
     for member in absent {
         match member {
             GroupMember::Addresses { specs, .. } => missing.names.extend(specs.iter().map(|spec| spec.ip.to_string())),
-            member => missing.add(&member.words()),
+            member => missing.add(&member.name()),
         }
     }
     let what = format!("{} of {group}", agent.public_name());

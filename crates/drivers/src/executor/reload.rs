@@ -36,7 +36,7 @@ pub(super) struct GroupsFile {
 
 impl GroupsFile {
     pub(super) fn new(run_dir: &Path, groups: &[ResourceGroup], before: &[ResourceGroup]) -> GroupsFile {
-        let part = |group: &ResourceGroup| Some(ResourceGroup { id: group.id, ..ending(before, group)? });
+        let part = |group: &ResourceGroup| Some(ResourceGroup { id: group.id, ..removed_resources(before, group)? });
         let ending = Locked::new(groups.iter().filter_map(part).collect());
         GroupsFile { run_dir: run_dir.to_owned(), groups: groups.to_vec(), ending }
     }
@@ -60,12 +60,12 @@ impl GroupsFile {
     }
 
     /// Records that a group is about to be stopped. An unwritable directory was already reported at start-up.
-    fn begins(&self, group: ResourceGroup) {
+    fn record_stopping(&self, group: ResourceGroup) {
         self.ending.lock().push(group);
         let _ = self.write();
     }
 
-    fn has_ended(&self, id: GroupId) {
+    fn record_stopped(&self, id: GroupId) {
         self.ending.lock().retain(|group| group.id != id);
         let _ = self.write();
     }
@@ -81,7 +81,7 @@ pub(super) struct RemovedGroup {
 }
 
 /// Returns the resources that must stop before the group's new definition applies, as a group of their own.
-pub(super) fn ending(before: &[ResourceGroup], group: &ResourceGroup) -> Option<ResourceGroup> {
+pub(super) fn removed_resources(before: &[ResourceGroup], group: &ResourceGroup) -> Option<ResourceGroup> {
     let earlier = group.earlier(before)?;
     let ended = ResourceChanges::between(&earlier.resources, &group.resources).ended;
     let resources: Vec<_> = ended.into_iter().map(|ended| ended.resource).collect();
@@ -131,7 +131,7 @@ impl GroupRunner {
     pub(super) fn runs_previous_definition(&self) -> bool {
         let Some(earlier) = self.memory().earlier.clone() else { return false };
         let specs = [self.specs(), earlier.specs()].concat();
-        let here = kernel::present(&specs).is_ok_and(|there| !there.is_empty());
+        let here = kernel::present(&specs).is_ok_and(|present| !present.is_empty());
         if !here {
             self.forget_earlier();
         }
@@ -140,8 +140,8 @@ impl GroupRunner {
 
     fn forget_earlier(&self) {
         self.memory().earlier = None;
-        if let Some(book) = &self.shared.book {
-            book.has_ended(self.id);
+        if let Some(groups_file) = &self.shared.groups_file {
+            groups_file.record_stopped(self.id);
         }
     }
 }
@@ -150,12 +150,12 @@ impl RemovedGroup {
     /// Stops the group if it was active here. Its addresses are removed first, because no node claims them any more.
     pub(super) fn stop(self) {
         let RemovedGroup { runner, group, was_ending } = self;
-        let is_here = || kernel::present(&runner.specs()).is_ok_and(|there| !there.is_empty());
+        let is_here = || kernel::present(&runner.specs()).is_ok_and(|present| !present.is_empty());
         if !was_ending && !is_here() {
             return;
         }
-        if let Some(book) = &runner.shared.book {
-            book.begins(group);
+        if let Some(groups_file) = &runner.shared.groups_file {
+            groups_file.record_stopping(group);
         }
         let key = &runner.key;
         runner.log(LogLevel::Notice, format!("{key} was removed from haresources; stopping it on this node"));
@@ -163,7 +163,7 @@ impl RemovedGroup {
         tokio::spawn(async move {
             match runner.stop(StopScope::All, StopOrder::AddressesFirst).await {
                 JobOutcome::Stuck { why } => runner.log(LogLevel::Crit, format!("Resource STOP failure: {why}")),
-                _ => runner.shared.book.iter().for_each(|book| book.has_ended(runner.id)),
+                _ => runner.shared.groups_file.iter().for_each(|groups_file| groups_file.record_stopped(runner.id)),
             }
         });
     }

@@ -43,13 +43,13 @@ pub enum GroupPresence {
 /// The state that a group keeps between jobs. Members are identified by their index.
 #[derive(Debug, Default)]
 pub struct RunnerState {
-    pub knowledge: GroupPresence,
+    pub presence: GroupPresence,
     /// Members whose start was attempted, and that have not been stopped since.
     pub started: BTreeSet<usize>,
     /// The started members whose start succeeded.
     pub up: BTreeSet<usize>,
     /// The process group that each member's start left running.
-    pub left: BTreeMap<usize, LeftoverGroup>,
+    pub leftovers: BTreeMap<usize, LeftoverGroup>,
     /// The member whose failure was reported last, until it is stopped; and when.
     pub failed: Option<usize>,
     pub failed_at: Option<Instant>,
@@ -64,7 +64,7 @@ pub struct RunnerState {
     /// Members that have reported running in this incarnation, which shows that their status works.
     pub ever_reported_running: BTreeSet<usize>,
     /// Members that have passed a health check in this incarnation.
-    pub answered: BTreeSet<usize>,
+    pub passed_check: BTreeSet<usize>,
     /// Whether the group was found running, and the heart process has not yet confirmed that it may stay.
     pub adopted: bool,
     /// Resources of the group's previous definition that must stop before the current one applies.
@@ -74,27 +74,27 @@ pub struct RunnerState {
     /// The search for stray services that is under way.
     pub standby_check: Option<Task>,
     announcing: Option<Task>,
-    watching: Option<Task>,
+    monitoring: Option<Task>,
 }
 
 impl RunnerState {
     /// Whether the member was started or reported running, and has not been stopped since.
-    pub fn has_run(&self, at: usize) -> bool {
-        self.started.contains(&at) || self.reported_running.contains(&at)
+    pub fn has_run(&self, index: usize) -> bool {
+        self.started.contains(&index) || self.reported_running.contains(&index)
     }
 
     /// Clears the state of a member that no longer runs for this group.
-    pub fn forget(&mut self, at: usize) {
-        self.started.remove(&at);
-        self.up.remove(&at);
-        self.left.remove(&at);
-        self.reported_running.remove(&at);
+    pub fn forget(&mut self, index: usize) {
+        self.started.remove(&index);
+        self.up.remove(&index);
+        self.leftovers.remove(&index);
+        self.reported_running.remove(&index);
     }
 
     /// Records that a member reported running, which makes a later "stopped" a failure.
-    pub fn record_running(&mut self, at: usize) {
-        self.reported_running.insert(at);
-        self.ever_reported_running.insert(at);
+    pub fn record_running(&mut self, index: usize) {
+        self.reported_running.insert(index);
+        self.ever_reported_running.insert(index);
     }
 }
 
@@ -106,9 +106,9 @@ pub struct GroupRunner {
     /// The name of the group in findings. Log lines use the key.
     pub label: String,
     pub members: Vec<GroupMember>,
-    pub turn: ProcessLock,
+    pub process_lock: ProcessLock,
     /// The services shared with other groups, by member index.
-    pub(super) commons: BTreeMap<usize, Arc<SharedService>>,
+    pub(super) shared_services: BTreeMap<usize, Arc<SharedService>>,
     pub(super) disks: Vec<DiskMember>,
     /// Connection draining for switchovers, if the group supports it.
     handover: Option<Handover>,
@@ -125,22 +125,22 @@ impl GroupRunner {
         shared: Arc<ExecutorContext>,
         pair: bool,
     ) -> GroupRunner {
-        let turn = ProcessLock::default();
+        let process_lock = ProcessLock::default();
         let memory = Locked::default();
         let mut services = members.iter().filter(|member| matches!(member, GroupMember::Agent(_))).peekable();
         // Draining needs every service to be warm. Otherwise it would only delay the start on the peer.
         let possible = pair && services.peek().is_some() && services.all(GroupMember::is_warm);
         let handover =
             possible.then(|| Handover::new(group.id, shared.network.probes.clone(), shared.network.filter.clone()));
-        let commons = shared.commons.among(group, &members);
+        let services_by_index = shared.shared_services.among(group, &members);
         let disks = shared_services::disks(group, &members);
         GroupRunner {
             id: group.id,
             key: group.key.clone(),
             label,
             members,
-            turn,
-            commons,
+            process_lock,
+            shared_services: services_by_index,
             disks,
             handover,
             shared,
@@ -225,13 +225,13 @@ impl GroupRunner {
     }
 
     /// Publishes an unusual state of a member for `status`, or clears it.
-    pub fn report_state(&self, at: usize, agent: &ServiceAgent, what: Option<ServiceActivity>) {
-        self.shared.services.set_state((self.id, at), &agent.word, what);
+    pub fn report_state(&self, index: usize, agent: &ServiceAgent, what: Option<ServiceActivity>) {
+        self.shared.services.set_state((self.id, index), &agent.resource, what);
     }
 
     /// Publishes a temporary state of a member until the returned guard is dropped.
-    pub fn under_way(&self, at: usize, agent: &ServiceAgent, what: ServiceActivity) -> ActivityGuard<'_> {
-        self.shared.services.under_way((self.id, at), &agent.word, what)
+    pub fn under_way(&self, index: usize, agent: &ServiceAgent, what: ServiceActivity) -> ActivityGuard<'_> {
+        self.shared.services.under_way((self.id, index), &agent.resource, what)
     }
 
     /// Records a milestone in the timeline of the group's last decision.
@@ -242,7 +242,7 @@ impl GroupRunner {
     /// Returns true unless all members are verified to be stopped.
     pub fn may_run(&self) -> bool {
         let memory = self.memory();
-        memory.knowledge != GroupPresence::Absent || self.is_warm() && !memory.cold
+        memory.presence != GroupPresence::Absent || self.is_warm() && !memory.cold
     }
 
     /// Whether the group has warm members.
@@ -252,13 +252,13 @@ impl GroupRunner {
 
     /// Whether the group may be active on this node, including while it starts or stops.
     pub fn is_held(&self) -> bool {
-        self.memory().knowledge != GroupPresence::Absent
+        self.memory().presence != GroupPresence::Absent
     }
 
     /// Whether the group is active on this node, or `None` before the first inspection.
     pub fn is_here(&self) -> Option<bool> {
-        let knowledge = self.memory().knowledge;
-        (knowledge != GroupPresence::Unknown).then_some(knowledge == GroupPresence::Present)
+        let presence = self.memory().presence;
+        (presence != GroupPresence::Unknown).then_some(presence == GroupPresence::Present)
     }
 
     /// Every address of the group.
@@ -338,9 +338,9 @@ impl GroupRunner {
         None
     }
 
-    /// Returns the member at index `at` if it is a service.
-    pub fn agent(&self, at: usize) -> Option<&ServiceAgent> {
-        match self.members.get(at) {
+    /// Returns the member at index `index` if it is a service.
+    pub fn agent(&self, index: usize) -> Option<&ServiceAgent> {
+        match self.members.get(index) {
             Some(GroupMember::Agent(agent)) => Some(agent),
             _ => None,
         }
@@ -352,10 +352,10 @@ impl GroupRunner {
         let (check, expect) = agent.check();
         let held = self.is_held();
         if let Some(check) = check {
-            let question = ServiceHealthCheck::of(check, expect)?;
+            let health_check = ServiceHealthCheck::of(check, expect)?;
             let elsewhere: Vec<IpAddr> =
                 if held { Vec::new() } else { self.specs().iter().map(|spec| spec.ip).collect() };
-            return Some((question.redirect_to_loopback(&elsewhere), true));
+            return Some((health_check.redirect_to_loopback(&elsewhere), true));
         }
         let (bound, port) = agent.web().await?;
         let service = if held { self.specs().first().map(|spec| spec.ip) } else { None };
@@ -367,13 +367,13 @@ impl GroupRunner {
     pub fn start_monitoring(self: &Arc<Self>) {
         let runner = Arc::clone(self);
         let task = Task::spawn(async move {
-            let (at, why) = monitor::group(&runner).await;
+            let (index, why) = monitor::group(&runner).await;
             let now = Instant::now();
-            runner.memory().failed = Some(at);
+            runner.memory().failed = Some(index);
             runner.memory().failed_at = Some(now);
             runner.shared.failed(runner.id, why);
         });
-        self.memory().watching = Some(task);
+        self.memory().monitoring = Some(task);
     }
 
     /// Polls a group that failed to stop, and reports if it stops after all. [`GroupRunner::stop_monitoring`] cancels this.
@@ -388,12 +388,12 @@ impl GroupRunner {
                 }
             }
         });
-        self.memory().watching = Some(task);
+        self.memory().monitoring = Some(task);
     }
 
     /// Cancels monitoring and any running standby check.
     pub fn stop_monitoring(&self) {
-        self.memory().watching = None;
+        self.memory().monitoring = None;
         self.memory().standby_check = None;
     }
 

@@ -22,14 +22,14 @@ pub struct SharedService {
     /// The driver that all groups use, because one driver may not recognise a service that another started.
     kind: ResourceKind,
     arguments: Vec<String>,
-    turn: Arc<tokio::sync::Mutex<()>>,
-    known: Locked<SharedServiceUsage>,
+    action_lock: Arc<tokio::sync::Mutex<()>>,
+    usage: Locked<SharedServiceUsage>,
 }
 
 #[derive(Debug, Default)]
 struct SharedServiceUsage {
     /// The groups that use the service, each with its member index.
-    places: Vec<(Weak<GroupRunner>, usize)>,
+    users: Vec<(Weak<GroupRunner>, usize)>,
     /// The time of the last start on this node.
     begun: Option<Instant>,
 }
@@ -52,13 +52,15 @@ impl SharedServices {
             }
         }
         let several = found.into_iter().filter(|(_, (_, groups))| *groups > 1);
-        let common = |resources: &[&Resource]| {
+        let service = |resources: &[&Resource]| {
             let best = resources.iter().min_by_key(|resource| detection_rank(&resource.kind))?;
             let kind = best.kind.clone();
             let arguments = best.arguments.clone();
-            Some(Arc::new(SharedService { kind, arguments, turn: Arc::default(), known: Locked::default() }))
+            Some(Arc::new(SharedService { kind, arguments, action_lock: Arc::default(), usage: Locked::default() }))
         };
-        SharedServices(several.filter_map(|(identity, (resources, _))| Some((identity, common(&resources)?))).collect())
+        SharedServices(
+            several.filter_map(|(identity, (resources, _))| Some((identity, service(&resources)?))).collect(),
+        )
     }
 
     fn get(&self, resource: &Resource) -> Option<&Arc<SharedService>> {
@@ -69,9 +71,9 @@ impl SharedServices {
     pub fn with_common_drivers(&self, group: &ResourceGroup) -> ResourceGroup {
         let mut group = group.clone();
         for resource in &mut group.resources {
-            if let Some(common) = self.get(resource).cloned() {
-                resource.kind = common.kind.clone();
-                resource.arguments = common.arguments.clone();
+            if let Some(service) = self.get(resource).cloned() {
+                resource.kind = service.kind.clone();
+                resource.arguments = service.arguments.clone();
             }
         }
         group
@@ -85,8 +87,8 @@ impl SharedServices {
     /// Locks all shared services against starts and stops. Their users are unknown until every group is inspected.
     pub async fn lock_all(&self) -> Vec<OwnedMutexGuard<()>> {
         let mut all = Vec::new();
-        for common in self.0.values() {
-            all.push(Arc::clone(&common.turn).lock_owned().await);
+        for service in self.0.values() {
+            all.push(Arc::clone(&service.action_lock).lock_owned().await);
         }
         all
     }
@@ -129,7 +131,7 @@ fn services(group: &ResourceGroup) -> impl Iterator<Item = &Resource> {
 /// The exclusive right to start or stop a shared service.
 #[derive(Debug)]
 pub struct SharedServiceGuard {
-    common: Arc<SharedService>,
+    service: Arc<SharedService>,
     guard: Option<OwnedMutexGuard<()>>,
     /// The process lock of the group that holds this guard.
     processes: ProcessLock,
@@ -137,12 +139,12 @@ pub struct SharedServiceGuard {
 
 impl SharedServiceGuard {
     /// Releases the guard after a completed action. `started` records a new run of the service.
-    pub fn end(handling: Option<SharedServiceGuard>, started: bool) {
-        let Some(mut handling) = handling else { return };
+    pub fn end(service_guard: Option<SharedServiceGuard>, started: bool) {
+        let Some(mut service_guard) = service_guard else { return };
         if started {
-            handling.common.known.lock().begun = Some(Instant::now());
+            service_guard.service.usage.lock().begun = Some(Instant::now());
         }
-        drop(handling.guard.take());
+        drop(service_guard.guard.take());
     }
 }
 
@@ -163,22 +165,22 @@ impl Drop for SharedServiceGuard {
 impl GroupRunner {
     /// Registers this group as a user of its shared services.
     pub fn register_shared_services(self: &Arc<Self>) {
-        for (at, common) in &self.commons {
-            common.known.lock().places.push((Arc::downgrade(self), *at));
+        for (at, service) in &self.shared_services {
+            service.usage.lock().users.push((Arc::downgrade(self), *at));
         }
     }
 
     /// Locks the service at index `at`. Returns `None` if it is not shared.
     pub async fn lock_shared_service(&self, at: usize) -> Option<SharedServiceGuard> {
-        let common = Arc::clone(self.commons.get(&at)?);
-        let guard = Some(Arc::clone(&common.turn).lock_owned().await);
-        Some(SharedServiceGuard { common, guard, processes: self.turn.clone() })
+        let service = Arc::clone(self.shared_services.get(&at)?);
+        let guard = Some(Arc::clone(&service.action_lock).lock_owned().await);
+        Some(SharedServiceGuard { service, guard, processes: self.process_lock.clone() })
     }
 
     /// Returns the other groups that share the service, each with its member index.
     fn sharers(&self, at: usize) -> Vec<(Arc<GroupRunner>, usize)> {
-        let Some(common) = self.commons.get(&at) else { return Vec::new() };
-        let all: Vec<_> = common.known.lock().places.iter().filter_map(|(r, at)| Some((r.upgrade()?, *at))).collect();
+        let Some(service) = self.shared_services.get(&at) else { return Vec::new() };
+        let all: Vec<_> = service.usage.lock().users.iter().filter_map(|(r, at)| Some((r.upgrade()?, *at))).collect();
         all.into_iter().filter(|(runner, _)| runner.id != self.id).collect()
     }
 
@@ -191,13 +193,13 @@ impl GroupRunner {
     fn needs(&self, at: usize) -> bool {
         let memory = self.memory();
         let warm = self.members.get(at).is_some_and(GroupMember::is_warm) && !memory.cold;
-        (memory.knowledge == GroupPresence::Present || warm) && !memory.released.contains(&at)
+        (memory.presence == GroupPresence::Present || warm) && !memory.released.contains(&at)
     }
 
     /// Whether another group on this node accounts for the service running.
     pub fn runs_for_other_group(&self, at: usize) -> bool {
         let is_here = |runner: &GroupRunner| {
-            runner.memory().knowledge == GroupPresence::Present
+            runner.memory().presence == GroupPresence::Present
                 || kernel::present(&runner.specs()).is_ok_and(|all| !all.is_empty())
         };
         self.sharers(at).iter().any(|(runner, _)| is_here(runner))
@@ -209,18 +211,18 @@ impl GroupRunner {
             let theirs = runner.memory();
             let started = theirs.started.contains(&place);
             let up = theirs.up.contains(&place);
-            let left = theirs.left.get(&place).cloned();
+            let left = theirs.leftovers.get(&place).cloned();
             drop(theirs);
             let mut ours = self.memory();
             ours.started.extend(started.then_some(at));
             ours.up.extend(up.then_some(at));
-            ours.left.extend(left.map(|left| (at, left)));
+            ours.leftovers.extend(left.map(|left| (at, left)));
         }
     }
 
     /// Whether another group has restarted the service since this group saw it fail.
     pub fn was_restarted_by_other_group(&self, at: usize) -> bool {
-        let begun = self.commons.get(&at).and_then(|common| common.known.lock().begun);
+        let begun = self.shared_services.get(&at).and_then(|service| service.usage.lock().begun);
         let failed = self.memory().failed_at;
         begun.zip(failed).is_some_and(|(begun, failed)| begun + RESTART_GRACE > failed)
     }

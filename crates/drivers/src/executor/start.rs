@@ -33,9 +33,9 @@ impl GroupRunner {
             return stop_outcome(&[stuck]);
         }
         let mut failed = None;
-        for (at, member) in self.members.iter().enumerate().filter(|(_, member)| member.is_warm()) {
-            if let Err(why) = self.start_member(at, member, false).await {
-                failed = Some(format!("{}: {why}", member.words()));
+        for (index, member) in self.members.iter().enumerate().filter(|(_, member)| member.is_warm()) {
+            if let Err(why) = self.start_member(index, member, false).await {
+                failed = Some(format!("{}: {why}", member.name()));
                 break;
             }
         }
@@ -48,7 +48,7 @@ impl GroupRunner {
             return JobOutcome::Done;
         };
         let why = match self.nonlocal_bind_advice(&why) {
-            Some(cure) => format!("{why}; {cure}"),
+            Some(advice) => format!("{why}; {advice}"),
             None => why,
         };
         self.log(LogLevel::Error, format!("{why}; stopping the warm services of {}", self.key));
@@ -62,8 +62,7 @@ impl GroupRunner {
 
     /// Starts the whole group, or restarts it from its failed member on.
     pub async fn start(&self) -> JobOutcome {
-        let was_held =
-            std::mem::replace(&mut self.memory().knowledge, GroupPresence::Present) == GroupPresence::Present;
+        let was_held = std::mem::replace(&mut self.memory().presence, GroupPresence::Present) == GroupPresence::Present;
         let restarted = match self.stop_failed().await {
             Ok(restarted) => restarted,
             Err(stuck) => return stop_outcome(&[stuck]),
@@ -72,10 +71,10 @@ impl GroupRunner {
             return stop_outcome(&stuck);
         }
         let mut changed = !was_held;
-        for (at, member) in self.members.iter().enumerate() {
-            match self.start_member(at, member, changed && !restarted).await {
+        for (index, member) in self.members.iter().enumerate() {
+            match self.start_member(index, member, changed && !restarted).await {
                 Ok(started) => changed |= started,
-                Err(why) => return self.roll_back(at, format!("{}: {why}", member.words())).await,
+                Err(why) => return self.roll_back(index, format!("{}: {why}", member.name())).await,
             }
         }
         if let Err(error) = self.verify().await {
@@ -93,17 +92,17 @@ impl GroupRunner {
         let Some(failed) = self.memory().failed else { return Ok(false) };
         // On a standby only the warm members run.
         let held = self.is_held();
-        for (at, member) in self.members.iter().enumerate().skip(failed).rev() {
+        for (index, member) in self.members.iter().enumerate().skip(failed).rev() {
             if !matches!(member, GroupMember::Mail(_)) && (held || member.is_warm()) {
-                let cause = if at == failed { StopCause::Failed } else { StopCause::From(failed) };
-                self.stop_member(at, member, true, cause).await?;
+                let cause = if index == failed { StopCause::Failed } else { StopCause::From(failed) };
+                self.stop_member(index, member, true, cause).await?;
             }
         }
         Ok(true)
     }
 
     /// Starts one member. Returns false if it was already running.
-    async fn start_member(&self, at: usize, member: &GroupMember, changed: bool) -> Result<bool, MemberStartError> {
+    async fn start_member(&self, index: usize, member: &GroupMember, changed: bool) -> Result<bool, MemberStartError> {
         match member {
             GroupMember::Broken { why, .. } => Err(why.clone().into()),
             GroupMember::Addresses { specs, .. } => {
@@ -115,9 +114,9 @@ impl GroupRunner {
                     self.log(LogLevel::Warn, why.to_string());
                 }
                 for (mark, at_ns) in [(StageKind::AddressUp, taken.up_ns), (StageKind::Announced, taken.announced_ns)] {
-                    self.reached(DecisionStage { mark, of: Some(member.short()), at_ns, took_ns: None });
+                    self.reached(DecisionStage { mark, of: Some(member.short_name()), at_ns, took_ns: None });
                 }
-                Ok(!taken.before)
+                Ok(!taken.already_present)
             }
             GroupMember::Mail(mail) => {
                 if changed {
@@ -128,70 +127,79 @@ impl GroupRunner {
             // The warm service was monitored until this job began. If it has died since, monitoring will notice.
             GroupMember::Agent(agent) if agent.is_warm() && self.memory().ready => Ok(false),
             GroupMember::Agent(agent) => {
-                let handling = self.lock_shared_service(at).await;
-                self.memory().released.remove(&at);
-                self.learn_of_others(at);
-                let started = self.start_agent(at, agent).await;
-                SharedServiceGuard::end(handling, matches!(started, Ok(true)));
+                let service_guard = self.lock_shared_service(index).await;
+                self.memory().released.remove(&index);
+                self.learn_of_others(index);
+                let started = self.start_agent(index, agent).await;
+                SharedServiceGuard::end(service_guard, matches!(started, Ok(true)));
                 started
             }
         }
     }
 
-    async fn start_agent(&self, at: usize, agent: &ServiceAgent) -> Result<bool, MemberStartError> {
+    async fn start_agent(&self, index: usize, agent: &ServiceAgent) -> Result<bool, MemberStartError> {
         let begun_ns = monotonic_ns();
-        let _told = self.under_way(at, agent, ServiceActivity::Starting);
-        match agent.status(&self.turn).await {
+        let _activity = self.under_way(index, agent, ServiceActivity::Starting);
+        match agent.status(&self.process_lock).await {
             AgentStatus::Running | AgentStatus::Degraded(_) => return Ok(false),
             AgentStatus::Absent(status) => return Err(MemberStartError::AgentAbsent { status }),
             // Starting is idempotent, and reports the cause if the fault is real.
             AgentStatus::Unknown(why) | AgentStatus::Partial(why) => {
-                self.log(LogLevel::Warn, format!("{}: {why}", agent.word))
+                self.log(LogLevel::Warn, format!("{}: {why}", agent.resource))
             }
             // Do not start a service twice just because its status is inconclusive.
-            AgentStatus::Inconclusive if self.memory().up.contains(&at) => return Ok(false),
+            AgentStatus::Inconclusive if self.memory().up.contains(&index) => return Ok(false),
             AgentStatus::Stopped | AgentStatus::Inconclusive => {}
         }
         self.log(LogLevel::Info, format!("Running {}", agent.command(AgentAction::Start)));
-        self.memory().started.insert(at);
-        self.memory().up.remove(&at);
-        self.memory().reported_running.remove(&at);
+        self.memory().started.insert(index);
+        self.memory().up.remove(&index);
+        self.memory().reported_running.remove(&index);
         let first_tick = ticks_now();
         let mut started = self.start_with_retries(agent).await?;
-        if agent.exited_after_start(&self.turn).await {
-            self.log(LogLevel::Warn, format!("{}: {}; retrying", agent.word, MemberStartError::Exited));
+        if agent.exited_after_start(&self.process_lock).await {
+            self.log(LogLevel::Warn, format!("{}: {}; retrying", agent.resource, MemberStartError::Exited));
             // Stop first: if systemd runs the script, the unit is still active and a start would do nothing.
-            let _ = agent.stop(agent.stop_limit().await, &self.turn).await;
+            let _ = agent.stop(agent.stop_limit().await, &self.process_lock).await;
             started = self.start_with_retries(agent).await?;
-            if agent.exited_after_start(&self.turn).await {
+            if agent.exited_after_start(&self.process_lock).await {
                 return Err(MemberStartError::Exited);
             }
         }
-        self.reached(DecisionStage::worked(StageKind::Started, agent.word.clone(), begun_ns));
+        self.reached(DecisionStage::worked(StageKind::Started, agent.resource.clone(), begun_ns));
         self.log_output(agent, AgentAction::Start, &started.output);
-        self.memory().up.insert(at);
-        self.memory().start_ticks.insert(at, first_tick..=ticks_now());
-        if let Some(left) = started.left {
-            self.memory().left.insert(at, left);
+        self.memory().up.insert(index);
+        self.memory().start_ticks.insert(index, first_tick..=ticks_now());
+        if let Some(left) = started.leftover {
+            self.memory().leftovers.insert(index, left);
         }
         Ok(true)
     }
 
     /// Runs the start action, and retries if it is killed from outside.
     async fn start_with_retries(&self, agent: &ServiceAgent) -> Result<ActionOutput, MemberStartError> {
-        let mut started = agent.start(&self.turn).await;
+        let mut started = agent.start(&self.process_lock).await;
         for _ in 0..KILLED_MAX {
             let Err(failure @ ActionFailure { killed: true, .. }) = &started else { break };
-            self.log(LogLevel::Warn, format!("{}: {failure}; it was killed by another process, retrying", agent.word));
-            started = agent.start(&self.turn).await;
+            self.log(
+                LogLevel::Warn,
+                format!("{}: {failure}; it was killed by another process, retrying", agent.resource),
+            );
+            started = agent.start(&self.process_lock).await;
         }
         match started {
             Ok(started) => Ok(started),
             // The start may have failed because something else started the service meanwhile.
             Err(failure)
-                if matches!(agent.status(&self.turn).await, AgentStatus::Running | AgentStatus::Degraded(_)) =>
+                if matches!(
+                    agent.status(&self.process_lock).await,
+                    AgentStatus::Running | AgentStatus::Degraded(_)
+                ) =>
             {
-                self.log(LogLevel::Warn, format!("{}: {failure}; ignored because the service is running", agent.word));
+                self.log(
+                    LogLevel::Warn,
+                    format!("{}: {failure}; ignored because the service is running", agent.resource),
+                );
                 Ok(ActionOutput::default())
             }
             Err(failure) => Err(failure.into()),
@@ -202,20 +210,20 @@ impl GroupRunner {
     /// slow to write a pid file or may lack `status`.
     async fn verify(&self) -> Result<(), UnverifiedStart> {
         let started = self.memory().started.clone();
-        for (at, member) in self.members.iter().enumerate() {
+        for (index, member) in self.members.iter().enumerate() {
             let GroupMember::Agent(agent) = member else { continue };
-            if !started.contains(&at)
+            if !started.contains(&index)
                 || !agent.has_usable_status()
                 || agent.proves_its_start()
                 || agent.is_warm() && self.memory().ready
             {
                 continue;
             }
-            let error = match agent.status(&self.turn).await {
+            let error = match agent.status(&self.process_lock).await {
                 AgentStatus::Running | AgentStatus::Degraded(_) => {
                     // If `status` is the only health check, this is its first success.
                     if agent.interval().await.is_some() {
-                        self.reached(DecisionStage::answered(agent.word.clone()));
+                        self.reached(DecisionStage::answered(agent.resource.clone()));
                     }
                     continue;
                 }
@@ -224,7 +232,7 @@ impl GroupRunner {
                     MemberStartError::Unconfirmed { status }
                 }
             };
-            let unverified = UnverifiedStart { at, member: agent.word.clone(), error };
+            let unverified = UnverifiedStart { at: index, member: agent.resource.clone(), error };
             if agent.status_is_exact() {
                 return Err(unverified);
             }
@@ -235,8 +243,11 @@ impl GroupRunner {
 
     /// A primary that has committed without its replica must stay up until that is in sync, or the group could not go back.
     async fn let_peer_catch_up(&self, failed: usize, why: &str) {
-        let is_needed =
-            || (0..failed).filter_map(|at| self.agent(at)?.copy.as_ref()).any(|copy| copy.is_needed_by_peer());
+        let is_needed = || {
+            (0..failed)
+                .filter_map(|index| self.agent(index)?.replica.as_ref())
+                .any(|replica| replica.is_needed_by_peer())
+        };
         if is_needed() {
             self.log(LogLevel::Warn, format!("{why}; {} stays here until the peer's replica is in sync", self.key));
             poll_until(CATCH_UP_TIMEOUT, CATCH_UP_POLL, || !is_needed()).await;
@@ -249,12 +260,12 @@ impl GroupRunner {
         self.let_peer_catch_up(failed, &why).await;
         self.log(LogLevel::Error, format!("{why}; rolling back the start of {}", self.key));
         let mut stuck = Vec::new();
-        for (at, member) in self.members.iter().enumerate().rev() {
+        for (index, member) in self.members.iter().enumerate().rev() {
             // A member that we started may be running even if its status does not show it.
-            if at > failed && !self.memory().started.contains(&at) && self.is_idle(at, member).await {
+            if index > failed && !self.memory().started.contains(&index) && self.is_idle(index, member).await {
                 continue;
             }
-            stuck.extend(self.stop_member(at, member, true, StopCause::From(0)).await.err());
+            stuck.extend(self.stop_member(index, member, true, StopCause::From(0)).await.err());
         }
         match self.conclude_stop(StopScope::All, &stuck) {
             JobOutcome::Stuck { why: left } => {

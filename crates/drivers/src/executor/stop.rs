@@ -69,12 +69,12 @@ impl GroupRunner {
     /// Stops the members in `part`, continuing after failures. Returns those that may still be running.
     pub async fn stop_members(&self, part: StopScope, order: StopOrder) -> Vec<StuckMember> {
         let mut stuck = Vec::new();
-        let was_held = self.memory().knowledge == GroupPresence::Present;
-        for (at, member) in order.of(&self.members).into_iter().filter(|(_, member)| part.has(member)) {
+        let was_held = self.memory().presence == GroupPresence::Present;
+        for (index, member) in order.of(&self.members).into_iter().filter(|(_, member)| part.has(member)) {
             let begun_ns = monotonic_ns();
-            stuck.extend(self.stop_member(at, member, was_held, StopCause::From(0)).await.err());
+            stuck.extend(self.stop_member(index, member, was_held, StopCause::From(0)).await.err());
             if matches!(member, GroupMember::Addresses { .. } | GroupMember::Agent(_)) {
-                self.reached(DecisionStage::worked(StageKind::Stopped, member.short(), begun_ns));
+                self.reached(DecisionStage::worked(StageKind::Stopped, member.short_name(), begun_ns));
             }
         }
         stuck
@@ -84,7 +84,7 @@ impl GroupRunner {
     pub fn conclude_stop(&self, part: StopScope, stuck: &[StuckMember]) -> JobOutcome {
         let mut memory = self.memory();
         if part != StopScope::Warm {
-            memory.knowledge = if stuck.is_empty() { GroupPresence::Absent } else { GroupPresence::Present };
+            memory.presence = if stuck.is_empty() { GroupPresence::Absent } else { GroupPresence::Present };
         }
         if part != StopScope::Moving {
             memory.cold = stuck.is_empty();
@@ -98,7 +98,7 @@ impl GroupRunner {
     /// Fails if the member may still be running.
     pub async fn stop_member(
         &self,
-        at: usize,
+        index: usize,
         member: &GroupMember,
         was_held: bool,
         cause: StopCause,
@@ -116,11 +116,14 @@ impl GroupRunner {
                 self.shared.network.release(specs).map_err(MemberStopError::Network)
             }
             GroupMember::Agent(agent) => {
-                let handling = self.lock_shared_service(at).await;
-                self.memory().released.insert(at);
-                let stopped =
-                    if self.leave_to_other_group(at, agent, cause) { Ok(()) } else { self.stop_agent(at, agent).await };
-                SharedServiceGuard::end(handling, false);
+                let service_guard = self.lock_shared_service(index).await;
+                self.memory().released.insert(index);
+                let stopped = if self.leave_to_other_group(index, agent, cause) {
+                    Ok(())
+                } else {
+                    self.stop_agent(index, agent).await
+                };
+                SharedServiceGuard::end(service_guard, false);
                 stopped
             }
         };
@@ -129,38 +132,38 @@ impl GroupRunner {
 
     /// Leaves a shared service running if another group needs it, and returns whether it did. An exclusive disk always
     /// stops, because another node is about to use it. So does a service that depends on a stopping disk.
-    fn leave_to_other_group(&self, at: usize, agent: &ServiceAgent, cause: StopCause) -> bool {
-        let Some(other) = self.other_user(at) else { return false };
+    fn leave_to_other_group(&self, index: usize, agent: &ServiceAgent, cause: StopCause) -> bool {
+        let Some(other) = self.other_user(index) else { return false };
         let (stays, why) = match cause {
-            StopCause::Failed => (self.was_restarted_by_other_group(at), "was already restarted for group"),
+            StopCause::Failed => (self.was_restarted_by_other_group(index), "was already restarted for group"),
             StopCause::From(first) => {
-                let goes = |disk: &DiskMember| disk.exclusive || disk.at < at && self.other_user(disk.at).is_none();
-                let below = self.disks.iter().filter(|disk| (first..=at).contains(&disk.at));
+                let goes = |disk: &DiskMember| disk.exclusive || disk.at < index && self.other_user(disk.at).is_none();
+                let below = self.disks.iter().filter(|disk| (first..=index).contains(&disk.at));
                 (!below.into_iter().any(goes), "keeps running for group")
             }
         };
         if stays {
-            self.log(LogLevel::Info, format!("{} {why} {}", agent.word, other.key));
+            self.log(LogLevel::Info, format!("{} {why} {}", agent.resource, other.key));
             let mut memory = self.memory();
             memory.ready &= !agent.is_warm();
-            memory.failed.take_if(|failed| *failed == at);
-            memory.forget(at);
+            memory.failed.take_if(|failed| *failed == index);
+            memory.forget(index);
         }
         stays
     }
 
-    async fn stop_agent(&self, at: usize, agent: &ServiceAgent) -> Result<(), MemberStopError> {
-        let _told = self.under_way(at, agent, ServiceActivity::Stopping);
-        self.report_state(at, agent, None);
-        let result = match self.try_to_stop(at, agent).await {
-            Err(why) => self.force(at, agent, why).await,
+    async fn stop_agent(&self, index: usize, agent: &ServiceAgent) -> Result<(), MemberStopError> {
+        let _activity = self.under_way(index, agent, ServiceActivity::Stopping);
+        self.report_state(index, agent, None);
+        let result = match self.try_to_stop(index, agent).await {
+            Err(why) => self.force(index, agent, why).await,
             stopped => stopped,
         };
         let result = match result {
             Err(why) if agent.ignores_failed_stops() => {
                 let text = format!(
                     "{}: {why}; it may still be running, but is treated as stopped (stop-fail ignore)",
-                    agent.word
+                    agent.resource
                 );
                 self.log(LogLevel::Crit, text);
                 Ok(())
@@ -169,17 +172,17 @@ impl GroupRunner {
         };
         let mut memory = self.memory();
         memory.ready &= !agent.is_warm();
-        memory.failed.take_if(|failed| *failed == at);
+        memory.failed.take_if(|failed| *failed == index);
         if result.is_ok() {
-            memory.forget(at);
+            memory.forget(index);
         }
         drop(memory);
         result
     }
 
     /// Retries the stop until its timeout. Each result, good or bad, is verified by the service's status.
-    async fn try_to_stop(&self, at: usize, agent: &ServiceAgent) -> Result<(), MemberStopError> {
-        let has_failed = self.memory().failed == Some(at);
+    async fn try_to_stop(&self, index: usize, agent: &ServiceAgent) -> Result<(), MemberStopError> {
+        let has_failed = self.memory().failed == Some(index);
         let limit = match agent.stop_timeout_after_failure() {
             Some(short) if has_failed => short,
             _ => agent.stop_limit().await,
@@ -192,8 +195,8 @@ impl GroupRunner {
         let mut before = None;
         self.log(LogLevel::Info, format!("Running {}", agent.command(AgentAction::Stop)));
         loop {
-            let result = agent.stop(end.saturating_duration_since(Instant::now()), &self.turn).await;
-            let why = match (result, agent.status(&self.turn).await) {
+            let result = agent.stop(end.saturating_duration_since(Instant::now()), &self.process_lock).await;
+            let why = match (result, agent.status(&self.process_lock).await) {
                 (Ok(stopped), AgentStatus::Stopped | AgentStatus::Inconclusive) => {
                     self.log_output(agent, AgentAction::Stop, &stopped.output);
                     return Ok(());
@@ -201,25 +204,28 @@ impl GroupRunner {
                 (Ok(_), AgentStatus::Unknown(why)) => {
                     self.log(
                         LogLevel::Warn,
-                        format!("{}: stop succeeded but cannot be verified, assuming it is stopped: {why}", agent.word),
+                        format!(
+                            "{}: stop succeeded but cannot be verified, assuming it is stopped: {why}",
+                            agent.resource
+                        ),
                     );
                     return Ok(());
                 }
                 // The status is inconclusive, but processes from the start are still alive.
                 (Err(failure), AgentStatus::Inconclusive)
-                    if self.memory().left.get(&at).is_some_and(LeftoverGroup::is_alive) =>
+                    if self.memory().leftovers.get(&index).is_some_and(LeftoverGroup::is_alive) =>
                 {
                     MemberStopError::Action(failure)
                 }
                 (Err(failure), AgentStatus::Stopped | AgentStatus::Inconclusive) => {
                     self.log(
                         LogLevel::Warn,
-                        format!("{}: {failure}; ignored because the service is not running", agent.word),
+                        format!("{}: {failure}; ignored because the service is not running", agent.resource),
                     );
                     return Ok(());
                 }
-                (_, AgentStatus::Absent(why)) if !self.memory().has_run(at) => {
-                    self.log(LogLevel::Warn, format!("{}: nothing to stop: {why}", agent.word));
+                (_, AgentStatus::Absent(why)) if !self.memory().has_run(index) => {
+                    self.log(LogLevel::Warn, format!("{}: nothing to stop: {why}", agent.resource));
                     return Ok(());
                 }
                 (Ok(_), AgentStatus::Running | AgentStatus::Degraded(_)) => MemberStopError::StillRunning,
@@ -234,17 +240,17 @@ impl GroupRunner {
             if Instant::now() + pause >= last {
                 return Err(why);
             }
-            self.log(LogLevel::Warn, format!("{}: {why}; trying again", agent.word));
+            self.log(LogLevel::Warn, format!("{}: {why}; trying again", agent.resource));
             before = Some(why);
             tokio::time::sleep(pause).await;
         }
     }
 
     /// Sends SIGTERM and then SIGKILL to the processes from the service's start, and checks its status again.
-    async fn force(&self, at: usize, agent: &ServiceAgent, why: MemberStopError) -> Result<(), MemberStopError> {
-        let left = self.memory().left.get(&at).cloned();
+    async fn force(&self, index: usize, agent: &ServiceAgent, why: MemberStopError) -> Result<(), MemberStopError> {
+        let left = self.memory().leftovers.get(&index).cloned();
         let Some(left) = left.filter(LeftoverGroup::is_alive) else { return Err(why) };
-        self.log(LogLevel::Error, format!("{}: {why}; killing its processes", agent.word));
+        self.log(LogLevel::Error, format!("{}: {why}; killing its processes", agent.resource));
         let gone = || poll_until(SIGNAL_TIMEOUT, POLL_INTERVAL, || !left.is_alive());
         left.signal(Signal::TERM);
         if !gone().await {
@@ -254,7 +260,7 @@ impl GroupRunner {
         // Zombies may look alive until init has reaped them.
         let end = Instant::now() + SIGNAL_TIMEOUT;
         for pause in pauses() {
-            if matches!(agent.status(&self.turn).await, AgentStatus::Stopped | AgentStatus::Inconclusive) {
+            if matches!(agent.status(&self.process_lock).await, AgentStatus::Stopped | AgentStatus::Inconclusive) {
                 return Ok(());
             }
             if Instant::now() + pause > end {
@@ -266,9 +272,9 @@ impl GroupRunner {
     }
 
     /// Writes an agent's output to the debug log.
-    pub fn log_output(&self, agent: &ServiceAgent, action: AgentAction, said: &str) {
-        if !said.is_empty() {
-            self.log(LogLevel::Debug, format!("{} {} output: {said}", agent.word, action.word()));
+    pub fn log_output(&self, agent: &ServiceAgent, action: AgentAction, output: &str) {
+        if !output.is_empty() {
+            self.log(LogLevel::Debug, format!("{} {} output: {output}", agent.resource, action.as_str()));
         }
     }
 

@@ -68,7 +68,7 @@ impl FenceDriver {
     }
 
     /// The pause between two status requests, if ha.cf sets one.
-    pub fn every(&self) -> Option<Duration> {
+    pub fn poll_interval(&self) -> Option<Duration> {
         self.device.every
     }
 
@@ -78,7 +78,7 @@ impl FenceDriver {
     }
 
     /// Returns true for a dummy device that fences nothing.
-    pub fn pretends(&self) -> bool {
+    pub fn is_dummy(&self) -> bool {
         self.device.is_dummy()
     }
 

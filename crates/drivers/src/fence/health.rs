@@ -13,11 +13,11 @@ use tokio::time::Instant;
 pub struct DeviceHealth {
     /// The reported state. Its `fails` field covers only status requests.
     known: FenceDeviceStatus,
-    good: Option<Instant>,
+    last_success: Option<Instant>,
     /// The start of the first status request that has failed since the last good one.
     pub failing_since: Option<Instant>,
     /// The device reported a live node as off, so "off" is not trusted until it reports "on".
-    pub lies: bool,
+    pub false_off: bool,
     /// The device does not control this node, but another one does. `stonith_host *` lists the devices of all nodes.
     pub spare: bool,
     pub switch_test: FenceTestResult,
@@ -42,7 +42,7 @@ enum FenceAttempt {
 pub enum DevicePoll {
     Answered(PowerState),
     /// The device reported "off" while the node was sending heartbeats.
-    Lied,
+    FalseOff,
     Failed {
         why: String,
         begun: Instant,
@@ -51,9 +51,9 @@ pub enum DevicePoll {
 
 impl DeviceHealth {
     /// Creates the state for a device. `number` is its position among the node's devices, from 1.
-    pub fn new(node: &NodeName, number: usize, switch: &FenceDriver) -> DeviceHealth {
-        let device = switch.to_string();
-        let pretends = switch.pretends();
+    pub fn new(node: &NodeName, number: usize, driver: &FenceDriver) -> DeviceHealth {
+        let device = driver.to_string();
+        let pretends = driver.is_dummy();
         let known = FenceDeviceStatus {
             node: node.clone(),
             number,
@@ -65,9 +65,9 @@ impl DeviceHealth {
         };
         DeviceHealth {
             known,
-            good: None,
+            last_success: None,
             failing_since: None,
-            lies: false,
+            false_off: false,
             spare: false,
             switch_test: FenceTestResult::Never,
             attempt: FenceAttempt::NotFailed,
@@ -78,7 +78,7 @@ impl DeviceHealth {
 
     /// Returns the status, or `None` if the device is for another node.
     pub fn status(&self) -> Option<FenceDeviceStatus> {
-        let tested_ms = self.good.map(|at| ms(at.elapsed()));
+        let tested_ms = self.last_success.map(|at| ms(at.elapsed()));
         let switched = self.switch_test.is_passed();
         (!self.spare).then(|| FenceDeviceStatus { tested_ms, switched, fails: self.failure(), ..self.known.clone() })
     }
@@ -118,16 +118,17 @@ impl DeviceHealth {
                 self.record_failure(FOREIGN.to_owned(), Instant::now())
             }
             DevicePoll::Failed { why, begun } => self.record_failure(why, begun),
-            DevicePoll::Lied => {
-                (self.lies, self.good, self.known.fails) = (true, None, Some(super::FenceError::FalseOff.to_string()))
+            DevicePoll::FalseOff => {
+                (self.false_off, self.last_success, self.known.fails) =
+                    (true, None, Some(super::FenceError::FalseOff.to_string()))
             }
             // A node that really is off does not restore trust in the device.
-            DevicePoll::Answered(PowerState::Off) if self.lies => {}
+            DevicePoll::Answered(PowerState::Off) if self.false_off => {}
             DevicePoll::Answered(power) => {
                 self.failing_since = None;
-                self.lies = false;
+                self.false_off = false;
                 self.known.fails = None;
-                self.good = if power == PowerState::Off { self.good } else { Some(Instant::now()) };
+                self.last_success = if power == PowerState::Off { self.last_success } else { Some(Instant::now()) };
             }
         }
     }
@@ -149,7 +150,7 @@ impl DeviceHealth {
 
     /// Returns true if the last status request got a credible response.
     pub fn answers(&self) -> bool {
-        self.failing_since.is_none() && !self.lies
+        self.failing_since.is_none() && !self.false_off
     }
 
     /// Records a failure. The first one is not reported, so that one lost packet raises no alarm.

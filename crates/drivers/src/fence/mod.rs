@@ -36,7 +36,7 @@ const QUEUE_LENGTH: usize = 4;
 /// The fence tasks for all peers.
 #[derive(Debug)]
 pub struct FenceManager {
-    keepers: BTreeMap<NodeName, (Sender<bool>, Task)>,
+    workers: BTreeMap<NodeName, (Sender<bool>, Task)>,
     tested: FenceHealth,
     reports: UnboundedSender<TaskReport>,
 }
@@ -58,11 +58,11 @@ impl FenceHealth {
 }
 
 impl FenceManager {
-    /// Starts the tasks, which poll their devices immediately. `asker` is used to request the cluster status.
+    /// Starts the tasks, which poll their devices immediately. `heart_requests` is used to request the cluster status.
     pub fn start(
         configuration: &Configuration,
         state_dir: &Path,
-        asker: &Sender<HeartRequest>,
+        heart_requests: &Sender<HeartRequest>,
         reports: &UnboundedSender<TaskReport>,
     ) -> FenceManager {
         for line in &configuration.idle_fence_lines {
@@ -75,39 +75,45 @@ impl FenceManager {
         for finding in configuration.core.nodes.iter().filter_map(|node| bmc_only_remark(configuration, node)) {
             let _ = reports.send(TaskReport::Found(finding));
         }
-        FenceManager::paced(configuration, state_dir, asker, reports, FenceTiming::of(&configuration.core.timing))
+        FenceManager::with_timing(
+            configuration,
+            state_dir,
+            heart_requests,
+            reports,
+            FenceTiming::of(&configuration.core.timing),
+        )
     }
 
-    fn paced(
+    fn with_timing(
         configuration: &Configuration,
         state_dir: &Path,
-        asker: &Sender<HeartRequest>,
+        heart_requests: &Sender<HeartRequest>,
         reports: &UnboundedSender<TaskReport>,
-        pace: FenceTiming,
+        timing: FenceTiming,
     ) -> FenceManager {
         let mut fences =
-            FenceManager { keepers: BTreeMap::new(), tested: FenceHealth::default(), reports: reports.clone() };
+            FenceManager { workers: BTreeMap::new(), tested: FenceHealth::default(), reports: reports.clone() };
         for node in configuration.core.nodes.iter().filter(|node| **node != configuration.core.me) {
-            let switches = FenceDriver::all_of(configuration, node);
-            if !switches.is_empty() {
-                let with_evidence = |(switch, number)| {
-                    let evidence = Locked::new(DeviceHealth::new(node, number, &switch));
-                    (switch, evidence)
+            let drivers = FenceDriver::all_of(configuration, node);
+            if !drivers.is_empty() {
+                let with_evidence = |(driver, number)| {
+                    let evidence = Locked::new(DeviceHealth::new(node, number, &driver));
+                    (driver, evidence)
                 };
-                let devices: Vec<_> = switches.into_iter().zip(1..).map(with_evidence).collect();
+                let devices: Vec<_> = drivers.into_iter().zip(1..).map(with_evidence).collect();
                 fences.tested.0.extend(devices.iter().map(|(_, evidence)| evidence.clone()));
                 let switch_tests = FenceTestMonitor::new(configuration, node, &devices, state_dir, reports.clone());
-                let keeper = FenceWorker::new(node, devices, asker.clone(), reports.clone(), pace);
-                let (ask, questions) = channel(QUEUE_LENGTH);
-                fences.keepers.insert(node.clone(), (ask, Task::spawn(keeper.serve(switch_tests, questions))));
+                let worker = FenceWorker::new(node, devices, heart_requests.clone(), reports.clone(), timing);
+                let (sender, requests) = channel(QUEUE_LENGTH);
+                fences.workers.insert(node.clone(), (sender, Task::spawn(worker.serve(switch_tests, requests))));
             }
         }
         fences
     }
 
-    /// Fences the node if `shoot` is set, otherwise only checks whether it is off. Each request gets exactly one reply.
-    pub fn request(&self, node: NodeName, shoot: bool) {
-        let why = match self.keepers.get(&node).map(|(keeper, _)| keeper.try_send(shoot)) {
+    /// Fences the node if `power_off` is set, otherwise only checks whether it is off. Each request gets exactly one reply.
+    pub fn request(&self, node: NodeName, power_off: bool) {
+        let why = match self.workers.get(&node).map(|(worker, _)| worker.try_send(power_off)) {
             Some(Ok(())) => return,
             Some(Err(_)) => FenceError::Busy,
             None => FenceError::NoDevice,

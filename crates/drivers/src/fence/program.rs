@@ -38,9 +38,9 @@ async fn supervise(program: &Path, arguments: &[&str], input: &str) -> io::Resul
     let mut pipe = Receiver::from_owned_fd(read.into())?;
     let mut command = Command::new(program);
     command.args(arguments).env_clear().envs([("PATH", PATH), ("LANG", "C.UTF-8")]).current_dir("/").process_group(0);
-    let mut family = ProcessTreeGuard(command.stdin(Stdio::piped()).stdout(write.try_clone()?).stderr(write).spawn()?);
+    let mut guard = ProcessTreeGuard(command.stdin(Stdio::piped()).stdout(write.try_clone()?).stderr(write).spawn()?);
     drop(command);
-    if let Some(mut stdin) = family.0.stdin.take() {
+    if let Some(mut stdin) = guard.0.stdin.take() {
         // If the program exits without reading, its own message explains why.
         let _ = stdin.write_all(input.as_bytes()).await;
     }
@@ -50,7 +50,7 @@ async fn supervise(program: &Path, arguments: &[&str], input: &str) -> io::Resul
     // Wait for the exit, not for end of file: a leftover ssh may keep the pipe open for ever.
     let status = loop {
         tokio::select! {
-            status = family.0.wait() => break status?,
+            status = guard.0.wait() => break status?,
             read = pipe.read(&mut buffer), if open => match read {
                 Ok(0) | Err(_) => open = false,
                 Ok(count) => output.push(&buffer[..count]),

@@ -27,7 +27,7 @@ pub struct FenceTestMonitor {
 #[derive(Debug)]
 struct MonitoredDevice {
     fingerprint: String,
-    evidence: Locked<DeviceHealth>,
+    health: Locked<DeviceHealth>,
     /// Another node whose fence line names the same plug.
     also_for: Option<NodeName>,
 }
@@ -41,10 +41,10 @@ impl FenceTestMonitor {
         state_dir: &Path,
         reports: UnboundedSender<TaskReport>,
     ) -> FenceTestMonitor {
-        let device = |(switch, evidence): &(FenceDriver, Locked<DeviceHealth>)| {
-            let is_twin = |fence: &&NodeFence| fence.node != *node && switch.is_same_plug(&fence.device);
+        let device = |(driver, health): &(FenceDriver, Locked<DeviceHealth>)| {
+            let is_twin = |fence: &&NodeFence| fence.node != *node && driver.is_same_plug(&fence.device);
             let also_for = configuration.fences.iter().find(is_twin).map(|fence| fence.node.clone());
-            MonitoredDevice { fingerprint: switch.fingerprint(), evidence: evidence.clone(), also_for }
+            MonitoredDevice { fingerprint: driver.fingerprint(), health: health.clone(), also_for }
         };
         let mut groups = configuration.safeguards().groups.into_iter().filter(|group| group.nodes.contains(node));
         let shared =
@@ -59,18 +59,18 @@ impl FenceTestMonitor {
         self.save_refusals().await;
         let state_dir = self.state_dir.clone();
         if let Ok(Some(results)) = tokio::task::spawn_blocking(move || fences::read(&state_dir)).await {
-            for MonitoredDevice { fingerprint, evidence, .. } in &self.devices {
+            for MonitoredDevice { fingerprint, health, .. } in &self.devices {
                 let result = results.get(fingerprint).cloned().unwrap_or_default();
-                let mut evidence = evidence.lock();
-                let refusal = if evidence.refusal_unsaved {
-                    evidence.refusal.clone()
+                let mut health = health.lock();
+                let refusal = if health.refusal_unsaved {
+                    health.refusal.clone()
                 } else {
                     fences::refusal(&results, fingerprint)
                 };
-                if (&evidence.switch_test, &evidence.refusal) != (&result, &refusal) {
-                    evidence.switch_test = result;
-                    evidence.refusal = refusal;
-                    let _ = self.reports.send(evidence.report());
+                if (&health.switch_test, &health.refusal) != (&result, &refusal) {
+                    health.switch_test = result;
+                    health.refusal = refusal;
+                    let _ = self.reports.send(health.report());
                 }
             }
         }
@@ -82,16 +82,16 @@ impl FenceTestMonitor {
     }
 
     async fn save_refusals(&self) {
-        for MonitoredDevice { fingerprint, evidence, .. } in &self.devices {
-            if !std::mem::take(&mut evidence.lock().refusal_unsaved) {
+        for MonitoredDevice { fingerprint, health, .. } in &self.devices {
+            if !std::mem::take(&mut health.lock().refusal_unsaved) {
                 continue;
             }
             let state_dir = self.state_dir.clone();
             let fingerprint = fingerprint.clone();
-            let why = evidence.lock().refusal.clone();
+            let why = health.lock().refusal.clone();
             let saved =
                 tokio::task::spawn_blocking(move || fences::record_refusal(&state_dir, &fingerprint, why)).await;
-            evidence.lock().refusal_unsaved |= !matches!(saved, Ok(Ok(())));
+            health.lock().refusal_unsaved |= !matches!(saved, Ok(Ok(())));
         }
     }
 
@@ -99,7 +99,7 @@ impl FenceTestMonitor {
     /// address may lead to a different device from each node.
     fn missing_test(&self) -> Option<String> {
         let node = &self.node;
-        let is_unproven = |device: &MonitoredDevice| !device.evidence.lock().switch_test.is_passed();
+        let is_unproven = |device: &MonitoredDevice| !device.health.lock().switch_test.is_passed();
         if let Some(other) = self.devices.iter().filter(|it| is_unproven(it)).find_map(|it| it.also_for.as_ref()) {
             return Some(format!(
                 "the fence lines of {other} and {node} name the same plug, so one would power off the wrong \

@@ -31,13 +31,13 @@ pub struct FenceTiming {
     /// The interval between successful polls.
     pub every: Duration,
     /// The delay after the first failed poll. It doubles, because some BMCs lock out a user after repeated failures.
-    pub again: Duration,
+    pub retry: Duration,
     /// The least time after which a device without a good answer is reported. With `every` it stays below two deadtimes.
     pub overdue: Duration,
     /// The time within which a live node is certain to send a heartbeat.
     pub beat: Duration,
     /// The delay between powering off and powering on.
-    pub rest: Duration,
+    pub power_cycle_delay: Duration,
 }
 
 impl FenceTiming {
@@ -47,10 +47,10 @@ impl FenceTiming {
         let beat = 2 * timing.keepalive() + Duration::from_secs(1);
         FenceTiming {
             every,
-            again: (every / 2).min(Duration::from_secs(3)),
+            retry: (every / 2).min(Duration::from_secs(3)),
             overdue: every * 3 / 4,
             beat,
-            rest: POWER_CYCLE_DELAY,
+            power_cycle_delay: POWER_CYCLE_DELAY,
         }
     }
 }
@@ -60,11 +60,11 @@ impl FenceTiming {
 pub struct FenceWorker {
     node: NodeName,
     devices: Vec<(FenceDriver, Locked<DeviceHealth>)>,
-    asker: Sender<HeartRequest>,
+    heart_requests: Sender<HeartRequest>,
     reports: UnboundedSender<TaskReport>,
-    pace: FenceTiming,
+    timing: FenceTiming,
     /// The devices that were sent an off request. One that timed out may still have executed it.
-    shot: Vec<usize>,
+    powered_off: Vec<usize>,
     /// When to power those devices on again.
     on_at: Option<Instant>,
 }
@@ -74,19 +74,27 @@ impl FenceWorker {
     pub fn new(
         node: &NodeName,
         devices: Vec<(FenceDriver, Locked<DeviceHealth>)>,
-        asker: Sender<HeartRequest>,
+        heart_requests: Sender<HeartRequest>,
         reports: UnboundedSender<TaskReport>,
-        pace: FenceTiming,
+        timing: FenceTiming,
     ) -> FenceWorker {
-        FenceWorker { node: node.clone(), devices, asker, reports, pace, shot: Vec::new(), on_at: None }
+        FenceWorker {
+            node: node.clone(),
+            devices,
+            heart_requests,
+            reports,
+            timing,
+            powered_off: Vec::new(),
+            on_at: None,
+        }
     }
 
     /// Serves fence requests. A request cancels a running poll, because many devices accept only one client at a time.
-    pub async fn serve(mut self, switch_tests: FenceTestMonitor, mut questions: Receiver<bool>) {
+    pub async fn serve(mut self, switch_tests: FenceTestMonitor, mut requests: Receiver<bool>) {
         // A state directory that hangs must not prevent fencing.
         let _ = timeout(STATUS_WITHIN, switch_tests.refresh()).await;
         let mut test_at = Instant::now();
-        let mut again = self.pace.again;
+        let mut again = self.timing.retry;
         let _following = Task::spawn(async move {
             loop {
                 sleep(again).await;
@@ -98,15 +106,15 @@ impl FenceWorker {
         loop {
             let test = async {
                 sleep_until(test_at).await;
-                (Instant::now(), self.poll_devices(overdue.max(self.pace.overdue)).await)
+                (Instant::now(), self.poll_devices(overdue.max(self.timing.overdue)).await)
             };
             tokio::select! {
                 biased;
-                question = questions.recv() => {
-                    let Some(shoot) = question else { return };
-                    let off = self.is_off(shoot).await;
-                    if off.is_ok() && !self.shot.is_empty() {
-                        self.on_at = Some(Instant::now() + self.pace.rest);
+                request = requests.recv() => {
+                    let Some(power_off) = request else { return };
+                    let off = self.is_off(power_off).await;
+                    if off.is_ok() && !self.powered_off.is_empty() {
+                        self.on_at = Some(Instant::now() + self.timing.power_cycle_delay);
                     }
                     self.report(answer(self.node.clone(), off));
                 }
@@ -117,7 +125,7 @@ impl FenceWorker {
                         test_at = Instant::now() + self.pause_after(took.min(took_before));
                         overdue = (self.pause_after(took) * 3 / 4).max(2 * took);
                         took_before = took;
-                        again = self.pace.again;
+                        again = self.timing.retry;
                     }
                     None => (test_at, again) = (begun + again, (2 * again).min(LONGEST_RETRY)),
                 },
@@ -126,69 +134,69 @@ impl FenceWorker {
     }
 
     fn pause_after(&self, took: Duration) -> Duration {
-        let configured = self.devices.iter().filter_map(|(switch, _)| switch.every()).max();
-        configured.unwrap_or_else(|| self.pace.every.max(took * IDLE_FACTOR))
+        let configured = self.devices.iter().filter_map(|(driver, _)| driver.poll_interval()).max();
+        configured.unwrap_or_else(|| self.timing.every.max(took * IDLE_FACTOR))
     }
 
     /// Tries the devices in order until one confirms that the node is off.
-    async fn is_off(&mut self, shoot: bool) -> Result<(), FenceError> {
-        let mut whys = Vec::new();
+    async fn is_off(&mut self, power_off: bool) -> Result<(), FenceError> {
+        let mut reasons = Vec::new();
         let begun = Instant::now();
         for at in 0..self.devices.len() {
             // The node may have recovered, since the previous devices may have taken a minute.
-            if shoot && !whys.is_empty() && self.was_heard_since(begun).await {
-                whys.push("the node is sending heartbeats again, so no other fence device was tried".to_owned());
+            if power_off && !reasons.is_empty() && self.was_heard_since(begun).await {
+                reasons.push("the node is sending heartbeats again, so no other fence device was tried".to_owned());
                 break;
             }
-            let (switch, evidence) = &self.devices[at];
-            let lies = evidence.lock().lies;
-            let spare = evidence.lock().spare;
-            let failed_test = evidence.lock().switch_test.failure();
+            let (driver, health) = &self.devices[at];
+            let false_off = health.lock().false_off;
+            let spare = health.lock().spare;
+            let failed_test = health.lock().switch_test.failure();
             let off = if spare {
                 continue;
             } else if let Some(why) = failed_test {
                 Err(FenceError::FailedTest(why))
-            } else if lies && switch.power_state().await != Ok(PowerState::On) {
+            } else if false_off && driver.power_state().await != Ok(PowerState::On) {
                 Err(FenceError::FalseOff)
-            } else if shoot {
-                self.shot.retain(|known| *known != at);
-                self.shot.push(at);
-                let off = switch.off().await;
-                evidence.lock().record_attempt(off.as_ref().err().map(FenceError::to_string).as_ref());
-                self.report(evidence.lock().report());
+            } else if power_off {
+                self.powered_off.retain(|known| *known != at);
+                self.powered_off.push(at);
+                let off = driver.off().await;
+                health.lock().record_attempt(off.as_ref().err().map(FenceError::to_string).as_ref());
+                self.report(health.lock().report());
                 off
             } else {
-                switch.power_state().await.and_then(PowerState::is_off)
+                driver.power_state().await.and_then(PowerState::is_off)
             };
             let Err(why) = off else {
-                if !whys.is_empty() && shoot {
+                if !reasons.is_empty() && power_off {
                     self.note(
                         LogLevel::Warn,
                         format!(
-                            "{switch} switched {} off after other fence devices failed: {}",
+                            "{driver} switched {} off after other fence devices failed: {}",
                             self.node,
-                            whys.join("; ")
+                            reasons.join("; ")
                         ),
                     );
                 }
                 return Ok(());
             };
-            whys.push(format!("{switch}: {why}"));
+            reasons.push(format!("{driver}: {why}"));
         }
-        Err(FenceError::AllFailed(whys))
+        Err(FenceError::AllFailed(reasons))
     }
 
     /// Powers on in reverse order, because a BMC has no power until its plug is on.
     async fn switch_on(&mut self) {
         self.on_at = None;
-        for at in std::mem::take(&mut self.shot).into_iter().rev() {
+        for at in std::mem::take(&mut self.powered_off).into_iter().rev() {
             let node = &self.node;
-            let (switch, _) = &self.devices[at];
-            match switch.on().await {
-                Ok(said) => self.note(LogLevel::Notice, format!("{node} {said} ({switch})")),
+            let (driver, _) = &self.devices[at];
+            match driver.on().await {
+                Ok(outcome) => self.note(LogLevel::Notice, format!("{node} {outcome} ({driver})")),
                 Err(why) => self.note(
                     LogLevel::Error,
-                    format!("{node} may still be off, because fence device {switch} failed to power it on: {why}"),
+                    format!("{node} may still be off, because fence device {driver} failed to power it on: {why}"),
                 ),
             }
         }
@@ -198,54 +206,58 @@ impl FenceWorker {
     async fn poll_devices(&self, overdue: Duration) -> Option<Duration> {
         let mut polls = Vec::new();
         let mut took = Duration::ZERO;
-        for (switch, evidence) in &self.devices {
+        for (driver, health) in &self.devices {
             let begun = Instant::now();
-            let power = self.request_status(switch, evidence, overdue).await;
+            let power = self.request_status(driver, health, overdue).await;
             took += begun.elapsed();
             polls.push(match power {
-                Ok(PowerState::Off) if self.reports_false_off(switch).await => DevicePoll::Lied,
+                Ok(PowerState::Off) if self.reports_false_off(driver).await => DevicePoll::FalseOff,
                 Ok(power) => DevicePoll::Answered(power),
                 Err(why) => DevicePoll::Failed { why: why.to_string(), begun },
             });
         }
         let known = polls.iter().any(|poll| *poll != DevicePoll::Answered(PowerState::Foreign));
-        for ((_, evidence), poll) in self.devices.iter().zip(polls) {
-            let mut evidence = evidence.lock();
-            evidence.record(poll, known);
-            self.report(evidence.report());
+        for ((_, health), poll) in self.devices.iter().zip(polls) {
+            let mut health = health.lock();
+            health.record(poll, known);
+            self.report(health.report());
         }
-        self.devices.iter().all(|(_, evidence)| evidence.lock().answers()).then_some(took)
+        self.devices.iter().all(|(_, health)| health.lock().answers()).then_some(took)
     }
 
     /// Reports a device that is overdue, and goes on waiting for it: the timeout of a request may be a minute.
     async fn request_status(
         &self,
-        switch: &FenceDriver,
-        evidence: &Locked<DeviceHealth>,
+        driver: &FenceDriver,
+        health: &Locked<DeviceHealth>,
         overdue: Duration,
     ) -> Result<PowerState, FenceError> {
-        let since = evidence.lock().failing_since.unwrap_or_else(Instant::now);
-        let mut request = std::pin::pin!(switch.power_state());
+        let since = health.lock().failing_since.unwrap_or_else(Instant::now);
+        let mut request = std::pin::pin!(driver.power_state());
         if let Ok(power) = timeout_at(since + overdue, &mut request).await {
             return power;
         }
-        evidence.lock().record_overdue(since);
-        self.report(evidence.lock().report());
+        health.lock().record_overdue(since);
+        self.report(health.lock().report());
         request.await
     }
 
     /// Returns true if a heartbeat arrives between two "off" responses from the device.
-    async fn reports_false_off(&self, switch: &FenceDriver) -> bool {
-        sleep(self.pace.beat).await;
+    async fn reports_false_off(&self, driver: &FenceDriver) -> bool {
+        sleep(self.timing.beat).await;
         let from = Instant::now();
-        sleep(self.pace.beat).await;
-        self.was_heard_since(from).await && switch.power_state().await == Ok(PowerState::Off)
+        sleep(self.timing.beat).await;
+        self.was_heard_since(from).await && driver.power_state().await == Ok(PowerState::Off)
     }
 
     async fn was_heard_since(&self, from: Instant) -> bool {
         let (reply, status) = oneshot::channel();
         let span = ms(from.elapsed());
-        let _ = self.asker.try_send(HeartRequest { ask: ClusterRequest::Status, who: "the fence".to_owned(), reply });
+        let _ = self.heart_requests.try_send(HeartRequest {
+            request: ClusterRequest::Status,
+            who: "the fence".to_owned(),
+            reply,
+        });
         let Ok(Ok(ClusterResponse::Status(status))) = timeout(STATUS_WITHIN, status).await else { return false };
         status.nodes.iter().any(|node| node.name == self.node && node.last_beat_ms.is_some_and(|age| age < span))
     }

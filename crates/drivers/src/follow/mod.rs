@@ -35,22 +35,22 @@ pub fn begin(group: &ResourceGroup, reports: &UnboundedSender<TaskReport>) -> Op
 }
 
 async fn follow(group: GroupId, what: CheckSpec, reports: UnboundedSender<TaskReport>) {
-    let mut told: Option<(LeaderState, String, Instant)> = None;
+    let mut reported: Option<(LeaderState, String, Instant)> = None;
     loop {
-        let (lead, said) = match &what {
+        let (lead, detail) = match &what {
             CheckSpec::Cmd(path) => program(path).await,
             CheckSpec::Http(url) => page(url).await,
             // The configuration parser rejects other kinds.
             other => (LeaderState::Unclear, format!("{other} cannot be used as a leader check")),
         };
-        let said = clean(&said, 500);
+        let detail = clean(&detail, 500);
         let known = |(before, words, at): &(LeaderState, String, Instant)| {
-            *before == lead && (*words == said || at.elapsed() < REWORDED)
+            *before == lead && (*words == detail || at.elapsed() < REWORDED)
         };
-        if !told.as_ref().is_some_and(known) {
-            told = Some((lead, said.clone(), Instant::now()));
+        if !reported.as_ref().is_some_and(known) {
+            reported = Some((lead, detail.clone(), Instant::now()));
             // Sending fails only after the main loop has exited.
-            let _ = reports.send(TaskReport::Input(Input::LeaderChecked { group, lead, said }));
+            let _ = reports.send(TaskReport::Input(Input::LeaderChecked { group, lead, said: detail }));
         }
         sleep(PERIOD).await;
     }

@@ -23,11 +23,11 @@ async fn serve(listener: &TcpListener, with: &str) -> String {
 }
 
 #[tokio::test]
-async fn two_hundred_is_yes_any_other_answer_no_and_none_nothing() {
+async fn only_http_200_means_leader_and_no_response_is_unclear() {
     let _time = VirtualTime::stopped();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    for (with, lead, said) in [
+    for (with, lead, detail) in [
         ("HTTP/1.0 200 OK\r\n\r\n{}", LeaderState::Here, "PAGE answers 200 OK"),
         (
             "HTTP/1.1 503 Service Unavailable\r\n",
@@ -40,12 +40,12 @@ async fn two_hundred_is_yes_any_other_answer_no_and_none_nothing() {
         let page_url = url(port);
         let (found, asked) = tokio::join!(page(&page_url), serve(&listener, with));
         assert!(asked.starts_with("GET /primary HTTP/1.0\r\n"), "{asked}");
-        assert_eq!((found.0, &*found.1.replace(&format!("http://{page_url}"), "PAGE")), (lead, said));
+        assert_eq!((found.0, &*found.1.replace(&format!("http://{page_url}"), "PAGE")), (lead, detail));
     }
     // Closing is not enough: a process that another test is spawning may hold a copy of the socket.
     rustix::net::shutdown(&listener, rustix::net::Shutdown::Both).unwrap();
-    let (lead, said) = page(&url(port)).await;
-    assert!(lead == LeaderState::Unclear && said.contains("refused"), "{said}");
+    let (lead, detail) = page(&url(port)).await;
+    assert!(lead == LeaderState::Unclear && detail.contains("refused"), "{detail}");
 }
 
 #[test]
@@ -62,21 +62,21 @@ fn this_node_is_found_where_its_page_has_the_address_of_the_machine_alone() {
 }
 
 #[tokio::test]
-async fn a_program_says_it_as_grep_does_and_heart_hears_what_changes() {
+async fn exit_code_decides_and_changes_are_reported() {
     let _time = VirtualTime::stopped();
-    let stage = ScriptedAgents::new();
-    let path = stage.path("leads");
-    write_script(&path, &format!("#!/bin/sh\nread code <{}\nexit $code\n", stage.path("code").display()));
-    let (tell, mut reports) = unbounded_channel();
-    std::fs::write(stage.path("code"), "0\n").unwrap();
+    let agents = ScriptedAgents::new();
+    let path = agents.path("leads");
+    write_script(&path, &format!("#!/bin/sh\nread code <{}\nexit $code\n", agents.path("code").display()));
+    let (sender, mut reports) = unbounded_channel();
+    std::fs::write(agents.path("code"), "0\n").unwrap();
     let group = GroupId::of_key("x");
-    let task = tokio::spawn(follow(group, CheckSpec::Cmd(path.clone()), tell));
+    let task = tokio::spawn(follow(group, CheckSpec::Cmd(path.clone()), sender));
     for (next, lead, code) in
         [("1\n", LeaderState::Here, 0), ("2\n", LeaderState::NotHere, 1), ("0\n", LeaderState::Unclear, 2)]
     {
-        let said = format!("{} ended with exit code {code}", path.display());
-        assert_eq!(reports.recv().await, Some(TaskReport::Input(Input::LeaderChecked { group, lead, said })));
-        std::fs::write(stage.path("code"), next).unwrap();
+        let detail = format!("{} ended with exit code {code}", path.display());
+        assert_eq!(reports.recv().await, Some(TaskReport::Input(Input::LeaderChecked { group, lead, said: detail })));
+        std::fs::write(agents.path("code"), next).unwrap();
         // Timers are rounded up to a millisecond.
         tokio::time::advance(PERIOD + Duration::from_millis(1)).await;
     }

@@ -25,9 +25,9 @@ use tokio::time::{Instant, sleep, timeout};
 const FIRST: Duration = Duration::from_secs(1);
 /// The initial backoff, and then the time limit, for polling a started service until its first response.
 const SOON: Duration = Duration::from_millis(1);
-const SOON_ENOUGH: Duration = Duration::from_secs(60);
+const FIRST_RESPONSE_LIMIT: Duration = Duration::from_secs(60);
 /// A timeout that fires this late means that this node stalled, not that the service hangs.
-const STARVED: Duration = Duration::from_secs(1);
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// The reason why an agent's status does not count as running.
 #[derive(Debug, thiserror::Error)]
@@ -71,24 +71,24 @@ pub async fn group(runner: &Arc<GroupRunner>) -> (usize, String) {
 }
 
 async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
-    let blind = AtomicBool::new(false);
-    let tell = |what: Option<ServiceActivity>| {
+    let warned = AtomicBool::new(false);
+    let on_state = |what: Option<ServiceActivity>| {
         // A unit without a process is still monitored if it has a custom or a working HTTP check.
-        let asked = || agent.check().0.is_some() || runner.memory().answered.contains(&at);
-        let what = what.filter(|what| *what != ServiceActivity::NotWatched || !asked());
-        if what == Some(ServiceActivity::NotWatched) && !blind.swap(true, Relaxed) {
+        let has_check = || agent.check().0.is_some() || runner.memory().passed_check.contains(&at);
+        let what = what.filter(|what| *what != ServiceActivity::NotWatched || !has_check());
+        if what == Some(ServiceActivity::NotWatched) && !warned.swap(true, Relaxed) {
             let why = "the unit has no process to monitor, so a failure would go unnoticed; add a `check=` for it";
-            runner.log(LogLevel::Warn, format!("{}: {why}", agent.word));
+            runner.log(LogLevel::Warn, format!("{}: {why}", agent.resource));
         }
         runner.report_state(at, agent, what);
     };
     let why = tokio::select! {
-        why = agent.wait_for_exit(&tell) => why,
+        why = agent.wait_for_exit(&on_state) => why,
         why = poll_status(runner, at, agent) => why,
-        why = question(runner, at, agent) => why,
+        why = poll_health_check(runner, at, agent) => why,
         never = record_first_response(runner, at, agent) => match never {},
     };
-    format!("{}: {why}", agent.word)
+    format!("{}: {why}", agent.resource)
 }
 
 /// Polls a started service to record the time of its first good response. Failures have no effect.
@@ -96,15 +96,15 @@ async fn record_first_response(runner: &GroupRunner, at: usize, agent: &ServiceA
     let begun = Instant::now();
     let deadline = agent.check_timing().deadline;
     let mut pause = SOON;
-    while begun.elapsed() < SOON_ENOUGH {
-        if let Some((question, _)) = runner.health_check(agent).await {
+    while begun.elapsed() < FIRST_RESPONSE_LIMIT {
+        if let Some((check, _)) = runner.health_check(agent).await {
             // Spawning a process every few milliseconds would slow the starting service.
-            if matches!(question, ServiceHealthCheck::Program { .. }) {
+            if matches!(check, ServiceHealthCheck::Program { .. }) {
                 pause = pause.max(FIRST);
             }
-            if let Ok(Ok(())) = timeout(deadline, question.run(deadline, &runner.turn)).await {
-                runner.memory().answered.insert(at);
-                runner.reached(DecisionStage::answered(agent.word.clone()));
+            if let Ok(Ok(())) = timeout(deadline, check.run(deadline, &runner.process_lock)).await {
+                runner.memory().passed_check.insert(at);
+                runner.reached(DecisionStage::answered(agent.resource.clone()));
                 break;
             }
         }
@@ -118,29 +118,29 @@ async fn record_first_response(runner: &GroupRunner, at: usize, agent: &ServiceA
 async fn poll_status(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
     let Some(period) = agent.interval().await else { return std::future::pending().await };
     let mut pause = FIRST.min(period);
-    let mut halfway = None;
+    let mut transition_start = None;
     // Every replica script has a `status`, so a primary that fails before its first answer has failed.
-    if !agent.status_is_exact() && agent.copy.is_none() && !runner.memory().reported_running.contains(&at) {
-        if let Err(why) = wait_until_running(runner, at, agent, period, &mut halfway).await {
+    if !agent.status_is_exact() && agent.replica.is_none() && !runner.memory().reported_running.contains(&at) {
+        if let Err(why) = wait_until_running(runner, at, agent, period, &mut transition_start).await {
             return why.to_string();
         }
         pause = period;
     }
     loop {
-        match &agent.copy {
-            Some(copy) => _ = timeout(pause, copy.verb_failed()).await,
+        match &agent.replica {
+            Some(replica) => _ = timeout(pause, replica.verb_failed()).await,
             None => sleep(pause).await,
         }
         pause = period;
-        let Some(why) = check_status(runner, at, agent, &mut halfway).await else {
+        let Some(why) = check_status(runner, at, agent, &mut transition_start).await else {
             runner.memory().record_running(at);
             continue;
         };
         // Confirm the failure immediately, because it may be transient.
-        if let Some(again) = check_status(runner, at, agent, &mut halfway).await {
+        if let Some(again) = check_status(runner, at, agent, &mut transition_start).await {
             return again.to_string();
         }
-        runner.log(LogLevel::Warn, format!("{}: {why}; the repeated check passed", agent.word));
+        runner.log(LogLevel::Warn, format!("{}: {why}; the repeated check passed", agent.resource));
     }
 }
 
@@ -151,14 +151,14 @@ async fn wait_until_running(
     at: usize,
     agent: &ServiceAgent,
     period: Duration,
-    halfway: &mut Option<Instant>,
+    transition_start: &mut Option<Instant>,
 ) -> Result<(), StatusFault> {
     let begun = Instant::now();
     let mut unwatched = ReportOnce::default();
     let start_limit = agent.start_limit().await;
     let limit = runner.memory().ever_reported_running.contains(&at).then_some(start_limit);
     sleep(FIRST.min(period)).await;
-    while let Some(why) = check_status(runner, at, agent, halfway).await {
+    while let Some(why) = check_status(runner, at, agent, transition_start).await {
         runner.report_state(
             at,
             agent,
@@ -171,7 +171,7 @@ async fn wait_until_running(
         if limit.is_none() && unwatched.begins() {
             runner.log(
                 LogLevel::Warn,
-                format!("{}: {why}; it is not monitored until its status reports running", agent.word),
+                format!("{}: {why}; it is not monitored until its status reports running", agent.resource),
             );
         }
         // Calling an unimplemented `status` may have side effects.
@@ -179,7 +179,7 @@ async fn wait_until_running(
             agent.disable_status();
             return std::future::pending().await;
         }
-        if limit.is_some_and(|limit| begun.elapsed() >= limit) || agent.exited_after_start(&runner.turn).await {
+        if limit.is_some_and(|limit| begun.elapsed() >= limit) || agent.exited_after_start(&runner.process_lock).await {
             return Err(why);
         }
         sleep(period).await;
@@ -189,31 +189,31 @@ async fn wait_until_running(
 }
 
 /// Checks the status once. Returns `None` if the service runs, this node stalled, or a transition is still within its
-/// timeout. `halfway` tracks when that transition began.
+/// timeout. `transition_start` tracks when that transition began.
 async fn check_status(
     runner: &GroupRunner,
     at: usize,
     agent: &ServiceAgent,
-    halfway: &mut Option<Instant>,
+    transition_start: &mut Option<Instant>,
 ) -> Option<StatusFault> {
     let from = Instant::now();
     let limit = agent.status_limit().await;
-    let state = agent.status(&runner.turn).await;
+    let state = agent.status(&runner.process_lock).await;
     // For an OCF agent this state is a failure, not a transition.
     if let AgentStatus::Partial(state) = &state
         && !agent.status_is_exact()
     {
-        let since = halfway.get_or_insert(from).elapsed();
+        let since = transition_start.get_or_insert(from).elapsed();
         runner.report_state(at, agent, Some(ServiceActivity::InTransition(state.clone())));
         let why = || StatusFault::StuckInTransition { state: state.clone(), seconds: since.as_secs() };
         return (since >= limit).then(why);
     }
-    *halfway = None;
+    *transition_start = None;
     match state {
         AgentStatus::Running => runner.report_state(at, agent, None),
         AgentStatus::Degraded(why) => runner.report_state(at, agent, Some(ServiceActivity::Degraded(why))),
-        AgentStatus::Unknown(_) if from.elapsed() > limit + KILL_TIMEOUT + STARVED => {}
-        AgentStatus::Stopped if agent.copy.is_some() => {
+        AgentStatus::Unknown(_) if from.elapsed() > limit + KILL_TIMEOUT + STALL_THRESHOLD => {}
+        AgentStatus::Stopped if agent.replica.is_some() => {
             return Some(StatusFault::NotPrimary);
         }
         AgentStatus::Stopped => return Some(StatusFault::NotRunning),
@@ -227,82 +227,76 @@ async fn check_status(
 
 /// Runs the configured health check, or the default one for a web server, until it fails. The default check may not
 /// suit the service, so it counts only after it has passed once on this node.
-async fn question(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
-    let CheckTiming { period, deadline, settling } = agent.check_timing();
+async fn poll_health_check(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
+    let CheckTiming { period, deadline, start_grace: settling } = agent.check_timing();
     let begun = Instant::now();
-    let turn = &runner.turn;
+    let process_lock = &runner.process_lock;
     let mut unwatched = ReportOnce::default();
-    let mut well = false;
+    let mut has_passed = false;
     let mut pause = FIRST.min(period);
     loop {
         sleep(pause).await;
         pause = period;
         // A check may become available later, for example once Apache's settings are readable again.
-        let Some((question, counts)) = runner.health_check(agent).await else { continue };
-        let fault = match question {
+        let Some((check, counts)) = runner.health_check(agent).await else { continue };
+        let fault = match check {
             ServiceHealthCheck::Server { at: address } => tokio::select! {
-                fault = server::fault(&question, address, deadline, server::SILENT) => fault,
-                never = show_silence(runner, at, agent, &question) => match never {},
+                fault = server::fault(&check, address, deadline, server::SILENT) => fault,
+                never = show_silence(runner, at, agent, &check) => match never {},
             },
-            _ => run_check(&question, deadline, turn).await,
+            _ => run_check(&check, deadline, process_lock).await,
         };
         let Some(why) = fault else {
-            runner.memory().answered.insert(at);
-            well = true;
+            runner.memory().passed_check.insert(at);
+            has_passed = true;
             continue;
         };
-        if !counts && !runner.memory().answered.contains(&at) {
+        if !counts && !runner.memory().passed_check.contains(&at) {
             if unwatched.begins() {
-                let text = format!("{}: {why}; HTTP monitoring starts after the first response", agent.word);
+                let text = format!("{}: {why}; HTTP monitoring starts after the first response", agent.resource);
                 runner.log(LogLevel::Warn, text);
             }
             continue;
         }
         // Give a started service its grace period before failing it.
-        if !well && begun.elapsed() < settling {
+        if !has_passed && begun.elapsed() < settling {
             pause = FIRST.min(period);
             continue;
         }
-        if matches!(question, ServiceHealthCheck::Server { .. }) {
+        if matches!(check, ServiceHealthCheck::Server { .. }) {
             return why.to_string();
         }
-        match run_check(&question, deadline, turn).await {
+        match run_check(&check, deadline, process_lock).await {
             Some(again) => return format!("{again} (2 checks in a row)"),
-            None => runner.log(LogLevel::Warn, format!("{}: {why}; the repeated check passed", agent.word)),
+            None => runner.log(LogLevel::Warn, format!("{}: {why}; the repeated check passed", agent.resource)),
         }
     }
 }
 
 /// Shows a web server as degraded while a check is slow. It may only be busy, so it is not restarted.
-async fn show_silence(
-    runner: &GroupRunner,
-    at: usize,
-    agent: &ServiceAgent,
-    question: &ServiceHealthCheck,
-) -> Infallible {
+async fn show_silence(runner: &GroupRunner, at: usize, agent: &ServiceAgent, check: &ServiceHealthCheck) -> Infallible {
     let slow = server::SLOW.get();
     sleep(slow).await;
-    let why =
-        format!("no answer from {question} for more than {} s; check the web server's load and log", slow.as_secs());
-    let has_answered = runner.memory().answered.contains(&at);
+    let why = format!("no answer from {check} for more than {} s; check the web server's load and log", slow.as_secs());
+    let has_answered = runner.memory().passed_check.contains(&at);
     let _shown = has_answered.then(|| runner.under_way(at, agent, ServiceActivity::Degraded(why)));
     std::future::pending().await
 }
 
 /// Runs a health check once. Returns `None` if it passed or this node stalled.
 pub async fn run_check(
-    question: &ServiceHealthCheck,
+    check: &ServiceHealthCheck,
     deadline: Duration,
-    turn: &ProcessLock,
+    process_lock: &ProcessLock,
 ) -> Option<HealthCheckError> {
-    if matches!(question, ServiceHealthCheck::Program { .. }) {
+    if matches!(check, ServiceHealthCheck::Program { .. }) {
         // A program has its own timeout, which starts once it has the group's lock.
-        return question.run(deadline, turn).await.err();
+        return check.run(deadline, process_lock).await.err();
     }
     let from = Instant::now();
-    match timeout(deadline, question.run(deadline, turn)).await {
+    match timeout(deadline, check.run(deadline, process_lock)).await {
         Ok(answer) => answer.err(),
-        Err(_) if from.elapsed() > deadline + STARVED => None,
-        Err(_) => Some(HealthCheckError::Timeout { target: question.to_string(), after: deadline }),
+        Err(_) if from.elapsed() > deadline + STALL_THRESHOLD => None,
+        Err(_) => Some(HealthCheckError::Timeout { target: check.to_string(), after: deadline }),
     }
 }

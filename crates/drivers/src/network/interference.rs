@@ -39,31 +39,31 @@ impl Interference {
 /// Recent interference, by kind and subject.
 #[derive(Debug, Default)]
 pub struct InterferenceCounts {
-    fights: BTreeMap<Interference, SlidingWindow>,
+    windows: BTreeMap<Interference, SlidingWindow>,
     /// How often each address, or its route, was put back since the last audit.
     pub repairs: BTreeMap<IpAddr, usize>,
 }
 
 impl InterferenceCounts {
     /// Records one occurrence, and returns whether the limit is exceeded.
-    pub fn record(&mut self, fight: Interference, now: Instant) -> bool {
-        self.fights.entry(fight).or_default().add(now);
-        self.exceeds_limit(fight, now)
+    pub fn record(&mut self, kind: Interference, now: Instant) -> bool {
+        self.windows.entry(kind).or_default().add(now);
+        self.exceeds_limit(kind, now)
     }
 
     /// Whether the limit is currently exceeded.
-    pub fn exceeds_limit(&mut self, fight: Interference, now: Instant) -> bool {
-        self.count(fight, now) > fight.limit().0
+    pub fn exceeds_limit(&mut self, kind: Interference, now: Instant) -> bool {
+        self.count(kind, now) > kind.limit().0
     }
 
     /// Returns the number of occurrences within the window.
-    pub fn count(&mut self, fight: Interference, now: Instant) -> usize {
-        self.fights.get_mut(&fight).map_or(0, |window| window.count(now, fight.limit().1))
+    pub fn count(&mut self, kind: Interference, now: Instant) -> usize {
+        self.windows.get_mut(&kind).map_or(0, |window| window.count(now, kind.limit().1))
     }
 
     /// Resets a count.
-    pub fn forget(&mut self, fight: Interference) {
-        self.fights.remove(&fight);
+    pub fn forget(&mut self, kind: Interference) {
+        self.windows.remove(&kind);
     }
 
     /// Counts one repair of an address or its route for the next audit.

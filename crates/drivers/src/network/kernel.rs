@@ -68,8 +68,8 @@ pub(super) fn interface_name(index: u32) -> String {
 }
 
 /// Formats a route as arguments for `ip route add`.
-pub(super) fn format_route(to: &str, way: NextHop) -> String {
-    let (index, via) = match way {
+pub(super) fn format_route(to: &str, next_hop: NextHop) -> String {
+    let (index, via) = match next_hop {
         NextHop::Here => return to.to_owned(),
         NextHop::Neighbour { index } => (index, String::new()),
         NextHop::Router { index, router: router @ IpAddr::V4(_) } => (index, format!(" via {router}")),

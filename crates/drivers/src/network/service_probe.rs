@@ -123,18 +123,20 @@ impl ServiceProbe {
 
     /// Probes `hosts` by ARP and returns the first that replies.
     async fn first_to_answer(&self, hosts: &[IpAddr]) -> ArpOutcome {
-        let Ok(mut asker) = ArpSocket::open(&self.snapshot, self.segment.clone(), |ip| self.services.contains(ip))
+        let Ok(mut arp_socket) = ArpSocket::open(&self.snapshot, self.segment.clone(), |ip| self.services.contains(ip))
         else {
             return ArpOutcome::Unsent;
         };
         // Without the filter more frames are read, with the same result.
-        let _ = asker.receive_only(hosts);
-        if hosts.iter().filter(|host| asker.request(**host, ProbePriority::Normal) == Ok(ProbeSent::Yes)).count() == 0 {
+        let _ = arp_socket.receive_only(hosts);
+        if hosts.iter().filter(|host| arp_socket.request(**host, ProbePriority::Normal) == Ok(ProbeSent::Yes)).count()
+            == 0
+        {
             return ArpOutcome::Unsent;
         }
         for pause in PAUSES {
             sleep(pause).await;
-            if let Some(heard) = asker.claims().iter().find(|heard| hosts.contains(&heard.ip)) {
+            if let Some(heard) = arp_socket.claims().iter().find(|heard| hosts.contains(&heard.ip)) {
                 return ArpOutcome::Reply(heard.ip);
             }
         }

@@ -149,12 +149,13 @@ impl SuppressionTester {
     /// `attempt` uses the next address.
     async fn test(&mut self, snapshot: &NetworkSnapshot, segment: AddressSegment, attempt: u32) -> Option<ArpTest> {
         let target = *segment.ips.get((attempt as usize).checked_rem(segment.ips.len())?)?;
-        let mut asker = ArpSocket::open(snapshot, segment, |ip| self.specs.iter().any(|spec| spec.ip == *ip)).ok()?;
-        let sender = asker.source?;
-        asker.receive_only(&[]).ok()?;
-        asker.request(target, ProbePriority::Low).ok().filter(|sent| *sent == ProbeSent::Yes)?;
+        let mut arp_socket =
+            ArpSocket::open(snapshot, segment, |ip| self.specs.iter().any(|spec| spec.ip == *ip)).ok()?;
+        let sender = arp_socket.source?;
+        arp_socket.receive_only(&[]).ok()?;
+        arp_socket.request(target, ProbePriority::Low).ok().filter(|sent| *sent == ProbeSent::Yes)?;
         sleep(ARP_TIMEOUT).await;
-        let reply = asker.claims().into_iter().find(|heard| heard.ip == target && heard.wants.is_none())?;
+        let reply = arp_socket.claims().into_iter().find(|heard| heard.ip == target && heard.wants.is_none())?;
 
         self.number = self.number.wrapping_add(1);
         let number = self.number;
@@ -162,7 +163,7 @@ impl SuppressionTester {
         let report = self.peer_reports.wait_for(|report| report.as_ref().is_some_and(|report| report.number == number));
         let PeerReport { node, seen, .. } = timeout(PEER_TIMEOUT, report).await.ok()?.ok()?.clone()?;
         Some(ArpTest {
-            interface: asker.segment.interface.name,
+            interface: arp_socket.segment.interface.name,
             node,
             answered_by: format_mac(reply.mac),
             cached: !seen,

@@ -22,21 +22,21 @@ fn label_and_broadcast_are_as_written_or_as_the_agent_has_them() {
             address("IPaddr::10.9.0.9/28/left:x/10.9.0.200"),
             address("IPv6addr::fd09::7/64/left"),
         ];
-        let mut bench = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        let mut fixture = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         let shown = ip("-4 -o addr show dev left");
         assert!(shown.contains("10.9.0.7/24 brd 10.9.0.255 scope global secondary left:0"), "{shown}");
         assert!(shown.contains("10.9.0.8/24 brd 10.9.0.255 scope global secondary left"), "{shown}");
         assert!(shown.contains("10.9.0.9/28 brd 10.9.0.200 scope global left:x"), "{shown}");
         assert!(ip("-6 -o addr show dev left").contains("fd09::7/64"));
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         let left = ip("-o addr show dev left");
         assert!(!left.contains("10.9.0.7") && !left.contains("10.9.0.9") && !left.contains("fd09::7"), "{left}");
         assert!(left.contains("10.9.0.1/24"), "the node's own address stays");
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
     });
 }
 
@@ -45,10 +45,10 @@ fn leftovers_of_a_killed_daemon_are_found_and_removed_whatever_their_label() {
     in_private_network(|| async {
         veth_pair();
         ip("addr add 10.9.0.7/32 dev left");
-        let mut bench =
+        let mut fixture =
             ExecutorFixture::new(vec![vec![address("IPaddr2::10.9.0.7/24/left:0")]], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(!ip("-o addr show dev left").contains("10.9.0.7"));
     });
 }
@@ -58,8 +58,8 @@ fn own_address_is_primary_again_after_a_network_restart() {
     in_private_network(|| async {
         veth_pair();
         let group = vec![address("10.9.0.7/24/left"), address("10.9.0.8/24/left")];
-        let mut bench = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        let mut fixture = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         ip("addr del 10.9.0.1/24 dev left");
         assert!(!ip("route get 10.9.0.2").contains("src 10.9.0.1 "));
         ip("addr add 10.9.0.1/24 dev left");
@@ -70,13 +70,13 @@ fn own_address_is_primary_again_after_a_network_restart() {
 }
 
 #[test]
-fn an_address_that_is_held_goes_from_an_interface_that_has_another_name_by_now() {
+fn address_is_removed_from_a_renamed_interface() {
     in_private_network(|| async {
         veth_pair();
-        let mut bench = ExecutorFixture::new(vec![vec![address("10.9.0.7/24/left")]], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        let mut fixture = ExecutorFixture::new(vec![vec![address("10.9.0.7/24/left")]], &ExecutorOptions::default());
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         ip("link set left name other");
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(!ip("-o addr show dev other").contains("10.9.0.7"));
     });
 }
@@ -85,16 +85,16 @@ fn an_address_that_is_held_goes_from_an_interface_that_has_another_name_by_now()
 fn an_address_without_a_place_fails_the_group_and_says_what_to_write() {
     in_private_network(|| async {
         veth_pair();
-        for (word, says) in [
+        for (word, expected) in [
             ("IPaddr2::10.9.0.7/24/eth9", "there is no interface eth9"),
             ("192.0.2.7", "no interface is in this subnet; specify one in haresources, for example 192.0.2.7/24/eth0"),
         ] {
-            let stage = ScriptedAgents::new();
-            let mut bench =
-                ExecutorFixture::new(vec![vec![stage.agent("first", ""), address(word)]], &ExecutorOptions::default());
-            let JobOutcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("{word} started") };
-            assert!(why.starts_with(word) && why.contains(says), "{why}");
-            assert_eq!(stage.trace(), ["first start", "first stop"]);
+            let agents = ScriptedAgents::new();
+            let mut fixture =
+                ExecutorFixture::new(vec![vec![agents.agent("first", ""), address(word)]], &ExecutorOptions::default());
+            let JobOutcome::Failed { why } = fixture.work(0, JobKind::Start).await else { panic!("{word} started") };
+            assert!(why.starts_with(word) && why.contains(expected), "{why}");
+            assert_eq!(agents.trace(), ["first start", "first stop"]);
         }
     });
 }
@@ -107,12 +107,12 @@ fn groups_that_start_together_get_their_addresses_in_one_write_and_fail_alone() 
         ip("link set right mtu 1000");
         let words = ["10.9.0.7/24/left", "IPv6addr::fd09::7/64/right", "10.9.0.8/24/left", "10.9.0.9/24/eth9"];
         let groups = words.iter().map(|word| vec![address(word)]).collect();
-        let mut bench = ExecutorFixture::new(groups, &ExecutorOptions::default());
-        let jobs: Vec<JobId> = (0..words.len()).map(|group| bench.begin(group, JobKind::Start)).collect();
+        let mut fixture = ExecutorFixture::new(groups, &ExecutorOptions::default());
+        let jobs: Vec<JobId> = (0..words.len()).map(|group| fixture.begin(group, JobKind::Start)).collect();
         let mut up = Vec::new();
         let mut done = Vec::new();
         while done.len() < words.len() {
-            match bench.reports.recv().await.unwrap() {
+            match fixture.reports.recv().await.unwrap() {
                 TaskReport::Reached { stage: reached, .. } if reached.mark == StageKind::AddressUp => {
                     up.push(reached.at_ns)
                 }
@@ -157,8 +157,8 @@ impl ArpCapture {
         let mut frame = [0u8; 128];
         while let Ok((_, length)) = recv(&self.0, frame.as_mut_slice(), RecvFlags::empty()) {
             let arp = &frame[14..length];
-            let asks = arp[7] == 1 && arp[14..18] != arp[24..28];
-            if asks || arp[24..28] == [0; 4] || arp[24..28] == [10, 9, 0, 1] {
+            let is_probe = arp[7] == 1 && arp[14..18] != arp[24..28];
+            if is_probe || arp[24..28] == [0; 4] || arp[24..28] == [10, 9, 0, 1] {
                 continue;
             }
             assert_eq!(arp[14..18], arp[24..28], "not gratuitous: {arp:?}");
@@ -169,31 +169,31 @@ impl ArpCapture {
 }
 
 #[test]
-fn taking_an_address_is_told_by_request_and_reply_and_again_after_a_second() {
+fn new_address_is_announced_in_both_forms_and_again_after_a_second() {
     in_private_network(|| async {
         veth_pair();
         let _time = VirtualTime::start();
-        let ear = ArpCapture::open();
+        let listener = ArpCapture::open();
         let group = vec![address("10.9.0.7/24/left"), address("10.9.0.8/24/left")];
-        let mut bench = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
+        let mut fixture = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
         // All requests precede all replies, so that the last address is announced early.
         let round = [(1, [10, 9, 0, 7]), (1, [10, 9, 0, 8]), (2, [10, 9, 0, 7]), (2, [10, 9, 0, 8])];
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
-        assert_eq!(ear.heard_after(100).await, round, "at once");
-        assert_eq!(ear.heard_after(800).await, []);
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(listener.heard_after(100).await, round, "at once");
+        assert_eq!(listener.heard_after(800).await, []);
         // The forms alternate, in case the rate limit allows only one.
         let [a, b, c, d] = round;
-        assert_eq!(ear.heard_after(200).await, [c, d, a, b], "again by itself");
-        assert_eq!(bench.work(0, JobKind::Announce).await, JobOutcome::Done);
+        assert_eq!(listener.heard_after(200).await, [c, d, a, b], "again by itself");
+        assert_eq!(fixture.work(0, JobKind::Announce).await, JobOutcome::Done);
         // The next repetition is due 5 s after the start. The pause lets the ARP rate limit recover.
-        assert_eq!(ear.heard_after(1100).await, round, "when asked to");
+        assert_eq!(listener.heard_after(1100).await, round, "when asked to");
         set_far_end(false);
         set_far_end(true);
-        assert_eq!(ear.heard_after(100).await, [c, d, a, b], "when the cable is back");
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
-        ear.heard();
-        assert_eq!(bench.work(0, JobKind::Announce).await, JobOutcome::Done);
-        assert_eq!(ear.heard_after(100).await, [], "nobody announces what is not there");
+        assert_eq!(listener.heard_after(100).await, [c, d, a, b], "when the cable is back");
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
+        listener.heard();
+        assert_eq!(fixture.work(0, JobKind::Announce).await, JobOutcome::Done);
+        assert_eq!(listener.heard_after(100).await, [], "nobody announces what is not there");
     });
 }
 
@@ -201,21 +201,25 @@ fn taking_an_address_is_told_by_request_and_reply_and_again_after_a_second() {
 fn an_address_that_expired_on_a_busy_node_is_blamed_on_no_other_program() {
     in_private_network(|| async {
         veth_pair();
-        let mut bench = ExecutorFixture::one_of_two(vec![vec![address("10.9.0.7/24/left")]], true);
-        let groups = bench.groups.clone();
+        let mut fixture = ExecutorFixture::one_of_two(vec![vec![address("10.9.0.7/24/left")]], true);
+        let groups = fixture.groups.clone();
         let now_ns = systole_sys::wait::monotonic_ns;
         let there = || ip("-o addr show dev left").contains("10.9.0.7");
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         // Two seconds of its lifetime are left, and this thread does nothing else until they are over. A renewal that a stall has
         // delayed beyond them is not written.
         block_until("the lifetime is short", || {
-            bench.executor.renew_leases(&groups, now_ns() - (u64::from(LIFETIME_S) * 1000 - 2600) * 1_000_000);
+            fixture.executor.renew_leases(&groups, now_ns() - (u64::from(LIFETIME_S) * 1000 - 2600) * 1_000_000);
             !ip("-o addr show dev left to 10.9.0.7").contains("valid_lft 5")
         });
         block_until("the address expires", || !there());
-        bench.executor.renew_leases(&groups, now_ns());
-        bench.note("10.9.0.7 ").await;
-        assert!(bench.notes.iter().any(|note| note.contains("too busy to renew it")) && there(), "{:?}", bench.notes);
+        fixture.executor.renew_leases(&groups, now_ns());
+        fixture.note("10.9.0.7 ").await;
+        assert!(
+            fixture.notes.iter().any(|note| note.contains("too busy to renew it")) && there(),
+            "{:?}",
+            fixture.notes
+        );
     });
 }
 
@@ -224,17 +228,17 @@ fn removed_address_is_restored_up_to_a_limit() {
     in_private_network(|| async {
         veth_pair();
         let _time = VirtualTime::start();
-        let mut bench = ExecutorFixture::new(
+        let mut fixture = ExecutorFixture::new(
             vec![vec![address("10.9.0.7/24/left:0"), address("fd09::7/64/left")]],
             &ExecutorOptions::default(),
         );
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         let there = |what: &str| ip("-o addr show dev left").contains(what);
         for _ in 0..2 {
             ip("addr del 10.9.0.7/24 dev left");
             until("the address is back", || there("10.9.0.7/24 brd 10.9.0.255 scope global secondary left:0")).await;
         }
-        bench.note("10.9.0.7 was removed by another program; restored it").await;
+        fixture.note("10.9.0.7 was removed by another program; restored it").await;
         // The kernel itself drops IPv6 addresses of an interface that goes down.
         ip("link set left down");
         ip("link set left up");
@@ -242,12 +246,12 @@ fn removed_address_is_restored_up_to_a_limit() {
         ip("addr del 10.9.0.7/24 dev left");
         until("the address is back", || there("10.9.0.7")).await;
         ip("addr del 10.9.0.7/24 dev left");
-        bench.note("find and stop the program that removes it").await;
+        fixture.note("find and stop the program that removes it").await;
         assert!(!there("10.9.0.7"));
         tokio::time::sleep(Duration::from_millis(9500)).await;
         assert!(!there("10.9.0.7"), "the pause is 10 s");
         until("after the pause the address is back", || there("10.9.0.7")).await;
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(!there("10.9.0.7") && !there("fd09::7"));
     });
 }
@@ -256,15 +260,15 @@ fn removed_address_is_restored_up_to_a_limit() {
 fn when_heart_is_gone_addresses_go_before_a_slow_stop_ends() {
     in_private_network(|| async {
         veth_pair();
-        let stage = ScriptedAgents::new();
-        let slow = format!("[ $action = stop ] && ip -o addr show dev left > {}", stage.path("seen").display());
-        let group = vec![address("10.9.0.7/24/left"), stage.agent("slow", &slow)];
-        let mut bench = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
-        assert!(bench.executor.release_everything().await);
-        let seen = std::fs::read_to_string(stage.path("seen")).unwrap();
+        let agents = ScriptedAgents::new();
+        let slow = format!("[ $action = stop ] && ip -o addr show dev left > {}", agents.path("seen").display());
+        let group = vec![address("10.9.0.7/24/left"), agents.agent("slow", &slow)];
+        let mut fixture = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert!(fixture.executor.release_everything().await);
+        let seen = std::fs::read_to_string(agents.path("seen")).unwrap();
         assert!(seen.contains("10.9.0.1") && !seen.contains("10.9.0.7"), "{seen}");
-        assert!(!stage.is_on("slow"));
+        assert!(!agents.is_on("slow"));
     });
 }
 
@@ -273,46 +277,46 @@ fn a_new_hardware_address_is_announced_at_once() {
     in_private_network(|| async {
         veth_pair();
         let _time = VirtualTime::start();
-        let ear = ArpCapture::open();
-        let mut bench = ExecutorFixture::new(vec![vec![address("10.9.0.7/24/left")]], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        let listener = ArpCapture::open();
+        let mut fixture = ExecutorFixture::new(vec![vec![address("10.9.0.7/24/left")]], &ExecutorOptions::default());
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         // The next regular announcement is a minute away.
-        ear.heard_after(8000).await;
+        listener.heard_after(8000).await;
         ip("link set left address 02:00:00:00:00:77");
-        assert!(ear.heard_after(2000).await.contains(&(2, [10, 9, 0, 7])));
+        assert!(listener.heard_after(2000).await.contains(&(2, [10, 9, 0, 7])));
     });
 }
 
 #[test]
-fn what_is_found_running_is_announced_again_once_heart_says_that_it_is_ours() {
+fn adopted_address_is_announced_after_confirmation() {
     in_private_network(|| async {
         veth_pair();
         let _time = VirtualTime::start();
         ip("addr add 10.9.0.7/24 dev left");
-        let ear = ArpCapture::open();
-        let mut bench = ExecutorFixture::new(vec![vec![address("10.9.0.7/24/left")]], &ExecutorOptions::default());
-        let found = bench.executor.inspect_all().await;
-        assert_eq!(found, [(bench.groups[0], GroupCondition::Running)]);
+        let listener = ArpCapture::open();
+        let mut fixture = ExecutorFixture::new(vec![vec![address("10.9.0.7/24/left")]], &ExecutorOptions::default());
+        let found = fixture.executor.inspect_all().await;
+        assert_eq!(found, [(fixture.groups[0], GroupCondition::Running)]);
         set_far_end(false);
         set_far_end(true);
         tokio::time::sleep(Duration::from_millis(300)).await;
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
-        ear.heard();
-        let groups = bench.groups.clone();
-        bench.executor.renew_leases(&groups, systole_sys::wait::monotonic_ns());
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+        listener.heard();
+        let groups = fixture.groups.clone();
+        fixture.executor.renew_leases(&groups, systole_sys::wait::monotonic_ns());
         // The restored link has its own announcements, one of which falls between these two.
         for (what, after_ms) in [("at once", 100), ("for the link", 750), ("a second later", 300)] {
             // In both forms; which is first changes from time to time.
-            let mut both = ear.heard_after(after_ms).await;
+            let mut both = listener.heard_after(after_ms).await;
             both.sort_unstable();
             assert_eq!(both, [(1, [10, 9, 0, 7]), (2, [10, 9, 0, 7])], "{what}");
         }
         // Another renewal does not restart the announcements.
-        bench.executor.renew_leases(&groups, systole_sys::wait::monotonic_ns());
-        assert_eq!(ear.heard_after(100).await, []);
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
-        bench.executor.renew_leases(&groups, systole_sys::wait::monotonic_ns());
-        assert_eq!(ear.heard_after(100).await, []);
+        fixture.executor.renew_leases(&groups, systole_sys::wait::monotonic_ns());
+        assert_eq!(listener.heard_after(100).await, []);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
+        fixture.executor.renew_leases(&groups, systole_sys::wait::monotonic_ns());
+        assert_eq!(listener.heard_after(100).await, []);
     });
 }
 
@@ -321,33 +325,33 @@ fn dadfailed_address_is_added_again_once() {
     in_private_network(|| async {
         veth_pair();
         let there = || ip("-6 -o addr show dev left to fd09::7");
-        let mut bench = ExecutorFixture::new(vec![vec![address("fd09::7/64/left")]], &ExecutorOptions::default());
+        let mut fixture = ExecutorFixture::new(vec![vec![address("fd09::7/64/left")]], &ExecutorOptions::default());
         // A start must make the address usable even if another program added it as tentative.
         std::fs::write("/proc/sys/net/ipv6/conf/left/dad_transmits", "100").unwrap();
         ip("addr add fd09::7/64 dev left");
         assert!(there().contains("tentative"), "{}", there());
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         assert!(!there().contains("tentative"), "{}", there());
         // Another program adds it with duplicate detection, and somebody at the other end answers.
-        let mouth = systole_sys::announce::Announcer::open("right").unwrap();
+        let announcer = systole_sys::announce::Announcer::open("right").unwrap();
         let make_fail = || {
             ip("addr del fd09::7/64 dev left");
             ip("addr add fd09::7/64 dev left");
         };
         make_fail();
         until("the kernel to give up", || {
-            mouth.announce("fd09::7".parse().unwrap()).unwrap();
+            announcer.announce("fd09::7".parse().unwrap()).unwrap();
             !there().contains("tentative")
         })
         .await;
-        bench.note("fd09::7 failed duplicate address detection (dadfailed) and was unusable; added it again").await;
+        fixture.note("fd09::7 failed duplicate address detection (dadfailed) and was unusable; added it again").await;
         assert!(there().contains("fd09::7") && !there().contains("dadfailed"), "{}", there());
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
     });
 }
 
 #[test]
-fn what_was_found_is_not_put_back_before_heart_says_so() {
+fn adopted_address_is_not_restored_before_confirmation() {
     in_private_network(|| async {
         veth_pair();
         let (network, mut reports) = super::testing::node(Some(LIFETIME_S));

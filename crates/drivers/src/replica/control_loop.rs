@@ -37,12 +37,12 @@ pub(super) struct ReplicaLoop {
     pub(super) label: String,
     /// The scripts, each with a flag that is true on the primary.
     pub(super) scripts: Vec<(ReplicaScript, bool)>,
-    pub(super) steer: ReplicaInstruction,
-    pub(super) turn: ProcessLock,
+    pub(super) instruction: ReplicaInstruction,
+    pub(super) process_lock: ProcessLock,
     /// Notified when a verb fails on the primary.
     pub(super) verb_failed: Arc<Notify>,
     /// The diverged data that still exists, as pairs of resource and location.
-    pub(super) aside: Locked<BTreeSet<(String, String)>>,
+    pub(super) diverged: Locked<BTreeSet<(String, String)>>,
     pub(super) reports: UnboundedSender<TaskReport>,
 }
 
@@ -68,19 +68,19 @@ impl ReplicaLoop {
         let mut progress = LoopState::default();
         let mut failures = 0;
         loop {
-            let asked = Instant::now();
+            let round_start = Instant::now();
             let is_first = progress.sent.is_none();
             let (fit, pause) = match self.round(&mut progress).await {
                 Ok(fit) => {
                     if std::mem::take(&mut failures) > 0 || is_first {
-                        self.report(TaskReport::Resolved(self.about()));
+                        self.report(TaskReport::Resolved(self.finding_key()));
                     }
                     progress.last_error = None;
                     (fit, if begun.elapsed() < QUICK_FOR { QUICK } else { PERIOD })
                 }
                 Err((script, error)) => {
                     let why = script.describe(&error);
-                    if self.writes() {
+                    if self.is_primary() {
                         self.verb_failed.notify_waiters();
                     }
                     failures += 1;
@@ -89,67 +89,74 @@ impl ReplicaLoop {
                         progress.facts.details = vec![self.detail_of(&error)];
                     }
                     progress.last_error = Some(error);
-                    (Err(why), asked.elapsed() + (QUICK * 2_u32.pow(failures.min(8) - 1)).min(PAUSE_MAX))
+                    (Err(why), round_start.elapsed() + (QUICK * 2_u32.pow(failures.min(8) - 1)).min(PAUSE_MAX))
                 }
             };
             let facts = std::mem::take(&mut progress.facts);
             self.send(&mut progress, fit, facts);
-            sleep_until(asked + pause).await;
+            sleep_until(round_start + pause).await;
         }
     }
 
-    fn writes(&self) -> bool {
-        self.scripts.iter().any(|(_, writes)| *writes)
+    fn is_primary(&self) -> bool {
+        self.scripts.iter().any(|(_, is_primary)| *is_primary)
     }
 
     /// The error for the peer. It lacks the script's arguments, which may be secret.
     fn detail_of(&self, error: &VerbError) -> ReplicaDetail {
-        let kind = if self.writes() { DetailKind::Risk } else { DetailKind::Blocker };
+        let kind = if self.is_primary() { DetailKind::Risk } else { DetailKind::Blocker };
         ReplicaDetail { kind, text: error.to_string().trim_end_matches('.').to_owned() }
     }
 
     fn send(&self, progress: &mut LoopState, fit: Result<SyncState, String>, facts: ReplicaFacts) {
-        let sight =
-            ReplicaObservation { serial: self.steer.serial, writes: self.writes(), fit, facts: Box::new(facts) };
-        if progress.sent.as_ref() != Some(&sight) {
-            progress.sent = Some(sight.clone());
-            self.report(TaskReport::Input(Input::ReplicaObserved { group: self.group, sight }));
+        let observation = ReplicaObservation {
+            serial: self.instruction.serial,
+            is_primary: self.is_primary(),
+            fit,
+            facts: Box::new(facts),
+        };
+        if progress.sent.as_ref() != Some(&observation) {
+            progress.sent = Some(observation.clone());
+            self.report(TaskReport::Input(Input::ReplicaObserved { group: self.group, observation }));
         }
     }
 
     /// Runs one round and returns the worst sync state of all scripts. The inner error is from `fit`, the outer from
     /// any other verb.
     async fn round(&self, progress: &mut LoopState) -> Result<Result<SyncState, String>, VerbFailure<'_>> {
-        let verb = match self.steer.role {
+        let verb = match self.instruction.role {
             _ if progress.switched => None,
             ReplicaRole::Standalone => Some("alone"),
             ReplicaRole::Synchronous => Some("both"),
             ReplicaRole::Abort => Some("stop"),
             ReplicaRole::Watch | ReplicaRole::Rejoin { .. } => None,
         };
-        for (verb, (script, _)) in self.scripts.iter().filter(|(_, writes)| *writes).filter_map(|s| verb.zip(Some(s))) {
-            self.note(LogLevel::Info, format!("Running {}", script.command(verb)));
-            script.switch(verb, &self.turn).await.map_err(|error| (script, error))?;
+        for (verb, (script, _)) in
+            self.scripts.iter().filter(|(_, is_primary)| *is_primary).filter_map(|s| verb.zip(Some(s)))
+        {
+            self.log(LogLevel::Info, format!("Running {}", script.command(verb)));
+            script.switch(verb, &self.process_lock).await.map_err(|error| (script, error))?;
         }
         progress.switched = true;
-        let is_steady =
-            |sight: &ReplicaObservation| sight.fit == Ok(SyncState::InSync) && sight.facts.main_detail().is_none();
+        let is_steady = |observation: &ReplicaObservation| {
+            observation.fit == Ok(SyncState::InSync) && observation.facts.main_detail().is_none()
+        };
         let known = progress.sent.as_ref().is_some_and(is_steady) && self.scripts.len() == 1;
         let mut worst = Ok(SyncState::InSync);
-        for (script, writes) in &self.scripts {
-            let (mut fit, mut answer) = script.fit(known, &self.turn).await;
+        for (script, is_primary) in &self.scripts {
+            let (mut fit, mut answer) = script.fit(known, &self.process_lock).await;
             // The first replica that reports on its data represents the group when the nodes compare their data.
             if progress.facts.data == Default::default() {
                 progress.facts.data = answer.facts.data;
             }
             if let (ReplicaRole::Rejoin { aside }, false, Err(_) | Ok(SyncState::Unknown)) =
-                (self.steer.role, writes, &fit)
+                (self.instruction.role, is_primary, &fit)
             {
                 self.rejoin(script, aside, progress).await.map_err(|error| (script, error))?;
                 progress.facts.data = Default::default();
-                (fit, answer) = script.fit(false, &self.turn).await;
+                (fit, answer) = script.fit(false, &self.process_lock).await;
             }
-            if *writes && fit.is_err() {
+            if *is_primary && fit.is_err() {
                 self.verb_failed.notify_waiters();
             }
             if let Err(error) = &fit
@@ -160,14 +167,14 @@ impl ReplicaLoop {
             }
             // Findings stay on this node, so add a note too: the first note is sent to the primary, which lacks those
             // writes.
-            if let Some(place) = answer.aside.last()
+            if let Some(location) = answer.aside.last()
                 && script.reports
             {
-                let text = format!("writes that the primary lacks were set aside in {place}");
+                let text = format!("writes that the primary lacks were set aside in {location}");
                 progress.facts.details.push(ReplicaDetail { kind: DetailKind::Note, text });
             }
             progress.facts.details.append(&mut answer.facts.details);
-            answer.aside.into_iter().for_each(|place| self.set_aside(script, place));
+            answer.aside.into_iter().for_each(|location| self.set_aside(script, location));
             worst = worst.max(fit.map_err(|error| script.describe(&error)));
         }
         Ok(worst)
@@ -176,7 +183,7 @@ impl ReplicaLoop {
     /// Runs `rejoin`, and reports its current step once a second.
     async fn rejoin(&self, script: &ReplicaScript, aside: bool, progress: &mut LoopState) -> Result<(), VerbError> {
         let (sender, step) = watch::channel("rejoining the primary".to_owned());
-        let mut running = std::pin::pin!(script.rejoin(aside, &self.turn, sender));
+        let mut running = std::pin::pin!(script.rejoin(aside, &self.process_lock, sender));
         let mut next_log = Instant::now() + STEP_LOG_FIRST;
         let mut log_pause = STEP_LOG_FIRST;
         let (result, answer) = loop {
@@ -184,7 +191,7 @@ impl ReplicaLoop {
                 break outcome;
             }
             if progress.last_error.is_none() && Instant::now() >= next_log {
-                self.note(LogLevel::Info, format!("{} is still rejoining: {}.", script.word, *step.borrow()));
+                self.log(LogLevel::Info, format!("{} is still rejoining: {}.", script.resource, *step.borrow()));
                 next_log += log_pause;
                 log_pause *= 2;
             }
@@ -195,56 +202,58 @@ impl ReplicaLoop {
             let facts = ReplicaFacts { data: progress.facts.data, details };
             self.send(progress, fit, facts);
         };
-        answer.aside.into_iter().for_each(|place| self.set_aside(script, place));
-        result.inspect(|()| self.note(LogLevel::Info, format!("{} is replicating from the peer.", script.word)))
+        answer.aside.into_iter().for_each(|location| self.set_aside(script, location));
+        result.inspect(|()| self.log(LogLevel::Info, format!("{} is replicating from the peer.", script.resource)))
     }
 
-    fn about(&self) -> FindingKey {
+    fn finding_key(&self) -> FindingKey {
         FindingKind::Replica.of(&self.key)
     }
 
     fn failed(&self, why: &str, failures: u32) {
         if failures < FAILURES {
-            return self.note(if failures == 1 { LogLevel::Warn } else { LogLevel::Debug }, format!("{why}; retrying"));
+            return self.log(if failures == 1 { LogLevel::Warn } else { LogLevel::Debug }, format!("{why}; retrying"));
         }
-        let finding = Finding::new(self.about(), format!("replication of {} is failing: {why}; retrying", self.label));
+        let finding =
+            Finding::new(self.finding_key(), format!("replication of {} is failing: {why}; retrying", self.label));
         self.report(TaskReport::Found(Finding { group: Some(self.key.clone()), ..finding }));
     }
 
     /// Reports diverged data as a finding until an operator deletes it.
-    fn set_aside(&self, script: &ReplicaScript, place: String) {
-        let entry = (script.word.clone(), place);
-        if !self.aside.lock().insert(entry.clone()) {
+    fn set_aside(&self, script: &ReplicaScript, location: String) {
+        let entry = (script.resource.clone(), location);
+        if !self.diverged.lock().insert(entry.clone()) {
             return;
         }
-        self.report_aside(&script.word);
-        let course = self.clone();
+        self.report_aside(&script.resource);
+        let control_loop = self.clone();
         tokio::spawn(async move {
-            let (word, place) = &entry;
-            while !place.starts_with('/') || Path::new(place).exists() {
+            let (resource, location) = &entry;
+            while !location.starts_with('/') || Path::new(location).exists() {
                 sleep(PAUSE_MAX).await;
             }
-            course.aside.lock().remove(&entry);
-            course.report_aside(word);
+            control_loop.diverged.lock().remove(&entry);
+            control_loop.report_aside(resource);
         });
     }
 
-    fn report_aside(&self, word: &str) {
-        let about = FindingKind::DivergedData.of(word);
-        let all = self.aside.lock();
-        let places: Vec<&str> = all.iter().filter(|(of, _)| of == word).map(|(_, place)| place.as_str()).collect();
+    fn report_aside(&self, resource: &str) {
+        let about = FindingKind::DivergedData.of(resource);
+        let all = self.diverged.lock();
+        let places: Vec<&str> =
+            all.iter().filter(|(of, _)| of == resource).map(|(_, location)| location.as_str()).collect();
         if places.is_empty() {
             return self.report(TaskReport::Resolved(about));
         }
         let text = format!(
-            "{word} had writes on this node that the peer lacks. They were set aside in {}: recover what you \
+            "{resource} had writes on this node that the peer lacks. They were set aside in {}: recover what you \
              need, then delete that",
             places.join(" and ")
         );
         self.report(TaskReport::Found(Finding::new(about, text)));
     }
 
-    fn note(&self, level: LogLevel, text: String) {
+    fn log(&self, level: LogLevel, text: String) {
         self.report(TaskReport::Log { level, text });
     }
 

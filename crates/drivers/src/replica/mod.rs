@@ -22,9 +22,9 @@ pub struct GroupReplicas(Locked<ReplicasInner>);
 
 #[derive(Debug)]
 struct ReplicasInner {
-    course: ReplicaLoop,
+    control_loop: ReplicaLoop,
     /// True once the core has requested a role. No verb runs before that.
-    steered: bool,
+    instructed: bool,
     /// The number of starts and stops in progress. No other verb runs concurrently with them.
     busy: usize,
     task: Option<Task>,
@@ -33,8 +33,8 @@ struct ReplicasInner {
 /// A handle to one replica, for the agent that starts and stops it.
 #[derive(Debug)]
 pub struct ReplicaHandle {
-    copies: GroupReplicas,
-    place: usize,
+    replicas: GroupReplicas,
+    index: usize,
 }
 
 /// Suspends all other verbs until it is dropped.
@@ -48,88 +48,91 @@ impl GroupReplicas {
         configuration: &Configuration,
         reports: &UnboundedSender<TaskReport>,
     ) -> Option<GroupReplicas> {
-        let scripts: Vec<_> = ReplicaScript::of(group, configuration).map(|verbs| (verbs, false)).collect();
+        let scripts: Vec<_> = ReplicaScript::of(group, configuration).map(|script| (script, false)).collect();
         if scripts.is_empty() {
             return None;
         }
         let label =
             systole_config::labels(&configuration.groups).remove(&group.key).unwrap_or_else(|| group.key.clone());
-        let turn = ProcessLock::default();
+        let process_lock = ProcessLock::default();
         let reports = reports.clone();
         let key = group.key.clone();
-        let course = ReplicaLoop {
+        let control_loop = ReplicaLoop {
             group: group.id,
             key,
             label,
             scripts,
-            steer: ReplicaInstruction::default(),
-            turn,
+            instruction: ReplicaInstruction::default(),
+            process_lock,
             verb_failed: Arc::default(),
-            aside: Locked::new(BTreeSet::new()),
+            diverged: Locked::new(BTreeSet::new()),
             reports,
         };
-        Some(GroupReplicas(Locked::new(ReplicasInner { course, steered: false, busy: 0, task: None })))
+        Some(GroupReplicas(Locked::new(ReplicasInner { control_loop, instructed: false, busy: 0, task: None })))
     }
 
     /// Returns the handle for a resource, named as in haresources.
-    pub fn handle(&self, word: &str) -> Option<ReplicaHandle> {
-        let place = self.0.lock().course.scripts.iter().position(|(verbs, _)| verbs.word == word)?;
-        Some(ReplicaHandle { copies: self.clone(), place })
+    pub fn handle(&self, resource: &str) -> Option<ReplicaHandle> {
+        let index = self.0.lock().control_loop.scripts.iter().position(|(script, _)| script.resource == resource)?;
+        Some(ReplicaHandle { replicas: self.clone(), index })
     }
 
     /// Applies the role that the core requests.
-    pub fn steer(&self, steer: ReplicaInstruction) {
+    pub fn instruct(&self, instruction: ReplicaInstruction) {
         {
             let inner = &mut *self.0.lock();
             // Only `keep_primary` has changed, which must not interrupt a verb.
-            if inner.steered && (inner.course.steer.serial, inner.course.steer.role) == (steer.serial, steer.role) {
-                inner.course.steer = steer;
+            if inner.instructed
+                && (inner.control_loop.instruction.serial, inner.control_loop.instruction.role)
+                    == (instruction.serial, instruction.role)
+            {
+                inner.control_loop.instruction = instruction;
                 return;
             }
         }
-        self.change(|inner| (inner.course.steer, inner.steered) = (steer, true));
+        self.change(|inner| (inner.control_loop.instruction, inner.instructed) = (instruction, true));
     }
 
     /// Stops running verbs after the heart process has exited, because the requested role may be out of date.
     pub fn suspend(&self) {
-        self.change(|inner| inner.steered = false);
+        self.change(|inner| inner.instructed = false);
     }
 
     /// Applies a change, kills the running verb and restarts the control loop.
     fn change(&self, change: impl FnOnce(&mut ReplicasInner)) {
         let inner = &mut *self.0.lock();
         change(inner);
-        inner.task = (inner.steered && inner.busy == 0).then(|| Task::spawn(inner.course.clone().follow()));
+        inner.task = (inner.instructed && inner.busy == 0).then(|| Task::spawn(inner.control_loop.clone().follow()));
     }
 }
 
 impl ReplicaHandle {
     /// Waits until no other verb runs.
     pub async fn hold(&self) -> VerbGuard<'_> {
-        self.copies.change(|inner| inner.busy += 1);
+        self.replicas.change(|inner| inner.busy += 1);
         let busy = VerbGuard(self);
-        let turn = self.copies.0.lock().course.turn.clone();
-        turn.wait().await;
+        let process_lock = self.replicas.0.lock().control_loop.process_lock.clone();
+        process_lock.wait().await;
         busy
     }
 
     /// Waits until a verb fails on the primary. That is the first sign of a crash, which only a status check can
     /// confirm.
     pub async fn verb_failed(&self) {
-        let failed = Arc::clone(&self.copies.0.lock().course.verb_failed);
+        let failed = Arc::clone(&self.replicas.0.lock().control_loop.verb_failed);
         failed.notified().await;
     }
 
     /// Whether stopping this primary would keep the peer from catching up, and so from taking over.
     pub fn is_needed_by_peer(&self) -> bool {
-        let inner = self.copies.0.lock();
-        inner.steered && inner.course.steer.keep_primary && inner.course.scripts[self.place].1
+        let inner = self.replicas.0.lock();
+        inner.instructed && inner.control_loop.instruction.keep_primary && inner.control_loop.scripts[self.index].1
     }
 
     /// Records whether this node is the primary, as learnt from a start, stop or status check.
-    pub fn set_primary(&self, writes: bool) {
-        if self.copies.0.lock().course.scripts[self.place].1 != writes {
-            self.copies.change(|inner| inner.course.scripts[self.place].1 = writes);
+    pub fn set_primary(&self, is_primary: bool) {
+        if self.replicas.0.lock().control_loop.scripts[self.index].1 != is_primary {
+            self.replicas.change(|inner| inner.control_loop.scripts[self.index].1 = is_primary);
         }
     }
 }
@@ -138,7 +141,7 @@ impl Drop for VerbGuard<'_> {
     fn drop(&mut self) {
         // This also runs while the runtime shuts down, when no task can be spawned.
         if tokio::runtime::Handle::try_current().is_ok() {
-            self.0.copies.change(|inner| inner.busy -= 1);
+            self.0.replicas.change(|inner| inner.busy -= 1);
         }
     }
 }

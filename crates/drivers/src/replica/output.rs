@@ -99,11 +99,11 @@ mod tests {
 
     #[test]
     fn only_the_three_answers_are_a_fit() {
-        let read = |said| ScriptAnswer::parse(said, false).fit();
+        let read = |output| ScriptAnswer::parse(output, false).fit();
         assert_eq!(read("warning\r\nComplete\r\n\n"), Some(SyncState::InSync));
         assert_eq!((read(" behind  17"), read("unknown\n")), (Some(SyncState::Behind(17)), Some(SyncState::Unknown)));
-        for said in ["", "not complete", "incomplete", "behind", "behind -1", "behind 1 MB", "complete\nerror"] {
-            assert_eq!(read(said), None, "{said}");
+        for output in ["", "not complete", "incomplete", "behind", "behind -1", "behind 1 MB", "complete\nerror"] {
+            assert_eq!(read(output), None, "{output}");
         }
     }
 

@@ -13,15 +13,15 @@ use systole_types::grant::SyncState;
 use tokio::sync::watch;
 
 /// The timeout of a verb. `fit` may wait up to ten seconds for its result to change.
-const WITHIN: Duration = Duration::from_secs(30);
+const VERB_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout of `rejoin`. The initial sync of a large disk takes days.
-const REJOIN_WITHIN: Duration = Duration::from_secs(30 * 86_400);
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(30 * 86_400);
 
 /// Why a verb has no result.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum VerbError {
-    #[error("{verb} failed with {}{said}", describe_exit(*status))]
-    Exit { verb: &'static str, status: ExitStatus, said: String },
+    #[error("{verb} failed with {}{output}", describe_exit(*status))]
+    Exit { verb: &'static str, status: ExitStatus, output: String },
     #[error("{verb} failed: {error}")]
     Call { verb: &'static str, error: CallError },
     #[error("the replica script's action `fit` printed `{0}`; expected `complete`, `behind BYTES` or `unknown`")]
@@ -35,7 +35,7 @@ pub(super) type VerbOutcome<T> = (Result<T, VerbError>, ScriptAnswer);
 #[derive(Debug, Clone)]
 pub struct ReplicaScript {
     /// The resource as written in haresources.
-    pub word: String,
+    pub resource: String,
     /// True if the group uses protocol 2.
     pub(super) reports: bool,
     pub path: PathBuf,
@@ -57,7 +57,7 @@ impl ReplicaScript {
                 .map(|path| std::path::absolute(path).unwrap_or_else(|_| path.clone()))?;
             let core = &configuration.core;
             let peer = core.nodes.iter().find(|node| **node != core.me)?.as_str();
-            let unicast = configuration.links.iter().filter_map(|medium| match medium {
+            let unicast = configuration.links.iter().filter_map(|link| match link {
                 LinkConfig::Ucast { host, .. } | LinkConfig::Ucast6 { host, .. } => Some(host.as_str()),
                 _ => None,
             });
@@ -66,9 +66,9 @@ impl ReplicaScript {
             let environment =
                 ScriptEnvironment::new(configuration).with(more.map(|(name, value)| (name.into(), value.into())));
             let settings = core.groups.iter().find(|settings| settings.id == group.id);
-            let reports = settings.and_then(|settings| settings.replica).is_some_and(|copy| copy.reports);
+            let reports = settings.and_then(|settings| settings.replica).is_some_and(|replica| replica.reports);
             Some(ReplicaScript {
-                word: resource.word.clone(),
+                resource: resource.word.clone(),
                 reports,
                 path,
                 arguments: resource.arguments.clone(),
@@ -91,7 +91,7 @@ impl ReplicaScript {
 
     /// The error as a sentence that names the script.
     pub(super) fn describe(&self, error: &VerbError) -> String {
-        format!("{}: {}", self.word, clean(error.to_string().trim_end_matches('.'), 600))
+        format!("{}: {}", self.resource, clean(error.to_string().trim_end_matches('.'), 600))
     }
 
     async fn run(
@@ -99,10 +99,10 @@ impl ReplicaScript {
         verb: &'static str,
         more: Option<(&str, &str)>,
         deadline: Duration,
-        turn: &ProcessLock,
+        process_lock: &ProcessLock,
         tap: Option<OutputTap>,
     ) -> VerbOutcome<()> {
-        let finished = match self.call(verb, more, deadline).run_tapped(turn, tap).await {
+        let finished = match self.call(verb, more, deadline).run_tapped(process_lock, tap).await {
             Ok(finished) => finished,
             Err(error) => return (Err(VerbError::Call { verb, error }), ScriptAnswer::default()),
         };
@@ -112,16 +112,17 @@ impl ReplicaScript {
         }
         let mut message = OutputCapture::default();
         message.push(answer.rest.as_bytes());
-        (Err(VerbError::Exit { verb, status: finished.status, said: message.error_suffix() }), answer)
+        (Err(VerbError::Exit { verb, status: finished.status, output: message.error_suffix() }), answer)
     }
 
-    pub(super) async fn switch(&self, verb: &'static str, turn: &ProcessLock) -> Result<(), VerbError> {
-        self.run(verb, None, WITHIN, turn, None).await.0
+    pub(super) async fn switch(&self, verb: &'static str, process_lock: &ProcessLock) -> Result<(), VerbError> {
+        self.run(verb, None, VERB_TIMEOUT, process_lock, None).await.0
     }
 
     /// Queries the sync state. If `known`, the last result was `complete` and the script may block until that changes.
-    pub(super) async fn fit(&self, known: bool, turn: &ProcessLock) -> VerbOutcome<SyncState> {
-        let (result, answer) = self.run("fit", known.then_some(("HA_FIT", "complete")), WITHIN, turn, None).await;
+    pub(super) async fn fit(&self, known: bool, process_lock: &ProcessLock) -> VerbOutcome<SyncState> {
+        let (result, answer) =
+            self.run("fit", known.then_some(("HA_FIT", "complete")), VERB_TIMEOUT, process_lock, None).await;
         let unclear = || VerbError::Unclear(clean(answer.last_line(), 100));
         (result.and_then(|()| answer.fit().ok_or_else(unclear)), answer)
     }
@@ -130,7 +131,7 @@ impl ReplicaScript {
     pub(super) async fn rejoin(
         &self,
         aside: bool,
-        turn: &ProcessLock,
+        process_lock: &ProcessLock,
         steps: watch::Sender<String>,
     ) -> VerbOutcome<()> {
         let mut reader = StepReader::default();
@@ -139,6 +140,7 @@ impl ReplicaScript {
                 steps.send_replace(step);
             }
         };
-        self.run("rejoin", aside.then_some(("HA_ASIDE", "yes")), REJOIN_WITHIN, turn, Some(Box::new(tap))).await
+        self.run("rejoin", aside.then_some(("HA_ASIDE", "yes")), REJOIN_TIMEOUT, process_lock, Some(Box::new(tap)))
+            .await
     }
 }

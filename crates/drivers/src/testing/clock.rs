@@ -37,9 +37,9 @@ impl VirtualTime {
         VirtualTime::stepping(Vec::new(), || {})
     }
 
-    /// The clock stands still while a process runs under one of `turns`, so no process meets its timeout.
-    pub fn between_processes(turns: Vec<ProcessLock>) -> VirtualTime {
-        VirtualTime::stepping(turns, || {})
+    /// The clock stands still while a process runs under one of `locks`, so no process meets its timeout.
+    pub fn between_processes(locks: Vec<ProcessLock>) -> VirtualTime {
+        VirtualTime::stepping(locks, || {})
     }
 
     /// Starts one of two clocks, in two runtimes, that wait for each other at every step.
@@ -60,12 +60,12 @@ impl VirtualTime {
         VirtualTime { steps: None, _no_auto_advance: sender }
     }
 
-    fn stepping(turns: Vec<ProcessLock>, before_step: impl Fn() + Send + 'static) -> VirtualTime {
+    fn stepping(locks: Vec<ProcessLock>, before_step: impl Fn() + Send + 'static) -> VirtualTime {
         let mut time = VirtualTime::stopped();
         time.steps = Some(Task::spawn(async move {
             loop {
-                for turn in &turns {
-                    turn.wait().await;
+                for process_lock in &locks {
+                    process_lock.wait().await;
                 }
                 before_step();
                 std::thread::sleep(REAL_PAUSE);

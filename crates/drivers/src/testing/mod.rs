@@ -180,7 +180,7 @@ pub fn resource(word: &str, kind: ResourceKind) -> Resource {
         word: word.to_owned(),
         kind,
         arguments,
-        watching: systole_config::ServiceOptions::default(),
+        options: systole_config::ServiceOptions::default(),
         replica_script: None,
     }
 }
@@ -195,7 +195,7 @@ pub fn address(word: &str) -> Resource {
         word: word.to_owned(),
         kind,
         arguments: vec![argument.to_owned()],
-        watching: systole_config::ServiceOptions::default(),
+        options: systole_config::ServiceOptions::default(),
         replica_script: None,
     }
 }
@@ -254,7 +254,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
         expire: true,
         web: vec![],
         notify: vec![],
-        watching: systole_config::ServiceOptions::default(),
+        service_defaults: systole_config::ServiceOptions::default(),
         witness: None,
         idle_fence_lines: Vec::new(),
         fences: vec![],
@@ -286,8 +286,8 @@ pub struct ExecutorFixture {
 
 impl ExecutorFixture {
     /// Creates the executor of a single node, with one group for each list of resources.
-    pub fn new(groups: Vec<Vec<Resource>>, around: &ExecutorOptions) -> ExecutorFixture {
-        ExecutorFixture::of(&configuration(groups), around)
+    pub fn new(groups: Vec<Vec<Resource>>, options: &ExecutorOptions) -> ExecutorFixture {
+        ExecutorFixture::of(&configuration(groups), options)
     }
 
     /// Creates the executor of one node in a pair. With `expire`, its addresses last [`LIFETIME_S`].
@@ -301,16 +301,16 @@ impl ExecutorFixture {
     }
 
     /// Creates the executor for a custom configuration.
-    pub fn of(configuration: &Configuration, around: &ExecutorOptions) -> ExecutorFixture {
-        let (tell, reports) = unbounded_channel();
-        let executor = Executor::with(configuration, tell, around);
+    pub fn of(configuration: &Configuration, options: &ExecutorOptions) -> ExecutorFixture {
+        let (sender, reports) = unbounded_channel();
+        let executor = Executor::with(configuration, sender, options);
         let groups = configuration.groups.iter().map(|g| g.id).collect();
         ExecutorFixture { executor, reports, notes: Vec::new(), groups, jobs: 0 }
     }
 
     /// Virtual time that passes only while no agent runs, for tests of retries and intervals.
     pub fn virtual_time(&self) -> VirtualTime {
-        VirtualTime::between_processes(self.executor.turns())
+        VirtualTime::between_processes(self.executor.process_locks())
     }
 
     /// Begins a job on the group of that number.

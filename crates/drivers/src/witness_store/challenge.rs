@@ -1,8 +1,8 @@
 //! Verifies that a witness store is shared and atomic, by a challenge between the daemons and by the race in `systole
 //! witness test`.
 
-use super::namespace::StoreRow;
-use super::{StoreError, WitnessClient, digits, draw, random_token};
+use super::namespace::StoreSequence;
+use super::{StoreError, WitnessClient, digits, random_token, random_u32};
 use std::time::{Duration, Instant};
 use systole_types::vote::{NodeIndex, StoreChallenge};
 use systole_types::{ChallengeResult, ChallengeStep, StoreFault};
@@ -29,17 +29,17 @@ impl WitnessClient {
     }
 
     async fn post(&mut self) -> Result<StoreChallenge, StoreError> {
-        let row = self.namespace().await?.row(StoreRow::Challenges(self.seat()));
-        let value = draw()?;
+        let sequence = self.namespace().await?.sequence_id(StoreSequence::Challenges(self.node_index()));
+        let value = random_u32()?;
         // After an error it is not known whether the last number was created.
         let number = match self.next_challenge.take() {
             Some(number) => number,
-            None => self.read_row(row.clone()).await?.number() + 1,
+            None => self.read_sequence(sequence.clone()).await?.number() + 1,
         };
-        let word = digits(value.into());
-        let listing = self.create(row, number, &word, self.me.to_string()).await?;
+        let token = digits(value.into());
+        let listing = self.create(sequence, number, &token, self.me.to_string()).await?;
         match listing.words().first() {
-            Some(found) if *found == word => {
+            Some(found) if *found == token => {
                 self.next_challenge = Some(number + 1);
                 Ok(StoreChallenge { number, value })
             }
@@ -52,9 +52,9 @@ impl WitnessClient {
         &mut self,
         StoreChallenge { number, value }: StoreChallenge,
     ) -> Result<ChallengeResult, StoreError> {
-        let peer = NodeIndex(u8::from(self.seat() == NodeIndex(0)));
-        let row = self.namespace().await?.row(StoreRow::Challenges(peer));
-        let listing = self.create(row, number, &random_token()?, self.me.to_string()).await?;
+        let peer = NodeIndex(u8::from(self.node_index() == NodeIndex(0)));
+        let sequence = self.namespace().await?.sequence_id(StoreSequence::Challenges(peer));
+        let listing = self.create(sequence, number, &random_token()?, self.me.to_string()).await?;
         if listing.number() > number {
             return Ok(ChallengeResult::Superseded);
         }
@@ -71,17 +71,17 @@ impl WitnessClient {
     /// # Errors
     /// Both have won a race, or neither.
     pub async fn race(&mut self, competitor: &mut WitnessClient) -> Result<Duration, StoreError> {
-        let row = self.namespace().await?.row(StoreRow::Races(self.seat()));
+        let sequence = self.namespace().await?.sequence_id(StoreSequence::Races(self.node_index()));
         // This also logs the second client in before the first race.
-        let first = competitor.read_row(row.clone()).await?.number() + 1;
+        let first = competitor.read_sequence(sequence.clone()).await?.number() + 1;
         let end = Instant::now() + RACES_WITHIN;
         for number in (first..first + RACES).take_while(|_| Instant::now() < end) {
-            let word = random_token()?;
-            let other_word = random_token()?;
+            let token = random_token()?;
+            let other_token = random_token()?;
             let name = self.me.to_string();
             let (one, other) = tokio::join!(
-                self.create(row.clone(), number, &word, name.clone()),
-                competitor.create(row.clone(), number, &other_word, name)
+                self.create(sequence.clone(), number, &token, name.clone()),
+                competitor.create(sequence.clone(), number, &other_token, name)
             );
             match (one?.created, other?.created) {
                 (true, true) => return Err(StoreError::NotAtomic),
@@ -89,10 +89,10 @@ impl WitnessClient {
                 _ => {}
             }
         }
-        let word = random_token()?;
+        let token = random_token()?;
         let begun = Instant::now();
-        let listing = self.create(row, first + RACES, &word, self.me.to_string()).await?;
-        let is_read_back = listing.words().first() == Some(&&*word);
+        let listing = self.create(sequence, first + RACES, &token, self.me.to_string()).await?;
+        let is_read_back = listing.words().first() == Some(&&*token);
         is_read_back.then(|| begun.elapsed()).ok_or(StoreError::Fault(StoreFault::LostWrite))
     }
 }

@@ -2,7 +2,7 @@
 //! It uses neither watches nor etcd leases.
 
 use super::resolver::Resolver;
-use super::{KEPT, RowListing, StoreError, StoreOperation, digits};
+use super::{KEPT, SequenceListing, StoreError, StoreOperation, digits};
 use crate::curl::{Curl, CurlError, HttpResponse, option};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ const UNAUTHENTICATED: u64 = 16;
 /// A client for one etcd cluster and key prefix.
 #[derive(Debug)]
 pub struct EtcdStore {
-    place: systole_config::EtcdConfig,
+    config: systole_config::EtcdConfig,
     password: PathBuf,
     resolvers: Vec<Resolver>,
     /// The member that is tried first: the last one that answered.
@@ -50,11 +50,11 @@ struct EtcdRefusal {
 
 impl EtcdStore {
     /// Creates a client. `directory` contains the credentials file.
-    pub fn new(place: &systole_config::EtcdConfig, directory: &Path) -> EtcdStore {
+    pub fn new(config: &systole_config::EtcdConfig, directory: &Path) -> EtcdStore {
         let resolvers =
-            place.members.iter().map(|member| Resolver::new(&format!("{}://{member}", place.scheme))).collect();
+            config.members.iter().map(|member| Resolver::new(&format!("{}://{member}", config.scheme))).collect();
         EtcdStore {
-            place: place.clone(),
+            config: config.clone(),
             resolvers,
             password: directory.join(PASSWORD),
             member: 0,
@@ -64,41 +64,41 @@ impl EtcdStore {
         }
     }
 
-    pub(super) async fn execute(&mut self, verb: &StoreOperation) -> Result<RowListing, StoreError> {
+    pub(super) async fn execute(&mut self, operation: &StoreOperation) -> Result<SequenceListing, StoreError> {
         self.resolvers.iter().for_each(Resolver::refresh);
-        let row = verb.prefix();
+        let prefix = operation.prefix();
         let newest = json!({"request_range": {
-            "key": self.key(&format!("{row}0")), "range_end": self.key(&format!("{row}:")),
+            "key": self.key(&format!("{prefix}0")), "range_end": self.key(&format!("{prefix}:")),
             "sort_target": "KEY", "sort_order": "DESCEND", "limit": 1,
         }});
         let reads = [json!({"request_range": {"key": self.key("mark")}}), newest];
-        let answer = match verb {
-            StoreOperation::Look { name, word, .. } => {
-                self.try_twice(name).await?;
+        let answer = match operation {
+            StoreOperation::Read { name, token, .. } => {
+                self.verify_atomic_creation(name).await?;
                 // A full etcd refuses any transaction that contains a write, even one that is not executed.
-                self.create("mark", word, None, &reads).await?
+                self.create("mark", token, None, &reads).await?
             }
-            StoreOperation::Create { name, word, text, .. } => {
+            StoreOperation::Create { name, token, text, .. } => {
                 let oldest_kept = name.parse::<u64>().ok().and_then(|number| (number + 1).checked_sub(KEPT as u64));
                 let cleanup = oldest_kept.map(|kept| {
-                    let key = self.key(&format!("{row}0"));
-                    let end = self.key(&format!("{row}{}", digits(kept)));
+                    let key = self.key(&format!("{prefix}0"));
+                    let end = self.key(&format!("{prefix}{}", digits(kept)));
                     json!({"request_delete_range": {"key": key, "range_end": end}})
                 });
-                self.create(&format!("{row}{name}"), &format!("{word} {text}"), cleanup, &reads).await?
+                self.create(&format!("{prefix}{name}"), &format!("{token} {text}"), cleanup, &reads).await?
             }
         };
         let Some([.., mark, newest]) = answer["responses"].as_array().map(Vec::as_slice) else {
             return Err("unexpected response from etcd; version 3.4 or later is required".to_owned().into());
         };
         let name = field(newest, "key");
-        let inside = field(newest, "value");
+        let content = field(newest, "value");
         // An attempt that timed out may have created the key, which makes the retry fail.
-        let is_ours = matches!(verb, StoreOperation::Create { word, .. } if inside.starts_with(word));
-        Ok(RowListing {
+        let is_ours = matches!(operation, StoreOperation::Create { token, .. } if content.starts_with(token));
+        Ok(SequenceListing {
             mark: field(mark, "value"),
             newest: name.rsplit(['/', '.']).next().unwrap_or_default().to_owned(),
-            inside,
+            content,
             created: answer["succeeded"] == true || is_ours,
         })
     }
@@ -107,9 +107,9 @@ impl EtcdStore {
     pub async fn members_down(&self) -> Option<Vec<bool>> {
         let (curl, common) = self.client().ok()?;
         let mut down = Vec::new();
-        for member in &self.place.members {
+        for member in &self.config.members {
             let options =
-                option("url", &format!("{}://{member}/health", self.place.scheme)) + "max-time = 2\n" + &common;
+                option("url", &format!("{}://{member}/health", self.config.scheme)) + "max-time = 2\n" + &common;
             let is_good = |response: Result<HttpResponse, CurlError>| response.is_ok_and(|it| it.status == 200);
             down.push(
                 !is_good(curl.request(&options, ANSWER_MAX).await)
@@ -119,7 +119,7 @@ impl EtcdStore {
         Some(down)
     }
 
-    async fn try_twice(&mut self, name: &str) -> Result<(), StoreError> {
+    async fn verify_atomic_creation(&mut self, name: &str) -> Result<(), StoreError> {
         if self.is_conditional {
             return Ok(());
         }
@@ -146,7 +146,7 @@ impl EtcdStore {
     }
 
     fn key(&self, name: &str) -> String {
-        STANDARD.encode(format!("/{}/{name}", self.place.prefix))
+        STANDARD.encode(format!("/{}/{name}", self.config.prefix))
     }
 
     /// Runs a transaction, logging in if necessary. The token is cached, because a login is too slow for a lease
@@ -170,7 +170,7 @@ impl EtcdStore {
         match *code {
             PERMISSION_DENIED => StoreError::Credentials(format!(
                 "{refuses}; the etcd user needs read and write permission on /{}/",
-                self.place.prefix
+                self.config.prefix
             )),
             RESOURCE_EXHAUSTED => {
                 format!("{refuses}; if etcd is full, run: etcdctl compact, defrag, and alarm disarm").into()
@@ -213,11 +213,11 @@ impl EtcdStore {
         let mut strays = 0;
         for limit in TRIES
             .iter()
-            .flat_map(|limit| std::iter::repeat_n(*limit + longer, self.place.members.len()))
+            .flat_map(|limit| std::iter::repeat_n(*limit + longer, self.config.members.len()))
             .collect::<Vec<_>>()
         {
-            let member = self.place.members.get(self.member).map_or("", String::as_str);
-            let options = option("url", &format!("{}://{member}/v3/{path}", self.place.scheme))
+            let member = self.config.members.get(self.member).map_or("", String::as_str);
+            let options = option("url", &format!("{}://{member}/v3/{path}", self.config.scheme))
                 + &option("data-raw", &body.to_string())
                 + &format!("max-time = {}\n{common}", limit.as_secs_f32());
             why = match curl.request(&options, ANSWER_MAX).await {
@@ -244,10 +244,10 @@ impl EtcdStore {
                 }
                 Err(error) => format!("{member}: {error}{}", self.tls_hint(&error)),
             };
-            self.member = (self.member + 1) % self.place.members.len().max(1);
+            self.member = (self.member + 1) % self.config.members.len().max(1);
         }
         // Most members have another id after a restore of the whole cluster.
-        self.cluster_id.take_if(|_| 2 * strays > TRIES.len() * self.place.members.len());
+        self.cluster_id.take_if(|_| 2 * strays > TRIES.len() * self.config.members.len());
         Err(format!("no etcd member works; last error: {why}").into())
     }
 
@@ -256,7 +256,7 @@ impl EtcdStore {
             Some(60 | 77) => "; specify the CA certificate with cacert=",
             Some(58) => "; cert= and key= must be a matching pair in PEM, without a passphrase",
             // With TLS 1.3 the refusal of a client arrives after the handshake, at any step of the request.
-            Some(16 | 35 | 52 | 55 | 56 | 92) if self.place.scheme == "https" => {
+            Some(16 | 35 | 52 | 55 | 56 | 92) if self.config.scheme == "https" => {
                 "; if etcd requires a client certificate, specify a valid one with cert= and key="
             }
             _ => "",
@@ -267,7 +267,7 @@ impl EtcdStore {
     fn client(&self) -> Result<(Curl, String), StoreError> {
         let mut curl = Curl::new(std::env::vars_os());
         let mut options = String::new();
-        for (name, file) in [("cacert", &self.place.cacert), ("cert", &self.place.cert), ("key", &self.place.key)] {
+        for (name, file) in [("cacert", &self.config.cacert), ("cert", &self.config.cert), ("key", &self.config.key)] {
             let Some(file) = file else { continue };
             let passed = std::fs::read(file).and_then(|content| curl.pass_file(&content));
             options += &option(name, &passed.map_err(|error| format!("{}: {error}", file.display()))?);

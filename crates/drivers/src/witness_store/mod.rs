@@ -17,7 +17,7 @@ use crate::task::{Locked, Task};
 use crate::work::TaskReport;
 use bucket::BucketStore;
 use etcd::EtcdStore;
-use namespace::{StoreNamespace, StoreRow};
+use namespace::{StoreNamespace, StoreSequence};
 use shell::ShellStore;
 use std::path::Path;
 use std::time::Duration;
@@ -70,7 +70,7 @@ impl From<String> for StoreError {
 /// A client of this cluster's witness store.
 #[derive(Debug)]
 pub struct WitnessClient {
-    way: StoreBackend,
+    backend: StoreBackend,
     me: NodeName,
     nodes: Vec<NodeName>,
     /// The name used to test atomic creation. It is constant, so that killed tests leave at most one entry behind.
@@ -93,26 +93,26 @@ enum StoreBackend {
 enum StoreOperation {
     /// Leaves the sequence unchanged. Checks that `try.NAME` can be created only once, and gives a new store the token
     /// as its identifying mark.
-    Look { row: Option<String>, name: String, word: String },
+    Read { sequence: Option<String>, name: String, token: String },
     /// Creates the entry unless it exists, with the token and the text as its content.
-    Create { row: Option<String>, name: String, word: String, text: String },
+    Create { sequence: Option<String>, name: String, token: String, text: String },
 }
 
 /// A request from the heart process.
 #[derive(Debug)]
 pub enum StoreRequest {
-    Row(Option<NewStoreEntry>),
-    Right { copy: GroupId, number: u64 },
+    Lease(Option<NewStoreEntry>),
+    Grant { group: GroupId, number: u64 },
     Challenge(ChallengeStep),
 }
 
 /// The state of one sequence. Fields are empty if the store has no such data.
 #[derive(Debug, Default)]
-struct RowListing {
+struct SequenceListing {
     mark: String,
     /// The name of the newest entry, and its content.
     newest: String,
-    inside: String,
+    content: String,
     /// The store has said that this request created the name.
     created: bool,
 }
@@ -120,34 +120,34 @@ struct RowListing {
 impl StoreOperation {
     /// Returns the common prefix of the entry names in the sequence.
     fn prefix(&self) -> String {
-        let (StoreOperation::Look { row, .. } | StoreOperation::Create { row, .. }) = self;
-        row.as_ref().map(|row| format!("right.{row}.")).unwrap_or_default()
+        let (StoreOperation::Read { sequence, .. } | StoreOperation::Create { sequence, .. }) = self;
+        sequence.as_ref().map(|sequence| format!("right.{sequence}.")).unwrap_or_default()
     }
 }
 
-impl RowListing {
+impl SequenceListing {
     /// The newest number; 0 while there is none.
     fn number(&self) -> u64 {
         self.newest.parse().unwrap_or(0)
     }
 
     fn words(&self) -> Vec<&str> {
-        self.inside.split_ascii_whitespace().collect()
+        self.content.split_ascii_whitespace().collect()
     }
 }
 
 impl WitnessClient {
-    /// Creates a client. `directory` contains the credentials. `asker` distinguishes the daemon from a command on the
+    /// Creates a client. `directory` contains the credentials. `caller` distinguishes the daemon from a command on the
     /// same node.
     pub fn new(
-        folder: &systole_config::StoreLocation,
+        location: &systole_config::StoreLocation,
         directory: &Path,
         me: &NodeName,
         nodes: &[NodeName],
-        asker: &str,
+        caller: &str,
     ) -> WitnessClient {
         use systole_config::StoreLocation as Place;
-        let way = match folder {
+        let backend = match location {
             Place::Dir { path } => StoreBackend::Shell(ShellStore::local(path).into()),
             Place::Ssh { login, port, path } => {
                 StoreBackend::Shell(ShellStore::over(shell::Ssh::new(login, *port, directory), path).into())
@@ -157,8 +157,8 @@ impl WitnessClient {
             }
             Place::Etcd(etcd) => StoreBackend::Etcd(EtcdStore::new(etcd, directory)),
         };
-        let trial = GroupId::of_key(&format!("{me} {asker}")).0.into();
-        WitnessClient { way, me: me.clone(), nodes: nodes.to_vec(), trial, namespace: None, next_challenge: None }
+        let trial = GroupId::of_key(&format!("{me} {caller}")).0.into();
+        WitnessClient { backend, me: me.clone(), nodes: nodes.to_vec(), trial, namespace: None, next_challenge: None }
     }
 
     /// Reads the newest lease entry, after trying to create one if `create` is set.
@@ -170,74 +170,75 @@ impl WitnessClient {
         create: Option<NewStoreEntry>,
     ) -> Result<(StoreHead, EntryOrigin), StoreError> {
         let namespace = self.namespace().await?;
-        let word = random_token()?;
+        let token = random_token()?;
         let listing = match create {
-            None => self.read_row(namespace.row(StoreRow::Lease)).await?,
-            Some(NewStoreEntry { number, out }) => {
+            None => self.read_sequence(namespace.sequence_id(StoreSequence::Lease)).await?,
+            Some(NewStoreEntry { number, excludes_peer: out }) => {
                 let text = format!("{} {}", self.me, if out { OUT } else { IN });
-                self.create(namespace.row(StoreRow::Lease), number, &word, text).await?
+                self.create(namespace.sequence_id(StoreSequence::Lease), number, &token, text).await?
             }
         };
         let newest = StoreHead { identity: namespace.mark_of(&listing), number: listing.number() };
         // A creation counts only if our token is in the newest entry, because clean-up makes old numbers available
         // again.
-        let made = match listing.words()[..] {
+        let origin = match listing.words()[..] {
             _ if newest.number == 0 => EntryOrigin::Otherwise,
-            [drawn, _, OUT | IN] if drawn == word => EntryOrigin::AsAsked,
+            [drawn, _, OUT | IN] if drawn == token => EntryOrigin::AsAsked,
             [_, _, IN] => EntryOrigin::Otherwise,
-            [_, maker, OUT] if maker == self.me.as_str() => EntryOrigin::Otherwise,
+            [_, creator, OUT] if creator == self.me.as_str() => EntryOrigin::Otherwise,
             _ => EntryOrigin::Against,
         };
-        Ok((newest, made))
+        Ok((newest, origin))
     }
 
     /// Tries to create write grant `number`, and returns the store's mark and the newest grant. An entry whose creator
     /// died before writing its name belongs to no node.
-    async fn request_grant(&mut self, copy: GroupId, number: u64) -> Result<(u32, GrantTerm), StoreError> {
+    async fn request_grant(&mut self, group: GroupId, number: u64) -> Result<(u32, GrantTerm), StoreError> {
         let namespace = self.namespace().await?;
         let text = format!("{} {ALONE}", self.me);
-        let listing = self.create(namespace.row(StoreRow::Grants(copy)), number, &digits(0), text).await?;
+        let listing =
+            self.create(namespace.sequence_id(StoreSequence::Grants(group)), number, &digits(0), text).await?;
         let node = match listing.words()[..] {
-            [_, maker, ALONE] => self.nodes.iter().find(|node| node.as_str() == maker),
+            [_, creator, ALONE] => self.nodes.iter().find(|node| node.as_str() == creator),
             _ => None,
         };
-        let right = WriteGrant::Of(NodeIndex::of(node.ok_or(StoreError::Fault(StoreFault::LostWrite))?, &self.nodes));
-        Ok((namespace.mark_of(&listing), GrantTerm { number: listing.number(), grant: right }))
+        let grant = WriteGrant::Of(NodeIndex::of(node.ok_or(StoreError::Fault(StoreFault::LostWrite))?, &self.nodes));
+        Ok((namespace.mark_of(&listing), GrantTerm { number: listing.number(), grant }))
     }
 
     /// Returns true if the SSH key has the forced command of an earlier version, which neither reports its directory
     /// nor syncs write grants.
     pub fn has_old_forced_command(&self) -> bool {
-        matches!(&self.way, StoreBackend::Shell(shell) if shell.has_old_script())
+        matches!(&self.backend, StoreBackend::Shell(shell) if shell.has_old_script())
     }
 
-    async fn read_row(&mut self, row: Option<String>) -> Result<RowListing, StoreError> {
-        self.execute(&StoreOperation::Look { row, name: digits(self.trial), word: random_token()? }).await
+    async fn read_sequence(&mut self, sequence: Option<String>) -> Result<SequenceListing, StoreError> {
+        self.execute(&StoreOperation::Read { sequence, name: digits(self.trial), token: random_token()? }).await
     }
 
     async fn create(
         &mut self,
-        row: Option<String>,
+        sequence: Option<String>,
         number: u64,
-        word: &str,
+        token: &str,
         text: String,
-    ) -> Result<RowListing, StoreError> {
+    ) -> Result<SequenceListing, StoreError> {
         if number >= NUMBERS {
             return Err("the witness store has run out of sequence numbers: delete its contents".to_owned().into());
         }
-        self.execute(&StoreOperation::Create { row, name: digits(number), word: word.to_owned(), text }).await
+        self.execute(&StoreOperation::Create { sequence, name: digits(number), token: token.to_owned(), text }).await
     }
 
-    async fn execute(&mut self, verb: &StoreOperation) -> Result<RowListing, StoreError> {
-        let asked = async {
-            match &mut self.way {
-                StoreBackend::Shell(shell) => shell.execute(verb).await,
-                StoreBackend::Bucket(bucket) => bucket.execute(verb).await,
-                StoreBackend::Etcd(etcd) => etcd.execute(verb).await,
+    async fn execute(&mut self, operation: &StoreOperation) -> Result<SequenceListing, StoreError> {
+        let request = async {
+            match &mut self.backend {
+                StoreBackend::Shell(shell) => shell.execute(operation).await,
+                StoreBackend::Bucket(bucket) => bucket.execute(operation).await,
+                StoreBackend::Etcd(etcd) => etcd.execute(operation).await,
             }
         };
         let listing =
-            tokio::time::timeout(DEADLINE.get(), asked).await.map_err(|_| StoreError::Timeout(DEADLINE.get()))??;
+            tokio::time::timeout(DEADLINE.get(), request).await.map_err(|_| StoreError::Timeout(DEADLINE.get()))??;
         self.namespace.take_if(|namespace| !namespace.is_in(&listing));
         Ok(listing)
     }
@@ -251,53 +252,53 @@ fn is_digits(name: &str) -> bool {
     name.len() == 12 && name.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-fn draw() -> Result<u32, StoreError> {
+fn random_u32() -> Result<u32, StoreError> {
     Ok(random().map(u32::from_ne_bytes).map_err(|error| format!("cannot generate a random number: {error}"))?)
 }
 
 fn random_token() -> Result<String, StoreError> {
-    Ok(digits((u64::from(draw()?) << 32 | u64::from(draw()?)) % NUMBERS))
+    Ok(digits((u64::from(random_u32()?) << 32 | u64::from(random_u32()?)) % NUMBERS))
 }
 
 /// Starts the task that serves the heart process, which sends one request per sequence at a time. Returns `None`
 /// without a witness store.
 pub fn serve(configuration: &Configuration, reports: UnboundedSender<TaskReport>) -> Option<Sender<StoreRequest>> {
-    let (Some(WitnessConfig::Store(folder)), core) = (&configuration.witness, &configuration.core) else { return None };
+    let (Some(WitnessConfig::Store(store)), core) = (&configuration.witness, &configuration.core) else { return None };
     let connected = Locked::new(false);
-    let login_check = if let systole_config::StoreLocation::Ssh { login, port, path } = folder {
+    let login_check = if let systole_config::StoreLocation::Ssh { login, port, path } = store {
         let ssh = shell::Ssh::new(login, *port, &configuration.directory);
         Some(Task::spawn(login::check(ssh, path.clone(), connected.clone(), reports.clone())))
     } else {
         None
     };
-    let mut folder = WitnessClient::new(folder, &configuration.directory, &core.me, &core.nodes, "daemon");
-    let (asker, mut operations) = channel(1 + configuration.groups.len());
+    let mut store = WitnessClient::new(store, &configuration.directory, &core.me, &core.nodes, "daemon");
+    let (sender, mut operations) = channel(1 + configuration.groups.len());
     let has_replicas = core.groups.iter().any(|group| group.replica.is_some());
     let mut unsynced = false;
     tokio::spawn(async move {
         let _login_check = login_check;
         while let Some(operation) = operations.recv().await {
             let reply = match operation {
-                StoreRequest::Row(create) => {
-                    let answer = folder.request_lease(create).await.map_err(|why| why.to_string());
+                StoreRequest::Lease(create) => {
+                    let answer = store.request_lease(create).await.map_err(|why| why.to_string());
                     *connected.lock() = answer.is_ok();
                     NetworkResponse::Store { answer }
                 }
-                StoreRequest::Challenge(step) => NetworkResponse::Challenged { result: folder.challenge(step).await },
+                StoreRequest::Challenge(step) => NetworkResponse::Challenged { result: store.challenge(step).await },
                 // The error is dropped, because lease requests report the store's failures.
-                StoreRequest::Right { copy, number } => {
-                    NetworkResponse::Grant { copy, line: folder.request_grant(copy, number).await.ok() }
+                StoreRequest::Grant { group: copy, number } => {
+                    NetworkResponse::Grant { copy, line: store.request_grant(copy, number).await.ok() }
                 }
             };
             // The channel closes when the process exits.
             let _ = reports.send(TaskReport::Input(Input::Reply(reply)));
-            if has_replicas && unsynced != folder.has_old_forced_command() {
+            if has_replicas && unsynced != store.has_old_forced_command() {
                 unsynced = !unsynced;
                 let _ = reports.send(forced_command(unsynced));
             }
         }
     });
-    Some(asker)
+    Some(sender)
 }
 
 fn forced_command(is_old: bool) -> TaskReport {

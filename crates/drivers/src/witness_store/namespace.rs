@@ -4,7 +4,7 @@
 //! when a node is replaced. The store itself records that, so both nodes find the same one without asking each other. The first
 //! namespace has the names that earlier versions use.
 
-use super::{RowListing, StoreError, WitnessClient, digits, random_token};
+use super::{SequenceListing, StoreError, WitnessClient, digits, random_token};
 use std::time::Duration;
 use systole_types::vote::NodeIndex;
 use systole_types::{GroupId, NodeName, StoreFault};
@@ -13,7 +13,7 @@ use systole_types::{GroupId, NodeName, StoreFault};
 const NAMESPACES: u64 = 16;
 /// The first two digits of a sequence id are its namespace. The other ten are a group id, or a reserved value above all
 /// group ids.
-const ROWS: u64 = 10_000_000_000;
+const SEQUENCES: u64 = 10_000_000_000;
 const RESERVED: u64 = 9_000_000_000;
 /// The time to wait for an entry's content, which is written after the entry is created.
 const WRITTEN_WITHIN: Duration = Duration::from_millis(300);
@@ -27,7 +27,7 @@ pub(super) struct StoreNamespace {
 
 /// A sequence of numbered names in a namespace.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum StoreRow {
+pub(super) enum StoreSequence {
     /// The newest entry lists the nodes that own the namespace.
     Owners,
     Lease,
@@ -38,25 +38,25 @@ pub(super) enum StoreRow {
 }
 
 impl StoreNamespace {
-    pub(super) fn row(&self, row: StoreRow) -> Option<String> {
-        let id = match row {
-            StoreRow::Lease if self.number == 0 => return None,
-            StoreRow::Grants(copy) => copy.0.into(),
-            StoreRow::Owners => RESERVED,
-            StoreRow::Lease => RESERVED + 1,
-            StoreRow::Challenges(seat) => RESERVED + 10 + u64::from(seat.0),
-            StoreRow::Races(seat) => RESERVED + 20 + u64::from(seat.0),
+    pub(super) fn sequence_id(&self, sequence: StoreSequence) -> Option<String> {
+        let id = match sequence {
+            StoreSequence::Lease if self.number == 0 => return None,
+            StoreSequence::Grants(group) => group.0.into(),
+            StoreSequence::Owners => RESERVED,
+            StoreSequence::Lease => RESERVED + 1,
+            StoreSequence::Challenges(node) => RESERVED + 10 + u64::from(node.0),
+            StoreSequence::Races(node) => RESERVED + 20 + u64::from(node.0),
         };
-        Some(digits(self.number * ROWS + id))
+        Some(digits(self.number * SEQUENCES + id))
     }
 
     /// The mark that the nodes compare. It differs between namespaces, so nodes that use different ones do not trust the store.
-    pub(super) fn mark_of(&self, RowListing { mark, .. }: &RowListing) -> u32 {
+    pub(super) fn mark_of(&self, SequenceListing { mark, .. }: &SequenceListing) -> u32 {
         if self.number == 0 { GroupId::of_key(mark).0 } else { GroupId::of_key(&format!("{mark} {}", self.number)).0 }
     }
 
     /// Whether the listing comes from the same store, which has not been emptied since.
-    pub(super) fn is_in(&self, listing: &RowListing) -> bool {
+    pub(super) fn is_in(&self, listing: &SequenceListing) -> bool {
         self.mark == listing.mark
     }
 }
@@ -68,10 +68,11 @@ impl WitnessClient {
             return Ok(known.clone());
         }
         for number in 0..NAMESPACES {
-            let row = StoreNamespace { number, mark: String::new() }.row(StoreRow::Owners);
-            if let Some(mark) = self.claim(row).await? {
+            let sequence = StoreNamespace { number, mark: String::new() }.sequence_id(StoreSequence::Owners);
+            if let Some(mark) = self.claim(sequence).await? {
                 let namespace = StoreNamespace { number, mark };
-                let challenges = self.read_row(namespace.row(StoreRow::Challenges(self.seat()))).await?;
+                let challenges =
+                    self.read_sequence(namespace.sequence_id(StoreSequence::Challenges(self.node_index()))).await?;
                 self.namespace = Some(namespace.clone());
                 self.next_challenge = Some(challenges.number() + 1);
                 return Ok(namespace);
@@ -83,21 +84,21 @@ impl WitnessClient {
 
     /// Records this cluster as the owner of a namespace, unless another cluster owns it. Returns the store's mark on
     /// success.
-    async fn claim(&mut self, row: Option<String>) -> Result<Option<String>, StoreError> {
+    async fn claim(&mut self, sequence: Option<String>) -> Result<Option<String>, StoreError> {
         let mut names: Vec<String> = self.nodes.iter().map(NodeName::to_string).collect();
         names.sort_unstable();
-        let mut listing = self.read_row(row.clone()).await?;
+        let mut listing = self.read_sequence(sequence.clone()).await?;
         if listing.number() > 0 && owners(&listing).is_empty() {
             tokio::time::sleep(WRITTEN_WITHIN).await;
-            listing = self.read_row(row.clone()).await?;
+            listing = self.read_sequence(sequence.clone()).await?;
         }
-        let lists_us = |listing: &RowListing| owners(listing).iter().any(|owner| names.contains(owner));
+        let lists_us = |listing: &SequenceListing| owners(listing).iter().any(|owner| names.contains(owner));
         if owners(&listing).is_empty() || lists_us(&listing) && owners(&listing) != names {
-            listing = self.create(row.clone(), listing.number() + 1, &random_token()?, names.join(" ")).await?;
+            listing = self.create(sequence.clone(), listing.number() + 1, &random_token()?, names.join(" ")).await?;
         }
         if owners(&listing).is_empty() {
             tokio::time::sleep(WRITTEN_WITHIN).await;
-            listing = self.read_row(row).await?;
+            listing = self.read_sequence(sequence).await?;
         }
         if owners(&listing).is_empty() {
             return Err(StoreError::Fault(StoreFault::LostWrite));
@@ -105,13 +106,13 @@ impl WitnessClient {
         Ok(lists_us(&listing).then_some(listing.mark))
     }
 
-    pub(super) fn seat(&self) -> NodeIndex {
+    pub(super) fn node_index(&self) -> NodeIndex {
         NodeIndex::of(&self.me, &self.nodes)
     }
 }
 
 /// Returns the node names that follow the random token.
-fn owners(listing: &RowListing) -> Vec<String> {
+fn owners(listing: &SequenceListing) -> Vec<String> {
     if listing.number() == 0 {
         return Vec::new();
     }

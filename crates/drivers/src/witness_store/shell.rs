@@ -1,7 +1,7 @@
 //! A witness directory accessed through a shell, locally or over SSH. A hung mount then blocks only that shell. The
 //! shell is kept between requests, because a login is too slow for a lease renewal.
 
-use super::{ALONE, KEPT, RowListing, StoreError, StoreOperation, digits, is_digits};
+use super::{ALONE, KEPT, SequenceListing, StoreError, StoreOperation, digits, is_digits};
 use crate::agent::environment::PATH;
 use crate::lines;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -146,24 +146,25 @@ impl ShellStore {
 
     /// Executes an operation. If the future is dropped, the next request kills the shell and waits for all its
     /// processes to exit.
-    pub(super) async fn execute(&mut self, verb: &StoreOperation) -> Result<RowListing, StoreError> {
+    pub(super) async fn execute(&mut self, verb: &StoreOperation) -> Result<SequenceListing, StoreError> {
         match verb {
-            StoreOperation::Look { row, name, word } => {
+            StoreOperation::Read { sequence, name, token } => {
                 self.idle.take_if(|_| self.old_since.is_some_and(|since| since.elapsed() >= RENEW_OLD));
-                let top = self.put(&format!("look {name} {word}\n")).await?;
+                let top = self.put(&format!("look {name} {token}\n")).await?;
                 // The script lists a sequence only after a creation, so create entry 0, which counts as empty.
-                let Some(row) = row else { return Ok(top) };
-                self.put(&format!("right.{row} {0} {0} -\n", digits(0))).await
+                let Some(sequence) = sequence else { return Ok(top) };
+                self.put(&format!("right.{sequence} {0} {0} -\n", digits(0))).await
             }
-            StoreOperation::Create { row, name, word, text } => {
-                let verb = row.as_ref().map_or_else(|| "create".to_owned(), |row| format!("right.{row}"));
-                let listing = self.put(&format!("{verb} {name} {word} {text}\n")).await?;
-                Ok(RowListing { created: listing.words().first() == Some(&word.as_str()), ..listing })
+            StoreOperation::Create { sequence, name, token, text } => {
+                let verb =
+                    sequence.as_ref().map_or_else(|| "create".to_owned(), |sequence| format!("right.{sequence}"));
+                let listing = self.put(&format!("{verb} {name} {token} {text}\n")).await?;
+                Ok(SequenceListing { created: listing.words().first() == Some(&token.as_str()), ..listing })
             }
         }
     }
 
-    async fn put(&mut self, question: &str) -> Result<RowListing, StoreError> {
+    async fn put(&mut self, request: &str) -> Result<SequenceListing, StoreError> {
         if let Some(hung) = &mut self.busy {
             hung.kill();
             let _ = tokio::io::copy(&mut hung.output, &mut tokio::io::sink()).await;
@@ -175,7 +176,7 @@ impl ShellStore {
             Some(idle) => self.busy.insert(idle),
             None => self.log_in().await?,
         };
-        let answer = process.request(question).await?;
+        let answer = process.request(request).await?;
         self.idle = self.busy.take();
         answer
     }
@@ -251,7 +252,7 @@ enum ShellExit {
     Silently,
     /// Contains the last line of standard error.
     #[error("{0}")]
-    Saying(String),
+    WithMessage(String),
 }
 
 impl From<ShellExit> for StoreError {
@@ -262,10 +263,10 @@ impl From<ShellExit> for StoreError {
 
 impl ShellProcess {
     /// Sends one request. The outer error is from the process, the inner one from the store.
-    async fn request(&mut self, question: &str) -> Result<Result<RowListing, StoreError>, ShellExit> {
+    async fn request(&mut self, request: &str) -> Result<Result<SequenceListing, StoreError>, ShellExit> {
         if let Some(input) = &mut self.child.stdin {
             // If the process has exited, its error output explains why.
-            let _ = input.write_all(question.as_bytes()).await;
+            let _ = input.write_all(request.as_bytes()).await;
         }
         let mut first: Option<String> = None;
         loop {
@@ -278,14 +279,14 @@ impl ShellProcess {
 
     async fn line(&mut self) -> Result<String, ShellExit> {
         let line = lines::next(&mut self.output, &mut Vec::new(), LINE_MAX).await;
-        if let Some(line) = line.map_err(|error| ShellExit::Saying(error.to_string()))? {
+        if let Some(line) = line.map_err(|error| ShellExit::WithMessage(error.to_string()))? {
             return Ok(String::from_utf8_lossy(&line).trim_end().to_owned());
         }
-        let mut said = String::new();
+        let mut stderr = String::new();
         if let Some(errors) = self.child.stderr.take() {
-            let _ = errors.take(LINE_MAX as u64).read_to_string(&mut said).await;
+            let _ = errors.take(LINE_MAX as u64).read_to_string(&mut stderr).await;
         }
-        Err(said.lines().next_back().map_or(ShellExit::Silently, |line| ShellExit::Saying(line.to_owned())))
+        Err(stderr.lines().next_back().map_or(ShellExit::Silently, |line| ShellExit::WithMessage(line.to_owned())))
     }
 
     /// Kills the whole process group, because it is a child of the shell that hangs.
@@ -302,7 +303,7 @@ impl Drop for ShellProcess {
 }
 
 /// Reads the first line of an answer.
-fn listing(line: &str) -> Result<RowListing, StoreError> {
+fn listing(line: &str) -> Result<SequenceListing, StoreError> {
     let found = match line.strip_prefix("= ") {
         Some(found) => found,
         None if line == "twice" => return Err(StoreError::NotAtomic),
@@ -316,5 +317,5 @@ fn listing(line: &str) -> Result<RowListing, StoreError> {
     let mut name = |front| words.next()?.strip_prefix(front).filter(|name| is_digits(name)).map(str::to_owned);
     let mark = name("mark.").unwrap_or_default();
     let newest = name("").unwrap_or_default();
-    Ok(RowListing { mark, newest, inside: words.next().unwrap_or_default().to_owned(), created: false })
+    Ok(SequenceListing { mark, newest, content: words.next().unwrap_or_default().to_owned(), created: false })
 }

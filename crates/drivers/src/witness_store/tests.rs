@@ -20,9 +20,9 @@ fn mounted(path: &Path) -> [WitnessClient; 2] {
     both(&Place::Dir { path: path.display().to_string() }, path)
 }
 
-async fn create(folder: &mut WitnessClient, number: u64, out: bool) -> (u64, EntryOrigin) {
-    let (newest, made) = folder.request_lease(Some(NewStoreEntry { number, out })).await.unwrap();
-    (newest.number, made)
+async fn create(client: &mut WitnessClient, number: u64, out: bool) -> (u64, EntryOrigin) {
+    let (newest, origin) = client.request_lease(Some(NewStoreEntry { number, excludes_peer: out })).await.unwrap();
+    (newest.number, origin)
 }
 
 async fn each_number_is_given_away_once([alpha, beta]: &mut [WitnessClient; 2]) {
@@ -41,31 +41,31 @@ async fn each_number_is_given_away_once([alpha, beta]: &mut [WitnessClient; 2]) 
     assert_eq!(beta.request_lease(None).await.unwrap().0, StoreHead { number: 19, ..empty.0 });
 }
 
-async fn each_right_is_given_away_once([alpha, beta]: &mut [WitnessClient; 2]) {
+async fn each_grant_is_issued_once([alpha, beta]: &mut [WitnessClient; 2]) {
     let before = alpha.request_lease(None).await.unwrap();
-    let line = |number, seat| Ok((before.0.identity, GrantTerm { number, grant: WriteGrant::Of(NodeIndex(seat)) }));
-    assert_eq!(beta.request_grant(GroupId(7), 3).await, line(3, 1));
-    assert_eq!(alpha.request_grant(GroupId(7), 3).await, line(3, 1));
-    assert_eq!(beta.request_grant(GroupId(7), 3).await, line(3, 1), "an answer that was lost is given again");
-    assert_eq!(alpha.request_grant(GroupId(8), 1).await, line(1, 0), "each group has its own sequence");
+    let term = |number, node| Ok((before.0.identity, GrantTerm { number, grant: WriteGrant::Of(NodeIndex(node)) }));
+    assert_eq!(beta.request_grant(GroupId(7), 3).await, term(3, 1));
+    assert_eq!(alpha.request_grant(GroupId(7), 3).await, term(3, 1));
+    assert_eq!(beta.request_grant(GroupId(7), 3).await, term(3, 1), "an answer that was lost is given again");
+    assert_eq!(alpha.request_grant(GroupId(8), 1).await, term(1, 0), "each group has its own sequence");
     for number in 4..14 {
-        assert_eq!(alpha.request_grant(GroupId(7), number).await, line(number, 0));
+        assert_eq!(alpha.request_grant(GroupId(7), number).await, term(number, 0));
     }
-    assert_eq!(beta.request_grant(GroupId(7), 4).await, line(13, 0), "a number that was removed wins nothing");
+    assert_eq!(beta.request_grant(GroupId(7), 4).await, term(13, 0), "a number that was removed wins nothing");
     assert_eq!(alpha.request_lease(None).await, Ok(before), "the lease is not touched");
 }
 
 #[tokio::test]
-async fn a_mounted_folder_gives_each_right_away_once() {
+async fn directory_issues_each_write_grant_once() {
     let place = tempfile::tempdir().unwrap();
     let mut nodes = mounted(place.path());
-    each_right_is_given_away_once(&mut nodes).await;
+    each_grant_is_issued_once(&mut nodes).await;
     std::fs::create_dir(place.path().join("right.000000000007.000000000020")).unwrap();
     assert!(nodes[0].request_grant(GroupId(7), 20).await.is_err(), "a number without a name is nobody's");
 }
 
 #[tokio::test]
-async fn a_mounted_folder_gives_each_number_away_once_and_stays_small() {
+async fn directory_issues_each_number_once_and_stays_small() {
     let place = tempfile::tempdir().unwrap();
     let mut nodes = mounted(place.path());
     each_number_is_given_away_once(&mut nodes).await;
@@ -75,8 +75,8 @@ async fn a_mounted_folder_gives_each_number_away_once_and_stays_small() {
         "with the mark, two names for the owners, and one for the challenges of each node"
     );
     std::fs::create_dir(place.path().join(digits(20))).unwrap();
-    let (newest, made) = nodes[0].request_lease(None).await.unwrap();
-    assert_eq!((newest.number, made), (20, EntryOrigin::Against), "one that is still empty may be the other node's");
+    let (newest, origin) = nodes[0].request_lease(None).await.unwrap();
+    assert_eq!((newest.number, origin), (20, EntryOrigin::Against), "one that is still empty may be the other node's");
     std::fs::remove_dir_all(&place).unwrap();
     assert!(
         nodes[0].request_lease(None).await.unwrap_err().to_string().contains("cd"),
@@ -91,7 +91,7 @@ async fn a_mounted_folder_gives_each_number_away_once_and_stays_small() {
 }
 
 #[test]
-fn a_full_folder_is_refused_and_one_that_hangs_piles_nothing_up() {
+fn full_directory_fails_and_hung_directory_leaks_nothing() {
     in_private_network(|| async {
         let place = tempfile::tempdir().unwrap();
         let [mut alpha, _] = mounted(place.path());
@@ -140,7 +140,7 @@ fn an_object_store_gives_each_number_away_once() {
         assert!(why().await.starts_with("the object store returned HTTP 404 (NoSuchBucket"));
         minio.request("PUT", "later", "").unwrap();
         each_number_is_given_away_once(&mut nodes).await;
-        each_right_is_given_away_once(&mut nodes).await;
+        each_grant_is_issued_once(&mut nodes).await;
     });
 }
 

@@ -13,20 +13,20 @@ use tokio::sync::mpsc::UnboundedSender;
 
 const MINUTE_MS: u64 = 60_000;
 /// The delay after start-up, when NTP needs a moment, and after a finding, so that a fix shows soon.
-const SOON: Duration = Duration::from_secs(60);
-const LATER: Duration = Duration::from_secs(300);
+const SHORT_INTERVAL: Duration = Duration::from_secs(60);
+const INTERVAL: Duration = Duration::from_secs(300);
 
 /// Compares the clocks periodically. Heartbeat and earlier versions do not respond, and cause no finding.
-pub async fn watch(comparing: Arc<PeerExchange>, reports: UnboundedSender<TaskReport>) {
-    let mut pause = SOON;
+pub async fn watch(peer_exchange: Arc<PeerExchange>, reports: UnboundedSender<TaskReport>) {
+    let mut pause = SHORT_INTERVAL;
     loop {
-        tokio::time::sleep(std::mem::replace(&mut pause, LATER)).await;
-        for node in comparing.others() {
+        tokio::time::sleep(std::mem::replace(&mut pause, INTERVAL)).await;
+        for node in peer_exchange.others() {
             let asked = wall_ms();
-            let Some(theirs) = comparing.clock(node).await else { continue };
+            let Some(theirs) = peer_exchange.clock(node).await else { continue };
             let Some(report) = judge(node, asked, theirs, wall_ms()) else { continue };
             if matches!(report, TaskReport::Found(_)) {
-                pause = SOON;
+                pause = SHORT_INTERVAL;
             }
             let _ = reports.send(report);
         }
@@ -36,15 +36,16 @@ pub async fn watch(comparing: Arc<PeerExchange>, reports: UnboundedSender<TaskRe
 /// Evaluates a peer's time. A correct clock reads between our request and its response, however long either node
 /// stalled.
 fn judge(node: &NodeName, asked: u64, theirs: u64, answered: u64) -> Option<TaskReport> {
-    let (off, way) = (theirs.saturating_sub(answered), "ahead of").max((asked.saturating_sub(theirs), "behind"));
+    let (skew_ms, direction) =
+        (theirs.saturating_sub(answered), "ahead of").max((asked.saturating_sub(theirs), "behind"));
     let about = FindingKind::Clock.of(node);
-    match off.saturating_add(MINUTE_MS / 2) / MINUTE_MS {
+    match skew_ms.saturating_add(MINUTE_MS / 2) / MINUTE_MS {
         0..4 => Some(TaskReport::Resolved(about)),
         // Kerberos usually tolerates five minutes. The hysteresis keeps a clock near that limit from flapping.
         4 => None,
         minutes => {
             let text = format!(
-                "the clock of {node} is {} {way} ours, so services would see a time jump on failover. Run on \
+                "the clock of {node} is {} {direction} ours, so services would see a time jump on failover. Run on \
                  both nodes: timedatectl set-ntp true",
                 span(minutes * MINUTE_MS)
             );
@@ -56,7 +57,7 @@ fn judge(node: &NodeName, asked: u64, theirs: u64, answered: u64) -> Option<Task
 #[cfg(test)]
 #[test]
 #[allow(clippy::unwrap_used)]
-fn an_hour_is_told_and_a_slow_answer_is_not() {
+fn clock_skew_is_reported_but_a_slow_response_is_not() {
     let beta = NodeName::new("beta").unwrap();
     let now = 1_795_368_774_000;
     let hour = 60 * MINUTE_MS;
@@ -67,10 +68,10 @@ fn an_hour_is_told_and_a_slow_answer_is_not() {
         (now + 4 * MINUTE_MS, now, "None"),
         (now + hour, now + 2 * hour, "resolved"),
     ] {
-        let said = match judge(&beta, now, theirs, answered) {
+        let text = match judge(&beta, now, theirs, answered) {
             Some(TaskReport::Resolved(_)) => "resolved".to_owned(),
             other => format!("{other:?}"),
         };
-        assert!(said.contains(expected), "{said}");
+        assert!(text.contains(expected), "{text}");
     }
 }

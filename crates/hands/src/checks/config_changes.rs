@@ -14,43 +14,43 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
 
 /// The interval between checks of modification times and sizes, in seconds.
-const EVERY: usize = 2;
+const POLL_SECONDS: usize = 2;
 /// Unchanged files are revalidated this often, because a service in haresources may have been uninstalled.
-const AGAIN: Duration = Duration::from_secs(600);
+const REVALIDATE_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The modification time and size of the three files, and of the saved copy of authkeys, which a key reload changes.
 type Stamps = [Option<(SystemTime, u64)>; 4];
 
 /// Starts monitoring the files, unless no copy of the running configuration was saved to compare them with.
-pub fn begin(begin: &StartupMessage, notes: &UnboundedSender<TaskReport>) {
-    if begin.accepted {
-        let state_dir = begin.state_dir.clone();
-        let run_dir = begin.run_dir.clone();
-        let paths = Paths { config_dir: begin.config_dir.clone(), state_dir, run_dir };
-        tokio::spawn(watch(paths, notes.clone()));
+pub fn begin(startup: &StartupMessage, reports: &UnboundedSender<TaskReport>) {
+    if startup.accepted {
+        let state_dir = startup.state_dir.clone();
+        let run_dir = startup.run_dir.clone();
+        let paths = Paths { config_dir: startup.config_dir.clone(), state_dir, run_dir };
+        tokio::spawn(watch(paths, reports.clone()));
     }
 }
 
 /// Polls the files until the process exits.
-async fn watch(paths: Paths, notes: UnboundedSender<TaskReport>) {
+async fn watch(paths: Paths, reports: UnboundedSender<TaskReport>) {
     let mut before = Stamps::default();
-    let mut looked = None::<(Stamps, Instant)>;
+    let mut last_check = None::<(Stamps, Instant)>;
     loop {
         let at = paths.clone();
         // Use a blocking thread, because the disk may be slow.
         let Ok(now) = tokio::task::spawn_blocking(move || stamps(&at)).await else { return };
-        let due = looked.as_ref().is_none_or(|(seen, when)| *seen != now || when.elapsed() >= AGAIN);
+        let due = last_check.as_ref().is_none_or(|(seen, when)| *seen != now || when.elapsed() >= REVALIDATE_INTERVAL);
         // Wait until the files are stable: an editor may still be writing.
         if due && now == before {
             let at = paths.clone();
             let Ok(text) = tokio::task::spawn_blocking(move || find_problem(&at)).await else { return };
-            let _ = notes.send(text.map_or(TaskReport::Resolved(FindingKind::Configuration.into()), |text| {
+            let _ = reports.send(text.map_or(TaskReport::Resolved(FindingKind::Configuration.into()), |text| {
                 TaskReport::Found(Finding::new(FindingKind::Configuration, text))
             }));
-            looked = Some((now, Instant::now()));
+            last_check = Some((now, Instant::now()));
         }
         before = now;
-        for _ in 0..EVERY {
+        for _ in 0..POLL_SECONDS {
             tick::next().await;
         }
     }
@@ -61,16 +61,16 @@ fn stamps(paths: &Paths) -> Stamps {
     let all = ["ha.cf", "haresources", "authkeys"].map(|name| directory.join(name));
     let [ha_cf, haresources, authkeys] = all;
     [ha_cf, haresources, authkeys, kept.join("authkeys")].map(|file| {
-        let facts = std::fs::metadata(file).ok()?;
-        Some((facts.modified().ok()?, facts.len()))
+        let metadata = std::fs::metadata(file).ok()?;
+        Some((metadata.modified().ok()?, metadata.len()))
     })
 }
 
 /// Returns the text of the finding, if there is a problem.
 fn find_problem(paths: &Paths) -> Option<String> {
     match config_files::load(paths).files {
-        Ok(config_files::LoadedConfig { instead: None, sources, .. }) => different(&sources, paths),
-        Ok(config_files::LoadedConfig { instead, .. }) => instead,
+        Ok(config_files::LoadedConfig { fallback_reason: None, sources, .. }) => different(&sources, paths),
+        Ok(config_files::LoadedConfig { fallback_reason: instead, .. }) => instead,
         Err(why) => Some(format!("the daemon on this node would fail to restart: {why}")),
     }
 }
@@ -89,7 +89,8 @@ fn different(sources: &ConfigSources, paths: &Paths) -> Option<String> {
         let keys = |file: &SourceFile| read_authkeys(file, rustix::process::geteuid().as_raw()).1;
         (keys(&accepted("authkeys", now)?) != keys(now)).then(|| "a key in authkeys was changed".to_owned())
     };
-    let of = |file: &Result<SourceFile, _>, look: &dyn Fn(&SourceFile) -> Option<String>| look(file.as_ref().ok()?);
+    let of =
+        |file: &Result<SourceFile, _>, compare: &dyn Fn(&SourceFile) -> Option<String>| compare(file.as_ref().ok()?);
     let what = of(&sources.ha_cf, &|now| one(FileKind::HaCf, "ha.cf", now))
         .or_else(|| of(&sources.haresources, &|now| one(FileKind::Haresources, "haresources", now)))
         .or_else(|| of(&sources.authkeys, &keys))?;

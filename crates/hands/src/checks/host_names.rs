@@ -15,15 +15,16 @@ use systole_protocol::bridge::StartupMessage;
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
-pub(crate) fn start(begin: &StartupMessage) {
-    let witness = WitnessEndpoint::of(&begin.configuration);
-    let names = names(&begin.configuration, witness.as_ref());
-    let state_dir = begin.state_dir.clone();
+pub(crate) fn start(startup: &StartupMessage) {
+    let witness = WitnessEndpoint::of(&startup.configuration);
+    let names = names(&startup.configuration, witness.as_ref());
+    let state_dir = startup.state_dir.clone();
     if names.is_empty() {
         return;
     }
     let work = move || {
-        let by_broadcast = witness.as_ref().filter(|place| place.can_broadcast()).map(|place| place.host.as_str());
+        let by_broadcast =
+            witness.as_ref().filter(|endpoint| endpoint.can_broadcast()).map(|endpoint| endpoint.host.as_str());
         let mut pause = FIRST_PAUSE;
         loop {
             refresh(&state_dir, &names, by_broadcast);
@@ -37,12 +38,12 @@ pub(crate) fn start(begin: &StartupMessage) {
 }
 
 fn names(configuration: &Configuration, witness: Option<&WitnessEndpoint>) -> BTreeSet<String> {
-    let peers = configuration.links.iter().filter_map(|medium| match medium {
+    let peers = configuration.links.iter().filter_map(|link| match link {
         LinkConfig::Ucast { host, .. } | LinkConfig::Ucast6 { host, .. } => Some(host),
         _ => None,
     });
     let pings = configuration.pings.iter().flat_map(|ping| &ping.hosts);
-    let hosts = peers.chain(pings).chain(witness.map(|place| &place.host));
+    let hosts = peers.chain(pings).chain(witness.map(|endpoint| &endpoint.host));
     hosts.filter(|host| *host != GATEWAY && host.parse::<IpAddr>().is_err()).cloned().collect()
 }
 

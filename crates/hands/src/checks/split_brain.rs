@@ -43,22 +43,22 @@ pub struct SplitBrains {
     /// Started by the first change, as most nodes never need its thread.
     file: Option<StateFileWriter>,
     peers: PeerSender,
-    picture: watch::Sender<OpenFindings>,
+    findings: watch::Sender<OpenFindings>,
     reports: UnboundedSender<TaskReport>,
 }
 
 impl SplitBrains {
     /// Loads the stored incidents and publishes their finding.
     pub fn open(
-        begin: &StartupMessage,
+        startup: &StartupMessage,
         peers: PeerSender,
-        picture: watch::Sender<OpenFindings>,
+        findings: watch::Sender<OpenFindings>,
         reports: UnboundedSender<TaskReport>,
     ) -> SplitBrains {
-        let groups = begin.configuration.core.groups.iter();
-        let words = EventFormatter::new(&begin.configuration);
-        let names: BTreeMap<_, _> = groups.map(|group| (group.id, words.group(&group.key).to_owned())).collect();
-        let store = StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
+        let groups = startup.configuration.core.groups.iter();
+        let formatter = EventFormatter::new(&startup.configuration);
+        let names: BTreeMap<_, _> = groups.map(|group| (group.id, formatter.group(&group.key).to_owned())).collect();
+        let store = StateStore::new(DiskDirectory::new(&startup.state_dir), WriterProcess::Hands);
         let stored = read(&store).unwrap_or_else(|| {
             let text = format!(
                 "The file {FILE} in the state directory cannot be read; for past split brains see: systole history"
@@ -67,9 +67,9 @@ impl SplitBrains {
             Vec::new()
         });
         let open = stored.into_iter().filter(|(group, _)| names.contains_key(group)).collect();
-        let me = begin.configuration.core.me.clone();
+        let me = startup.configuration.core.me.clone();
         let this =
-            SplitBrains { me, names, open, reported: BTreeMap::new(), store, file: None, peers, picture, reports };
+            SplitBrains { me, names, open, reported: BTreeMap::new(), store, file: None, peers, findings, reports };
         this.publish();
         this
     }
@@ -131,9 +131,9 @@ impl SplitBrains {
 
     /// Updates the finding directly, because the event has already been logged and notified.
     fn publish(&self) {
-        self.picture.send_modify(|picture| match self.finding() {
-            Some(finding) => _ = picture.add(finding),
-            None => _ = picture.remove(&FindingKind::SplitBrain.into()),
+        self.findings.send_modify(|findings| match self.finding() {
+            Some(finding) => _ = findings.add(finding),
+            None => _ = findings.remove(&FindingKind::SplitBrain.into()),
         });
     }
 

@@ -35,35 +35,35 @@ struct UnknownNodeError {
 #[derive(Debug, Clone)]
 pub struct ConnectionContext {
     requests: Sender<HeartRequest>,
-    known: watch::Receiver<CachedStatus>,
+    cached_status: watch::Receiver<CachedStatus>,
     timeout: Duration,
-    beside: ControlContext,
+    control: ControlContext,
 }
 
 impl ConnectionContext {
     /// Creates a context with the default timeout.
     pub fn new(requests: Sender<HeartRequest>, known: watch::Receiver<CachedStatus>) -> ConnectionContext {
-        ConnectionContext { requests, known, timeout: CLIENT_TIMEOUT, beside: ControlContext::empty() }
+        ConnectionContext { requests, cached_status: known, timeout: CLIENT_TIMEOUT, control: ControlContext::empty() }
     }
 
     /// Sets the context that responses draw on.
-    pub fn with(self, beside: ControlContext) -> ConnectionContext {
-        ConnectionContext { beside, ..self }
+    pub fn with(self, control: ControlContext) -> ConnectionContext {
+        ConnectionContext { control, ..self }
     }
 
     /// Adds the findings of the hands process to a status, and the protection level if requested.
     fn complete_status(&self, mut reply: ControlReply, with_level: bool) -> ControlResponse {
         let ClusterResponse::Status(status) = &mut reply.answer else { return ControlResponse::from_reply(reply) };
-        status.safeguards.extend(self.beside.fences.checks());
-        status.safeguards.extend(self.beside.readiness.iter().flat_map(|readiness| readiness.checks()));
-        let found = self.beside.found.borrow().snapshot();
-        let fences = self.beside.fences.statuses();
-        let safeguards = if with_level { self.beside.safeguards.as_ref() } else { None };
+        status.safeguards.extend(self.control.fences.checks());
+        status.safeguards.extend(self.control.readiness.iter().flat_map(|readiness| readiness.checks()));
+        let found = self.control.found.borrow().snapshot();
+        let fences = self.control.fences.statuses();
+        let safeguards = if with_level { self.control.safeguards.as_ref() } else { None };
         let level =
             safeguards.and_then(|safeguards| ProtectionLevel::of(safeguards, LevelFaults::of(status, &found, &fences)));
-        let protection = self.beside.proves.as_ref().and_then(|proves| proves.protection());
+        let protection = self.control.key_reloader.as_ref().and_then(|proves| proves.protection());
         let version = Some(systole_protocol::VERSION.to_owned());
-        let services = self.beside.services.as_ref().clone();
+        let services = self.control.services.as_ref().clone();
         ControlResponse { protection, services, found, fences, level, version, ..ControlResponse::from_reply(reply) }
     }
 
@@ -73,10 +73,10 @@ impl ConnectionContext {
     /// There is no such node.
     fn resolve_names(&self, mut ask: ClusterRequest) -> Result<ClusterRequest, UnknownNodeError> {
         if let ClusterRequest::Move { node, .. } = &mut ask
-            && !self.beside.nodes.is_empty()
+            && !self.control.nodes.is_empty()
         {
-            let all: Vec<&str> = self.beside.nodes.iter().map(|node| node.as_str()).collect();
-            let known = systole_config::find_node(&self.beside.nodes, node.as_str());
+            let all: Vec<&str> = self.control.nodes.iter().map(|node| node.as_str()).collect();
+            let known = systole_config::find_node(&self.control.nodes, node.as_str());
             *node = known.cloned().ok_or_else(|| UnknownNodeError { node: node.clone(), known: all.join(", ") })?;
         }
         let groups = match &mut ask {
@@ -86,9 +86,9 @@ impl ConnectionContext {
             ClusterRequest::Maintain { groups, .. } => groups,
             _ => &mut [],
         };
-        let called = &self.beside.called;
-        let keys: Vec<&str> = called.values().map(String::as_str).collect();
-        groups.iter_mut().for_each(|group| *group = resolve_group(group, &keys, called));
+        let aliases = &self.control.group_aliases;
+        let keys: Vec<&str> = aliases.values().map(String::as_str).collect();
+        groups.iter_mut().for_each(|group| *group = resolve_group(group, &keys, aliases));
         Ok(ask)
     }
 
@@ -103,27 +103,28 @@ impl ConnectionContext {
 ///
 /// # Errors
 /// Fails if the connection breaks or the client times out.
-pub async fn serve(stream: UnixStream, desk: ConnectionContext) -> io::Result<()> {
+pub async fn serve(stream: UnixStream, context: ConnectionContext) -> io::Result<()> {
     let peer = stream.peer_cred()?;
     let (reading, mut writing) = stream.into_split();
     let mut reading = BufReader::new(reading);
     let mut unfinished = Vec::new();
     loop {
-        let line = tokio::time::timeout(desk.timeout, lines::next(&mut reading, &mut unfinished, REQUEST_MAX)).await?;
+        let line =
+            tokio::time::timeout(context.timeout, lines::next(&mut reading, &mut unfinished, REQUEST_MAX)).await?;
         let line = match line {
             Ok(Some(line)) => line,
             Ok(None) => return Ok(()),
             Err(error) => {
                 let why = format!("a request must be one line of at most {REQUEST_MAX} bytes: {error}");
-                return write(&mut writing, &ControlResponse::from_reply(refused(why)), &desk).await;
+                return write(&mut writing, &ControlResponse::from_reply(refused(why)), &context).await;
             }
         };
-        let told = match parse_request(&line) {
-            Ok(question) => answer(question, &peer, &desk, &writing).await,
+        let response = match parse_request(&line) {
+            Ok(request) => answer(request, &peer, &context, &writing).await,
             Err(reply) => Some(ControlResponse::from_reply(reply)),
         };
-        let Some(told) = told else { return Ok(()) };
-        write(&mut writing, &told, &desk).await?;
+        let Some(response) = response else { return Ok(()) };
+        write(&mut writing, &response, &context).await?;
     }
 }
 
@@ -134,59 +135,60 @@ fn may_act(peer: &UCred) -> bool {
 
 /// Handles one request. Returns `None` if the client disconnects first.
 async fn answer(
-    question: ControlRequest,
+    request: ControlRequest,
     peer: &UCred,
-    desk: &ConnectionContext,
+    context: &ConnectionContext,
     client: &OwnedWriteHalf,
 ) -> Option<ControlResponse> {
-    let done = |said: &str| {
-        ControlResponse::from_reply(ControlReply { age_ms: 0, answer: ClusterResponse::Done { said: said.into() } })
+    let done = |message: &str| {
+        ControlResponse::from_reply(ControlReply { age_ms: 0, answer: ClusterResponse::Done { said: message.into() } })
     };
     let refuse = |why| ControlResponse::from_reply(refused(why));
     let be_root =
         |to| refuse(format!("user {} has read-only access; {to}, run the command as root (sudo)", peer.uid()));
-    let beside = &desk.beside;
-    Some(match question.wanted {
+    let control = &context.control;
+    Some(match request.wanted {
         RequestKind::Ask(ClusterRequest::Status) => {
-            desk.complete_status(reply(ClusterRequest::Status, peer, desk, client).await?, question.level)
+            context.complete_status(reply(ClusterRequest::Status, peer, context, client).await?, request.level)
         }
         RequestKind::Explain(_) => {
-            let told = desk.complete_status(reply(ClusterRequest::Status, peer, desk, client).await?, question.level);
-            let mut decisions = beside.decisions.as_ref().map(|decisions| decisions.all());
+            let response =
+                context.complete_status(reply(ClusterRequest::Status, peer, context, client).await?, request.level);
+            let mut decisions = control.decisions.as_ref().map(|decisions| decisions.all());
             if !may_act(peer) {
                 decisions.iter_mut().flatten().for_each(GroupDecisions::hide_arguments);
             }
-            let called = beside.called.as_ref().clone();
-            let names = beside.names.as_ref().clone();
-            ControlResponse { decisions, group_aliases: called, names, ..told }
+            let aliases = control.group_aliases.as_ref().clone();
+            let names = control.names.as_ref().clone();
+            ControlResponse { decisions, group_aliases: aliases, names, ..response }
         }
         RequestKind::Want(HandsRequest::History) => {
-            let answer = reply(ClusterRequest::Status, peer, desk, client).await?.answer;
+            let answer = reply(ClusterRequest::Status, peer, context, client).await?.answer;
             let nodes = if let ClusterResponse::Status(status) = answer { status.nodes } else { Vec::new() };
-            ControlResponse { history: Some(beside.comparing.as_ref()?.histories(&nodes).await), ..done("told") }
+            ControlResponse { history: Some(control.peer_exchange.as_ref()?.histories(&nodes).await), ..done("told") }
         }
         RequestKind::Want(HandsRequest::Probes) => {
-            ControlResponse { probes: Some(beside.readiness.as_ref()?.probed()), ..done("told") }
+            ControlResponse { probes: Some(control.readiness.as_ref()?.probed()), ..done("told") }
         }
         // Lines of haresources may hold secrets.
         RequestKind::Compare(_) if !may_act(peer) => be_root("to compare configurations"),
         _ if !may_act(peer) => be_root("to make changes"),
         RequestKind::Compare(_) => ControlResponse {
-            compared: Some(beside.comparing.as_ref()?.fetch_configurations().await),
+            compared: Some(control.peer_exchange.as_ref()?.fetch_configurations().await),
             ..done("compared")
         },
-        RequestKind::Want(HandsRequest::Notices) => {
-            ControlResponse { notified: Some(beside.ways.as_ref()?.test().await), ..done("tried") }
+        RequestKind::Want(HandsRequest::TestNotification) => {
+            ControlResponse { notified: Some(control.recipients.as_ref()?.test().await), ..done("tried") }
         }
         RequestKind::Want(HandsRequest::Keys) => {
-            match (beside.proves.as_ref()?.reload().await, beside.page.as_ref()?.reconcile().await) {
-                (Ok(said), Ok(_)) => done(&said),
-                (Ok(said), Err(why)) => done(&format!("{said}; cannot serve the status page: {why}")),
+            match (control.key_reloader.as_ref()?.reload().await, control.page.as_ref()?.reconcile().await) {
+                (Ok(message), Ok(_)) => done(&message),
+                (Ok(message), Err(why)) => done(&format!("{message}; cannot serve the status page: {why}")),
                 (Err(why), _) => refuse(why.to_string()),
             }
         }
-        RequestKind::Ask(ask) => match desk.resolve_names(ask) {
-            Ok(ask) => ControlResponse::from_reply(reply(ask, peer, desk, client).await?),
+        RequestKind::Ask(ask) => match context.resolve_names(ask) {
+            Ok(ask) => ControlResponse::from_reply(reply(ask, peer, context, client).await?),
             Err(why) => refuse(why.to_string()),
         },
     })
@@ -196,23 +198,23 @@ async fn answer(
 async fn reply(
     ask: ClusterRequest,
     peer: &UCred,
-    desk: &ConnectionContext,
+    context: &ConnectionContext,
     client: &OwnedWriteHalf,
 ) -> Option<ControlReply> {
     let pid = peer.pid().map_or_else(String::new, |pid| format!(", process {pid}"));
     let who = format!("user {}{pid}", peer.uid());
     let status = ask == ClusterRequest::Status;
     let (sender, answer) = oneshot::channel();
-    if desk.requests.try_send(HeartRequest { ask, who, reply: sender }).is_err() {
+    if context.requests.try_send(HeartRequest { request: ask, who, reply: sender }).is_err() {
         return Some(refused("too many requests at once; try again".into()));
     }
-    if status { Some(status_within(answer, desk).await) } else { done(answer, client).await }
+    if status { Some(status_within(answer, context).await) } else { done(answer, client).await }
 }
 
-async fn status_within(answer: oneshot::Receiver<ClusterResponse>, desk: &ConnectionContext) -> ControlReply {
+async fn status_within(answer: oneshot::Receiver<ClusterResponse>, context: &ConnectionContext) -> ControlReply {
     match tokio::time::timeout(STATUS_WITHIN, answer).await {
         Ok(Ok(answer)) => ControlReply { age_ms: 0, answer },
-        _ => match &*desk.known.borrow() {
+        _ => match &*context.cached_status.borrow() {
             Some((at, status)) => {
                 let age_ms = ms(at.elapsed());
                 ControlReply { age_ms, answer: ClusterResponse::Status(status.clone()) }
@@ -241,8 +243,12 @@ async fn done(mut answer: oneshot::Receiver<ClusterResponse>, client: &OwnedWrit
     }
 }
 
-async fn write(writing: &mut OwnedWriteHalf, told: &ControlResponse, desk: &ConnectionContext) -> io::Result<()> {
-    let mut line = serde_json::to_vec(told)?;
+async fn write(
+    writing: &mut OwnedWriteHalf,
+    response: &ControlResponse,
+    context: &ConnectionContext,
+) -> io::Result<()> {
+    let mut line = serde_json::to_vec(response)?;
     line.push(b'\n');
-    tokio::time::timeout(desk.timeout, writing.write_all(&line)).await?
+    tokio::time::timeout(context.timeout, writing.write_all(&line)).await?
 }

@@ -18,8 +18,8 @@ use tokio::sync::oneshot;
 /// The journal is in the run directory, which a boot empties: after a crash of the host, normal placement applies.
 const FILE: &str = "drill";
 /// The retry interval. After a start, the nodes must find each other before a group can move.
-const AGAIN: Duration = Duration::from_secs(5);
-const TIMES: u32 = 60;
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const ATTEMPTS: u32 = 60;
 
 /// The node on which a group ran before the drill.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,9 +59,9 @@ impl DrillJournal {
     ///
     /// # Errors
     /// Fails if the file cannot be written. The step must then be skipped.
-    pub fn write(&mut self, back: &DrillUndo) -> io::Result<()> {
+    pub fn write(&mut self, undo: &DrillUndo) -> io::Result<()> {
         self.clear()?;
-        self.0.write_all(&serde_json::to_vec(back)?)
+        self.0.write_all(&serde_json::to_vec(undo)?)
     }
 
     /// Empties the journal after a rollback.
@@ -75,31 +75,35 @@ impl DrillJournal {
 }
 
 /// Rolls back an interrupted drill.
-pub async fn roll_back(run_dir: std::path::PathBuf, asker: Sender<HeartRequest>, notes: UnboundedSender<TaskReport>) {
+pub async fn roll_back(
+    run_dir: std::path::PathBuf,
+    request_sender: Sender<HeartRequest>,
+    reports: UnboundedSender<TaskReport>,
+) {
     // A process that holds the lock does its own rollback.
-    let Ok(Some(mut book)) = DrillJournal::open(&run_dir) else { return };
-    let Some(back) = book.read() else { return };
-    let DrillUndo { group, node } = &back;
-    let mut said = String::new();
-    for _ in 0..TIMES {
-        match ask(&asker, &back).await {
+    let Ok(Some(mut journal)) = DrillJournal::open(&run_dir) else { return };
+    let Some(undo) = journal.read() else { return };
+    let DrillUndo { group, node } = &undo;
+    let mut last_error = String::new();
+    for _ in 0..ATTEMPTS {
+        match request_move(&request_sender, &undo).await {
             Ok(()) => {
                 let text = format!("A drill was interrupted; {group} was moved back to {node}.");
-                let _ = notes.send(TaskReport::Log { level: LogLevel::Notice, text });
-                let _ = book.clear();
+                let _ = reports.send(TaskReport::Log { level: LogLevel::Notice, text });
+                let _ = journal.clear();
                 return;
             }
-            Err(why) => said = why.to_string(),
+            Err(why) => last_error = why.to_string(),
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
     // After this warning, moving it is up to the operator.
-    let _ = book.clear();
+    let _ = journal.clear();
     let text = format!(
-        "A drill was interrupted, and {group} cannot be moved back to {node} ({said}). Run: systole move \
+        "A drill was interrupted, and {group} cannot be moved back to {node} ({last_error}). Run: systole move \
              {group} {node}"
     );
-    let _ = notes.send(TaskReport::Log { level: LogLevel::Warn, text });
+    let _ = reports.send(TaskReport::Log { level: LogLevel::Warn, text });
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -110,11 +114,11 @@ enum RollbackError {
     NoResponse,
 }
 
-async fn ask(asker: &Sender<HeartRequest>, back: &DrillUndo) -> Result<(), RollbackError> {
+async fn request_move(request_sender: &Sender<HeartRequest>, undo: &DrillUndo) -> Result<(), RollbackError> {
     let (reply, answer) = oneshot::channel();
-    let ask = ClusterRequest::Move { group: back.group.clone(), node: back.node.clone() };
-    let request = HeartRequest { ask, who: "an interrupted drill".to_owned(), reply };
-    asker.send(request).await.map_err(|_| RollbackError::NoResponse)?;
+    let ask = ClusterRequest::Move { group: undo.group.clone(), node: undo.node.clone() };
+    let request = HeartRequest { request: ask, who: "an interrupted drill".to_owned(), reply };
+    request_sender.send(request).await.map_err(|_| RollbackError::NoResponse)?;
     match answer.await {
         Ok(ClusterResponse::Done { .. }) => Ok(()),
         Ok(ClusterResponse::Refused { why }) => Err(RollbackError::Refused(why)),

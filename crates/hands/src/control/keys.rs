@@ -8,7 +8,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
 /// The timeout of a reload, which allows for a slow disk.
-const WITHIN: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why authkeys was not reloaded.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -25,13 +25,17 @@ pub struct KeyReloader {
     to_heart: UnboundedSender<ToHeart>,
     protection: watch::Sender<Option<KeySummary>>,
     /// The result of the last reload.
-    read: watch::Sender<Option<Result<(), KeyReloadError>>>,
+    last_reload: watch::Sender<Option<Result<(), KeyReloadError>>>,
 }
 
 impl KeyReloader {
     /// Starts with the protection that was configured at start-up.
     pub fn new(protection: Option<KeySummary>, to_heart: UnboundedSender<ToHeart>) -> Arc<KeyReloader> {
-        Arc::new(KeyReloader { to_heart, protection: watch::Sender::new(protection), read: watch::Sender::new(None) })
+        Arc::new(KeyReloader {
+            to_heart,
+            protection: watch::Sender::new(protection),
+            last_reload: watch::Sender::new(None),
+        })
     }
 
     /// Returns how heartbeats are currently authenticated.
@@ -42,7 +46,7 @@ impl KeyReloader {
     /// Records the result of a reload.
     pub fn record_result(&self, read: Result<Option<KeySummary>, String>) {
         let read = read.map(|protection| drop(self.protection.send_replace(protection)));
-        self.read.send_replace(Some(read.map_err(KeyReloadError::Failed)));
+        self.last_reload.send_replace(Some(read.map_err(KeyReloadError::Failed)));
     }
 
     /// Reloads the keys, and returns a description of the new protection.
@@ -50,16 +54,16 @@ impl KeyReloader {
     /// # Errors
     /// Fails if authkeys is invalid or the reload times out.
     pub async fn reload(&self) -> Result<String, KeyReloadError> {
-        let mut read = self.read.subscribe();
+        let mut read = self.last_reload.subscribe();
         // If the heart process has exited, the wait below times out.
         let _ = self.to_heart.send(ToHeart::ReadKeys);
-        match tokio::time::timeout(WITHIN, read.changed()).await {
+        match tokio::time::timeout(TIMEOUT, read.changed()).await {
             Ok(Ok(())) => {
                 if let Some(Err(why)) = &*read.borrow() {
                     return Err(why.clone());
                 }
-                let proves = self.protection().map(|protection| protection.describe()).unwrap_or_default();
-                Ok(format!("keys reloaded: {proves}"))
+                let description = self.protection().map(|protection| protection.describe()).unwrap_or_default();
+                Ok(format!("keys reloaded: {description}"))
             }
             _ => Err(KeyReloadError::Timeout),
         }

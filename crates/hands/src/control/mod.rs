@@ -39,26 +39,26 @@ use tokio::sync::{Semaphore, watch};
 /// The limit on concurrent connections. Further clients get an error.
 const CONNECTIONS: usize = 64;
 /// The delay between attempts to open the socket.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state of the hands process that responses draw on.
 #[derive(Debug, Clone)]
 pub struct ControlContext {
     /// How heartbeats are authenticated.
-    pub proves: Option<Arc<KeyReloader>>,
+    pub key_reloader: Option<Arc<KeyReloader>>,
     pub found: watch::Receiver<OpenFindings>,
     pub fences: FenceHealth,
     pub readiness: Option<Readiness>,
     /// For `systole diff`.
-    pub comparing: Option<Arc<PeerExchange>>,
+    pub peer_exchange: Option<Arc<PeerExchange>>,
     /// For `systole drill`.
-    pub ways: Option<Recipients>,
+    pub recipients: Option<Recipients>,
     /// For `systole why`.
     pub decisions: Option<Arc<DecisionLog>>,
     /// For the protection level.
     pub safeguards: Option<Arc<Safeguards>>,
     /// Maps each name that users may type for a group to its key.
-    pub called: Arc<BTreeMap<String, String>>,
+    pub group_aliases: Arc<BTreeMap<String, String>>,
     /// The configured name of each group, by key.
     pub names: Arc<BTreeMap<String, String>>,
     /// The services of each group, by key.
@@ -72,15 +72,15 @@ pub struct ControlContext {
 impl ControlContext {
     fn empty() -> ControlContext {
         ControlContext {
-            proves: None,
+            key_reloader: None,
             found: watch::Sender::new(OpenFindings::default()).subscribe(),
             fences: FenceHealth::default(),
             readiness: None,
-            comparing: None,
-            ways: None,
+            peer_exchange: None,
+            recipients: None,
             decisions: None,
             safeguards: None,
-            called: Arc::default(),
+            group_aliases: Arc::default(),
             names: Arc::default(),
             services: Arc::default(),
             nodes: Arc::new([]),
@@ -98,9 +98,9 @@ pub fn path(run_dir: &Path) -> PathBuf {
 pub async fn serve(
     run_dir: PathBuf,
     requests: Sender<HeartRequest>,
-    known: watch::Receiver<CachedStatus>,
-    notes: UnboundedSender<TaskReport>,
-    beside: ControlContext,
+    cached_status: watch::Receiver<CachedStatus>,
+    reports: UnboundedSender<TaskReport>,
+    control: ControlContext,
 ) {
     let about = FindingKind::ControlSocket;
     let listener = loop {
@@ -108,33 +108,33 @@ pub async fn serve(
             Ok(listener) => break listener,
             Err(error) => {
                 let text = format!("Cannot open the control socket, so `systole status` will not work: {error}");
-                let _ = notes.send(TaskReport::Found(Finding::new(about, text)));
+                let _ = reports.send(TaskReport::Found(Finding::new(about, text)));
             }
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     };
-    let _ = notes.send(TaskReport::Resolved(about.into()));
-    accept(listener, ConnectionContext::new(requests, known).with(beside), notes).await;
+    let _ = reports.send(TaskReport::Resolved(about.into()));
+    accept(listener, ConnectionContext::new(requests, cached_status).with(control), reports).await;
 }
 
-async fn accept(listener: UnixListener, desk: ConnectionContext, notes: UnboundedSender<TaskReport>) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+async fn accept(listener: UnixListener, context: ConnectionContext, reports: UnboundedSender<TaskReport>) {
+    let permits = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => match places.clone().try_acquire_owned() {
-                Ok(place) => {
-                    let desk = desk.clone();
+            Ok((stream, _)) => match permits.clone().try_acquire_owned() {
+                Ok(permit) => {
+                    let context = context.clone();
                     tokio::spawn(async move {
                         // A connection that fails concerns its client only, who sees it close.
-                        let _ = connection::serve(stream, desk).await;
-                        drop(place);
+                        let _ = connection::serve(stream, context).await;
+                        drop(permit);
                     });
                 }
                 Err(_) => reject(stream).await,
             },
             Err(error) => {
                 let text = format!("Cannot accept a connection on the control socket: {error}");
-                let _ = notes.send(TaskReport::Log { level: LogLevel::Warn, text });
+                let _ = reports.send(TaskReport::Log { level: LogLevel::Warn, text });
                 // Out of file descriptors, most likely: do not spin.
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }

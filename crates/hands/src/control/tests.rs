@@ -62,7 +62,7 @@ async fn a_question_reaches_the_loop_and_its_answer_the_client() {
     let mut client = connect(&server.path).await;
     client.write_all(b"{\"ask\":{\"standby\":{\"which\":\"all\"}}}\n").await.unwrap();
     let request = server.requests.recv().await.unwrap();
-    assert_eq!(request.ask, ClusterRequest::Standby { which: GroupSelection::All });
+    assert_eq!(request.request, ClusterRequest::Standby { which: GroupSelection::All });
     assert!(request.who.contains(&format!("process {}", std::process::id())), "{}", request.who);
     request.reply.send(ClusterResponse::Done { said: "beta has all".into() }).unwrap();
     assert_eq!(
@@ -80,15 +80,15 @@ async fn a_status_tells_which_addresses_do_not_expire_now() {
     let (client, service) = UnixStream::pair().unwrap();
     let (sender, mut requests) = mpsc::channel::<HeartRequest>(1);
     let found = watch::Sender::new(OpenFindings::default());
-    let beside = ControlContext { found: found.subscribe(), ..ControlContext::empty() };
-    let desk = ConnectionContext::new(sender, watch::channel(None).1).with(beside);
-    tokio::spawn(connection::serve(service, desk));
+    let control = ControlContext { found: found.subscribe(), ..ControlContext::empty() };
+    let context = ConnectionContext::new(sender, watch::channel(None).1).with(control);
+    tokio::spawn(connection::serve(service, context));
     let mut client = BufReader::new(client);
     let one =
         PermanentAddress { address: "192.0.2.7".parse().unwrap(), interface: "eth0".into(), why: "refused".into() };
     for now in [vec![], vec![one], vec![]] {
-        found.send_modify(|picture| {
-            picture.list(FindingSource::Fixed, now.iter().cloned().map(FindingDetail::Fixed).collect())
+        found.send_modify(|findings| {
+            findings.list(FindingSource::Fixed, now.iter().cloned().map(FindingDetail::PermanentAddress).collect())
         });
         client.write_all(STATUS.as_bytes()).await.unwrap();
         requests.recv().await.unwrap().reply.send(ClusterResponse::Status(Box::new(status()))).unwrap();
@@ -130,7 +130,7 @@ async fn nonsense_and_endless_lines_are_refused() {
 }
 
 #[tokio::test]
-async fn one_connection_too_many_is_told_so_and_a_free_place_is_used_again() {
+async fn excess_connection_is_refused_until_a_slot_is_free() {
     let mut server = server().await;
     let mut open = Vec::new();
     for _ in 0..CONNECTIONS {
@@ -159,8 +159,8 @@ async fn one_connection_too_many_is_told_so_and_a_free_place_is_used_again() {
 async fn a_client_that_does_not_read_is_dropped() {
     let (client, service) = UnixStream::pair().unwrap();
     let (sender, mut requests) = mpsc::channel(64);
-    let desk = ConnectionContext::new(sender, watch::channel(None).1).with_timeout(Duration::from_millis(200));
-    let served = tokio::spawn(connection::serve(service, desk));
+    let context = ConnectionContext::new(sender, watch::channel(None).1).with_timeout(Duration::from_millis(200));
+    let served = tokio::spawn(connection::serve(service, context));
     let mut client = client;
     client.write_all(STATUS.as_bytes()).await.unwrap();
     let said = "x".repeat(1 << 20);

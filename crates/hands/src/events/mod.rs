@@ -44,7 +44,7 @@ impl From<Event> for ReportedEvent {
 pub struct EventFormatter {
     pub me: NodeName,
     /// The display name of each group, by key.
-    called: BTreeMap<String, String>,
+    labels: BTreeMap<String, String>,
     /// The haresources line and home node of each group, by key.
     lines: Arc<BTreeMap<String, (String, NodeName)>>,
 }
@@ -77,12 +77,12 @@ impl EventFormatter {
         let called = systole_config::labels(&configuration.groups);
         let lines =
             configuration.groups.iter().map(|group| (group.key.clone(), (group.line.clone(), group.home.clone())));
-        EventFormatter { lines: Arc::new(lines.collect()), me: configuration.core.me.clone(), called }
+        EventFormatter { lines: Arc::new(lines.collect()), me: configuration.core.me.clone(), labels: called }
     }
 
     /// Returns a group's display name: its name, else its first address, else its key.
     pub fn group<'a>(&'a self, key: &'a str) -> &'a str {
-        self.called.get(key).map_or(key, String::as_str)
+        self.labels.get(key).map_or(key, String::as_str)
     }
 
     /// Returns the message that announces the end of a finding.
@@ -98,9 +98,9 @@ impl EventFormatter {
         Some(match fact {
             // Another node sends the notification.
             ReportedEvent::Event(event @ Event::Maintenance { elsewhere: true, .. }) => {
-                (Importance::Detail, self.row(event, 0).people?.1)
+                (Importance::Detail, self.texts(event, 0).people?.1)
             }
-            ReportedEvent::Event(event) => self.row(event, 0).people?,
+            ReportedEvent::Event(event) => self.texts(event, 0).people?,
             ReportedEvent::Died(node) => {
                 (Importance::Notable, format!("the daemon of {node} died; all its services are stopped"))
             }
@@ -113,10 +113,10 @@ impl EventFormatter {
 
     /// Returns the log lines for an event. `pid` is that of the heart process.
     pub fn log(&self, event: &Event, pid: u32) -> Vec<(LogLevel, String)> {
-        self.row(event, pid).log
+        self.texts(event, pid).log
     }
 
-    fn row(&self, event: &Event, pid: u32) -> EventTexts {
+    fn texts(&self, event: &Event, pid: u32) -> EventTexts {
         let (keys, why) = match event {
             Event::Group { key, why, .. } => (from_ref(key), why.as_str()),
             Event::Replication { key, .. }

@@ -7,21 +7,21 @@ use systole_types::Event;
 
 #[test]
 fn log_and_people_get_the_sentences_of_the_snapshot() {
-    let mut begin = crate::tests::begin(Path::new("/nonexistent"));
-    begin.configuration.groups[0].name = Some("shop".into());
-    let words = EventFormatter::new(&begin.configuration);
+    let mut startup = crate::tests::startup_message(Path::new("/nonexistent"));
+    startup.configuration.groups[0].name = Some("shop".into());
+    let formatter = EventFormatter::new(&startup.configuration);
     let file = "src/events/snapshots/events.txt";
     let expected = std::fs::read_to_string(file).unwrap();
-    let mut said = Vec::new();
+    let mut actual = Vec::new();
     for line in expected.lines().filter(|line| line.starts_with('{')) {
         let event: Event = serde_json::from_str(line).map_err(|error| format!("{line}: {error}")).unwrap();
-        said.push(line.to_owned());
-        said.extend(words.log(&event, 18).iter().map(|(level, text)| format!("  log {level:?}: {text}")));
-        said.extend(words.of(&event.into()).map(|(weight, text)| format!("  tell {weight:?}: {text}")));
+        actual.push(line.to_owned());
+        actual.extend(formatter.log(&event, 18).iter().map(|(level, text)| format!("  log {level:?}: {text}")));
+        actual.extend(formatter.of(&event.into()).map(|(weight, text)| format!("  tell {weight:?}: {text}")));
     }
     if std::env::var_os("BLESS").is_some() {
-        return std::fs::write(file, said.join("\n") + "\n").unwrap();
+        return std::fs::write(file, actual.join("\n") + "\n").unwrap();
     }
-    said.iter().zip(expected.lines()).for_each(|(said, expected)| assert_eq!(said, expected));
-    assert_eq!(said.len(), expected.lines().count());
+    actual.iter().zip(expected.lines()).for_each(|(actual, expected)| assert_eq!(actual, expected));
+    assert_eq!(actual.len(), expected.lines().count());
 }

@@ -50,30 +50,30 @@ pub struct Hooks {
     own: NodeState,
     /// The last state of each peer, so that two events for one change run the script once.
     known: Vec<(NodeName, NodeState)>,
-    notes: UnboundedSender<TaskReport>,
-    turn: ProcessLock,
+    reports: UnboundedSender<TaskReport>,
+    process_lock: ProcessLock,
     worker: JoinHandle<()>,
 }
 
 impl Hooks {
     /// Starts the worker task.
-    pub fn start(configuration: &Configuration, notes: UnboundedSender<TaskReport>) -> Hooks {
-        Hooks::with(configuration, notes, DEADLINE)
+    pub fn start(configuration: &Configuration, reports: UnboundedSender<TaskReport>) -> Hooks {
+        Hooks::with(configuration, reports, DEADLINE)
     }
 
-    fn with(configuration: &Configuration, notes: UnboundedSender<TaskReport>, deadline: Duration) -> Hooks {
+    fn with(configuration: &Configuration, reports: UnboundedSender<TaskReport>, deadline: Duration) -> Hooks {
         let (queue, changes) = channel(QUEUE);
-        let turn = ProcessLock::default();
+        let process_lock = ProcessLock::default();
         let runner = HookRunner {
             directory: configuration.directory.join("rc.d"),
             environment: ScriptEnvironment::new(configuration),
-            notes: notes.clone(),
-            turn: turn.clone(),
+            reports: reports.clone(),
+            process_lock: process_lock.clone(),
             deadline,
             refused: String::new(),
         };
         let worker = tokio::spawn(runner.run(changes));
-        Hooks { queue: Some(queue), own: NodeState::Up, known: Vec::new(), notes, turn, worker }
+        Hooks { queue: Some(queue), own: NodeState::Up, known: Vec::new(), reports, process_lock, worker }
     }
 
     /// Queues a call if the event changes a peer's state. Never blocks.
@@ -102,7 +102,7 @@ impl Hooks {
                 lost.node,
                 lost.state.as_str()
             );
-            let _ = self.notes.send(TaskReport::Log { level: LogLevel::Warn, text });
+            let _ = self.reports.send(TaskReport::Log { level: LogLevel::Warn, text });
         }
     }
 
@@ -111,7 +111,7 @@ impl Hooks {
         self.queue = None;
         if tokio::time::timeout(within, &mut self.worker).await.is_err() {
             self.worker.abort();
-            let _ = tokio::time::timeout(KILL_TIMEOUT, self.turn.wait()).await;
+            let _ = tokio::time::timeout(KILL_TIMEOUT, self.process_lock.wait()).await;
         }
     }
 }
@@ -120,8 +120,8 @@ impl Hooks {
 struct HookRunner {
     directory: PathBuf,
     environment: ScriptEnvironment,
-    notes: UnboundedSender<TaskReport>,
-    turn: ProcessLock,
+    reports: UnboundedSender<TaskReport>,
+    process_lock: ProcessLock,
     deadline: Duration,
     /// Why the script was last refused, so that the reason is logged only once.
     refused: String,
@@ -133,7 +133,7 @@ impl HookRunner {
         let unused = tokio::task::spawn_blocking(move || script::unused(&directory)).await;
         for name in unused.unwrap_or_default() {
             let text = format!("{} is not run: {}", self.directory.join(&name).display(), script::why_unused(&name));
-            self.note(LogLevel::Info, text);
+            self.log(LogLevel::Info, text);
         }
         loop {
             self.check_permissions().await;
@@ -149,9 +149,9 @@ impl HookRunner {
     async fn check_permissions(&self) {
         let path = self.directory.join(STATUS);
         let about = FindingKind::Hook.of(path.display());
-        let looked = tokio::task::spawn_blocking(move || trusted(&path)).await;
+        let checked = tokio::task::spawn_blocking(move || trusted(&path)).await;
         // The channel closes when the process exits.
-        let _ = self.notes.send(match looked {
+        let _ = self.reports.send(match checked {
             Ok(Err(error)) if error.kind() != ErrorKind::NotFound => {
                 let text = format!("{about} is not run when the state of a node changes: {error}");
                 TaskReport::Found(Finding::new(about, text))
@@ -162,51 +162,51 @@ impl HookRunner {
 
     async fn run_script(&mut self, change: &PeerStateChange) {
         let path = self.directory.join(STATUS);
-        let looked = path.clone();
+        let script_path = path.clone();
         // A hung disk must not block the event loop.
-        let verdict = tokio::task::spawn_blocking(move || script::judge(&looked)).await;
+        let verdict = tokio::task::spawn_blocking(move || script::judge(&script_path)).await;
         match verdict {
             Ok(ScriptVerdict::Run) => self.refused.clear(),
             Ok(ScriptVerdict::Absent) | Err(_) => return,
             Ok(ScriptVerdict::Refused(why)) => {
                 if self.refused != why {
-                    self.note(LogLevel::Warn, format!("{} is not run: {why}", path.display()));
+                    self.log(LogLevel::Warn, format!("{} is not run: {why}", path.display()));
                     self.refused = why;
                 }
                 return;
             }
         }
         let state = change.state.as_str();
-        self.note(LogLevel::Info, format!("Running {} {STATUS} (node {} is {state})", path.display(), change.node));
-        let facts =
+        self.log(LogLevel::Info, format!("Running {} {STATUS} (node {} is {state})", path.display(), change.node));
+        let variables =
             [("HA_t", STATUS), ("HA_src", change.node.as_str()), ("HA_st", state), ("HA_OSTATUS", change.own.as_str())];
-        let facts = facts.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let call = ProgramCall {
             program: path.clone(),
             arguments: vec![STATUS.into()],
-            environment: self.environment.with(facts).pairs().to_vec(),
+            environment: self.environment.with(variables).pairs().to_vec(),
             deadline: self.deadline,
         };
-        match call.run(&self.turn).await {
+        match call.run(&self.process_lock).await {
             Ok(finished) if finished.status.success() => {
-                let said = finished.output.last_lines();
-                if !said.is_empty() {
-                    self.note(LogLevel::Info, format!("{}: {said}", path.display()));
+                let output = finished.output.last_lines();
+                if !output.is_empty() {
+                    self.log(LogLevel::Info, format!("{}: {output}", path.display()));
                 }
             }
             Ok(finished) => {
-                let words = describe_exit(finished.status);
-                self.note(
+                let exit = describe_exit(finished.status);
+                self.log(
                     LogLevel::Warn,
-                    format!("{} failed with {words}{}", path.display(), finished.output.error_suffix()),
+                    format!("{} failed with {exit}{}", path.display(), finished.output.error_suffix()),
                 );
             }
-            Err(error) => self.note(LogLevel::Warn, error.to_string()),
+            Err(error) => self.log(LogLevel::Warn, error.to_string()),
         }
     }
 
-    fn note(&self, level: LogLevel, text: String) {
+    fn log(&self, level: LogLevel, text: String) {
         // The channel closes when the process exits.
-        let _ = self.notes.send(TaskReport::Log { level, text });
+        let _ = self.reports.send(TaskReport::Log { level, text });
     }
 }

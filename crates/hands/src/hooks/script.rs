@@ -43,7 +43,7 @@ pub fn judge(path: &Path) -> ScriptVerdict {
     let mut text = Vec::new();
     match File::open(path).and_then(|file| file.take(SIZE).read_to_end(&mut text)) {
         Err(error) => ScriptVerdict::Refused(format!("it cannot be read: {error}")),
-        Ok(_) => match acts(&String::from_utf8_lossy(&text)) {
+        Ok(_) => match find_resource_program(&String::from_utf8_lossy(&text)) {
             None => ScriptVerdict::Run,
             Some(word) => ScriptVerdict::Refused(format!(
                 "it calls {word}, which would move resources without systoled knowing. Remove that call from \
@@ -54,7 +54,7 @@ pub fn judge(path: &Path) -> ScriptVerdict {
 }
 
 /// The first program in a script that acts on resources; comments do not count.
-fn acts(text: &str) -> Option<&'static str> {
+fn find_resource_program(text: &str) -> Option<&'static str> {
     text.lines().find_map(|line| {
         let mut words = code(line).split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
         words.find_map(|word| RESOURCE_PROGRAMS.into_iter().find(|act| *act == word))

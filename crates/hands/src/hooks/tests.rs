@@ -13,13 +13,13 @@ struct HookFixture {
     notes: UnboundedReceiver<TaskReport>,
 }
 
-fn place(script: &str, deadline: Duration) -> HookFixture {
+fn fixture(script: &str, deadline: Duration) -> HookFixture {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("rc.d")).unwrap();
     write_script(&dir.path().join("rc.d/status"), script);
     let configuration = Configuration { directory: dir.path().into(), ..configuration(vec![]) };
-    let (notes, told) = unbounded_channel();
-    HookFixture { hooks: Hooks::with(&configuration, notes, deadline), notes: told, dir }
+    let (reports, receiver) = unbounded_channel();
+    HookFixture { hooks: Hooks::with(&configuration, reports, deadline), notes: receiver, dir }
 }
 
 fn node(name: &str) -> NodeName {
@@ -31,11 +31,11 @@ fn state(name: &str, state: NodeState) -> Event {
 }
 
 /// The next line of the log that contains these words; those before are dropped.
-async fn note(notes: &mut UnboundedReceiver<TaskReport>, words: &str) -> String {
+async fn wait_for_log(reports: &mut UnboundedReceiver<TaskReport>, words: &str) -> String {
     let mut seen = Vec::new();
     let wait = async {
         loop {
-            match notes.recv().await {
+            match reports.recv().await {
                 Some(TaskReport::Log { level, text }) if text.contains(words) => return format!("{level:?} {text}"),
                 Some(other) => seen.push(other),
                 None => panic!("never: {words}"),
@@ -48,7 +48,7 @@ async fn note(notes: &mut UnboundedReceiver<TaskReport>, words: &str) -> String 
 #[tokio::test]
 async fn each_change_of_a_node_runs_the_script_once_with_checked_facts_only() {
     let mut place =
-        place("#!/bin/sh\nenv >>${HA_DIR}/env\necho \"$1 $HA_src $HA_st $HA_OSTATUS\" >>$HA_DIR/ran\n", LONG);
+        fixture("#!/bin/sh\nenv >>${HA_DIR}/env\necho \"$1 $HA_src $HA_st $HA_OSTATUS\" >>$HA_DIR/ran\n", LONG);
     let dead = |name: &str| Event::PeerDead { node: node(name), silent_ms: 2000 };
     for event in [
         Event::LocalState { state: NodeState::Up },
@@ -84,13 +84,13 @@ async fn a_script_that_hangs_is_killed_with_what_it_started_and_the_next_one_run
         "#!/bin/sh\n[ $HA_st = up ] || {{ echo $HA_st >$HA_DIR/ran; exit 3; }}\n\
          {UNTIL_TIMEOUT_IS_ARMED}; sleep 1000 & echo $! >$HA_DIR/pid; touch $HA_DIR/hangs; wait\n"
     );
-    let mut place = place(&script, LONG);
+    let mut place = fixture(&script, LONG);
     place.hooks.handle_event(&state("beta", NodeState::Up));
     place.hooks.handle_event(&state("beta", NodeState::Active));
     until("it hangs", || place.dir.path().join("hangs").exists()).await;
     skip_time(LONG).await;
-    note(&mut place.notes, "timed out after").await;
-    assert!(note(&mut place.notes, "exit code 3").await.starts_with("Warn"));
+    wait_for_log(&mut place.notes, "timed out after").await;
+    assert!(wait_for_log(&mut place.notes, "exit code 3").await.starts_with("Warn"));
     assert_eq!(std::fs::read_to_string(place.dir.path().join("ran")).unwrap(), "active\n");
     let pid = std::fs::read_to_string(place.dir.path().join("pid")).unwrap().trim().parse().unwrap();
     // It is killed by then; its entry goes when it has been reaped.
@@ -99,7 +99,7 @@ async fn a_script_that_hangs_is_killed_with_what_it_started_and_the_next_one_run
 
 #[tokio::test]
 async fn the_end_does_not_wait_for_a_script_and_leaves_none() {
-    let mut place = place("#!/bin/sh\necho $$ >$HA_DIR/pid; exec sleep 1000\n", 10 * LONG);
+    let mut place = fixture("#!/bin/sh\necho $$ >$HA_DIR/pid; exec sleep 1000\n", 10 * LONG);
     place.hooks.handle_event(&state("beta", NodeState::Dead));
     let file = place.dir.path().join("pid");
     until("the script runs", || std::fs::read_to_string(&file).is_ok_and(|text| text.ends_with('\n'))).await;
@@ -109,12 +109,12 @@ async fn the_end_does_not_wait_for_a_script_and_leaves_none() {
 }
 
 #[tokio::test]
-async fn a_flood_is_bounded_and_told() {
-    let mut place = place("#!/bin/sh\nexec sleep 1000\n", LONG);
+async fn queue_overflow_is_logged() {
+    let mut place = fixture("#!/bin/sh\nexec sleep 1000\n", LONG);
     for number in 0..=QUEUE + 1 {
         place.hooks.handle_event(&state(&format!("node{number}"), NodeState::Up));
     }
-    let lost = note(&mut place.notes, "events behind").await;
+    let lost = wait_for_log(&mut place.notes, "events behind").await;
     assert!(
         lost.starts_with(
             "Warn The script rc.d/status is too slow, and is 64 events behind; dropped the event that node"
@@ -125,8 +125,9 @@ async fn a_flood_is_bounded_and_told() {
 }
 
 #[tokio::test]
-async fn a_refused_script_is_told_once() {
-    let mut place = place("#!/bin/sh\n. $HA_FUNCS\ncase $HA_st in\n  dead) $HA_BIN/mach_down $HA_src;;\nesac\n", LONG);
+async fn refused_script_is_logged_once() {
+    let mut place =
+        fixture("#!/bin/sh\n. $HA_FUNCS\ncase $HA_st in\n  dead) $HA_BIN/mach_down $HA_src;;\nesac\n", LONG);
     place.hooks.handle_event(&state("beta", NodeState::Up));
     place.hooks.handle_event(&state("beta", NodeState::Dead));
     place.hooks.close(LONG).await;

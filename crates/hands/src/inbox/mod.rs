@@ -44,7 +44,7 @@ use tokio::sync::mpsc::{Receiver, Sender, UnboundedReceiver, UnboundedSender};
 use tokio::sync::watch;
 
 /// A goodbye within this time of a peer's crash report is attributed to that crash.
-const GOODBYE: Duration = Duration::from_secs(10);
+const CRASH_GOODBYE_WINDOW: Duration = Duration::from_secs(10);
 
 /// An input that the caller must handle.
 #[derive(Debug)]
@@ -60,57 +60,57 @@ pub enum InboxEvent {
 #[derive(Debug)]
 pub struct Inbox {
     /// The pid of the heart process.
-    pub heart: u32,
+    pub heart_pid: u32,
     pub log: DaemonLog,
-    pub words: EventFormatter,
-    pub asks: PendingRequests,
+    pub formatter: EventFormatter,
+    pub pending_requests: PendingRequests,
     pub hooks: Hooks,
-    pub memory: IdentityPersister,
-    pub silences: GapStatistics,
-    pub pauses: MaintenanceFile,
+    pub identities: IdentityPersister,
+    pub gap_statistics: GapStatistics,
+    pub maintenance: MaintenanceFile,
     pub periods: StateFileWriter,
     pub readiness: Readiness,
     pub record: RecordingQueue,
-    pub rule: QuorumFiles,
+    pub quorum_files: QuorumFiles,
     pub split_brains: SplitBrains,
     /// The request queue of the witness store.
-    pub folder: Option<Sender<witness_store::StoreRequest>>,
+    pub witness_store: Option<Sender<witness_store::StoreRequest>>,
     pub witness_host: WitnessHost,
     pub fences: FenceManager,
     /// `None` once the heart process has exited.
     pub bridge: Option<BufReader<OwnedReadHalf>>,
-    pub unfinished: Vec<u8>,
+    pub partial_line: Vec<u8>,
     pub to_heart: UnboundedSender<ToHeart>,
     pub reports: UnboundedReceiver<TaskReport>,
     /// The findings that a status request reads.
     pub found: watch::Sender<OpenFindings>,
     /// Exchanges configuration and history with the peers.
-    pub comparing: Arc<PeerExchange>,
-    pub proves: Arc<KeyReloader>,
+    pub peer_exchange: Arc<PeerExchange>,
+    pub key_reloader: Arc<KeyReloader>,
     /// The other machines on the networks.
     pub neighbours: NeighbourMonitor,
     pub arp_suppression: ArpSuppression,
     pub history: Arc<EventHistory>,
-    pub notices: Notifications,
+    pub notifications: Notifications,
     /// For `systole why`.
     pub decisions: Arc<DecisionLog>,
     pub requests: Receiver<HeartRequest>,
     pub signals: Vec<(&'static str, Signal)>,
     /// The goodbye to send if the heart process crashes, and its session id.
-    pub last_words: (Vec<Message>, u64),
+    pub crash_goodbye: (Vec<Message>, u64),
     /// The peers that reported a crash of their heart process, and when.
-    pub died: BTreeMap<NodeName, Instant>,
+    pub crashed_peers: BTreeMap<NodeName, Instant>,
     /// Requests that arrived before the process was ready for them.
-    pub held: VecDeque<GroupRequest>,
+    pub deferred: VecDeque<GroupRequest>,
 }
 
 impl Inbox {
     /// Dispatches input until there is some that the caller must handle. Cancel safe.
     pub async fn next(&mut self) -> InboxEvent {
         loop {
-            let settles_at = self.log.repeats_due_at().map(tokio::time::Instant::from_std);
+            let repeats_due_at = self.log.repeats_due_at().map(tokio::time::Instant::from_std);
             tokio::select! {
-                line = read(&mut self.bridge, &mut self.unfinished) => {
+                line = read(&mut self.bridge, &mut self.partial_line) => {
                     if let Some(next) = self.handle_line(line) {
                         return next;
                     }
@@ -118,7 +118,7 @@ impl Inbox {
                 Some(report) = self.reports.recv() => self.handle_report(report),
                 Some(request) = self.requests.recv() => self.handle_request(request),
                 name = signalled(&mut self.signals) => self.signal(name),
-                () = sleep_until(settles_at) => self.log.flush_repeats(std::time::Instant::now()),
+                () = sleep_until(repeats_due_at) => self.log.flush_repeats(std::time::Instant::now()),
             }
         }
     }
@@ -134,7 +134,7 @@ impl Inbox {
                 value = &mut future => return Ok(value),
                 next = self.next() => match next {
                     InboxEvent::End | InboxEvent::HeartDied => return Err(next),
-                    InboxEvent::GroupRequest(operation) => self.held.push_back(operation),
+                    InboxEvent::GroupRequest(operation) => self.deferred.push_back(operation),
                 },
             }
         }
@@ -142,9 +142,9 @@ impl Inbox {
 
     /// Flushes and closes the state files. Later changes are not persisted.
     pub async fn flush_state(&mut self) {
-        self.memory.close(FLUSH_TIMEOUT).await;
-        self.silences.close(FLUSH_TIMEOUT);
-        self.pauses.close(FLUSH_TIMEOUT);
+        self.identities.close(FLUSH_TIMEOUT).await;
+        self.gap_statistics.close(FLUSH_TIMEOUT);
+        self.maintenance.close(FLUSH_TIMEOUT);
         self.split_brains.close(FLUSH_TIMEOUT);
         self.readiness.close(FLUSH_TIMEOUT);
         self.periods.close(FLUSH_TIMEOUT);
@@ -188,24 +188,24 @@ impl Inbox {
     fn handle_message(&mut self, message: ToHands) -> Option<InboxEvent> {
         match message {
             ToHands::GroupRequest(operation) => return Some(InboxEvent::GroupRequest(operation)),
-            ToHands::Examine { node, addresses, span_ms } => {
+            ToHands::CheckHost { node, addresses, span_ms } => {
                 self.neighbours.examine(node, addresses, Duration::from_millis(span_ms));
             }
             ToHands::HostProbe { node, links, addresses } => self.start_host_probe(node, links, addresses),
-            ToHands::WitnessLease { create } => self.send_to_store(witness_store::StoreRequest::Row(create)),
+            ToHands::WitnessLease { create } => self.send_to_store(witness_store::StoreRequest::Lease(create)),
             ToHands::Challenge { step } => self.send_to_store(witness_store::StoreRequest::Challenge(step)),
-            ToHands::WriteGrant { copy, number } => {
-                self.send_to_store(witness_store::StoreRequest::Right { copy, number })
+            ToHands::WriteGrant { group: copy, number } => {
+                self.send_to_store(witness_store::StoreRequest::Grant { group: copy, number })
             }
-            ToHands::Fence { node, shoot } => self.fences.request(node, shoot),
-            ToHands::RememberRule(agreed) => self.rule.save_rule(agreed),
-            ToHands::RememberRights(records) => self.rule.save_grants(records),
-            ToHands::LookOutside { interfaces, nodes } => self.neighbours.report_reachability(interfaces, nodes),
+            ToHands::Fence { node, power_off: shoot } => self.fences.request(node, shoot),
+            ToHands::PersistRule(agreed) => self.quorum_files.save_rule(agreed),
+            ToHands::PersistGrants(records) => self.quorum_files.save_grants(records),
+            ToHands::ProbeNeighbours { interfaces, nodes } => self.neighbours.report_reachability(interfaces, nodes),
             ToHands::End => return Some(InboxEvent::End),
-            ToHands::CrashGoodbye { messages, life } => self.last_words = (messages, life),
+            ToHands::CrashGoodbye { messages, session_id: session } => self.crash_goodbye = (messages, session),
             ToHands::Lines { from, body } => self.heard_from_peer(from, body),
-            ToHands::Keys { read } => self.proves.record_result(read),
-            ToHands::Hello => self.send_to_heart(ToHeart::Here),
+            ToHands::Keys { read } => self.key_reloader.record_result(read),
+            ToHands::LivenessCheck => self.send_to_heart(ToHeart::Alive),
             ToHands::Decided { group, decision } => self.decisions.decided(group, &decision),
             ToHands::Event { at_ms, event } => {
                 self.decisions.record_event(at_ms, &event);
@@ -213,26 +213,26 @@ impl Inbox {
             }
             ToHands::Log { level, text } => self.log.line(level, &text),
             ToHands::Resolved { about } => self.resolve_finding(&about),
-            ToHands::Digest(digest) => self.comparing.answer_by(digest),
+            ToHands::Digest(digest) => self.peer_exchange.answer_by(digest),
             ToHands::Found(finding) => self.found(finding),
             ToHands::Answer { id, answer } => {
-                if !self.asks.answered(id, answer) {
+                if !self.pending_requests.answered(id, answer) {
                     self.log.line(
                         LogLevel::Debug,
                         &format!("Ignored a response to unknown request {} from the daemon's main process.", id.0),
                     );
                 }
             }
-            ToHands::Remember { generation } => {
+            ToHands::PersistGeneration { generation } => {
                 self.log.line(LogLevel::Info, &format!("Heartbeat generation: {generation}"));
-                self.memory.remember(generation);
+                self.identities.remember(generation);
             }
-            ToHands::RememberPeer { node, generation: life, sequence: number, unstopped } => {
-                self.memory.remember_peer(node, StoredPeer { life, number, unstopped });
+            ToHands::PersistPeer { node, generation: session, sequence: number, unstopped } => {
+                self.identities.remember_peer(node, StoredPeer { generation: session, sequence: number, unstopped });
             }
-            ToHands::RememberPause { pause } => self.pauses.save(&pause),
-            ToHands::RememberPeriods(all) => self.periods.save(move || serde_json::to_string(&all).unwrap_or_default()),
-            ToHands::RememberGaps { node, observed } => self.observed_gaps(node, observed),
+            ToHands::PersistMaintenance { maintenance: pause } => self.maintenance.save(&pause),
+            ToHands::PersistPeriods(all) => self.periods.save(move || serde_json::to_string(&all).unwrap_or_default()),
+            ToHands::PersistGaps { node, observed } => self.observed_gaps(node, observed),
             ToHands::Begin(_) => {
                 self.log.line(LogLevel::Error, "Ignored a duplicate start-up message from the daemon's main process.")
             }
@@ -251,7 +251,7 @@ impl Inbox {
     }
 
     fn send_to_store(&self, operation: witness_store::StoreRequest) {
-        if let Some(store) = &self.folder {
+        if let Some(store) = &self.witness_store {
             let _ = store.try_send(operation);
         }
     }
@@ -263,21 +263,22 @@ impl Inbox {
         if let Event::SplitBrain { group, node, .. } = event {
             self.split_brains.seen(*group, node.clone(), at_ms);
         }
-        let mut died = |node: &NodeName| self.died.remove(node).is_some_and(|at| at.elapsed() < GOODBYE);
+        let mut died =
+            |node: &NodeName| self.crashed_peers.remove(node).is_some_and(|at| at.elapsed() < CRASH_GOODBYE_WINDOW);
         match event {
             Event::PeerLeft { node } if died(node) => self.record_and_notify(at_ms, ReportedEvent::Died(node.clone())),
             _ => self.record_and_notify(at_ms, event.clone().into()),
         }
     }
 
-    fn record_and_notify(&mut self, at_ms: u64, fact: ReportedEvent) {
-        self.history.record(at_ms, &fact);
-        self.notices.add_event(at_ms, fact);
+    fn record_and_notify(&mut self, at_ms: u64, event: ReportedEvent) {
+        self.history.record(at_ms, &event);
+        self.notifications.add_event(at_ms, event);
     }
 
     fn heart_died(&mut self) -> Option<InboxEvent> {
         self.bridge = None;
-        self.asks.refuse_all("the daemon's main process died; stopping all resources on this node");
+        self.pending_requests.refuse_all("the daemon's main process died; stopping all resources on this node");
         Some(InboxEvent::HeartDied)
     }
 
@@ -291,7 +292,7 @@ impl Inbox {
             TaskReport::Reached { group, stage } => self.decisions.reached(group, stage),
             TaskReport::Log { level, text } => self.log.line(level, &text),
             TaskReport::Event(event) => self.publish_event(wall_ms(), &event),
-            TaskReport::Listed(source, all) => self.found.send_modify(|picture| picture.list(source, all)),
+            TaskReport::Listed(source, all) => self.found.send_modify(|findings| findings.list(source, all)),
             TaskReport::Found(finding) => self.found(finding),
             TaskReport::Resolved(about) => self.resolve_finding(&about),
         }
@@ -300,7 +301,7 @@ impl Inbox {
     fn found(&mut self, finding: Finding) {
         let level = if finding.remark { LogLevel::Warn } else { LogLevel::Error };
         let mut new = false;
-        self.found.send_modify(|picture| new = picture.add(finding.clone()));
+        self.found.send_modify(|findings| new = findings.add(finding.clone()));
         if new {
             self.log.line(level, &finding.text);
             self.record_and_notify(wall_ms(), ReportedEvent::Found(finding));
@@ -309,35 +310,36 @@ impl Inbox {
 
     fn resolve_finding(&mut self, about: &FindingKey) {
         let mut before = None;
-        self.found.send_if_modified(|picture| {
-            before = picture.remove(about);
+        self.found.send_if_modified(|findings| {
+            before = findings.remove(about);
             before.is_some()
         });
         if let Some(finding) = before {
-            self.log.line(LogLevel::Info, &self.words.resolved(&finding));
+            self.log.line(LogLevel::Info, &self.formatter.resolved(&finding));
             self.record_and_notify(wall_ms(), ReportedEvent::Resolved(finding));
         }
     }
 
     fn handle_request(&mut self, request: HeartRequest) {
-        if request.ask != ClusterRequest::Status {
-            let what = serde_json::to_string(&request.ask).unwrap_or_default();
+        if request.request != ClusterRequest::Status {
+            let what = serde_json::to_string(&request.request).unwrap_or_default();
             self.log.line(LogLevel::Info, &format!("Request from {}: {what}", request.who));
         }
-        if let Some((id, ask)) = self.asks.take(request) {
+        if let Some((id, ask)) = self.pending_requests.take(request) {
             if let ClusterRequest::Cleanup { group } = &ask {
                 let group = group.as_deref().map(GroupId::of_key);
                 if self.split_brains.clean_up(group) {
-                    self.asks.add_to_answer(id, "the record of the split brain is cleared");
+                    self.pending_requests.add_to_answer(id, "the record of the split brain is cleared");
                 }
                 if self.readiness.clean_up(group) {
-                    self.asks.add_to_answer(id, "unreachable ports and addresses are ignored until they respond again");
+                    self.pending_requests
+                        .add_to_answer(id, "unreachable ports and addresses are ignored until they respond again");
                 }
             }
             self.send_to_heart(ToHeart::Input(Input::Requested { id, ask }));
         }
         if self.bridge.is_none() {
-            self.asks.refuse_all("the daemon's main process died; stopping all resources on this node");
+            self.pending_requests.refuse_all("the daemon's main process died; stopping all resources on this node");
         }
     }
 

@@ -9,8 +9,8 @@ use systole_types::{MessageBody, NodeName, ObservedGaps};
 impl Inbox {
     pub(super) fn heard_from_peer(&mut self, from: NodeName, body: MessageBody) {
         match PeerMessage::of(&body) {
-            Some(PeerMessage::Notified(all)) => self.notices.delivered_by_peer(all),
-            Some(PeerMessage::Died) => drop(self.died.insert(from, Instant::now())),
+            Some(PeerMessage::Notified(all)) => self.notifications.delivered_by_peer(all),
+            Some(PeerMessage::Died) => drop(self.crashed_peers.insert(from, Instant::now())),
             Some(PeerMessage::SplitBrain { group, at_ms }) => self.split_brains.reported(group, from, at_ms),
             Some(PeerMessage::Cleanup(group)) => {
                 self.split_brains.clear(group);
@@ -24,7 +24,7 @@ impl Inbox {
             Some(PeerMessage::Paused(host_probe_ms)) => {
                 self.remember_gaps(from, ObservedGaps { probe_gap_ms: host_probe_ms, ..ObservedGaps::default() })
             }
-            Some(PeerMessage::Newest(_)) | None => self.comparing.receive(from, body),
+            Some(PeerMessage::Newest(_)) | None => self.peer_exchange.receive(from, body),
         }
     }
 
@@ -38,7 +38,7 @@ impl Inbox {
     }
 
     fn remember_gaps(&mut self, node: NodeName, observed: ObservedGaps) {
-        if let Some(week) = self.silences.add(node, observed) {
+        if let Some(week) = self.gap_statistics.add(node, observed) {
             self.send_to_heart(ToHeart::Input(week));
         }
     }

@@ -7,7 +7,7 @@ use systole_protocol::bridge::LogLevel;
 /// How long a line is watched for repeats.
 pub const WINDOW: Duration = Duration::from_secs(10);
 /// The number of identical lines that pass per window.
-const FREE: u64 = 3;
+const BURST: u64 = 3;
 /// How many different lines are watched at once; the oldest is forgotten first.
 const WATCHED: usize = 64;
 
@@ -29,11 +29,11 @@ impl RepeatLimiter {
         let key = (level, text.to_owned());
         if let Some(seen) = self.seen.get_mut(&key) {
             seen.times += 1;
-            return seen.times <= FREE;
+            return seen.times <= BURST;
         }
         if self.seen.len() >= WATCHED {
             // Evict only a line without suppressed repeats. If there is none, the new line passes untracked.
-            let oldest = self.seen.iter().filter(|(_, s)| s.times <= FREE).min_by_key(|(_, s)| s.since);
+            let oldest = self.seen.iter().filter(|(_, s)| s.times <= BURST).min_by_key(|(_, s)| s.since);
             match oldest.map(|(key, _)| key.clone()) {
                 Some(oldest) => self.seen.remove(&oldest),
                 None => return true,
@@ -45,20 +45,21 @@ impl RepeatLimiter {
 
     /// Closes expired windows, and returns a summary for each that suppressed lines.
     pub fn due(&mut self, now: Instant) -> Vec<(LogLevel, String)> {
-        let mut told = Vec::new();
+        let mut summaries = Vec::new();
         self.seen.retain(|(level, text), seen| {
             let over = now.saturating_duration_since(seen.since) >= WINDOW;
-            if over && seen.times > FREE {
-                let more = seen.times - FREE;
-                told.push((*level, format!("(repeated {more} more time{}) {text}", if more == 1 { "" } else { "s" })));
+            if over && seen.times > BURST {
+                let more = seen.times - BURST;
+                summaries
+                    .push((*level, format!("(repeated {more} more time{}) {text}", if more == 1 { "" } else { "s" })));
             }
             !over
         });
-        told
+        summaries
     }
 
     /// Returns when [`RepeatLimiter::due`] next has a summary.
     pub fn next_due(&self) -> Option<Instant> {
-        self.seen.values().filter(|seen| seen.times > FREE).map(|seen| seen.since + WINDOW).min()
+        self.seen.values().filter(|seen| seen.times > BURST).map(|seen| seen.since + WINDOW).min()
     }
 }

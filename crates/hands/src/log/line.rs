@@ -40,7 +40,7 @@ impl LogLine {
 
     /// Returns the part after the syslog tag: `[18]: info: text`.
     pub fn tail(&self) -> String {
-        format!("[{}]: {}: {}", self.pid, word(self.level), self.text)
+        format!("[{}]: {}: {}", self.pid, level_name(self.level), self.text)
     }
 
     /// The line of logfile and debugfile, without its newline.
@@ -61,7 +61,7 @@ impl LogLine {
 }
 
 /// Heartbeat's word for a level.
-pub fn word(level: LogLevel) -> &'static str {
+pub fn level_name(level: LogLevel) -> &'static str {
     match level {
         LogLevel::Debug => "debug",
         LogLevel::Info => "info",

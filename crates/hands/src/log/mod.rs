@@ -31,27 +31,27 @@ const SYSLOG: &str = "/dev/log";
 /// The open log. Dropping it loses what is still queued; [`DaemonLog::close`] does not.
 #[derive(Debug)]
 pub struct DaemonLog {
-    outlets: Vec<LogQueue>,
+    queues: Vec<LogQueue>,
     ended: Receiver<()>,
     limit: RepeatLimiter,
-    words: EventFormatter,
+    formatter: EventFormatter,
     node: String,
     pid: u32,
 }
 
 impl DaemonLog {
     /// Opens every target. A target that fails is reported once on standard error and retried with each line.
-    pub fn open(begin: &StartupMessage) -> DaemonLog {
+    pub fn open(startup: &StartupMessage) -> DaemonLog {
         let warn: Warn = Arc::new(|text: &str| eprintln!("systole: {text}"));
-        DaemonLog::open_with(begin, Path::new(SYSLOG), &warn)
+        DaemonLog::open_with(startup, Path::new(SYSLOG), &warn)
     }
 
-    fn open_with(begin: &StartupMessage, syslog: &Path, warn: &Warn) -> DaemonLog {
+    fn open_with(startup: &StartupMessage, syslog: &Path, warn: &Warn) -> DaemonLog {
         let (end, ended) = channel();
-        let outlets = targets(begin, syslog, warn).into_iter().filter_map(|target| {
+        let queues = targets(startup, syslog, warn).into_iter().filter_map(|target| {
             let name = target.name();
             match LogQueue::start(target, warn.clone(), end.clone()) {
-                Ok(outlet) => Some(outlet),
+                Ok(queue) => Some(queue),
                 Err(error) => {
                     warn(&format!(
                         "cannot start a thread for logging to {name}: {error}; other log targets are not affected"
@@ -61,12 +61,12 @@ impl DaemonLog {
             }
         });
         DaemonLog {
-            outlets: outlets.collect(),
+            queues: queues.collect(),
             ended,
             limit: RepeatLimiter::default(),
-            words: EventFormatter::new(&begin.configuration),
-            node: begin.configuration.core.me.as_str().to_owned(),
-            pid: begin.heart_pid,
+            formatter: EventFormatter::new(&startup.configuration),
+            node: startup.configuration.core.me.as_str().to_owned(),
+            pid: startup.heart_pid,
         }
     }
 
@@ -78,7 +78,7 @@ impl DaemonLog {
     /// Logs an event.
     pub fn event(&mut self, at_ms: u64, event: &Event) {
         let mut event_once = Some(event);
-        for (level, text) in self.words.log(event, self.pid) {
+        for (level, text) in self.formatter.log(event, self.pid) {
             self.put(at_ms, level, &text, event_once.take());
         }
     }
@@ -99,7 +99,7 @@ impl DaemonLog {
     pub fn close(mut self, within: Duration) {
         self.flush_repeats(Instant::now() + limit::WINDOW);
         let until = Instant::now() + within;
-        self.outlets.clear();
+        self.queues.clear();
         while self.ended.recv_timeout(until.saturating_duration_since(Instant::now())).is_ok() {}
     }
 
@@ -113,15 +113,15 @@ impl DaemonLog {
 
     fn send(&self, line: LogLine) {
         let line = Arc::new(line);
-        for outlet in &self.outlets {
-            outlet.send(&line);
+        for queue in &self.queues {
+            queue.send(&line);
         }
     }
 }
 
 /// Returns the configured targets. The default is syslog with facility `daemon`, so that there is always a log.
-fn targets(begin: &StartupMessage, syslog: &Path, warn: &Warn) -> Vec<Box<dyn queue::LogSink>> {
-    let logging = &begin.configuration.logging;
+fn targets(startup: &StartupMessage, syslog: &Path, warn: &Warn) -> Vec<Box<dyn queue::LogSink>> {
+    let logging = &startup.configuration.logging;
     let debug = logging.debug > 0;
     let mut all: Vec<Box<dyn queue::LogSink>> = Vec::new();
     if let Some(path) = &logging.logfile
@@ -132,7 +132,7 @@ fn targets(begin: &StartupMessage, syslog: &Path, warn: &Warn) -> Vec<Box<dyn qu
     if let Some(path) = &logging.debugfile {
         all.push(Box::new(files::LogFile::new(path, LogLevel::Debug)));
     }
-    let unnamed = all.is_empty() && begin.log == LogTarget::Syslog;
+    let unnamed = all.is_empty() && startup.log == LogTarget::Syslog;
     let word = logging.facility.as_deref().or(if unnamed { Some("daemon") } else { None });
     let facility = word.and_then(|word| {
         let known = syslog::facility(word);
@@ -146,7 +146,7 @@ fn targets(begin: &StartupMessage, syslog: &Path, warn: &Warn) -> Vec<Box<dyn qu
     }
     let journal = stdout::is_journal();
     let colour = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let spell: fn(&LogLine) -> String = match begin.log {
+    let format_line: fn(&LogLine) -> String = match startup.log {
         LogTarget::Syslog => return all,
         // The journal also receives syslog, so avoid duplicates.
         LogTarget::Human if journal && facility.is_some() => return all,
@@ -155,6 +155,6 @@ fn targets(begin: &StartupMessage, syslog: &Path, warn: &Warn) -> Vec<Box<dyn qu
         LogTarget::Human => |line| stdout::human(line, false),
         LogTarget::Json => |line| line.json() + "\n",
     };
-    all.push(Box::new(stdout::Stdout { debug, spell }));
+    all.push(Box::new(stdout::Stdout { debug, format_line }));
     all
 }

@@ -1,6 +1,6 @@
 //! Standard output, for a person (`--log human`), the journal, or a program (`--log json`).
 
-use super::line::{LogLine, severity, word};
+use super::line::{LogLine, level_name, severity};
 use super::queue::LogSink;
 use std::io::{self, Write};
 use systole_protocol::bridge::LogLevel;
@@ -11,7 +11,7 @@ use systole_protocol::time::LocalTimestamp;
 pub struct Stdout {
     /// Lines of level debug are written too.
     pub debug: bool,
-    pub spell: fn(&LogLine) -> String,
+    pub format_line: fn(&LogLine) -> String,
 }
 
 impl LogSink for Stdout {
@@ -24,15 +24,15 @@ impl LogSink for Stdout {
             return Ok(());
         }
         let mut out = io::stdout().lock();
-        out.write_all((self.spell)(line).as_bytes())?;
+        out.write_all((self.format_line)(line).as_bytes())?;
         out.flush()
     }
 }
 
 /// Is standard output the journal's stream? systemd names its device and inode in `JOURNAL_STREAM`.
 pub fn is_journal() -> bool {
-    let Some(told) = std::env::var("JOURNAL_STREAM").ok() else { return false };
-    rustix::fs::fstat(io::stdout()).is_ok_and(|stat| told == format!("{}:{}", stat.st_dev, stat.st_ino))
+    let Some(stream) = std::env::var("JOURNAL_STREAM").ok() else { return false };
+    rustix::fs::fstat(io::stdout()).is_ok_and(|stat| stream == format!("{}:{}", stat.st_dev, stat.st_ino))
 }
 
 /// Formats a line for the journal, with its severity as a prefix: `<6>text`.
@@ -43,8 +43,11 @@ pub fn journal(line: &LogLine) -> String {
 /// Formats a line as `17:32:54 text`. Warnings and errors also show their level.
 pub fn human(line: &LogLine, colour: bool) -> String {
     let stamp = LocalTimestamp::at(line.at_ms).time();
-    let text =
-        if line.level >= LogLevel::Warn { format!("{}: {}", word(line.level), line.text) } else { line.text.clone() };
+    let text = if line.level >= LogLevel::Warn {
+        format!("{}: {}", level_name(line.level), line.text)
+    } else {
+        line.text.clone()
+    };
     let code = match line.level {
         _ if !colour => return format!("{stamp}  {text}\n"),
         LogLevel::Debug => "2",

@@ -4,7 +4,7 @@
 use super::line::{LINE_MAX, LogLine};
 use super::queue::Warn;
 use super::{DaemonLog, limit, syslog};
-use crate::tests::begin;
+use crate::tests::startup_message;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -80,12 +80,12 @@ fn open(
     change: impl FnOnce(&mut systole_protocol::bridge::StartupMessage),
     dev_log: &Path,
 ) -> (DaemonLog, Arc<Mutex<Vec<String>>>) {
-    let mut begin = begin(dir);
-    change(&mut begin);
+    let mut startup = startup_message(dir);
+    change(&mut startup);
     let warnings = Arc::new(Mutex::new(Vec::new()));
     let kept = warnings.clone();
     let warn: Warn = Arc::new(move |text: &str| kept.lock().unwrap().push(text.to_owned()));
-    (DaemonLog::open_with(&begin, dev_log, &warn), warnings)
+    (DaemonLog::open_with(&startup, dev_log, &warn), warnings)
 }
 
 #[test]
@@ -93,9 +93,9 @@ fn logfile_gets_all_but_debug_and_debugfile_all() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("ha-log");
     let debug = dir.path().join("ha-debug");
-    let files = |begin: &mut systole_protocol::bridge::StartupMessage| {
-        begin.configuration.logging.logfile = Some(file.clone());
-        begin.configuration.logging.debugfile = Some(debug.clone());
+    let files = |startup: &mut systole_protocol::bridge::StartupMessage| {
+        startup.configuration.logging.logfile = Some(file.clone());
+        startup.configuration.logging.debugfile = Some(debug.clone());
     };
     let (mut log, warnings) = open(dir.path(), files, Path::new("/nonexistent"));
     log.line(LogLevel::Info, "one");
@@ -115,10 +115,10 @@ fn a_bad_target_is_named_once_and_the_others_go_on() {
     let dir = tempfile::tempdir().unwrap();
     let missing = dir.path().join("no/such/ha-log");
     let good = dir.path().join("ha-debug");
-    let files = |begin: &mut systole_protocol::bridge::StartupMessage| {
-        begin.configuration.logging.logfile = Some(missing.clone());
-        begin.configuration.logging.debugfile = Some(good.clone());
-        begin.configuration.logging.facility = Some("local0".into());
+    let files = |startup: &mut systole_protocol::bridge::StartupMessage| {
+        startup.configuration.logging.logfile = Some(missing.clone());
+        startup.configuration.logging.debugfile = Some(good.clone());
+        startup.configuration.logging.facility = Some("local0".into());
     };
     let (mut log, warnings) = open(dir.path(), files, &dir.path().join("no-dev-log"));
     for n in 0..5 {
@@ -136,8 +136,8 @@ fn a_bad_target_is_named_once_and_the_others_go_on() {
 #[test]
 fn a_full_disk_is_a_warning() {
     let dir = tempfile::tempdir().unwrap();
-    let full = |begin: &mut systole_protocol::bridge::StartupMessage| {
-        begin.configuration.logging.logfile = Some("/dev/full".into())
+    let full = |startup: &mut systole_protocol::bridge::StartupMessage| {
+        startup.configuration.logging.logfile = Some("/dev/full".into())
     };
     let (mut log, warnings) = open(dir.path(), full, Path::new("/nonexistent"));
     log.line(LogLevel::Info, "one");
@@ -211,8 +211,8 @@ fn syslog_may_also_be_a_stream() {
 fn lost_lines_are_counted_when_the_target_is_back() {
     let dir = tempfile::tempdir().unwrap();
     let dev_log = dir.path().join("dev-log");
-    let facility = |begin: &mut systole_protocol::bridge::StartupMessage| {
-        begin.configuration.logging.facility = Some("daemon".into())
+    let facility = |startup: &mut systole_protocol::bridge::StartupMessage| {
+        startup.configuration.logging.facility = Some("daemon".into())
     };
     let (mut log, warnings) = open(dir.path(), facility, &dev_log);
     log.line(LogLevel::Info, "lost");

@@ -22,7 +22,7 @@ const FAILED: FixedTimer = FixedTimer::new("notification-after-failure", Duratio
 const EVENTS: usize = 2048;
 const LINES: usize = 40;
 /// More groups than this with the same event share a line.
-const APART: usize = 3;
+const SEPARATE_GROUPS_MAX: usize = 3;
 /// The longest sentence, in bytes.
 const TEXT: usize = 600;
 
@@ -31,9 +31,9 @@ const TEXT: usize = 600;
 pub struct BatchedEvent {
     /// Milliseconds since 1970, by the clock of this node.
     pub at_ms: u64,
-    pub fact: ReportedEvent,
-    pub about: NotifyTopic,
-    pub weight: Importance,
+    pub event: ReportedEvent,
+    pub topic: NotifyTopic,
+    pub importance: Importance,
     pub text: String,
     /// The number of occurrences. `last_ms` is the time of the latest.
     pub times: usize,
@@ -45,7 +45,7 @@ pub struct BatchedEvent {
 impl BatchedEvent {
     /// The node that has died or was stopped.
     pub fn gone(&self) -> Option<&NodeName> {
-        match &self.fact {
+        match &self.event {
             ReportedEvent::Event(Event::PeerDead { node, .. } | Event::PeerLeft { node })
             | ReportedEvent::Died(node) => Some(node),
             _ => None,
@@ -53,9 +53,9 @@ impl BatchedEvent {
     }
 
     /// Returns true if this event resolves the given problem.
-    fn ends(&self, trouble: &BatchedEvent) -> bool {
+    fn ends(&self, problem: &BatchedEvent) -> bool {
         use Event::{Carrier, LinkDead, LinkUp, Maintenance, PeerDeaf, PeerReturned, PeerState};
-        let opposite = match (&trouble.fact, &self.fact) {
+        let opposite = match (&problem.event, &self.event) {
             (ReportedEvent::Found(_), ReportedEvent::Resolved(_))
             | (
                 ReportedEvent::Event(Maintenance { .. }),
@@ -68,19 +68,19 @@ impl BatchedEvent {
                 ReportedEvent::Event(Carrier { carrier: true, .. }),
             ) => true,
             (_, ReportedEvent::Event(Event::Safeguard { .. } | Event::Rule { .. })) => {
-                self.weight == Importance::Notable
+                self.importance == Importance::Notable
             }
             (_, ReportedEvent::Event(PeerReturned { .. } | PeerState { state: NodeState::Active, .. })) => {
-                trouble.gone().is_some()
+                problem.gone().is_some()
             }
             _ => false,
         };
-        opposite && self.about == trouble.about && self.last_ms > trouble.last_ms
+        opposite && self.topic == problem.topic && self.last_ms > problem.last_ms
     }
 
     /// The key of its group, and what happened to it for which reason.
     fn of_group(&self) -> Option<(&str, (GroupChange, &str))> {
-        let ReportedEvent::Event(Event::Group { key, change, why, .. }) = &self.fact else { return None };
+        let ReportedEvent::Event(Event::Group { key, change, why, .. }) = &self.event else { return None };
         Some((key.as_str(), (*change, why.as_str())))
     }
 
@@ -89,12 +89,12 @@ impl BatchedEvent {
     }
 
     /// Merges the same event of several groups into one.
-    fn for_all(&self, alike: &[&BatchedEvent], words: &EventFormatter) -> BatchedEvent {
-        let mut fact = self.fact.clone();
+    fn for_all(&self, alike: &[&BatchedEvent], formatter: &EventFormatter) -> BatchedEvent {
+        let mut fact = self.event.clone();
         if let ReportedEvent::Event(Event::Group { key, .. }) = &mut fact {
-            *key = several(alike.iter().map(|one| one.of_group().map_or("", |(key, _)| words.group(key))));
+            *key = several(alike.iter().map(|one| one.of_group().map_or("", |(key, _)| formatter.group(key))));
         }
-        let text = words.of(&fact).map_or_else(|| self.text.clone(), |(_, text)| clean(&text, TEXT));
+        let text = formatter.of(&fact).map_or_else(|| self.text.clone(), |(_, text)| clean(&text, TEXT));
         BatchedEvent { text, ..self.clone() }
     }
 }
@@ -122,15 +122,17 @@ impl EventBatch {
         if self.events.len() >= most {
             self.more += 1;
             // Among equally important events evict the latest, because the cause comes first.
-            let lightest = self.events.iter().enumerate().rev().min_by_key(|(_, one)| one.weight);
-            let Some(at) = lightest.filter(|(_, one)| one.weight < new.weight).map(|(at, _)| at) else { return };
+            let lightest = self.events.iter().enumerate().rev().min_by_key(|(_, one)| one.importance);
+            let Some(at) = lightest.filter(|(_, one)| one.importance < new.importance).map(|(at, _)| at) else {
+                return;
+            };
             self.events.remove(at);
         }
         self.events.push(new);
     }
 
     /// Returns the batch for display, with the same event of many groups merged into one line.
-    pub fn folded(&self, words: &EventFormatter) -> EventBatch {
+    pub fn folded(&self, formatter: &EventFormatter) -> EventBatch {
         let mut kinds: Vec<Vec<&BatchedEvent>> = Vec::new();
         for one in &self.events {
             match kinds.iter_mut().find(|alike| alike[0].is_like(one)) {
@@ -140,8 +142,8 @@ impl EventBatch {
         }
         let mut folded = EventBatch { events: Vec::new(), more: self.more };
         for one in &self.events {
-            match kinds.iter().find(|alike| alike.len() > APART && alike[0].is_like(one)) {
-                Some(alike) if alike[0] == one => folded.push_within(one.for_all(alike, words), LINES),
+            match kinds.iter().find(|alike| alike.len() > SEPARATE_GROUPS_MAX && alike[0].is_like(one)) {
+                Some(alike) if alike[0] == one => folded.push_within(one.for_all(alike, formatter), LINES),
                 Some(_) => {}
                 None => folded.push_within(one.clone(), LINES),
             }
@@ -156,8 +158,8 @@ impl EventBatch {
     }
 
     /// Returns the event that resolved a problem after its last occurrence.
-    pub fn end_of(&self, trouble: &BatchedEvent) -> Option<&BatchedEvent> {
-        self.events.iter().find(|one| one.ends(trouble))
+    pub fn end_of(&self, problem: &BatchedEvent) -> Option<&BatchedEvent> {
+        self.events.iter().find(|one| one.ends(problem))
     }
 
     /// Returns true if the batch contains a failure of this group.
@@ -170,14 +172,14 @@ impl EventBatch {
 
     /// Returns the events that justify a notification.
     pub fn notable(&self) -> impl Iterator<Item = &BatchedEvent> {
-        self.events.iter().filter(|one| one.weight > Importance::Detail)
+        self.events.iter().filter(|one| one.importance > Importance::Detail)
     }
 }
 
 /// Collects the events since the last notification.
 #[derive(Debug)]
 pub struct EventBatcher {
-    words: EventFormatter,
+    formatter: EventFormatter,
     batch: EventBatch,
     /// The times of the first and the last event. `failed` is that of the first failure.
     span: Option<(Instant, Instant)>,
@@ -187,7 +189,7 @@ pub struct EventBatcher {
     /// Peers that are down or restarting, whose dead links are therefore expected.
     away: BTreeSet<NodeName>,
     /// When each peer was last lost.
-    apart: BTreeMap<NodeName, u64>,
+    lost_at_ms: BTreeMap<NodeName, u64>,
     /// Peers whose loss was reported, so that their return is reported too.
     missed: BTreeSet<NodeName>,
     /// When this node took over each group from a lost peer.
@@ -197,16 +199,16 @@ pub struct EventBatcher {
 
 impl EventBatcher {
     /// Starts with an empty batch.
-    pub fn new(words: EventFormatter) -> EventBatcher {
+    pub fn new(formatter: EventFormatter) -> EventBatcher {
         let (batch, span, failed, under_way, away, apart, missed, taken) = Default::default();
         EventBatcher {
-            words,
+            formatter,
             batch,
             span,
             failed,
             under_way,
             away,
-            apart,
+            lost_at_ms: apart,
             missed,
             taken,
             quorum: QuorumTracker::default(),
@@ -215,15 +217,15 @@ impl EventBatcher {
 
     /// Adds an event, unless it is only for the log.
     pub fn add(&mut self, now: Instant, at_ms: u64, fact: ReportedEvent) {
-        let Some((weight, mut text)) = self.words.of(&fact) else { return };
-        let weight = match &fact {
-            ReportedEvent::Event(event) => self.weight(at_ms, event, weight),
-            ReportedEvent::Died(node) => self.gone(node, at_ms, weight),
-            ReportedEvent::Found(_) | ReportedEvent::Resolved(_) => weight,
+        let Some((importance, mut text)) = self.formatter.of(&fact) else { return };
+        let importance = match &fact {
+            ReportedEvent::Event(event) => self.weight(at_ms, event, importance),
+            ReportedEvent::Died(node) => self.gone(node, at_ms, importance),
+            ReportedEvent::Found(_) | ReportedEvent::Resolved(_) => importance,
         };
         let mut lasted = None;
         match &fact {
-            ReportedEvent::Event(Event::PeerState { node, .. }) if weight == Importance::Notable => {
+            ReportedEvent::Event(Event::PeerState { node, .. }) if importance == Importance::Notable => {
                 text = format!("{node} is back")
             }
             ReportedEvent::Event(Event::Group { key, change, .. }) => self.follow(now, at_ms, key, *change),
@@ -236,9 +238,9 @@ impl EventBatcher {
         // A detail causes no notification, but opens the batch in case a notable event follows.
         let first = self.span.map_or(now, |(first, _)| first);
         self.span = Some((first, now));
-        let about = NotifyTopic::of(&fact, &self.words.me);
+        let topic = NotifyTopic::of(&fact, &self.formatter.me);
         let text = clean(&text, TEXT);
-        self.batch.push(BatchedEvent { at_ms, fact, about, weight, text, times: 1, last_ms: at_ms, lasted });
+        self.batch.push(BatchedEvent { at_ms, event: fact, topic, importance, text, times: 1, last_ms: at_ms, lasted });
     }
 
     fn follow(&mut self, now: Instant, at_ms: u64, key: &str, change: GroupChange) {
@@ -266,20 +268,20 @@ impl EventBatcher {
         if let Some(since_ms) = self.taken.get(key) {
             return Some(span(at_ms.saturating_sub(*since_ms)));
         }
-        self.apart.get(node).map(|since_ms| format!("up to {}", span(at_ms.saturating_sub(*since_ms))))
+        self.lost_at_ms.get(node).map(|since_ms| format!("up to {}", span(at_ms.saturating_sub(*since_ms))))
     }
 
     fn gone(&mut self, node: &NodeName, since_ms: u64, usual: Importance) -> Importance {
         self.away.insert(node.clone());
-        self.apart.insert(node.clone(), since_ms);
+        self.lost_at_ms.insert(node.clone(), since_ms);
         self.missed.insert(node.clone());
         usual
     }
 
     /// Adjusts the importance of an event to the known state of the peers and the quorum.
     fn weight(&mut self, at_ms: u64, event: &Event, usual: Importance) -> Importance {
-        if let Some(weight) = self.quorum.weigh(event) {
-            return weight;
+        if let Some(importance) = self.quorum.weigh(event) {
+            return importance;
         }
         match event {
             // This event comes only after a failure that was reported.

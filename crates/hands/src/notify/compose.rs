@@ -17,8 +17,8 @@ use systole_types::{ClusterStatus, Event, NodeName};
 
 /// Limits on the number of problems and on text lengths in bytes. They keep a notification readable, and within one
 /// curl option (100 KiB) and one environment variable (128 KiB).
-const TROUBLES: usize = 30;
-const TROUBLE: usize = 500;
+const PROBLEMS_MAX: usize = 30;
+const PROBLEM_BYTES_MAX: usize = 500;
 const TITLE: usize = 400;
 const TEXT: usize = 8000;
 
@@ -81,28 +81,29 @@ pub fn shortened(text: &str, most: usize) -> String {
 }
 
 /// Builds the notification for a set of events and the current status.
-pub fn notice(
-    telling: &NotificationDraft,
+pub fn notification(
+    draft: &NotificationDraft,
     status: Option<&ClusterStatus>,
     found: &NodeFindings,
-    words: &EventFormatter,
+    formatter: &EventFormatter,
     at_ms: u64,
 ) -> Notification {
-    let me = &words.me;
-    let mut troubles = status.map(|status| health::findings::all_problems(status, 0, found)).unwrap_or_default();
+    let me = &formatter.me;
+    let mut problems = status.map(|status| health::findings::all_problems(status, 0, found)).unwrap_or_default();
     // Remarks are shown only by `status`.
-    troubles.retain(|trouble| trouble.code > 0);
-    let exit = status.map(|_| health::worst(&troubles));
-    let todo = telling.batch.events.iter().filter_map(|one| split_brain_advice(one, words));
-    let mut troubles: Vec<String> = todo.chain(troubles.iter().map(|trouble| clean(&trouble.text, TROUBLE))).collect();
-    if let Some(more) = troubles.len().checked_sub(TROUBLES).filter(|more| *more > 0) {
-        troubles.truncate(TROUBLES);
-        troubles.push(format!("and {more} more"));
+    problems.retain(|problem| problem.code > 0);
+    let exit = status.map(|_| health::worst(&problems));
+    let todo = draft.batch.events.iter().filter_map(|one| split_brain_advice(one, formatter));
+    let mut problems: Vec<String> =
+        todo.chain(problems.iter().map(|problem| clean(&problem.text, PROBLEM_BYTES_MAX))).collect();
+    if let Some(more) = problems.len().checked_sub(PROBLEMS_MAX).filter(|more| *more > 0) {
+        problems.truncate(PROBLEMS_MAX);
+        problems.push(format!("and {more} more"));
     }
-    let title = clean(&title(telling, status, words), TITLE);
-    let batch = telling.batch.folded(words);
+    let title = clean(&title(draft, status, formatter), TITLE);
+    let batch = draft.batch.folded(formatter);
     let mut text = format!("{title}\n");
-    text.extend(outage(&telling.batch, status, me));
+    text.extend(outage(&draft.batch, status, me));
     if !batch.events.is_empty() {
         let _ = writeln!(text, "\nWhat happened (local time on {me}):");
     }
@@ -119,25 +120,25 @@ pub fn notice(
     }
     if status.is_some() {
         let _ = writeln!(text, "\nCurrent status, as seen from {me}:");
-        text.extend(troubles.iter().map(|line| format!("  - {line}\n")));
-        if troubles.is_empty() {
+        text.extend(problems.iter().map(|line| format!("  - {line}\n")));
+        if problems.is_empty() {
             text.push_str("  - everything is fine; no action is needed\n");
         }
     }
-    text.push_str(&troubleshooting::paragraph(&troubleshooting::sections(&telling.batch, status, exit)));
+    text.push_str(&troubleshooting::paragraph(&troubleshooting::sections(&draft.batch, status, exit)));
     let _ = writeln!(text, "\nFor details, run on {me}: systole status, systole why, systole history");
     let events = batch.events.iter().map(|one| NotifiedEvent { at_ms: one.at_ms, text: one.text.clone() }).collect();
     let text = shortened(&text, TEXT);
-    let urgent = exit == Some(exit::DOWN) || contested(&telling.batch).is_some();
+    let urgent = exit == Some(exit::DOWN) || contested(&draft.batch).is_some();
     Notification {
         text,
         title,
         node: me.clone(),
         at_ms,
         exit,
-        troubles,
+        troubles: problems,
         events,
-        covers: telling.shared.clone(),
+        covers: draft.shared.clone(),
         urgent,
     }
 }
@@ -145,7 +146,7 @@ pub fn notice(
 /// How long a failover to this node kept clients waiting. Nobody knows the exact moment of the failure, so it is a bound.
 fn outage(batch: &EventBatch, status: Option<&ClusterStatus>, me: &NodeName) -> Option<String> {
     let is_start = |one: &&BatchedEvent| {
-        matches!(one.fact, ReportedEvent::Event(Event::Group { change: GroupChange::Acquired, .. }))
+        matches!(one.event, ReportedEvent::Event(Event::Group { change: GroupChange::Acquired, .. }))
     };
     let until_ms = batch.events.iter().filter(is_start).map(|one| one.last_ms).max()?;
     let causes = batch.events.iter().filter(|one| one.last_ms <= until_ms && one.gone().is_some());
@@ -156,7 +157,7 @@ fn outage(batch: &EventBatch, status: Option<&ClusterStatus>, me: &NodeName) -> 
     let after_ms = until_ms - cause.last_ms;
     // A node that never sent a heartbeat has no known time of failure.
     status?.nodes.iter().find(|known| known.name == *node)?.last_beat_ms?;
-    let length = match cause.fact {
+    let length = match cause.event {
         ReportedEvent::Event(Event::PeerDead { silent_ms, .. }) => {
             format!("up to {}, from the last heartbeat of {node}", span(after_ms.saturating_add(silent_ms)))
         }
@@ -166,10 +167,10 @@ fn outage(batch: &EventBatch, status: Option<&ClusterStatus>, me: &NodeName) -> 
 }
 
 /// The advice after a split brain, with its length, which the finding in the status does not have.
-fn split_brain_advice(one: &BatchedEvent, words: &EventFormatter) -> Option<String> {
-    let ReportedEvent::Event(Event::SplitBrain { key, node, .. }) = &one.fact else { return None };
-    let group = words.group(key);
-    let me = &words.me;
+fn split_brain_advice(one: &BatchedEvent, formatter: &EventFormatter) -> Option<String> {
+    let ReportedEvent::Event(Event::SplitBrain { key, node, .. }) = &one.event else { return None };
+    let group = formatter.group(key);
+    let me = &formatter.me;
     let span = one.lasted.as_ref().map(|span| format!(" for {span}")).unwrap_or_default();
     Some(format!(
         "{group} ran on {me} and on {node}{span}, and clients may have reached either: compare what was written \
@@ -178,10 +179,10 @@ fn split_brain_advice(one: &BatchedEvent, words: &EventFormatter) -> Option<Stri
 }
 
 /// Builds the test notification of `systole drill`.
-pub fn test_notification(words: &EventFormatter, at_ms: u64) -> Notification {
-    let title = format!("{}: test notification; no action is needed", words.me);
+pub fn test_notification(formatter: &EventFormatter, at_ms: u64) -> Notification {
+    let title = format!("{}: test notification; no action is needed", formatter.me);
     let text = format!("{title}\n\nNotifications from this cluster will arrive here.\n");
-    bare(title, text, words, at_ms)
+    bare(title, text, formatter, at_ms)
 }
 
 /// The limit on remembered titles. A recipient may be unreachable for months.
@@ -211,22 +212,32 @@ impl MissedNotifications {
 }
 
 /// Builds the summary of notifications that could not be delivered.
-pub fn missed(missed: &MissedNotifications, words: &EventFormatter, at_ms: u64) -> Notification {
+pub fn missed(missed: &MissedNotifications, formatter: &EventFormatter, at_ms: u64) -> Notification {
     let noun = if missed.count == 1 { "notification" } else { "notifications" };
-    let title = format!("{}: {} earlier {noun} could not be delivered", words.me, missed.count);
+    let title = format!("{}: {} earlier {noun} could not be delivered", formatter.me, missed.count);
     let mut text = format!("{title}\n\n");
     if missed.count > missed.titles.len() {
         let _ = writeln!(text, "The latest {}:", missed.titles.len());
     }
     text.extend(missed.titles.iter().map(|title| format!("  - {title}\n")));
     text.push_str(&troubleshooting::paragraph(&[HelpSection::Notifications]));
-    let _ = writeln!(text, "\nFor details, run on {}: systole status, systole history", words.me);
-    bare(title, shortened(&text, TEXT), words, at_ms)
+    let _ = writeln!(text, "\nFor details, run on {}: systole status, systole history", formatter.me);
+    bare(title, shortened(&text, TEXT), formatter, at_ms)
 }
 
-fn bare(title: String, text: String, words: &EventFormatter, at_ms: u64) -> Notification {
-    let (troubles, events, covers) = Default::default();
-    Notification { text, title, node: words.me.clone(), at_ms, exit: None, troubles, events, covers, urgent: false }
+fn bare(title: String, text: String, formatter: &EventFormatter, at_ms: u64) -> Notification {
+    let (problems, events, covers) = Default::default();
+    Notification {
+        text,
+        title,
+        node: formatter.me.clone(),
+        at_ms,
+        exit: None,
+        troubles: problems,
+        events,
+        covers,
+        urgent: false,
+    }
 }
 
 #[cfg(test)]
@@ -240,7 +251,7 @@ mod tests {
             undelivered.push(format!("title {number}"));
         }
         assert_eq!(undelivered.titles.len(), MISSED_TITLES_MAX);
-        let startup = crate::tests::begin(std::path::Path::new("/nonexistent"));
+        let startup = crate::tests::startup_message(std::path::Path::new("/nonexistent"));
         let text = missed(&undelivered, &EventFormatter::new(&startup.configuration), 0).text;
         for part in ["1000 earlier notifications", "The latest 20:\n  - title 981\n", "  - title 1000\n"] {
             assert!(text.contains(part), "{text}");

@@ -14,25 +14,25 @@ use tokio::time::Instant;
 /// The preferred node's head start: longer than a delivery, but too short to matter to an operator.
 const HEAD_START: FixedTimer = FixedTimer::new("notification-head-start", Duration::from_secs(15));
 /// A node with less uptime defers to its peer, which may know better how long a service was down.
-const YOUNG_MS: u64 = 300_000;
+const RECENT_START_MS: u64 = 300_000;
 const STARTUP_DELAY: FixedTimer = FixedTimer::new("notification-after-start", Duration::from_secs(20));
 /// The limits on the number and age of remembered digests.
 const KEPT: (usize, Duration) = (10_000, Duration::from_secs(3600));
 
 /// Returns how long this node waits for a peer to send the notification.
-pub fn send_delay(telling: &NotificationDraft, status: &ClusterStatus) -> Duration {
+pub fn send_delay(draft: &NotificationDraft, status: &ClusterStatus) -> Duration {
     let others = status.nodes.iter().filter(|node| !node.me && node.state == NodeState::Active);
     let mut able = others.filter(|node| node.systole == Some(true) && node.hears_us != Some(false)).peekable();
-    if telling.alone || able.peek().is_none() {
+    if draft.has_local_topics || able.peek().is_none() {
         return Duration::ZERO;
     }
-    let groups = || status.groups.iter().filter(|group| telling.concerns(&group.key));
+    let groups = || status.groups.iter().filter(|group| draft.concerns(&group.key));
     let saw_it_begin = |period: &UptimePeriod| period.on.is_none() && period.exact && period.for_ms < status.uptime_ms;
     let knows = groups().any(|group| group.period.as_ref().is_some_and(saw_it_begin));
     // A node that took part in a split brain has seen all of it.
     let knows =
-        knows || telling.batch.notable().any(|one| matches!(one.fact, ReportedEvent::Event(Event::SplitBrain { .. })));
-    let young = if status.uptime_ms < YOUNG_MS && !knows { STARTUP_DELAY.get() } else { Duration::ZERO };
+        knows || draft.batch.notable().any(|one| matches!(one.event, ReportedEvent::Event(Event::SplitBrain { .. })));
+    let young = if status.uptime_ms < RECENT_START_MS && !knows { STARTUP_DELAY.get() } else { Duration::ZERO };
     let serves = |node| {
         groups()
             .any(|group| availability(group, &status.node) == GroupAvailability::Served && group.owners.contains(node))
@@ -59,8 +59,8 @@ impl PeerDeliveries {
     }
 
     /// Returns true if peers have reported every topic of the draft since its events began.
-    pub fn covers(&self, telling: &NotificationDraft) -> bool {
-        let told = |digest| self.0.get(digest).is_some_and(|at| telling.since.is_some_and(|since| *at >= since));
-        !telling.alone && telling.shared.iter().all(told)
+    pub fn covers(&self, draft: &NotificationDraft) -> bool {
+        let is_delivered = |digest| self.0.get(digest).is_some_and(|at| draft.since.is_some_and(|since| *at >= since));
+        !draft.has_local_topics && draft.shared.iter().all(is_delivered)
     }
 }

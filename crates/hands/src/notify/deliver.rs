@@ -28,17 +28,17 @@ const DIGESTS: usize = 100;
 /// The most bytes of an error that are reported.
 const REASON_MAX: usize = 500;
 /// The timeout of one attempt.
-const WITHIN: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The retry and probe intervals.
 #[derive(Debug, Clone, Copy)]
 pub struct DeliveryTiming {
     /// The delays between attempts. After the last attempt the notification is dropped.
-    pub tries: &'static [Duration],
+    pub retry_delays: &'static [Duration],
     /// The delays before probing the receiver: after start-up, after a success (`look`), and after a failure (`again`).
-    pub first: Duration,
-    pub look: Duration,
-    pub again: Duration,
+    pub first_probe: Duration,
+    pub probe_interval: Duration,
+    pub probe_after_failure: Duration,
 }
 
 impl Default for DeliveryTiming {
@@ -46,20 +46,20 @@ impl Default for DeliveryTiming {
         const TRIES: &[Duration] =
             &[Duration::from_secs(10), Duration::from_secs(60), Duration::from_secs(300), Duration::from_secs(900)];
         let first = Duration::from_secs(20);
-        let look = Duration::from_secs(3600);
-        let again = Duration::from_secs(60);
-        DeliveryTiming { tries: TRIES, first, look, again }
+        let probe_interval = Duration::from_secs(3600);
+        let probe_after_failure = Duration::from_secs(60);
+        DeliveryTiming { retry_delays: TRIES, first_probe: first, probe_interval, probe_after_failure }
     }
 }
 
 /// The state that all delivery tasks share.
 #[derive(Debug, Clone)]
 pub struct DeliveryContext {
-    pub words: Arc<EventFormatter>,
+    pub formatter: Arc<EventFormatter>,
     pub reports: UnboundedSender<TaskReport>,
     pub others: PeerSender,
     pub ending: watch::Receiver<bool>,
-    pub pace: DeliveryTiming,
+    pub timing: DeliveryTiming,
 }
 
 /// One receiver of notifications.
@@ -106,27 +106,33 @@ impl Recipient {
     ///
     /// # Errors
     /// Fails if the receiver is unreachable, rejects the notification or times out.
-    pub async fn send(&self, notice: &Notification) -> Result<(), DeliveryError> {
-        let way = async {
+    pub async fn send(&self, notification: &Notification) -> Result<(), DeliveryError> {
+        let attempt = async {
             match self {
                 Recipient::Mail(to, mailer) => {
                     let recipients = [to.clone()];
-                    mailto::post(mailer, notice.node.as_str(), &recipients, &notice.title, &notice.text)
-                        .await
-                        .map_err(DeliveryError::transport)
+                    mailto::post(
+                        mailer,
+                        notification.node.as_str(),
+                        &recipients,
+                        &notification.title,
+                        &notification.text,
+                    )
+                    .await
+                    .map_err(DeliveryError::transport)
                 }
-                Recipient::Hook { hook, curl, .. } => super::webhook::post(curl, hook, notice).await,
-                Recipient::Script { path, environment, turn } => script(path, environment, turn, notice).await,
+                Recipient::Hook { hook, curl, .. } => super::webhook::post(curl, hook, notification).await,
+                Recipient::Script { path, environment, turn } => script(path, environment, turn, notification).await,
                 #[cfg(test)]
-                Recipient::TestChannel(ear) => ear.send(notice.clone()).map_err(DeliveryError::transport),
+                Recipient::TestChannel(sender) => sender.send(notification.clone()).map_err(DeliveryError::transport),
             }
         };
-        tokio::time::timeout(WITHIN, way).await.unwrap_or(Err(DeliveryError::Timeout(WITHIN)))
+        tokio::time::timeout(TIMEOUT, attempt).await.unwrap_or(Err(DeliveryError::Timeout(TIMEOUT)))
     }
 
     /// Probes the receiver without notifying anyone, so that a fault shows before a notification depends on it.
     async fn probe(&self) -> Result<(), DeliveryError> {
-        let looked = async {
+        let probed = async {
             match self {
                 Recipient::Mail(_, mailer) => mailto::check_available(mailer).await.map_err(DeliveryError::transport),
                 Recipient::Hook { hook, curl, .. } => super::webhook::probe(curl, hook).await,
@@ -138,51 +144,55 @@ impl Recipient {
                 Recipient::TestChannel(_) => Ok(()),
             }
         };
-        tokio::time::timeout(WITHIN, looked).await.unwrap_or(Err(DeliveryError::Timeout(WITHIN)))
+        tokio::time::timeout(TIMEOUT, probed).await.unwrap_or(Err(DeliveryError::Timeout(TIMEOUT)))
     }
 
     /// Delivers queued notifications in order, with retries, and probes the receiver while idle. Returns when the queue
     /// closes.
-    pub async fn serve(self, mut queue: mpsc::Receiver<Arc<Notification>>, around: DeliveryContext) {
-        let mut post =
-            DeliveryWorker { way: self, missed: compose::MissedNotifications::default(), failed: false, around };
-        let mut pause = post.around.pace.first;
+    pub async fn serve(self, mut queue: mpsc::Receiver<Arc<Notification>>, context: DeliveryContext) {
+        let mut worker =
+            DeliveryWorker { recipient: self, missed: compose::MissedNotifications::default(), failed: false, context };
+        let mut pause = worker.context.timing.first_probe;
         loop {
             match tokio::time::timeout(pause, queue.recv()).await {
-                Ok(Some(notice)) => post.deliver(&notice).await,
+                Ok(Some(notification)) => worker.deliver(&notification).await,
                 Ok(None) => return,
-                Err(_) => post.probe().await,
+                Err(_) => worker.probe().await,
             }
-            pause = if post.failed { post.around.pace.again } else { post.around.pace.look };
+            pause = if worker.failed {
+                worker.context.timing.probe_after_failure
+            } else {
+                worker.context.timing.probe_interval
+            };
         }
     }
 }
 
 /// The delivery state of one receiver.
 struct DeliveryWorker {
-    way: Recipient,
+    recipient: Recipient,
     /// The notifications that were dropped and not yet summarised.
     missed: compose::MissedNotifications,
     /// True if the last attempt or probe failed.
     failed: bool,
-    around: DeliveryContext,
+    context: DeliveryContext,
 }
 
 impl DeliveryWorker {
-    async fn deliver(&mut self, notice: &Notification) {
-        let DeliveryContext { reports, ending, pace, .. } = self.around.clone();
-        let title = &notice.title;
-        let mut tries = pace.tries.iter();
+    async fn deliver(&mut self, notification: &Notification) {
+        let DeliveryContext { reports, ending, timing: pace, .. } = self.context.clone();
+        let title = &notification.title;
+        let mut tries = pace.retry_delays.iter();
         let mut ending = ending;
         let mut first = true;
-        while let Err(error) = self.try_once(notice).await {
+        while let Err(error) = self.try_once(notification).await {
             let why = clean(&error.to_string(), REASON_MAX);
             let note = |level, text| drop(reports.send(TaskReport::Log { level, text }));
             let pause = if *ending.borrow() { None } else { tries.next() };
             let Some(pause) = pause else {
                 note(
                     LogLevel::Error,
-                    format!("Cannot deliver notification \"{title}\" to {}, giving up: {why}", self.way),
+                    format!("Cannot deliver notification \"{title}\" to {}, giving up: {why}", self.recipient),
                 );
                 self.missed.push(title.clone());
                 return;
@@ -190,7 +200,7 @@ impl DeliveryWorker {
             if std::mem::take(&mut first) {
                 note(
                     LogLevel::Warn,
-                    format!("Cannot deliver notification \"{title}\" to {}, will retry: {why}", self.way),
+                    format!("Cannot deliver notification \"{title}\" to {}, will retry: {why}", self.recipient),
                 );
             }
             // On shutdown, make one last attempt immediately.
@@ -198,72 +208,76 @@ impl DeliveryWorker {
         }
     }
 
-    async fn try_once(&mut self, notice: &Notification) -> Result<(), DeliveryError> {
-        let told = self.way.send(notice).await;
-        if told.is_ok() {
-            for digests in notice.covers.chunks(DIGESTS) {
-                self.around.others.send_twice(PeerMessage::Notified(digests.to_vec()));
+    async fn try_once(&mut self, notification: &Notification) -> Result<(), DeliveryError> {
+        let result = self.recipient.send(notification).await;
+        if result.is_ok() {
+            for digests in notification.covers.chunks(DIGESTS) {
+                self.context.others.send_twice(PeerMessage::Notified(digests.to_vec()));
             }
         }
-        self.record_result(told.as_ref().err());
-        told
+        self.record_result(result.as_ref().err());
+        result
     }
 
     /// Probes the receiver. If notifications were dropped, sends their summary instead.
     async fn probe(&mut self) {
         if self.missed.is_empty() {
-            let looked = self.way.probe().await;
-            return self.record_result(looked.as_ref().err());
+            let probed = self.recipient.probe().await;
+            return self.record_result(probed.as_ref().err());
         }
-        let notice = compose::missed(&self.missed, &self.around.words, wall_ms());
-        if self.try_once(&notice).await.is_ok() {
+        let notification = compose::missed(&self.missed, &self.context.formatter, wall_ms());
+        if self.try_once(&notification).await.is_ok() {
             self.missed = compose::MissedNotifications::default();
         }
     }
 
     /// Updates the finding for this receiver. A single failure may be transient and is not reported.
     fn record_result(&mut self, why: Option<&DeliveryError>) {
-        let way = &self.way;
-        let about = FindingKind::Notifications.of(&self.way);
+        let recipient = &self.recipient;
+        let about = FindingKind::Notifications.of(&self.recipient);
         let report = match why {
             None => TaskReport::Resolved(about),
             Some(_) if !self.failed => return self.failed = true,
             Some(error) => {
                 let why = clean(&error.to_string(), REASON_MAX);
-                let text = format!("notifications do not reach {way}: {why}");
+                let text = format!("notifications do not reach {recipient}: {why}");
                 TaskReport::Found(Finding::new(about, text))
             }
         };
         self.failed = why.is_some();
         // The channel closes when the process exits.
-        let _ = self.around.reports.send(report);
+        let _ = self.context.reports.send(report);
     }
 }
 
 /// Checks the script on a blocking thread, because the disk may hang.
 async fn judged(path: &Path) -> ScriptVerdict {
-    let looked = path.to_owned();
-    tokio::task::spawn_blocking(move || judge(&looked)).await.unwrap_or(ScriptVerdict::Absent)
+    let script_path = path.to_owned();
+    tokio::task::spawn_blocking(move || judge(&script_path)).await.unwrap_or(ScriptVerdict::Absent)
 }
 
 async fn script(
     path: &Path,
     environment: &ScriptEnvironment,
     turn: &ProcessLock,
-    notice: &Notification,
+    notification: &Notification,
 ) -> Result<(), DeliveryError> {
     match judged(path).await {
         ScriptVerdict::Run => {}
         ScriptVerdict::Absent => return Ok(()),
         ScriptVerdict::Refused(why) => return Err(DeliveryError::ScriptRefused(why)),
     }
-    let json = serde_json::to_string(notice).map_err(DeliveryError::transport)?;
-    let facts = [("HA_t", "notice"), ("HA_TITLE", &notice.title), ("HA_TEXT", &notice.text), ("HA_JSON", &json)];
+    let json = serde_json::to_string(notification).map_err(DeliveryError::transport)?;
+    let variables =
+        [("HA_t", "notice"), ("HA_TITLE", &notification.title), ("HA_TEXT", &notification.text), ("HA_JSON", &json)];
     let call = ProgramCall {
         program: path.to_owned(),
         arguments: vec!["notice".into()],
-        environment: environment.with(facts.map(|(name, value)| (name.to_owned(), value.to_owned()))).pairs().to_vec(),
-        deadline: WITHIN,
+        environment: environment
+            .with(variables.map(|(name, value)| (name.to_owned(), value.to_owned())))
+            .pairs()
+            .to_vec(),
+        deadline: TIMEOUT,
     };
     let finished = call.run(turn).await.map_err(DeliveryError::transport)?;
     if finished.status.success() {

@@ -17,40 +17,40 @@ const HOUR: Duration = Duration::from_secs(3600);
 const HOURLY_LIMIT: usize = 3;
 /// The interval for polling the status during an outage.
 const POLL_INTERVAL: FixedTimer = FixedTimer::new("notification-outage-poll", Duration::from_secs(5));
-/// The grace periods before an outage is reported: `SURE` for a group that may be moving, `SLOW` for one that is
+/// The grace periods before an outage is reported: `DOWN_GRACE` for a group that may be moving, `STARTING_GRACE` for one that is
 /// starting.
-const SURE: Duration = Duration::from_secs(10);
-const SLOW: Duration = Duration::from_secs(60);
+const DOWN_GRACE: Duration = Duration::from_secs(10);
+const STARTING_GRACE: Duration = Duration::from_secs(60);
 /// A group counts as recovered after running this long. A failing one is retried every ten seconds and may run briefly.
-const STEADY: FixedTimer = FixedTimer::new("notification-recovered", Duration::from_secs(20));
-/// Replaces `STEADY` if the group went down again within the hour.
-const STEADIER: Duration = Duration::from_secs(300);
+const RECOVERY_TIME: FixedTimer = FixedTimer::new("notification-recovered", Duration::from_secs(20));
+/// Replaces `RECOVERY_TIME` if the group went down again within the hour.
+const FLAPPING_RECOVERY_TIME: Duration = Duration::from_secs(300);
 /// A node that stays down this long is not flapping, and is reported despite the rate limit.
 const STAYS_AWAY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 struct TrackedOutage {
     since: Instant,
-    told: Option<Instant>,
+    notified_at: Option<Instant>,
     /// When the group started running again.
-    back: Option<Instant>,
+    recovered_at: Option<Instant>,
 }
 
 /// The rate limit state of one topic: the notifications of the last hour, and the suppressed events.
 #[derive(Debug, Default)]
 struct TopicLimit {
     at: VecDeque<Instant>,
-    held: EventBatch,
+    suppressed: EventBatch,
     /// A node whose loss was suppressed, and when to report it if it is still down.
     away: Option<(NodeName, Instant)>,
 }
 
 impl TopicLimit {
-    fn hold(&mut self, now: Instant, happened: BatchedEvent) {
-        if let Some(node) = happened.gone() {
+    fn hold(&mut self, now: Instant, event: BatchedEvent) {
+        if let Some(node) = event.gone() {
             self.away = Some((node.clone(), now + STAYS_AWAY));
         }
-        self.held.push(happened);
+        self.suppressed.push(event);
     }
 }
 
@@ -61,21 +61,21 @@ pub struct NotificationDraft {
     /// All groups reported as down, with their downtime in milliseconds.
     pub down: BTreeMap<String, u64>,
     /// The recovered groups, with their downtime in milliseconds.
-    pub back: BTreeMap<String, u64>,
+    pub recovered: BTreeMap<String, u64>,
     /// A description of each lost node, such as "beta is dead".
     pub gone: BTreeMap<NodeName, String>,
     /// The digests of the topics that a peer may report too. `alone` is true if there are also local topics.
     pub shared: Vec<u32>,
-    pub alone: bool,
+    pub has_local_topics: bool,
     /// A peer's notification after this time makes ours redundant. `None` if there is nothing to send.
     pub since: Option<Instant>,
 }
 
 impl NotificationDraft {
-    fn covers(&mut self, subject: &NotifyTopic, state: &str, since: Instant) {
-        match subject.digest(state) {
+    fn covers(&mut self, topic: &NotifyTopic, state: &str, since: Instant) {
+        match topic.digest(state) {
             Some(digest) => self.shared.push(digest),
-            None => self.alone = true,
+            None => self.has_local_topics = true,
         }
         self.since = Some(self.since.map_or(since, |first| first.min(since)));
     }
@@ -83,13 +83,13 @@ impl NotificationDraft {
     /// Returns true if the notification concerns this group.
     pub fn concerns(&self, key: &str) -> bool {
         let group = NotifyTopic::Group(key.to_owned());
-        self.tells(&group, "down")
-            || self.tells(&group, "back")
-            || self.batch.events.iter().any(|one| one.about == group)
+        self.includes(&group, "down")
+            || self.includes(&group, "back")
+            || self.batch.events.iter().any(|one| one.topic == group)
     }
 
-    fn tells(&self, subject: &NotifyTopic, state: &str) -> bool {
-        subject.digest(state).is_some_and(|digest| self.shared.contains(&digest))
+    fn includes(&self, topic: &NotifyTopic, state: &str) -> bool {
+        topic.digest(state).is_some_and(|digest| self.shared.contains(&digest))
     }
 }
 
@@ -107,23 +107,23 @@ pub struct NotificationLedger {
     /// The groups that are down.
     outages: BTreeMap<String, TrackedOutage>,
     /// When each group's recovery was last reported.
-    over: BTreeMap<String, Instant>,
-    lately: BTreeMap<NotifyTopic, TopicLimit>,
+    last_recovery: BTreeMap<String, Instant>,
+    limits: BTreeMap<NotifyTopic, TopicLimit>,
     gone: BTreeMap<NodeName, String>,
 }
 
 impl NotificationLedger {
     /// Creates the empty state for node `me`.
     pub fn new(me: NodeName) -> NotificationLedger {
-        let (outages, over, lately, gone) = Default::default();
-        NotificationLedger { me, outages, over, lately, gone }
+        let (outages, over, limit, gone) = Default::default();
+        NotificationLedger { me, outages, last_recovery: over, limits: limit, gone }
     }
 
     /// Returns when to evaluate again even without new events.
     pub fn due(&self, now: Instant) -> Option<Instant> {
-        let held = self.lately.values().filter(|lately| !lately.held.events.is_empty());
-        let free = held.filter_map(|lately| Some(*lately.at.front()? + HOUR)).min();
-        let away = self.lately.values().filter_map(|lately| Some(lately.away.as_ref()?.1));
+        let held = self.limits.values().filter(|limit| !limit.suppressed.events.is_empty());
+        let free = held.filter_map(|limit| Some(*limit.at.front()? + HOUR)).min();
+        let away = self.limits.values().filter_map(|limit| Some(limit.away.as_ref()?.1));
         free.into_iter().chain(away).chain((!self.outages.is_empty()).then_some(now + POLL_INTERVAL.get())).min()
     }
 
@@ -135,27 +135,28 @@ impl NotificationLedger {
         status: Option<&ClusterStatus>,
     ) -> Option<NotificationDraft> {
         self.remember_gone(&batch, status);
-        let mut telling = NotificationDraft::default();
+        let mut draft = NotificationDraft::default();
         for group in status.into_iter().flat_map(|status| &status.groups) {
             match availability(group, &self.me) {
-                GroupAvailability::Served => self.served(now, &group.key, &mut telling),
+                GroupAvailability::Served => self.served(now, &group.key, &mut draft),
                 GroupAvailability::Down if explains(&batch, &group.key) => {
-                    self.unserved(now, &group.key, Duration::ZERO, &mut telling);
+                    self.unserved(now, &group.key, Duration::ZERO, &mut draft);
                 }
-                GroupAvailability::Down => self.unserved(now, &group.key, SURE, &mut telling),
+                GroupAvailability::Down => self.unserved(now, &group.key, DOWN_GRACE, &mut draft),
                 // A service that fails slowly is almost always in the starting state.
                 GroupAvailability::InTransition if batch.failed_to_start(&group.key) => {
-                    self.unserved(now, &group.key, Duration::ZERO, &mut telling);
+                    self.unserved(now, &group.key, Duration::ZERO, &mut draft);
                 }
-                GroupAvailability::InTransition => self.unserved(now, &group.key, SLOW, &mut telling),
+                GroupAvailability::InTransition => self.unserved(now, &group.key, STARTING_GRACE, &mut draft),
             }
         }
-        self.apply_rate_limit(now, batch, &mut telling);
-        telling.since?;
-        let down = self.outages.iter().filter(|(_, outage)| outage.told.is_some() && outage.back.is_none());
-        telling.down = down.map(|(key, outage)| (key.clone(), ms(now.at - outage.since))).collect();
-        telling.gone.clone_from(&self.gone);
-        Some(telling)
+        self.apply_rate_limit(now, batch, &mut draft);
+        draft.since?;
+        let down =
+            self.outages.iter().filter(|(_, outage)| outage.notified_at.is_some() && outage.recovered_at.is_none());
+        draft.down = down.map(|(key, outage)| (key.clone(), ms(now.at - outage.since))).collect();
+        draft.gone.clone_from(&self.gone);
+        Some(draft)
     }
 
     fn remember_gone(&mut self, batch: &EventBatch, status: Option<&ClusterStatus>) {
@@ -165,8 +166,8 @@ impl NotificationLedger {
         };
         let seen_by = |node: &NodeName| status?.nodes.iter().find(|known| known.name == *node)?.seen_by.as_ref();
         self.gone.retain(|node, _| !back(node));
-        for happened in &batch.events {
-            let (node, how) = match &happened.fact {
+        for event in &batch.events {
+            let (node, how) = match &event.event {
                 ReportedEvent::Event(Event::PeerDead { node, .. }) if let Some(by) = seen_by(node) => {
                     (node, format!("{} cannot reach {node}, but {by} can", self.me))
                 }
@@ -180,94 +181,96 @@ impl NotificationLedger {
     }
 
     /// Records that a group is down, and reports it once the grace period has passed.
-    fn unserved(&mut self, now: BatchTimes, key: &str, grace: Duration, telling: &mut NotificationDraft) {
-        let new = || TrackedOutage { since: now.began, told: None, back: None };
+    fn unserved(&mut self, now: BatchTimes, key: &str, grace: Duration, draft: &mut NotificationDraft) {
+        let new = || TrackedOutage { since: now.began, notified_at: None, recovered_at: None };
         let outage = self.outages.entry(key.to_owned()).or_insert_with(new);
-        outage.back = None;
-        let (due, since) = match outage.told {
+        outage.recovered_at = None;
+        let (due, since) = match outage.notified_at {
             None => (outage.since + grace, outage.since),
-            Some(told) => (told + HOUR, told + HOUR / 2),
+            Some(notified) => (notified + HOUR, notified + HOUR / 2),
         };
         if now.at >= due {
-            outage.told = Some(now.at);
-            telling.covers(&NotifyTopic::Group(key.to_owned()), "down", since);
+            outage.notified_at = Some(now.at);
+            draft.covers(&NotifyTopic::Group(key.to_owned()), "down", since);
         }
     }
 
-    fn served(&mut self, now: BatchTimes, key: &str, telling: &mut NotificationDraft) {
+    fn served(&mut self, now: BatchTimes, key: &str, draft: &mut NotificationDraft) {
         let Some(outage) = self.outages.get_mut(key) else { return };
-        if outage.told.is_some() {
-            let since = *outage.back.get_or_insert(now.at);
-            let again = self.over.get(key).is_some_and(|over| now.at.duration_since(*over) < HOUR);
-            if now.at.duration_since(since) < if again { STEADIER } else { STEADY.get() } {
+        if outage.notified_at.is_some() {
+            let since = *outage.recovered_at.get_or_insert(now.at);
+            let again = self.last_recovery.get(key).is_some_and(|over| now.at.duration_since(*over) < HOUR);
+            if now.at.duration_since(since) < if again { FLAPPING_RECOVERY_TIME } else { RECOVERY_TIME.get() } {
                 return;
             }
-            telling.back.insert(key.to_owned(), ms(since - outage.since));
-            telling.covers(&NotifyTopic::Group(key.to_owned()), "back", since);
-            self.over.insert(key.to_owned(), now.at);
+            draft.recovered.insert(key.to_owned(), ms(since - outage.since));
+            draft.covers(&NotifyTopic::Group(key.to_owned()), "back", since);
+            self.last_recovery.insert(key.to_owned(), now.at);
         }
         // An unreported outage needs no recovery message; the start event is enough.
         self.outages.remove(key);
     }
 
     /// Applies the rate limit. Suppressed events are sent with the next notification on their topic.
-    fn apply_rate_limit(&mut self, now: BatchTimes, mut batch: EventBatch, telling: &mut NotificationDraft) {
+    fn apply_rate_limit(&mut self, now: BatchTimes, mut batch: EventBatch, draft: &mut NotificationDraft) {
         // Findings about a group that is down add nothing to its outage, even one that is not reported yet.
         let is_down = |key: &String| self.outages.contains_key(key);
-        batch.events.retain(|one| !matches!(&one.about, NotifyTopic::HereOf(key, _) if is_down(key)));
+        batch.events.retain(|one| !matches!(&one.topic, NotifyTopic::LocalToGroup(key, _) if is_down(key)));
         let taken_over =
-            batch.notable().any(|one| one.gone().is_some()) && batch.notable().any(|one| is_taken(&one.fact));
-        let mut subjects: BTreeSet<NotifyTopic> = batch.notable().map(|one| one.about.clone()).collect();
-        subjects
-            .extend(self.lately.iter().filter(|(_, lately)| !lately.held.events.is_empty()).map(|(s, _)| s.clone()));
+            batch.notable().any(|one| one.gone().is_some()) && batch.notable().any(|one| is_taken(&one.event));
+        let mut topics: BTreeSet<NotifyTopic> = batch.notable().map(|one| one.topic.clone()).collect();
+        topics.extend(
+            self.limits.iter().filter(|(_, limit)| !limit.suppressed.events.is_empty()).map(|(s, _)| s.clone()),
+        );
         let mut chosen = BTreeSet::new();
-        for subject in &subjects {
-            let mut news = batch.notable().filter(|one| one.about == *subject).peekable();
-            let outage = match subject {
-                NotifyTopic::Group(key) => self.outages.get(key).filter(|outage| outage.told.is_some()),
+        for topic in &topics {
+            let mut events = batch.notable().filter(|one| one.topic == *topic).peekable();
+            let outage = match topic {
+                NotifyTopic::Group(key) => self.outages.get(key).filter(|outage| outage.notified_at.is_some()),
                 _ => None,
             };
-            let lately = self.lately.entry(subject.clone()).or_default();
-            lately.at.retain(|at| now.at.duration_since(*at) < HOUR);
+            let limit = self.limits.entry(topic.clone()).or_default();
+            limit.at.retain(|at| now.at.duration_since(*at) < HOUR);
             // Failovers, split brains and nodes that stay down bypass the rate limit.
-            let takeover = taken_over && news.peek().is_some() && outage.is_none_or(|outage| outage.back.is_some());
-            let split = news.any(|one| matches!(one.fact, ReportedEvent::Event(Event::SplitBrain { .. })));
+            let takeover =
+                taken_over && events.peek().is_some() && outage.is_none_or(|outage| outage.recovered_at.is_some());
+            let split = events.any(|one| matches!(one.event, ReportedEvent::Event(Event::SplitBrain { .. })));
             let away =
-                lately.away.take_if(|(_, at)| *at <= now.at).is_some_and(|(node, _)| self.gone.contains_key(&node));
-            let told = ["down", "back"].iter().any(|state| telling.tells(subject, state));
+                limit.away.take_if(|(_, at)| *at <= now.at).is_some_and(|(node, _)| self.gone.contains_key(&node));
+            let notified = ["down", "back"].iter().any(|state| draft.includes(topic, state));
             // A group that is down is reported at the beginning and every hour, and not in between.
-            if told || takeover || split || away || outage.is_none() && lately.at.len() < HOURLY_LIMIT {
-                lately.at.push_back(now.at);
-                lately.away = None;
-                telling.batch.append(std::mem::take(&mut lately.held));
+            if notified || takeover || split || away || outage.is_none() && limit.at.len() < HOURLY_LIMIT {
+                limit.at.push_back(now.at);
+                limit.away = None;
+                draft.batch.append(std::mem::take(&mut limit.suppressed));
                 // A split brain has its own digest, so that a peer's other notification about the group cannot suppress
                 // it.
-                if split || !told {
-                    telling.covers(subject, if split { "both" } else { state_of(subject, &batch) }, now.began);
+                if split || !notified {
+                    draft.covers(topic, if split { "both" } else { state_of(topic, &batch) }, now.began);
                 }
-                chosen.insert(subject);
+                chosen.insert(topic);
             }
         }
-        telling.batch.more += batch.more;
+        draft.batch.more += batch.more;
         // Drop the details of topics without a notable event. If kept, they would later cause a notification of their
         // own.
-        for happened in batch.events.into_iter().filter(|one| subjects.contains(&one.about)) {
-            if chosen.contains(&happened.about) {
-                telling.batch.push(happened);
-            } else if let Some(lately) = self.lately.get_mut(&happened.about) {
-                lately.hold(now.at, happened);
+        for event in batch.events.into_iter().filter(|one| topics.contains(&one.topic)) {
+            if chosen.contains(&event.topic) {
+                draft.batch.push(event);
+            } else if let Some(limit) = self.limits.get_mut(&event.topic) {
+                limit.hold(now.at, event);
             }
         }
-        telling.batch.events.sort_by_key(|one| one.at_ms);
-        self.lately.retain(|_, lately| !lately.at.is_empty() || !lately.held.events.is_empty());
+        draft.batch.events.sort_by_key(|one| one.at_ms);
+        self.limits.retain(|_, limit| !limit.at.is_empty() || !limit.suppressed.events.is_empty());
     }
 }
 
 /// Returns the state for a topic's digest, so that a peer's report of a lost witness does not suppress that of its
 /// return.
-fn state_of(subject: &NotifyTopic, batch: &EventBatch) -> &'static str {
-    let last = batch.notable().filter(|one| one.about == *subject).max_by_key(|one| one.last_ms);
-    if *subject == NotifyTopic::Quorum && last.is_some_and(|one| one.weight == Importance::Problem) {
+fn state_of(topic: &NotifyTopic, batch: &EventBatch) -> &'static str {
+    let last = batch.notable().filter(|one| one.topic == *topic).max_by_key(|one| one.last_ms);
+    if *topic == NotifyTopic::Quorum && last.is_some_and(|one| one.importance == Importance::Problem) {
         "lost"
     } else {
         ""
@@ -281,7 +284,7 @@ fn is_taken(fact: &ReportedEvent) -> bool {
 /// Returns true if the batch contains a cause for the group's outage.
 fn explains(batch: &EventBatch, key: &str) -> bool {
     use GroupChange::{Blocked, Failed, LeftFailed};
-    batch.notable().any(|one| match &one.fact {
+    batch.notable().any(|one| match &one.event {
         ReportedEvent::Event(Event::Group { key: of, change: Failed | LeftFailed | Blocked, .. }) => of == key,
         _ => one.gone().is_some(),
     })

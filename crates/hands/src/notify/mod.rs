@@ -55,10 +55,10 @@ const STATUS_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Notifications {
     /// `None` once closed.
-    news: Option<Sender<NotifyInput>>,
+    queue: Option<Sender<NotifyInput>>,
     ending: watch::Sender<bool>,
-    teller: JoinHandle<()>,
-    ways: Recipients,
+    dispatcher: JoinHandle<()>,
+    recipients: Recipients,
     reports: UnboundedSender<TaskReport>,
 }
 
@@ -66,16 +66,16 @@ pub struct Notifications {
 #[derive(Debug)]
 enum NotifyInput {
     /// A local event, with its Unix time in milliseconds.
-    Here(u64, ReportedEvent),
+    LocalEvent(u64, ReportedEvent),
     /// The digests of topics that a peer has delivered.
-    Elsewhere(Vec<u32>),
+    DeliveredByPeer(Vec<u32>),
 }
 
 /// The receivers of notifications.
 #[derive(Debug, Clone)]
 pub struct Recipients {
     all: Arc<Vec<Recipient>>,
-    words: Arc<EventFormatter>,
+    formatter: Arc<EventFormatter>,
 }
 
 impl Recipients {
@@ -95,27 +95,27 @@ impl Recipients {
         });
         Recipients {
             all: Arc::new(named.chain([script]).collect()),
-            words: Arc::new(EventFormatter::new(configuration)),
+            formatter: Arc::new(EventFormatter::new(configuration)),
         }
     }
 
     /// Sends a test notification to all receivers concurrently, and returns the results.
     pub async fn test(&self) -> Vec<DeliveryReport> {
-        let notice = Arc::new(compose::test_notification(&self.words, wall_ms()));
-        let there = self.all.iter().filter(|way| way.exists()).cloned();
-        let told: Vec<_> = there
-            .map(|way| {
-                let notice = Arc::clone(&notice);
+        let notification = Arc::new(compose::test_notification(&self.formatter, wall_ms()));
+        let there = self.all.iter().filter(|recipient| recipient.exists()).cloned();
+        let deliveries: Vec<_> = there
+            .map(|recipient| {
+                let notification = Arc::clone(&notification);
                 tokio::spawn(async move {
                     DeliveryReport {
-                        to: way.to_string(),
-                        why: way.send(&notice).await.err().map(|error| error.to_string()),
+                        to: recipient.to_string(),
+                        why: recipient.send(&notification).await.err().map(|error| error.to_string()),
                     }
                 })
             })
             .collect();
         let mut all = Vec::new();
-        for one in told {
+        for one in deliveries {
             all.extend(one.await);
         }
         all
@@ -125,7 +125,7 @@ impl Recipients {
 /// The channels to the rest of the hands process.
 #[derive(Debug)]
 pub struct NotifyChannels {
-    pub asker: Sender<HeartRequest>,
+    pub request_sender: Sender<HeartRequest>,
     pub found: watch::Receiver<OpenFindings>,
     pub others: PeerSender,
     pub reports: UnboundedSender<TaskReport>,
@@ -133,47 +133,47 @@ pub struct NotifyChannels {
 
 impl Notifications {
     /// Starts the notification task.
-    pub fn start(ways: Recipients, reach: NotifyChannels) -> Notifications {
-        let (news, queue) = channel(EVENTS);
+    pub fn start(recipients: Recipients, channels: NotifyChannels) -> Notifications {
+        let (input, queue) = channel(EVENTS);
         let (ending, ends) = watch::channel(false);
-        let reports = reach.reports.clone();
-        let around = DeliveryContext {
-            words: Arc::clone(&ways.words),
+        let reports = channels.reports.clone();
+        let context = DeliveryContext {
+            formatter: Arc::clone(&recipients.formatter),
             reports: reports.clone(),
-            others: reach.others.clone(),
+            others: channels.others.clone(),
             ending: ends,
-            pace: DeliveryTiming::default(),
+            timing: DeliveryTiming::default(),
         };
-        let teller = tokio::spawn(NotifyDispatcher::new(&ways, reach).run(queue, around));
-        Notifications { news: Some(news), ending, teller, ways, reports }
+        let dispatcher = tokio::spawn(NotifyDispatcher::new(&recipients, channels).run(queue, context));
+        Notifications { queue: Some(input), ending, dispatcher, recipients, reports }
     }
 
     /// Returns the receivers.
-    pub fn ways(&self) -> Recipients {
-        self.ways.clone()
+    pub fn recipients(&self) -> Recipients {
+        self.recipients.clone()
     }
 
     /// Queues an event. Never blocks.
     pub fn add_event(&self, at_ms: u64, fact: ReportedEvent) {
-        self.enqueue(NotifyInput::Here(at_ms, fact));
+        self.enqueue(NotifyInput::LocalEvent(at_ms, fact));
     }
 
     /// Records the topics that a peer has delivered.
     pub fn delivered_by_peer(&self, digests: Vec<u32>) {
-        self.enqueue(NotifyInput::Elsewhere(digests));
+        self.enqueue(NotifyInput::DeliveredByPeer(digests));
     }
 
-    fn enqueue(&self, news: NotifyInput) {
+    fn enqueue(&self, input: NotifyInput) {
         // Drop the event if the queue is full: no readable notification could contain that many.
-        let _ = self.news.as_ref().map(|queue| queue.try_send(news));
+        let _ = self.queue.as_ref().map(|queue| queue.try_send(input));
     }
 
     /// Sends all pending notifications, waiting at most `within`.
     pub async fn close(&mut self, within: Duration) {
-        self.news = None;
+        self.queue = None;
         self.ending.send_replace(true);
-        if timeout(within, &mut self.teller).await.is_err() {
-            self.teller.abort();
+        if timeout(within, &mut self.dispatcher).await.is_err() {
+            self.dispatcher.abort();
             let text = "The daemon is exiting with undelivered notifications; they may be lost.".to_owned();
             let _ = self.reports.send(TaskReport::Log { level: LogLevel::Warn, text });
         }
@@ -182,59 +182,67 @@ impl Notifications {
 
 /// Batches events and dispatches the notifications to the receivers' queues.
 struct NotifyDispatcher {
-    words: Arc<EventFormatter>,
-    ways: Arc<Vec<Recipient>>,
-    reach: NotifyChannels,
-    gather: EventBatcher,
+    formatter: Arc<EventFormatter>,
+    recipients: Arc<Vec<Recipient>>,
+    channels: NotifyChannels,
+    batcher: EventBatcher,
     ledger: NotificationLedger,
-    elsewhere: PeerDeliveries,
+    peer_deliveries: PeerDeliveries,
     /// Deferred notifications, each with the time until which a peer may send it instead.
-    left: Vec<(Instant, NotificationDraft)>,
+    deferred: Vec<(Instant, NotificationDraft)>,
 }
 
 type Queues = Vec<(Recipient, Sender<Arc<Notification>>)>;
 
 impl NotifyDispatcher {
-    fn new(ways: &Recipients, reach: NotifyChannels) -> NotifyDispatcher {
-        let gather = EventBatcher::new(ways.words.as_ref().clone());
-        let ledger = NotificationLedger::new(ways.words.me.clone());
-        let words = Arc::clone(&ways.words);
-        let ways = Arc::clone(&ways.all);
-        NotifyDispatcher { words, ways, reach, gather, ledger, elsewhere: PeerDeliveries::default(), left: Vec::new() }
+    fn new(recipients: &Recipients, channels: NotifyChannels) -> NotifyDispatcher {
+        let batcher = EventBatcher::new(recipients.formatter.as_ref().clone());
+        let ledger = NotificationLedger::new(recipients.formatter.me.clone());
+        let formatter = Arc::clone(&recipients.formatter);
+        let recipients = Arc::clone(&recipients.all);
+        NotifyDispatcher {
+            formatter,
+            recipients,
+            channels,
+            batcher,
+            ledger,
+            peer_deliveries: PeerDeliveries::default(),
+            deferred: Vec::new(),
+        }
     }
 
-    async fn run(mut self, mut news: Receiver<NotifyInput>, around: DeliveryContext) {
+    async fn run(mut self, mut input: Receiver<NotifyInput>, context: DeliveryContext) {
         let mut workers = Vec::new();
         let mut queues = Queues::new();
-        for way in self.ways.iter() {
+        for recipient in self.recipients.iter() {
             let (queue, notices) = channel(QUEUE);
-            queues.push((way.clone(), queue));
-            workers.push(tokio::spawn(way.clone().serve(notices, around.clone())));
+            queues.push((recipient.clone(), queue));
+            workers.push(tokio::spawn(recipient.clone().serve(notices, context.clone())));
         }
-        let mut look = None;
+        let mut next_evaluation = None;
         loop {
-            let left = self.left.iter().map(|(until, _)| *until).min();
-            let due = self.gather.due().into_iter().chain(look).chain(left).min();
+            let left = self.deferred.iter().map(|(until, _)| *until).min();
+            let due = self.batcher.due().into_iter().chain(next_evaluation).chain(left).min();
             tokio::select! {
-                heard = news.recv() => match heard {
-                    Some(NotifyInput::Here(at_ms, fact)) => self.gather.add(Instant::now(), at_ms, fact),
-                    Some(NotifyInput::Elsewhere(digests)) => self.elsewhere.record(Instant::now(), digests),
+                heard = input.recv() => match heard {
+                    Some(NotifyInput::LocalEvent(at_ms, fact)) => self.batcher.add(Instant::now(), at_ms, fact),
+                    Some(NotifyInput::DeliveredByPeer(digests)) => self.peer_deliveries.record(Instant::now(), digests),
                     None => break,
                 },
                 () = async { sleep_until(due.unwrap_or_else(Instant::now)).await }, if due.is_some() => {
                     self.dispatch_due(&queues).await;
-                    look = self.ledger.due(Instant::now());
+                    next_evaluation = self.ledger.due(Instant::now());
                 }
             }
         }
         // On shutdown no status is available, and there is no time to wait for a peer.
-        if let Some((began, batch)) = self.gather.take()
-            && let Some(telling) = self.ledger.evaluate(BatchTimes { at: Instant::now(), began }, batch, None)
+        if let Some((began, batch)) = self.batcher.take()
+            && let Some(draft) = self.ledger.evaluate(BatchTimes { at: Instant::now(), began }, batch, None)
         {
-            self.left.push((Instant::now(), telling));
+            self.deferred.push((Instant::now(), draft));
         }
-        for (_, telling) in std::mem::take(&mut self.left) {
-            self.dispatch(&telling, None, &queues);
+        for (_, draft) in std::mem::take(&mut self.deferred) {
+            self.dispatch(&draft, None, &queues);
         }
         drop(queues);
         for worker in workers {
@@ -244,40 +252,44 @@ impl NotifyDispatcher {
 
     /// Dispatches the notifications that are due.
     async fn dispatch_due(&mut self, queues: &Queues) {
-        let gathered = self.gather.due().filter(|due| *due <= Instant::now()).and_then(|_| self.gather.take());
+        let gathered = self.batcher.due().filter(|due| *due <= Instant::now()).and_then(|_| self.batcher.take());
         // Events are reported even if the status is unavailable.
         let status = self.status().await;
         let status = status.as_deref();
         let (began, batch) = gathered.unwrap_or_else(|| (Instant::now(), EventBatch::default()));
-        if let Some(telling) = self.ledger.evaluate(BatchTimes { at: Instant::now(), began }, batch, status) {
-            let left = status.map(|status| deduplicate::send_delay(&telling, status)).unwrap_or_default();
-            self.left.push((Instant::now() + left, telling));
+        if let Some(draft) = self.ledger.evaluate(BatchTimes { at: Instant::now(), began }, batch, status) {
+            let left = status.map(|status| deduplicate::send_delay(&draft, status)).unwrap_or_default();
+            self.deferred.push((Instant::now() + left, draft));
         }
-        let (due, left) = std::mem::take(&mut self.left).into_iter().partition(|(until, _)| *until <= Instant::now());
-        self.left = left;
-        for (_, telling) in due {
-            if !self.elsewhere.covers(&telling) {
-                self.dispatch(&telling, status, queues);
+        let (due, left) =
+            std::mem::take(&mut self.deferred).into_iter().partition(|(until, _)| *until <= Instant::now());
+        self.deferred = left;
+        for (_, draft) in due {
+            if !self.peer_deliveries.covers(&draft) {
+                self.dispatch(&draft, status, queues);
             }
         }
     }
 
-    fn dispatch(&self, telling: &NotificationDraft, status: Option<&ClusterStatus>, queues: &Queues) {
-        let found = self.reach.found.borrow().snapshot();
-        let notice = Arc::new(compose::notice(telling, status, &found, &self.words, wall_ms()));
-        for (way, queue) in queues.iter().filter(|(way, _)| way.exists()) {
-            if queue.try_send(Arc::clone(&notice)).is_err() {
-                let text = format!("{QUEUE} notifications are already queued for {way}; dropped: {}", notice.title);
+    fn dispatch(&self, draft: &NotificationDraft, status: Option<&ClusterStatus>, queues: &Queues) {
+        let found = self.channels.found.borrow().snapshot();
+        let notification = Arc::new(compose::notification(draft, status, &found, &self.formatter, wall_ms()));
+        for (recipient, queue) in queues.iter().filter(|(recipient, _)| recipient.exists()) {
+            if queue.try_send(Arc::clone(&notification)).is_err() {
+                let text = format!(
+                    "{QUEUE} notifications are already queued for {recipient}; dropped: {}",
+                    notification.title
+                );
                 // The channel closes when the process exits.
-                let _ = self.reach.reports.send(TaskReport::Log { level: LogLevel::Error, text });
+                let _ = self.channels.reports.send(TaskReport::Log { level: LogLevel::Error, text });
             }
         }
     }
 
     async fn status(&self) -> Option<Box<ClusterStatus>> {
         let (reply, answer) = oneshot::channel();
-        let request = HeartRequest { ask: ClusterRequest::Status, who: "the notices".to_owned(), reply };
-        self.reach.asker.try_send(request).ok()?;
+        let request = HeartRequest { request: ClusterRequest::Status, who: "the notices".to_owned(), reply };
+        self.channels.request_sender.try_send(request).ok()?;
         match timeout(STATUS_WITHIN, answer).await {
             Ok(Ok(ClusterResponse::Status(status))) => Some(status),
             _ => None,

@@ -17,33 +17,38 @@ const PARTS: usize = 3;
 const LONG_MS: u64 = 600_000;
 
 /// Builds the title, which is also the mail subject.
-pub fn title(telling: &NotificationDraft, status: Option<&ClusterStatus>, words: &EventFormatter) -> String {
+pub fn title(draft: &NotificationDraft, status: Option<&ClusterStatus>, formatter: &EventFormatter) -> String {
     let mut parts = Vec::new();
-    let mut told: Vec<&str> = Vec::new();
+    let mut mentioned: Vec<&str> = Vec::new();
     if let Some(status) = status {
         let at_once = status.groups.iter().filter(|group| group.owners.len() > 1);
         let keys: Vec<&str> = at_once.map(|group| group.key.as_str()).collect();
-        parts.extend(several(&keys, words).map(|groups| format!("{groups}: split brain, running on two nodes")));
-        told.extend(keys);
-        parts.extend(down(telling, status, words, &mut told));
+        parts.extend(several(&keys, formatter).map(|groups| format!("{groups}: split brain, running on two nodes")));
+        mentioned.extend(keys);
+        parts.extend(down(draft, status, formatter, &mut mentioned));
     }
-    let batch = &telling.batch;
+    let batch = &draft.batch;
     parts.extend(contested(batch).map(|address| format!("address conflict: two hosts answer for {address}")));
     for one in &batch.events {
-        let ReportedEvent::Event(Event::SplitBrain { key, .. }) = &one.fact else { continue };
-        if !told.contains(&key.as_str()) {
+        let ReportedEvent::Event(Event::SplitBrain { key, .. }) = &one.event else { continue };
+        if !mentioned.contains(&key.as_str()) {
             let lasted = one.lasted.as_ref().map(|span| format!(" for {span}")).unwrap_or_default();
-            parts.push(format!("split brain: {} ran on both nodes{lasted}; compare the data", words.group(key)));
-            told.push(key);
+            parts.push(format!("split brain: {} ran on both nodes{lasted}; compare the data", formatter.group(key)));
+            mentioned.push(key);
         }
     }
-    for (key, ms) in &telling.back {
-        parts.push(format!("{} runs again{}, after {}", words.group(key), place(key, status), span(*ms)));
-        told.push(key);
+    for (key, ms) in &draft.recovered {
+        parts.push(format!(
+            "{} runs again{}, after {}",
+            formatter.group(key),
+            active_node_suffix(key, status),
+            span(*ms)
+        ));
+        mentioned.push(key);
     }
-    parts.extend(moved(telling, &told, words));
+    parts.extend(moved(draft, &mentioned, formatter));
     if parts.is_empty() {
-        parts.push(otherwise(telling, status, words));
+        parts.push(fallback_title(draft, status, formatter));
     }
     parts.truncate(PARTS);
     parts.join("; ")
@@ -52,64 +57,64 @@ pub fn title(telling: &NotificationDraft, status: Option<&ClusterStatus>, words:
 /// Returns a service address with an unresolved conflict. This is the only sign of a split brain while each node
 /// considers the other dead.
 pub fn contested(batch: &EventBatch) -> Option<&String> {
-    batch.events.iter().rev().find_map(|one| match &one.fact {
+    batch.events.iter().rev().find_map(|one| match &one.event {
         ReportedEvent::Event(Event::AddressConflict { address, over, .. }) => Some((!*over).then_some(address)),
         _ => None,
     })?
 }
 
 /// Returns the active node of a group as " on beta", or an empty string.
-fn place(key: &str, status: Option<&ClusterStatus>) -> String {
+fn active_node_suffix(key: &str, status: Option<&ClusterStatus>) -> String {
     let group = status.and_then(|status| status.groups.iter().find(|group| group.key == key));
     group.and_then(|group| group.owners.first()).map(|node| format!(" on {node}")).unwrap_or_default()
 }
 
 /// Describes the groups that are down, with one clause per reason.
 fn down<'a>(
-    telling: &NotificationDraft,
+    draft: &NotificationDraft,
     status: &'a ClusterStatus,
-    words: &EventFormatter,
-    told: &mut Vec<&'a str>,
+    formatter: &EventFormatter,
+    mentioned: &mut Vec<&'a str>,
 ) -> Vec<String> {
     let is_down = |group: &&GroupStatus| match availability(group, &status.node) {
         GroupAvailability::Served => false,
-        GroupAvailability::InTransition => telling.down.contains_key(&group.key),
+        GroupAvailability::InTransition => draft.down.contains_key(&group.key),
         GroupAvailability::Down => true,
     };
     let mut by_reason: BTreeMap<String, Vec<&'a str>> = BTreeMap::new();
     for group in status.groups.iter().filter(is_down) {
         // During a retry, the status no longer shows that the last start failed.
-        let fitness = if telling.batch.failed_to_start(&group.key) { Fitness::Failed } else { group.fitness };
-        let why = why_down(&GroupStatus { fitness, ..group.clone() }, status, &telling.gone);
-        let long = telling.down.get(&group.key).filter(|ms| **ms >= LONG_MS);
+        let fitness = if draft.batch.failed_to_start(&group.key) { Fitness::Failed } else { group.fitness };
+        let why = why_down(&GroupStatus { fitness, ..group.clone() }, status, &draft.gone);
+        let long = draft.down.get(&group.key).filter(|ms| **ms >= LONG_MS);
         let lasts = long.map(|ms| format!(" for {}", span(*ms))).unwrap_or_default();
         let colon = if why.is_empty() { "" } else { ": " };
         by_reason.entry(format!("down{lasts}{colon}{why}")).or_default().push(&group.key);
-        told.push(&group.key);
+        mentioned.push(&group.key);
     }
     let line = |(why, keys): (&String, &Vec<&str>)| {
-        Some(format!("{} {} {why}", several(keys, words)?, if keys.len() > 1 { "are" } else { "is" }))
+        Some(format!("{} {} {why}", several(keys, formatter)?, if keys.len() > 1 { "are" } else { "is" }))
     };
     by_reason.iter().filter_map(line).collect()
 }
 
 /// Describes the groups that started on this node, and why.
-fn moved(telling: &NotificationDraft, told: &[&str], words: &EventFormatter) -> Option<String> {
-    let batch = &telling.batch;
-    let me = &words.me;
+fn moved(draft: &NotificationDraft, mentioned: &[&str], formatter: &EventFormatter) -> Option<String> {
+    let batch = &draft.batch;
+    let me = &formatter.me;
     let mut keys: Vec<&str> = Vec::new();
     let mut failed = false;
-    for BatchedEvent { fact, .. } in &batch.events {
+    for BatchedEvent { event: fact, .. } in &batch.events {
         let ReportedEvent::Event(Event::Group { key, change, .. }) = fact else { continue };
         keys.retain(|known| known != key);
         match change {
-            GroupChange::Acquired if !told.contains(&key.as_str()) => keys.push(key),
+            GroupChange::Acquired if !mentioned.contains(&key.as_str()) => keys.push(key),
             GroupChange::Restarting => failed = true,
             _ => {}
         }
     }
-    let groups = several(&keys, words)?;
-    Some(match gone(telling) {
+    let groups = several(&keys, formatter)?;
+    Some(match gone(draft) {
         Some(gone) => format!("{groups}: taken over by {me}, as {gone}"),
         None if failed => format!("{groups}: failed on {me} and runs again"),
         None => format!("{groups}: runs on {me}"),
@@ -117,15 +122,15 @@ fn moved(telling: &NotificationDraft, told: &[&str], words: &EventFormatter) -> 
 }
 
 /// Describes the first node that was lost in this batch.
-fn gone(telling: &NotificationDraft) -> Option<&String> {
-    telling.batch.events.iter().find_map(|one| telling.gone.get(one.gone()?))
+fn gone(draft: &NotificationDraft) -> Option<&String> {
+    draft.batch.events.iter().find_map(|one| draft.gone.get(one.gone()?))
 }
 
 /// Returns the title when no group has moved or is down.
-fn otherwise(telling: &NotificationDraft, status: Option<&ClusterStatus>, words: &EventFormatter) -> String {
-    let batch = &telling.batch;
+fn fallback_title(draft: &NotificationDraft, status: Option<&ClusterStatus>, formatter: &EventFormatter) -> String {
+    let batch = &draft.batch;
     let lasts = |one: &BatchedEvent| batch.end_of(one).is_none();
-    if let Some(gone) = gone(telling)
+    if let Some(gone) = gone(draft)
         && batch.notable().any(|one| one.gone().is_some() && lasts(one))
     {
         let groups = || status.into_iter().flat_map(|status| &status.groups);
@@ -134,17 +139,18 @@ fn otherwise(telling: &NotificationDraft, status: Option<&ClusterStatus>, words:
                 group.owners.contains(node) || runs_beyond_reach(group).is_some_and(|(active, _)| active == node)
             };
             let keys: Vec<&str> = groups().filter(is_there).map(|group| group.key.as_str()).collect();
-            Some(format!("; {} {} on {node}", several(&keys, words)?, if keys.len() > 1 { "run" } else { "runs" }))
+            Some(format!("; {} {} on {node}", several(&keys, formatter)?, if keys.len() > 1 { "run" } else { "runs" }))
         };
-        let places: String = [&words.me].into_iter().chain(telling.gone.keys()).filter_map(run_on).collect();
+        let places: String = [&formatter.me].into_iter().chain(draft.gone.keys()).filter_map(run_on).collect();
         return format!("{gone}{places}");
     }
     // Pick the earliest of the worst unresolved events. For a resolved problem, show its resolution.
-    let worst = batch.events.iter().rev().max_by_key(|one| (one.weight > Importance::Detail, lasts(one), one.weight));
+    let worst =
+        batch.events.iter().rev().max_by_key(|one| (one.importance > Importance::Detail, lasts(one), one.importance));
     match worst.map(|one| batch.end_of(one).unwrap_or(one)) {
         // Findings say "this node", so add its name.
-        Some(BatchedEvent { fact: ReportedEvent::Found(_) | ReportedEvent::Resolved(_), text, .. }) => {
-            format!("{}: {text}", words.me)
+        Some(BatchedEvent { event: ReportedEvent::Found(_) | ReportedEvent::Resolved(_), text, .. }) => {
+            format!("{}: {text}", formatter.me)
         }
         Some(one) => one.text.clone(),
         None => String::new(),
@@ -152,8 +158,8 @@ fn otherwise(telling: &NotificationDraft, status: Option<&ClusterStatus>, words:
 }
 
 /// Joins the display names of groups, abbreviating a long list. Returns `None` for an empty one.
-fn several(keys: &[&str], words: &EventFormatter) -> Option<String> {
-    let names: Vec<&str> = keys.iter().map(|key| words.group(key)).collect();
+fn several(keys: &[&str], formatter: &EventFormatter) -> Option<String> {
+    let names: Vec<&str> = keys.iter().map(|key| formatter.group(key)).collect();
     match &names[..] {
         [] => None,
         [first, second, rest @ ..] if rest.len() > 1 => Some(format!("{first}, {second} and {} more", rest.len())),

@@ -10,13 +10,13 @@ pub enum NotifyTopic {
     /// A group, by its key.
     Group(String),
     /// Any other topic that several nodes see, with a key that is the same on all of them.
-    Between(String),
+    Shared(String),
     /// The witness, or the vote of a third node.
     Quorum,
     /// A topic that only this node sees.
-    Here(String),
+    Local(String),
     /// A local finding about a group: the group's key and the finding's identifier.
-    HereOf(String, String),
+    LocalToGroup(String, String),
 }
 
 impl NotifyTopic {
@@ -24,12 +24,12 @@ impl NotifyTopic {
     pub fn of(fact: &ReportedEvent, me: &NodeName) -> NotifyTopic {
         let event = match fact {
             ReportedEvent::Event(event) => event,
-            ReportedEvent::Died(node) => return NotifyTopic::Here(node.to_string()),
+            ReportedEvent::Died(node) => return NotifyTopic::Local(node.to_string()),
             ReportedEvent::Found(finding) | ReportedEvent::Resolved(finding) => {
                 let about = finding.about.identifier();
                 return match &finding.group {
-                    Some(key) => NotifyTopic::HereOf(key.clone(), about),
-                    None => NotifyTopic::Here(about),
+                    Some(key) => NotifyTopic::LocalToGroup(key.clone(), about),
+                    None => NotifyTopic::Local(about),
                 };
             }
         };
@@ -40,12 +40,12 @@ impl NotifyTopic {
             | Event::ArpProbe { key, .. } => NotifyTopic::Group(key.clone()),
             Event::LinkUp { node, link } | Event::LinkDead { node, link } => {
                 let (one, other) = if me < node { (me, node) } else { (node, me) };
-                NotifyTopic::Between(format!("{one} {other} {link}"))
+                NotifyTopic::Shared(format!("{one} {other} {link}"))
             }
             Event::Rule { .. } => NotifyTopic::Quorum,
             Event::Safeguard { check } if check.safeguard == Safeguard::Quorum => NotifyTopic::Quorum,
-            Event::Safeguard { check } => NotifyTopic::Here(check.subject.clone()),
-            Event::PingDead { node } => NotifyTopic::Between(node.to_string()),
+            Event::Safeguard { check } => NotifyTopic::Local(check.subject.clone()),
+            Event::PingDead { node } => NotifyTopic::Shared(node.to_string()),
             Event::PeerState { node, .. }
             | Event::PeerDead { node, .. }
             | Event::PeerLeft { node }
@@ -53,11 +53,11 @@ impl NotifyTopic {
             | Event::PeerRestarting { node, .. }
             | Event::PeerRefused { node, .. }
             | Event::PeerDeaf { node, .. }
-            | Event::ConfigurationDiffers { node } => NotifyTopic::Here(node.to_string()),
-            Event::Carrier { interface, .. } => NotifyTopic::Here(interface.clone()),
-            Event::MediumOpen { link } | Event::MediumFailed { link, .. } => NotifyTopic::Here(link.to_string()),
-            Event::AddressConflict { address, .. } => NotifyTopic::Here(address.clone()),
-            _ => NotifyTopic::Here(String::new()),
+            | Event::ConfigurationDiffers { node } => NotifyTopic::Local(node.to_string()),
+            Event::Carrier { interface, .. } => NotifyTopic::Local(interface.clone()),
+            Event::MediumOpen { link } | Event::MediumFailed { link, .. } => NotifyTopic::Local(link.to_string()),
+            Event::AddressConflict { address, .. } => NotifyTopic::Local(address.clone()),
+            _ => NotifyTopic::Local(String::new()),
         }
     }
 
@@ -65,11 +65,9 @@ impl NotifyTopic {
     /// topic.
     pub fn digest(&self, state: &str) -> Option<u32> {
         match self {
-            NotifyTopic::Group(text) | NotifyTopic::Between(text) => {
-                Some(GroupId::of_key(&format!("{state} {text}")).0)
-            }
+            NotifyTopic::Group(text) | NotifyTopic::Shared(text) => Some(GroupId::of_key(&format!("{state} {text}")).0),
             NotifyTopic::Quorum => Some(GroupId::of_key(&format!("{state} the quorum")).0),
-            NotifyTopic::Here(_) | NotifyTopic::HereOf(..) => None,
+            NotifyTopic::Local(_) | NotifyTopic::LocalToGroup(..) => None,
         }
     }
 }

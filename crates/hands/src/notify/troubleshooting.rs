@@ -105,7 +105,7 @@ impl HelpSection {
 /// Returns the sections for the unresolved problems in `batch` and `status`. `exit_status` is that of `systole status`.
 pub fn sections(batch: &EventBatch, status: Option<&ClusterStatus>, exit_status: Option<u8>) -> Vec<HelpSection> {
     let unresolved = batch.notable().filter(|event| batch.end_of(event).is_none());
-    let mut sections: Vec<_> = unresolved.filter_map(|event| HelpSection::of_fact(&event.fact)).collect();
+    let mut sections: Vec<_> = unresolved.filter_map(|event| HelpSection::of_fact(&event.event)).collect();
     for group in status.into_iter().flat_map(|status| &status.groups) {
         if group.owners.len() > 1 {
             sections.push(HelpSection::SplitBrain);
@@ -181,11 +181,11 @@ mod tests {
 
     #[test]
     fn every_event_that_needs_action_has_a_section() {
-        let words = EventFormatter::new(&configuration(vec![]));
+        let formatter = EventFormatter::new(&configuration(vec![]));
         let events = include_str!("../events/snapshots/events.txt").lines().filter(|line| line.starts_with('{'));
         let problems: Vec<_> = events
             .map(|line| ReportedEvent::Event(serde_json::from_str(line).unwrap()))
-            .filter(|fact| matches!(words.of(fact), Some((Importance::Problem, _))))
+            .filter(|fact| matches!(formatter.of(fact), Some((Importance::Problem, _))))
             .collect();
         assert!(!problems.is_empty());
         for fact in problems {

@@ -14,8 +14,8 @@ const ANSWER: u64 = 4096;
 ///
 /// # Errors
 /// Fails unless the response status is 2xx.
-pub async fn post(curl: &Curl, hook: &Webhook, notice: &Notification) -> Result<(), DeliveryError> {
-    let Payload { url, headers, body } = payload(hook, notice);
+pub async fn post(curl: &Curl, hook: &Webhook, notification: &Notification) -> Result<(), DeliveryError> {
+    let Payload { url, headers, body } = payload(hook, notification);
     let headers: String = headers.iter().map(|header| option("header", header)).collect();
     let HttpResponse { status: code, redirect, body } =
         call(curl, &url, &(headers + &option("data-raw", &body))).await?;
@@ -48,13 +48,13 @@ async fn call(curl: &Curl, url: &str, more: &str) -> Result<HttpResponse, Delive
 fn reason(hook: &Webhook, answer: &str) -> Option<String> {
     let object: Value = serde_json::from_str(answer).unwrap_or_default();
     let places = ["/description", "/errorDescription", "/error/message", "/message", "/error"];
-    let said = match hook.format {
+    let message = match hook.format {
         WebhookFormat::Json => None,
         WebhookFormat::Slack => Some(answer).filter(|code| code.bytes().all(|b| b.is_ascii_lowercase() || b == b'_')),
         _ => places.iter().find_map(|place| object.pointer(place)?.as_str()),
     }?;
     let values = hook.query.iter().filter_map(|pair| pair.split('=').nth(1));
     let mut secrets = hook.path.split('/').chain(values).flat_map(|part| part.split([':', '%']));
-    let repeats = secrets.any(|secret| secret.len() > 3 && secret != "message" && said.contains(secret));
-    (!said.is_empty() && !repeats).then(|| said.to_owned())
+    let repeats = secrets.any(|secret| secret.len() > 3 && secret != "message" && message.contains(secret));
+    (!message.is_empty() && !repeats).then(|| message.to_owned())
 }

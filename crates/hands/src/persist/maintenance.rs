@@ -22,16 +22,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub struct MaintenanceFile {
     store: StateStore<DiskDirectory>,
-    keeping: StateFileWriter,
-    notes: UnboundedSender<TaskReport>,
+    writer: StateFileWriter,
+    reports: UnboundedSender<TaskReport>,
 }
 
 impl MaintenanceFile {
     /// Starts the writer thread.
-    pub fn new(begin: &StartupMessage, notes: UnboundedSender<TaskReport>) -> MaintenanceFile {
-        let store = StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
+    pub fn new(startup: &StartupMessage, reports: UnboundedSender<TaskReport>) -> MaintenanceFile {
+        let store = StateStore::new(DiskDirectory::new(&startup.state_dir), WriterProcess::Hands);
         let lost = "cannot save the maintenance state, so it would not survive a daemon restart";
-        MaintenanceFile { keeping: StateFileWriter::start(store.clone(), FILE, lost, notes.clone()), store, notes }
+        MaintenanceFile { writer: StateFileWriter::start(store.clone(), FILE, lost, reports.clone()), store, reports }
     }
 
     /// Returns the stored maintenance unless it has expired. An unreadable file is logged and counts as no maintenance.
@@ -42,10 +42,10 @@ impl MaintenanceFile {
             FileContent::Bytes(bytes) => match maintenance::parse(&bytes, wall_ms()) {
                 Some(None) if !bytes.is_empty() => {
                     // Clear the expired record, or a clock that is set back would revive it at the next start.
-                    self.keeping.save(String::new);
+                    self.writer.save(String::new);
                     return None;
                 }
-                Some(pause) => return pause,
+                Some(record) => return record,
                 None => format!("{} bytes of invalid content", bytes.len()),
             },
         };
@@ -53,25 +53,25 @@ impl MaintenanceFile {
             "Cannot read the file {FILE} in the state directory ({why}). If maintenance was on and no peer \
              remembers it, run: systole maintenance on"
         );
-        let _ = self.notes.send(TaskReport::Log { level: LogLevel::Error, text });
+        let _ = self.reports.send(TaskReport::Log { level: LogLevel::Error, text });
         None
     }
 
     /// Schedules a write of the maintenance state.
-    pub fn save(&self, pause: &MaintenanceRecord) {
-        let text = maintenance::text(pause, wall_ms());
-        self.keeping.save(|| text);
+    pub fn save(&self, record: &MaintenanceRecord) {
+        let text = maintenance::text(record, wall_ms());
+        self.writer.save(|| text);
     }
 
     /// Waits up to `within` for pending writes.
     pub fn close(&mut self, within: Duration) {
-        self.keeping.close(within);
+        self.writer.close(within);
     }
 }
 
 /// Waits for a heart process whose pid is not `before`. Returns false on timeout or system shutdown.
 pub async fn wait_for_new_heart(run_dir: &Path, before: u32, within: Duration) -> bool {
-    let looks = async {
+    let poll = async {
         while running::pid(run_dir).is_none_or(|pid| pid == before) {
             sleep(POLL_INTERVAL).await;
         }
@@ -84,7 +84,7 @@ pub async fn wait_for_new_heart(run_dir: &Path, before: u32, within: Duration) -
         }
     };
     tokio::select! {
-        found = timeout(within, looks) => found.is_ok(),
+        found = timeout(within, poll) => found.is_ok(),
         () = ended => false,
     }
 }

@@ -14,7 +14,7 @@ pub fn read(run_dir: &Path) -> Option<SavedPeriods> {
 }
 
 /// Starts the writer. Failures are not reported, because losing the file does little harm.
-pub fn keeping(run_dir: &Path) -> StateFileWriter {
+pub fn start_writer(run_dir: &Path) -> StateFileWriter {
     let store = StateStore::new(DiskDirectory::until_boot(run_dir), WriterProcess::Hands);
     StateFileWriter::start(
         store,

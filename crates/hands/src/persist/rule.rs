@@ -14,22 +14,23 @@ pub struct QuorumFiles {
     /// `None` without a witness or third node.
     rule: Option<StateFileWriter>,
     /// `None` without replicas.
-    rights: Option<StateFileWriter>,
+    grants: Option<StateFileWriter>,
 }
 
 impl QuorumFiles {
     /// Starts the writers that the configuration needs.
-    pub fn new(begin: &StartupMessage, notes: &UnboundedSender<TaskReport>) -> QuorumFiles {
-        let store = || StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
-        let keeping = |file, lost| StateFileWriter::start(store(), file, lost, notes.clone());
-        let core = &begin.configuration.core;
-        let copies = core.groups.iter().any(|group| group.replica.is_some());
+    pub fn new(startup: &StartupMessage, reports: &UnboundedSender<TaskReport>) -> QuorumFiles {
+        let store = || StateStore::new(DiskDirectory::new(&startup.state_dir), WriterProcess::Hands);
+        let start_writer = |file, lost| StateFileWriter::start(store(), file, lost, reports.clone());
+        let core = &startup.configuration.core;
+        let has_replicas = core.groups.iter().any(|group| group.replica.is_some());
         QuorumFiles {
-            rule: (core.third.is_some())
-                .then(|| keeping(rule::RULE, "cannot save the quorum state, so quorum cannot be enabled or disabled")),
-            rights: copies.then(|| {
-                keeping(
-                    grants::RIGHTS,
+            rule: (core.third.is_some()).then(|| {
+                start_writer(rule::RULE, "cannot save the quorum state, so quorum cannot be enabled or disabled")
+            }),
+            grants: has_replicas.then(|| {
+                start_writer(
+                    grants::GRANTS_FILE,
                     "cannot save which node has the current data, so this node cannot run without its replica",
                 )
             }),
@@ -44,7 +45,7 @@ impl QuorumFiles {
 
     /// Persists the write grants, then confirms that to the core.
     pub fn save_grants(&self, records: Vec<(GroupId, GrantRecord)>) {
-        let Some(file) = &self.rights else { return };
+        let Some(file) = &self.grants else { return };
         let text = grants::text(&records);
         file.save_then(move || text, Some(TaskReport::Input(Input::GrantsWritten { records })));
     }

@@ -13,36 +13,36 @@ use tokio::sync::mpsc::UnboundedSender;
 /// The statistics and their state file.
 #[derive(Debug)]
 pub struct GapStatistics {
-    book: DailyGaps,
+    daily: DailyGaps,
     nodes: Vec<NodeName>,
     keepalive: Duration,
-    keeping: StateFileWriter,
+    writer: StateFileWriter,
 }
 
 impl GapStatistics {
     /// Loads the statistics. A damaged or missing file counts as empty.
-    pub fn new(begin: &StartupMessage, notes: UnboundedSender<TaskReport>) -> GapStatistics {
-        let store = StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
+    pub fn new(startup: &StartupMessage, reports: UnboundedSender<TaskReport>) -> GapStatistics {
+        let store = StateStore::new(DiskDirectory::new(&startup.state_dir), WriterProcess::Hands);
         let nodes: Vec<NodeName> =
-            begin.configuration.core.nodes.iter().filter(|n| **n != begin.configuration.core.me).cloned().collect();
-        let keepalive = begin.configuration.core.timing.keepalive();
-        let book = match store.read(FILE) {
+            startup.configuration.core.nodes.iter().filter(|n| **n != startup.configuration.core.me).cloned().collect();
+        let keepalive = startup.configuration.core.timing.keepalive();
+        let daily = match store.read(FILE) {
             FileContent::Bytes(bytes) => {
-                let mut book = gaps::parse(&bytes, &nodes);
-                gaps::change_keepalive(&mut book, gaps::keepalive(&bytes).unwrap_or(keepalive), keepalive);
-                book
+                let mut daily = gaps::parse(&bytes, &nodes);
+                gaps::change_keepalive(&mut daily, gaps::keepalive(&bytes).unwrap_or(keepalive), keepalive);
+                daily
             }
             FileContent::Absent | FileContent::Unreadable(_) => DailyGaps::default(),
         };
         let lost = "cannot save the heartbeat statistics, so fast failure detection must relearn them after a restart";
-        GapStatistics { book, nodes, keepalive, keeping: StateFileWriter::start(store, FILE, lost, notes) }
+        GapStatistics { daily, nodes, keepalive, writer: StateFileWriter::start(store, FILE, lost, reports) }
     }
 
     /// Returns the weekly summary of each known peer, to initialise the core.
     pub fn all(&self) -> Vec<Input> {
         let today = today();
-        let of = |node: &NodeName| Input::Gaps { node: node.clone(), observed: gaps::week(&self.book, node, today) };
-        self.nodes.iter().filter(|node| self.book.contains_key(*node)).map(of).collect()
+        let of = |node: &NodeName| Input::Gaps { node: node.clone(), observed: gaps::week(&self.daily, node, today) };
+        self.nodes.iter().filter(|node| self.daily.contains_key(*node)).map(of).collect()
     }
 
     /// Adds an observation and returns the updated weekly summary.
@@ -51,15 +51,15 @@ impl GapStatistics {
             return None;
         }
         let today = today();
-        gaps::add(&mut self.book, &node, today, observed);
-        let text = gaps::keepalive_line(self.keepalive) + &gaps::text(&self.book);
-        self.keeping.save(|| text);
-        let observed = gaps::week(&self.book, &node, today);
+        gaps::add(&mut self.daily, &node, today, observed);
+        let text = gaps::keepalive_line(self.keepalive) + &gaps::text(&self.daily);
+        self.writer.save(|| text);
+        let observed = gaps::week(&self.daily, &node, today);
         Some(Input::Gaps { node, observed })
     }
 
     /// Waits up to `within` for pending writes.
     pub fn close(&mut self, within: Duration) {
-        self.keeping.close(within);
+        self.writer.close(within);
     }
 }

@@ -9,9 +9,9 @@ use systole_host::state::{DiskDirectory, StateDisk, StateStore};
 use systole_protocol::{Finding, FindingKey, FindingKind};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The retry interval after a failed write that the core is waiting for. Other writes use `AGAIN`.
-const AWAITED_AGAIN: Duration = Duration::from_secs(1);
-const AGAIN: Duration = Duration::from_secs(30);
+/// The retry interval after a failed write that the core is waiting for. Other writes use `RETRY_INTERVAL`.
+const URGENT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Lazily produces the content, and the report to send once it is on disk.
 type LazyContent = Box<dyn FnOnce() -> (String, Option<TaskReport>) + Send>;
@@ -24,24 +24,25 @@ pub struct StateFileWriter {
 }
 
 impl StateFileWriter {
-    /// Starts the thread. `lost` begins the finding for a failed write, and states the consequence.
+    /// Starts the thread. `consequence` begins the finding for a failed write, and states the consequence.
     pub fn start(
         store: StateStore<DiskDirectory>,
         file: &'static str,
-        lost: &'static str,
+        consequence: &'static str,
         notes: UnboundedSender<TaskReport>,
     ) -> StateFileWriter {
         let (writer, texts) = channel();
         let (end, ended) = channel();
         let reports = notes.clone();
         let work = move || {
-            write(&store, (file, lost), &texts, &notes);
+            write(&store, (file, consequence), &texts, &notes);
             drop(end);
         };
         let spawned = std::thread::Builder::new().name(file.into()).stack_size(128 * 1024).spawn(work);
         if let Err(error) = &spawned {
-            let text =
-                format!("{lost}: cannot start a thread: {error}. Raise the limit on tasks, then run: systole restart");
+            let text = format!(
+                "{consequence}: cannot start a thread: {error}. Raise the limit on tasks, then run: systole restart"
+            );
             let _ = reports.send(TaskReport::Found(Finding::new(FindingKind::StateFile.of(file), text)));
         }
         StateFileWriter { writer: spawned.is_ok().then_some(writer), ended: Some(ended) }
@@ -69,7 +70,7 @@ impl StateFileWriter {
 
 fn write<D: StateDisk>(
     store: &StateStore<D>,
-    (file, lost): (&str, &str),
+    (file, consequence): (&str, &str),
     texts: &Receiver<LazyContent>,
     notes: &UnboundedSender<TaskReport>,
 ) {
@@ -78,29 +79,31 @@ fn write<D: StateDisk>(
     loop {
         let next = match &failed {
             None => texts.recv().map_err(|_| RecvTimeoutError::Disconnected),
-            Some(((_, then), _)) => texts.recv_timeout(if then.is_some() { AWAITED_AGAIN } else { AGAIN }),
+            Some(((_, then), _)) => {
+                texts.recv_timeout(if then.is_some() { URGENT_RETRY_INTERVAL } else { RETRY_INTERVAL })
+            }
         };
-        let ((text, then), told) = match (next, failed.take()) {
-            (Ok(text), failed) => (texts.try_iter().last().unwrap_or(text)(), failed.map(|(_, about)| about)),
-            (Err(RecvTimeoutError::Timeout), Some((text, about))) => (text, Some(about)),
+        let ((text, then), reported) = match (next, failed.take()) {
+            (Ok(text), failed) => (texts.try_iter().last().unwrap_or(text)(), failed.map(|(_, key)| key)),
+            (Err(RecvTimeoutError::Timeout), Some((text, key))) => (text, Some(key)),
             (Err(_), _) => return,
         };
         let written = store.replace(file, text.as_bytes());
         if let (Ok(()), Some(then)) = (&written, &then) {
             let _ = notes.send(then.clone());
         }
-        let report = match (written, told) {
+        let report = match (written, reported) {
             (Ok(()), None) => continue,
-            (Ok(()), Some(about)) => TaskReport::Resolved(about),
+            (Ok(()), Some(key)) => TaskReport::Resolved(key),
             (Err(error), _) => {
                 // A full disk is one finding, however many files it affects.
                 let whole = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::ReadOnlyFilesystem);
-                let about = if whole { FindingKind::StateDirectory.into() } else { FindingKind::StateFile.of(file) };
-                failed = Some(((text, then), about.clone()));
+                let key = if whole { FindingKind::StateDirectory.into() } else { FindingKind::StateFile.of(file) };
+                failed = Some(((text, then), key.clone()));
                 let text = format!(
-                    "{lost}: {error}. Free disk space or repair the state directory; the write will be retried"
+                    "{consequence}: {error}. Free disk space or repair the state directory; the write will be retried"
                 );
-                TaskReport::Found(Finding::new(about, text))
+                TaskReport::Found(Finding::new(key, text))
             }
         };
         // The channel closes when the main loop exits.

@@ -63,12 +63,12 @@ struct ReadinessEvidence {
 
 impl Readiness {
     /// Loads the proven targets from the state directory.
-    pub fn open(begin: &StartupMessage, peers: PeerSender, reports: UnboundedSender<TaskReport>) -> Readiness {
-        let me = begin.configuration.core.me.clone();
-        let file = PortsFile::open(&begin.state_dir, reports.clone());
-        let labels = systole_config::labels(&begin.configuration.groups);
+    pub fn open(startup: &StartupMessage, peers: PeerSender, reports: UnboundedSender<TaskReport>) -> Readiness {
+        let me = startup.configuration.core.me.clone();
+        let file = PortsFile::open(&startup.state_dir, reports.clone());
+        let labels = systole_config::labels(&startup.configuration.groups);
         let mut addresses = BTreeMap::new();
-        for group in &begin.configuration.groups {
+        for group in &startup.configuration.groups {
             let label = labels.get(&group.key).unwrap_or(&group.key);
             for spec in group.resources.iter().filter_map(Resource::address) {
                 let (proven, has_probed) = file.proven(spec.ip, store::fingerprint(group));

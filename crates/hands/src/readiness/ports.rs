@@ -30,7 +30,7 @@ impl RunningService {
     pub fn all_of(runner: &GroupRunner) -> impl Iterator<Item = RunningService> {
         let running = runner.agents().filter(|(_, agent)| runner.is_held() || agent.is_warm());
         running.map(|(at, agent)| RunningService {
-            word: agent.word.clone(),
+            word: agent.resource.clone(),
             name: agent.program_name(),
             started: runner.memory().start_ticks.get(&at).cloned(),
         })
@@ -108,7 +108,7 @@ impl ListeningSockets {
 
     /// The ports of a group at one of its addresses. A socket that may be another group's, or has `monitor=off`, is left out.
     pub fn ports(&self, runner: &GroupRunner, ip: IpAddr) -> BTreeSet<u16> {
-        let is_ours = |word: &String| runner.agents().any(|(_, agent)| agent.word == *word && agent.is_monitored());
+        let is_ours = |word: &String| runner.agents().any(|(_, agent)| agent.resource == *word && agent.is_monitored());
         let belongs = |ListeningSocket { at, owners, lasts, .. }: &&ListeningSocket| {
             let is_wildcard = at.ip().is_unspecified() && (at.is_ipv6() || ip.is_ipv4());
             *lasts && owners.iter().all(is_ours) && (at.ip() == ip || is_wildcard && !owners.is_empty())
@@ -119,7 +119,7 @@ impl ListeningSockets {
     /// The addresses at which a service of the group listens on that port.
     pub fn places(&self, runner: &GroupRunner, port: u16) -> Vec<SocketAddr> {
         let is_ours =
-            |listener: &&ListeningSocket| runner.agents().any(|(_, agent)| listener.owners.contains(&agent.word));
+            |listener: &&ListeningSocket| runner.agents().any(|(_, agent)| listener.owners.contains(&agent.resource));
         self.0.iter().filter(is_ours).map(|listener| listener.at).filter(|at| at.port() == port).collect()
     }
 }

@@ -141,5 +141,5 @@ fn occupied_port(ports: &[SocketAddr]) -> Option<u16> {
 /// Whether it is a fault if the service reports running on a standby. Warm services and replicas belong there, and a
 /// script that has never reported "stopped" may be unable to.
 fn can_stray(agent: &ServiceAgent) -> bool {
-    !agent.is_warm() && agent.copy.is_none() && agent.is_monitored() && agent.was_seen_stopped()
+    !agent.is_warm() && agent.replica.is_none() && agent.is_monitored() && agent.was_seen_stopped()
 }

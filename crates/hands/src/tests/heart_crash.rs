@@ -10,10 +10,10 @@ use tokio::net::UnixStream;
 use tokio::sync::Notify;
 
 #[tokio::test]
-async fn heart_gone_without_a_word_means_release_everything() {
+async fn heart_crash_stops_all_resources() {
     let mut heart = FakeHeart::ready().await;
-    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
-    heart.hear().await;
+    heart.send(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
+    heart.receive().await;
     let (other, _kept) = UnixStream::pair().unwrap();
     drop(std::mem::replace(&mut heart.socket, BufReader::new(other)));
     let (dir, done) = heart.ended().await;
@@ -31,11 +31,11 @@ async fn heart_gone_without_a_word_means_release_everything() {
 #[tokio::test]
 async fn during_maintenance_it_waits_for_the_next_heart_and_releases_at_the_end() {
     let mut heart = FakeHeart::ready().await;
-    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
-    heart.hear().await;
+    heart.send(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
+    heart.receive().await;
     let groups = vec![systole_types::GroupId::of_key("web")];
     heart
-        .say(&ToHands::GroupRequest(GroupRequest::Maintain { groups: groups.clone(), since_ns: 0, lifetime_s: 1 }))
+        .send(&ToHands::GroupRequest(GroupRequest::Maintain { groups: groups.clone(), since_ns: 0, lifetime_s: 1 }))
         .await;
     let (other, _kept) = UnixStream::pair().unwrap();
     drop(std::mem::replace(&mut heart.socket, BufReader::new(other)));
@@ -53,13 +53,13 @@ async fn during_maintenance_it_waits_for_the_next_heart_and_releases_at_the_end(
 async fn a_clean_stop_during_maintenance_lets_heart_go_once_everything_is_written() {
     let mut heart = FakeHeart::ready().await;
     let groups = vec![systole_types::GroupId::of_key("web")];
-    heart.say(&ToHands::GroupRequest(GroupRequest::Maintain { groups, since_ns: 0, lifetime_s: 1 })).await;
+    heart.send(&ToHands::GroupRequest(GroupRequest::Maintain { groups, since_ns: 0, lifetime_s: 1 })).await;
     let node = NodeName::new("beta").unwrap();
     let generation = Generation(500);
     let sequence = Sequence(1001);
-    heart.say(&ToHands::RememberPeer { node, generation, sequence, unstopped: Default::default() }).await;
-    heart.say(&ToHands::End).await;
-    assert_eq!(heart.hear().await, ToHeart::Stays);
+    heart.send(&ToHands::PersistPeer { node, generation, sequence, unstopped: Default::default() }).await;
+    heart.send(&ToHands::End).await;
+    assert_eq!(heart.receive().await, ToHeart::Detached);
     let kept = std::fs::read_to_string(heart.dir.path().join("state/peers")).unwrap();
     assert!(kept.starts_with("beta 500 1001 "), "{kept}");
     let (other, _kept) = UnixStream::pair().unwrap();
@@ -72,7 +72,7 @@ async fn a_clean_stop_during_maintenance_lets_heart_go_once_everything_is_writte
 #[tokio::test]
 async fn a_failed_stop_at_the_end_is_not_called_a_release() {
     let mut heart = FakeHeart::start(ExecutorScript { stuck: true, ..ExecutorScript::default() }).await;
-    heart.hear().await;
+    heart.receive().await;
     let (other, _kept) = UnixStream::pair().unwrap();
     drop(std::mem::replace(&mut heart.socket, BufReader::new(other)));
     let (dir, _) = heart.ended().await;
@@ -84,7 +84,7 @@ async fn a_failed_stop_at_the_end_is_not_called_a_release() {
 }
 
 #[tokio::test]
-async fn heart_gone_during_the_first_look_releases_too() {
+async fn heart_crash_during_inspection_stops_all_resources() {
     let script = ExecutorScript { gate: Some(Arc::new(Notify::new())), ..ExecutorScript::default() };
     let mut heart = FakeHeart::start(script).await;
     let (other, _kept) = UnixStream::pair().unwrap();

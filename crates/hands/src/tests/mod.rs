@@ -22,7 +22,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
 /// Returns the start-up message for node alpha, with one group per home node.
-pub fn begin(dir: &Path) -> StartupMessage {
+pub fn startup_message(dir: &Path) -> StartupMessage {
     let node = |name: &str| NodeName::new(name).unwrap();
     let ms = Duration::from_millis;
     let group = |key: &str, home: &str, line: &str| ResourceGroup {
@@ -66,7 +66,7 @@ pub fn begin(dir: &Path) -> StartupMessage {
         expire: true,
         web: vec![],
         notify: vec![],
-        watching: systole_config::ServiceOptions::default(),
+        service_defaults: systole_config::ServiceOptions::default(),
         witness: None,
         idle_fence_lines: Vec::new(),
         fences: vec![],
@@ -80,12 +80,12 @@ pub fn begin(dir: &Path) -> StartupMessage {
         run_dir,
         config_dir: None,
         log: LogTarget::Syslog,
-        life,
+        identity: life,
         heart_pid: 18,
-        again: false,
+        restarted: false,
         record: None,
         accepted: false,
-        found: Vec::new(),
+        findings: Vec::new(),
     }
 }
 
@@ -136,7 +136,7 @@ impl GroupExecutor for Scripted {
             }
             GroupRequest::Leave { groups, lifetime_s, .. } => self.note(format!("leave {groups:?} for {lifetime_s} s")),
             GroupRequest::Steer { steer, .. } => self.note(format!("steer {steer:?}")),
-            GroupRequest::Keep { groups, .. } => self.note(format!("keep {groups:?}")),
+            GroupRequest::RenewAddresses { groups, .. } => self.note(format!("keep {groups:?}")),
             GroupRequest::Withhold { .. } => {}
             GroupRequest::Probe { group, span_ms } => {
                 self.note(format!("probe within {span_ms} ms"));
@@ -184,24 +184,24 @@ impl FakeHeart {
         let given = script.clone();
         let hands = tokio::spawn(run(theirs, move |_: &StartupMessage, reports| Scripted { script: given, reports }));
         let mut heart = FakeHeart { socket: BufReader::new(ours), hands, script, dir };
-        let first = ToHands::Begin(Box::new(begin(heart.dir.path())));
-        heart.say(&first).await;
+        let first = ToHands::Begin(Box::new(startup_message(heart.dir.path())));
+        heart.send(&first).await;
         heart
     }
 
     async fn ready() -> FakeHeart {
         let mut heart = FakeHeart::start(ExecutorScript::default()).await;
         let found = vec![(GroupId::of_key("web"), GroupCondition::Stopped)];
-        assert_eq!(heart.hear().await, ToHeart::Ready { found });
+        assert_eq!(heart.receive().await, ToHeart::Ready { found });
         heart
     }
 
-    async fn say(&mut self, message: &ToHands) {
+    async fn send(&mut self, message: &ToHands) {
         let line = serde_json::to_string(message).unwrap() + "\n";
         self.socket.write_all(line.as_bytes()).await.unwrap();
     }
 
-    async fn hear(&mut self) -> ToHeart {
+    async fn receive(&mut self) -> ToHeart {
         let mut line = String::new();
         tokio::time::timeout(LONG, self.socket.read_line(&mut line)).await.unwrap().unwrap();
         serde_json::from_str(&line).unwrap_or_else(|e| panic!("{e}: {line:?}"))
@@ -239,10 +239,13 @@ fn job(id: u64, kind: JobKind) -> Job {
 async fn jobs_go_to_the_executor_and_their_ends_to_heart() {
     let mut heart = FakeHeart::ready().await;
     let group = GroupId::of_key("web");
-    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
-    assert_eq!(heart.hear().await, ToHeart::Input(Input::JobDone { id: JobId(1), group, outcome: JobOutcome::Done }));
-    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(2, JobKind::Stop)))).await;
-    heart.say(&ToHands::End).await;
+    heart.send(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
+    assert_eq!(
+        heart.receive().await,
+        ToHeart::Input(Input::JobDone { id: JobId(1), group, outcome: JobOutcome::Done })
+    );
+    heart.send(&ToHands::GroupRequest(GroupRequest::Do(job(2, JobKind::Stop)))).await;
+    heart.send(&ToHands::End).await;
     let (_dir, done) = heart.ended().await;
     assert_eq!(done, ["inspect", "run 1", "run 2"], "End releases nothing: heart has seen to it");
 }
@@ -251,9 +254,9 @@ async fn jobs_go_to_the_executor_and_their_ends_to_heart() {
 async fn end_writes_everything_and_removes_the_socket() {
     let mut heart = FakeHeart::ready().await;
     drop(heart.control().await);
-    heart.say(&ToHands::Log { level: LogLevel::Info, text: "last words".into() }).await;
-    heart.say(&ToHands::Remember { generation: 1_795_368_773 }).await;
-    heart.say(&ToHands::End).await;
+    heart.send(&ToHands::Log { level: LogLevel::Info, text: "last words".into() }).await;
+    heart.send(&ToHands::PersistGeneration { generation: 1_795_368_773 }).await;
+    heart.send(&ToHands::End).await;
     let (dir, _) = heart.ended().await;
     assert!(log(&dir).contains("heartbeat: [18]: info: last words\n"), "{}", log(&dir));
     let kept = std::fs::read_to_string(dir.path().join("state/hb_generation")).unwrap();
@@ -266,18 +269,18 @@ async fn end_writes_everything_and_removes_the_socket() {
 }
 
 #[tokio::test]
-async fn the_log_goes_on_during_the_first_look_and_jobs_wait_for_its_end() {
+async fn initial_inspection_defers_jobs_but_not_logging() {
     let gate = Arc::new(Notify::new());
     let script = ExecutorScript { gate: Some(gate.clone()), ..ExecutorScript::default() };
     let mut heart = FakeHeart::start(script).await;
-    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
-    heart.say(&ToHands::Log { level: LogLevel::Info, text: "still looking".into() }).await;
+    heart.send(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
+    heart.send(&ToHands::Log { level: LogLevel::Info, text: "still looking".into() }).await;
     heart.logs("still looking").await;
     assert!(heart.script.done.lock().unwrap().is_empty());
     gate.notify_one();
-    assert!(matches!(heart.hear().await, ToHeart::Ready { .. }));
-    assert!(matches!(heart.hear().await, ToHeart::Input(Input::JobDone { id: JobId(1), .. })));
-    heart.say(&ToHands::End).await;
+    assert!(matches!(heart.receive().await, ToHeart::Ready { .. }));
+    assert!(matches!(heart.receive().await, ToHeart::Input(Input::JobDone { id: JobId(1), .. })));
+    heart.send(&ToHands::End).await;
     let (dir, done) = heart.ended().await;
     assert_eq!(done, ["inspect", "run 1"]);
     assert!(log(&dir).contains("still looking"));
@@ -289,27 +292,31 @@ async fn questions_of_people_reach_heart_and_its_answers_them() {
     let mut one = heart.control().await;
     let mut two = heart.control().await;
     one.write_all(b"{\"ask\":\"status\"}\n").await.unwrap();
-    let ToHeart::Input(Input::Requested { id, ask: ClusterRequest::Status }) = heart.hear().await else {
+    let ToHeart::Input(Input::Requested { id, ask: ClusterRequest::Status }) = heart.receive().await else {
         panic!("a status was asked")
     };
     assert_ne!(id, RequestId(u64::MAX), "heart's own number");
     two.write_all(b"{\"ask\":{\"move\":{\"group\":\"web\",\"node\":\"beta\"}}}\n").await.unwrap();
-    let ToHeart::Input(Input::Requested { id: second, ask: ClusterRequest::Move { .. } }) = heart.hear().await else {
+    let ToHeart::Input(Input::Requested { id: second, ask: ClusterRequest::Move { .. } }) = heart.receive().await
+    else {
         panic!("a move was asked")
     };
     assert_ne!(id, second);
     heart
-        .say(&ToHands::Answer { id: RequestId(7), answer: ClusterResponse::Done { said: "for an older hands".into() } })
+        .send(&ToHands::Answer {
+            id: RequestId(7),
+            answer: ClusterResponse::Done { said: "for an older hands".into() },
+        })
         .await;
-    heart.say(&ToHands::Answer { id: second, answer: ClusterResponse::Refused { why: "beta is dead".into() } }).await;
-    heart.say(&ToHands::Answer { id, answer: ClusterResponse::Status(Box::new(status())) }).await;
+    heart.send(&ToHands::Answer { id: second, answer: ClusterResponse::Refused { why: "beta is dead".into() } }).await;
+    heart.send(&ToHands::Answer { id, answer: ClusterResponse::Status(Box::new(status())) }).await;
     let mut line = String::new();
     two.read_line(&mut line).await.unwrap();
     assert_eq!(line, "{\"age_ms\":0,\"answer\":{\"refused\":{\"why\":\"beta is dead\"}}}\n");
     line.clear();
     one.read_line(&mut line).await.unwrap();
     assert!(line.starts_with("{\"age_ms\":0,\"answer\":{\"status\":{\"node\":\"alpha\""), "{line}");
-    heart.say(&ToHands::End).await;
+    heart.send(&ToHands::End).await;
     let (dir, _) = heart.ended().await;
     assert!(log(&dir).contains("\"move\""), "acts are logged with who asked: {}", log(&dir));
 }
@@ -318,9 +325,9 @@ async fn questions_of_people_reach_heart_and_its_answers_them() {
 async fn a_broken_line_of_heart_is_logged_and_the_next_one_counts() {
     let mut heart = FakeHeart::ready().await;
     heart.socket.write_all(b"{\"do\":\x1b\n").await.unwrap();
-    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
-    assert!(matches!(heart.hear().await, ToHeart::Input(Input::JobDone { .. })));
-    heart.say(&ToHands::End).await;
+    heart.send(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
+    assert!(matches!(heart.receive().await, ToHeart::Input(Input::JobDone { .. })));
+    heart.send(&ToHands::End).await;
     let (dir, _) = heart.ended().await;
     assert!(log(&dir).contains("Cannot parse a message from the heart process"), "{}", log(&dir));
     assert!(!log(&dir).contains('\x1b'));
@@ -335,9 +342,9 @@ async fn signals_to_hands_are_noted_and_nothing_else() {
         kill_process(getpid(), signal).unwrap();
         heart.logs(&format!("The hands process ignored {name}; the heart process handles signals.")).await;
     }
-    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
-    assert!(matches!(heart.hear().await, ToHeart::Input(Input::JobDone { .. })), "it still works");
-    heart.say(&ToHands::End).await;
+    heart.send(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
+    assert!(matches!(heart.receive().await, ToHeart::Input(Input::JobDone { .. })), "it still works");
+    heart.send(&ToHands::End).await;
     assert_eq!(heart.ended().await.1, ["inspect", "run 1"]);
 }
 
@@ -360,9 +367,9 @@ async fn a_state_directory_that_cannot_be_written_is_an_error_line() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("state"), "").unwrap();
     let mut heart = FakeHeart::start_in(dir, ExecutorScript::default()).await;
-    assert!(matches!(heart.hear().await, ToHeart::Ready { .. }));
-    heart.say(&ToHands::Remember { generation: 5 }).await;
-    heart.say(&ToHands::End).await;
+    assert!(matches!(heart.receive().await, ToHeart::Ready { .. }));
+    heart.send(&ToHands::PersistGeneration { generation: 5 }).await;
+    heart.send(&ToHands::End).await;
     let (dir, _) = heart.ended().await;
     assert!(log(&dir).contains("ERROR: Cannot save generation 5: "), "{}", log(&dir));
 }
@@ -377,15 +384,15 @@ async fn how_far_peers_were_heard_is_kept_beside_what_was_known() {
         let generation = Generation(500);
         let sequence = Sequence(number);
         let unstopped = [GroupId(10)].into();
-        heart.say(&ToHands::RememberPeer { node, generation, sequence, unstopped }).await;
+        heart.send(&ToHands::PersistPeer { node, generation, sequence, unstopped }).await;
     }
-    heart.say(&ToHands::End).await;
+    heart.send(&ToHands::End).await;
     let (_dir, _) = heart.ended().await;
     assert!(std::fs::read_to_string(file).unwrap().starts_with("beta 500 1001 0000000a "));
 }
 
 #[tokio::test]
-async fn hands_does_not_begin_without_begin() {
+async fn startup_message_must_come_first() {
     let (mut ours, theirs) = UnixStream::pair().unwrap();
     ours.write_all(b"\"end\"\n").await.unwrap();
     let ended = run(theirs, |_: &StartupMessage, _| -> Scripted { panic!("nothing to make an executor for") }).await;

@@ -10,7 +10,7 @@ const STEADY: u32 = 40;
 /// In a flood, about this many rejected frames are read at once. A socket buffers several times more, so no heartbeat
 /// is lost.
 const BATCH: u32 = 50;
-const NAP_MAX_NS: u64 = 5_000_000;
+const SLEEP_MAX_NS: u64 = 5_000_000;
 /// A batch of rejected frames within this time counts as a flood.
 const FLOOD_NS: u64 = 100_000_000;
 
@@ -54,7 +54,7 @@ impl ReceiveBatching {
     pub fn until_ns(&self, now_ns: u64) -> Option<u64> {
         // The flood ends once a batch is overdue. Otherwise one dense burst would cause endless short sleeps.
         if self.took_ns < FLOOD_NS && now_ns.saturating_sub(self.batch_ns) < 2 * self.took_ns {
-            return Some(now_ns + self.took_ns.min(NAP_MAX_NS));
+            return Some(now_ns + self.took_ns.min(SLEEP_MAX_NS));
         }
         (self.fast && self.steady >= STEADY).then_some(u64::MAX)
     }
@@ -84,21 +84,21 @@ mod tests {
             |batching| batching.received(Some(false), SECOND),
             |batching| batching.received(None, SECOND),
         ];
-        for news in changes {
+        for change in changes {
             let mut batching = after_steady_frames(10);
             assert_eq!(batching.until_ns(SECOND), Some(u64::MAX));
-            news(&mut batching);
+            change(&mut batching);
             assert_eq!(batching.until_ns(SECOND), None);
         }
     }
 
     #[test]
     fn a_flood_is_read_in_batches_that_a_socket_holds() {
-        for (a_second, nap_ns) in [(100, None), (1000, Some(NAP_MAX_NS)), (100_000, Some(500_000))] {
+        for (per_second, sleep_ns) in [(100, None), (1000, Some(SLEEP_MAX_NS)), (100_000, Some(500_000))] {
             let mut batching = ReceiveBatching::new(Duration::from_secs(2));
-            (1..=a_second).for_each(|frame| batching.received(None, SECOND + frame * SECOND / a_second));
-            assert_eq!(batching.until_ns(2 * SECOND), nap_ns.map(|nap_ns| 2 * SECOND + nap_ns), "{a_second}");
-            assert_eq!(batching.until_ns(2 * SECOND + 100 * SECOND / a_second), None, "two batches are missing");
+            (1..=per_second).for_each(|frame| batching.received(None, SECOND + frame * SECOND / per_second));
+            assert_eq!(batching.until_ns(2 * SECOND), sleep_ns.map(|sleep_ns| 2 * SECOND + sleep_ns), "{per_second}");
+            assert_eq!(batching.until_ns(2 * SECOND + 100 * SECOND / per_second), None, "two batches are missing");
         }
     }
 }

@@ -85,9 +85,9 @@ impl Duplicates {
         let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return None };
         let name = &message.from;
         let (reference, evidence) = self.nodes.get_mut(name)?;
-        let heard = beat.acks.iter().find(|heard| heard.node == *reference)?;
+        let ack = beat.acks.iter().find(|ack| ack.node == *reference)?;
         let number = (message.generation?, message.sequence?);
-        let acknowledges = (heard.generation, heard.sequence);
+        let acknowledges = (ack.generation, ack.sequence);
         evidence.add(HeartbeatSample { number, acknowledges, from }, now_ns).then(|| {
             let seen: String = evidence.addresses.iter().map(|address| format!(", from {address}")).collect();
             let text = format!("two machines send heartbeats as node {name}{seen}: stop systoled on the clone");
@@ -105,7 +105,7 @@ impl Heart {
     pub(super) fn check_for_duplicate(&mut self, message: &Message, from: Option<IpAddr>) {
         let now_ns = self.moment_ns;
         if let Some(finding) = self.duplicates.add(message, from, now_ns) {
-            self.hands.found(finding);
+            self.hands.report_finding(finding);
         }
         for (node, (_, evidence)) in &mut self.duplicates.nodes {
             let quiet = Duration::from_nanos(now_ns.saturating_sub(evidence.last_conflict_ns));
@@ -127,7 +127,7 @@ mod tests {
     fn is_proof(heartbeats: impl IntoIterator<Item = (u64, u64)>) -> bool {
         let mut evidence = DuplicateEvidence::default();
         let of = |sequence| (Generation(1), Sequence(sequence));
-        let heartbeat = |(number, heard)| HeartbeatSample { number: of(number), acknowledges: of(heard), from: None };
+        let heartbeat = |(number, ack)| HeartbeatSample { number: of(number), acknowledges: of(ack), from: None };
         heartbeats.into_iter().map(heartbeat).any(|heartbeat| evidence.add(heartbeat, 0))
     }
 

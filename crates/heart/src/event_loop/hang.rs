@@ -10,24 +10,24 @@ const TIMEOUT_MIN_NS: u64 = 2 * SECOND_NS;
 /// The longest timeout, which also applies if addresses do not expire.
 const TIMEOUT_MAX_NS: u64 = 10 * SECOND_NS;
 /// The hands process counts as missing after this long without a message. Any successful restart takes less.
-const MISSED: FixedTimer = FixedTimer::new("hands-missing", Duration::from_secs(30));
+const MISSING_TIMEOUT: FixedTimer = FixedTimer::new("hands-missing", Duration::from_secs(30));
 
 /// The state of the liveness checks.
 #[derive(Debug)]
 pub struct HangDetector {
     timeout_ns: u64,
     /// The child that was checked last, and when.
-    asked: Option<(u64, u64)>,
+    last_check: Option<(u64, u64)>,
     answered: bool,
     /// When the last message from any child arrived.
-    spoke_ns: u64,
+    last_message_ns: u64,
 }
 
 /// The action that the loop must take.
 #[derive(Debug, PartialEq, Eq)]
 pub enum LivenessAction {
     Wait,
-    Ask,
+    Check,
     /// The liveness check has been unanswered for this long.
     Hangs {
         for_ns: u64,
@@ -41,24 +41,24 @@ impl HangDetector {
         let timeout_ns = lifetime_s
             .map_or(TIMEOUT_MAX_NS, |s| (u64::from(s) * SECOND_NS / 2).max(TIMEOUT_MIN_NS))
             .min(TIMEOUT_MAX_NS);
-        HangDetector { timeout_ns, asked: None, answered: true, spoke_ns: now_ns }
+        HangDetector { timeout_ns, last_check: None, answered: true, last_message_ns: now_ns }
     }
 
     /// Returns the next action. `child` is the serial number of the running child, if any.
     pub fn poll(&mut self, child: Option<u64>, now_ns: u64) -> LivenessAction {
         let Some(child) = child else { return LivenessAction::Wait };
-        let asked = self.asked.filter(|(who, _)| *who == child);
-        let since_ns = asked.map(|(_, at_ns)| now_ns.saturating_sub(at_ns));
+        let last_check = self.last_check.filter(|(who, _)| *who == child);
+        let since_ns = last_check.map(|(_, at_ns)| now_ns.saturating_sub(at_ns));
         match since_ns {
             Some(for_ns) if !self.answered && for_ns >= self.timeout_ns => {
-                self.asked = None;
+                self.last_check = None;
                 LivenessAction::Hangs { for_ns }
             }
             Some(for_ns) if !self.answered || for_ns < self.timeout_ns / 2 => LivenessAction::Wait,
             _ => {
-                self.asked = Some((child, now_ns));
+                self.last_check = Some((child, now_ns));
                 self.answered = false;
-                LivenessAction::Ask
+                LivenessAction::Check
             }
         }
     }
@@ -69,19 +69,19 @@ impl HangDetector {
     }
 
     /// Records that a message from the child has arrived.
-    pub fn spoke(&mut self, now_ns: u64) {
-        self.spoke_ns = now_ns;
+    pub fn message_received(&mut self, now_ns: u64) {
+        self.last_message_ns = now_ns;
     }
 
     /// Returns true if no hands process has worked for a long time, for example because the system disk has failed.
-    pub fn is_missed(&self, now_ns: u64) -> bool {
-        Duration::from_nanos(now_ns.saturating_sub(self.spoke_ns)) >= MISSED.get()
+    pub fn is_missing(&self, now_ns: u64) -> bool {
+        Duration::from_nanos(now_ns.saturating_sub(self.last_message_ns)) >= MISSING_TIMEOUT.get()
     }
 
     /// Resets the timers after a stall of this process, which must not count against the child.
     pub fn stalled(&mut self, now_ns: u64) {
-        self.spoke_ns = now_ns;
-        if let Some((_, at_ns)) = &mut self.asked {
+        self.last_message_ns = now_ns;
+        if let Some((_, at_ns)) = &mut self.last_check {
             *at_ns = now_ns;
         }
     }
@@ -96,10 +96,10 @@ mod tests {
     #[test]
     fn child_that_stops_responding_is_hung() {
         let mut hang = HangDetector::new(Some(9), 0);
-        assert_eq!(hang.poll(Some(1), 0), LivenessAction::Ask);
+        assert_eq!(hang.poll(Some(1), 0), LivenessAction::Check);
         assert_eq!(hang.poll(Some(1), 4 * S), LivenessAction::Wait);
         hang.answered();
-        assert_eq!(hang.poll(Some(1), 4 * S), LivenessAction::Ask);
+        assert_eq!(hang.poll(Some(1), 4 * S), LivenessAction::Check);
         assert_eq!(hang.poll(Some(1), 8 * S), LivenessAction::Wait);
         assert_eq!(hang.poll(Some(1), 8 * S + S / 2), LivenessAction::Hangs { for_ns: 4 * S + S / 2 });
     }
@@ -107,24 +107,24 @@ mod tests {
     #[test]
     fn new_child_gets_a_fresh_check() {
         let mut hang = HangDetector::new(None, 0);
-        assert_eq!(hang.poll(Some(1), 0), LivenessAction::Ask);
+        assert_eq!(hang.poll(Some(1), 0), LivenessAction::Check);
         assert_eq!(hang.poll(None, 20 * S), LivenessAction::Wait);
-        assert_eq!(hang.poll(Some(2), 20 * S), LivenessAction::Ask);
+        assert_eq!(hang.poll(Some(2), 20 * S), LivenessAction::Check);
     }
 
     #[test]
-    fn hands_is_missed_when_none_has_spoken_for_long_and_not_because_heart_slept() {
+    fn hands_is_missing_after_long_silence_but_not_after_own_stall() {
         let mut hang = HangDetector::new(None, 0);
-        assert!(!hang.is_missed(29 * S) && hang.is_missed(30 * S));
-        hang.spoke(30 * S);
+        assert!(!hang.is_missing(29 * S) && hang.is_missing(30 * S));
+        hang.message_received(30 * S);
         hang.stalled(70 * S);
-        assert!(!hang.is_missed(99 * S) && hang.is_missed(100 * S));
+        assert!(!hang.is_missing(99 * S) && hang.is_missing(100 * S));
     }
 
     #[test]
     fn own_stall_does_not_count_against_the_child() {
         let mut hang = HangDetector::new(Some(1), 0);
-        assert_eq!(hang.poll(Some(1), 0), LivenessAction::Ask);
+        assert_eq!(hang.poll(Some(1), 0), LivenessAction::Check);
         hang.stalled(30 * S);
         assert_eq!(hang.poll(Some(1), 30 * S), LivenessAction::Wait);
         assert_eq!(hang.poll(Some(1), 32 * S), LivenessAction::Hangs { for_ns: 2 * S });

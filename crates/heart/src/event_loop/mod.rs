@@ -47,7 +47,7 @@ use waiting::EventSource;
 /// The time after the goodbye for the hands process to exit and serial links to drain.
 const EXIT_TIMEOUT_NS: u64 = 10_000_000_000;
 /// The id of the heart process's own requests to the core. The hands process never uses it.
-const OWN_ASK: RequestId = RequestId(u64::MAX);
+const OWN_REQUEST: RequestId = RequestId(u64::MAX);
 
 /// The core and all state of the event loop.
 pub struct Heart {
@@ -61,7 +61,7 @@ pub struct Heart {
     session: WireSession,
     /// A key reload in progress.
     new_keys: Option<BackgroundWork<NodeKeys, anyhow::Error>>,
-    media: LinkSet,
+    link_set: LinkSet,
     /// Decides whether a received frame wakes this process or waits for the next timer.
     batching: batching::ReceiveBatching,
     phase: phase::PhaseAligner,
@@ -70,18 +70,18 @@ pub struct Heart {
     hands: HandsProcess,
     signals: SignalPipe,
     watch: NetlinkWatch,
-    links: InterfaceTracker,
+    interfaces: InterfaceTracker,
     /// Signals that background work has finished.
-    bell: WakeEvent,
+    wake_event: WakeEvent,
     timer: TimerFd,
     load: LoadAverage,
     rejects: Rejects,
     recorder: Recorder,
     notifier: Option<SystemdNotifier>,
     /// The interval of systemd watchdog pings, and when the next one is due.
-    signs: Option<(u64, u64)>,
+    systemd_watchdog: Option<(u64, u64)>,
     /// Restarts the machine when the loop hangs.
-    device: Option<WatchdogFeeder>,
+    watchdog: Option<WatchdogFeeder>,
     ready: bool,
     /// Link changes noticed while sending. The core gets them later in the same iteration.
     changes: Vec<LinkStateChange>,
@@ -94,20 +94,20 @@ pub struct Heart {
     /// A wake-up that is later than this counts as a stall.
     stall_ns: u64,
     /// The renewal state of the service addresses.
-    keeping: address_renewal::AddressRenewal,
+    address_renewal: address_renewal::AddressRenewal,
     /// The goodbye that the hands process sends if this process crashes.
-    last_words: crash_goodbye::GoodbyeTracker,
+    crash_goodbye: crash_goodbye::GoodbyeTracker,
     /// Detects a hung hands process.
     hang: hang::HangDetector,
     /// Rate-limits messages between the hands processes of the nodes.
     relay: relaying::RelayLimiter,
     duplicates: duplicates::Duplicates,
     /// The interfaces on which the hands process probes neighbours.
-    looks_on: Vec<String>,
+    probed_interfaces: Vec<String>,
     /// The identity of this node in its messages.
     uuid: Uuid,
     /// The deadline for exiting, set once the goodbye has been sent.
-    farewell_ns: Option<u64>,
+    exit_deadline_ns: Option<u64>,
     _lock: std::fs::File,
 }
 
@@ -126,7 +126,7 @@ impl Heart {
     ) -> anyhow::Result<Heart> {
         let now_ns = wait::monotonic_ns();
         let uuid = identity.uuid;
-        let bell = WakeEvent::new().context("cannot create an eventfd")?;
+        let wake_event = WakeEvent::new().context("cannot create an eventfd")?;
         let recorder = Recorder::new(hands.is_recording(), &configuration.core, &identity, Moment(now_ns));
         let core = Cluster::new(configuration.core.clone(), identity, Moment(now_ns));
         let mut observer = Observer::new(&core, systole_protocol::VERSION);
@@ -138,39 +138,39 @@ impl Heart {
             periods_due_ns: 0,
             labels: systole_config::labels(&configuration.groups),
             core,
-            media: LinkSet::new(&configuration, fallback.clone(), bell.clone()),
+            link_set: LinkSet::new(&configuration, fallback.clone(), wake_event.clone()),
             batching: batching::ReceiveBatching::new(configuration.core.timing.keepalive()),
             phase: phase::PhaseAligner::new(&configuration.core.timing),
             pings: Pinger::new(&configuration.pings, &fallback),
-            witness: WitnessEndpoint::of(&configuration).map(|place| WitnessChannel::to(place, fallback)),
+            witness: WitnessEndpoint::of(&configuration).map(|endpoint| WitnessChannel::to(endpoint, fallback)),
             session,
             new_keys: None,
             hands,
             signals,
             watch: NetlinkWatch::links().context("cannot open a netlink socket")?,
-            links: InterfaceTracker::default(),
-            bell,
+            interfaces: InterfaceTracker::default(),
+            wake_event,
             timer: TimerFd::new().context("cannot create a timer")?,
             load: LoadAverage::open(),
             rejects: Rejects::default(),
             notifier: SystemdNotifier::from_environment().unwrap_or_default(),
-            signs: SystemdNotifier::watchdog()
+            systemd_watchdog: SystemdNotifier::watchdog()
                 .map(|span| (u64::try_from(span.as_nanos() / 4).unwrap_or(u64::MAX), now_ns)),
-            device: None,
+            watchdog: None,
             ready: false,
             changes: Vec::new(),
             moment_ns: now_ns,
             wake_ns: now_ns,
             armed_ns: 0,
             stall_ns: stalls::stall_ns(configuration.core.timing.deadtime()),
-            keeping: address_renewal::AddressRenewal::new(configuration.address_lifetime_s()),
-            last_words: crash_goodbye::GoodbyeTracker::default(),
+            address_renewal: address_renewal::AddressRenewal::new(configuration.address_lifetime_s()),
+            crash_goodbye: crash_goodbye::GoodbyeTracker::default(),
             hang: hang::HangDetector::new(configuration.address_lifetime_s(), now_ns),
             relay: relaying::RelayLimiter::default(),
             duplicates: duplicates::Duplicates::new(&configuration.core),
-            looks_on: Vec::new(),
+            probed_interfaces: Vec::new(),
             uuid,
-            farewell_ns: None,
+            exit_deadline_ns: None,
             _lock: lock,
             configuration,
         })
@@ -178,21 +178,21 @@ impl Heart {
 
     /// Runs the loop until shutdown.
     pub fn run(&mut self) -> ExitCode {
-        self.list_links();
-        self.device = WatchdogFeeder::open(&self.configuration, &mut self.hands);
+        self.list_interfaces();
+        self.watchdog = WatchdogFeeder::open(&self.configuration, &mut self.hands);
         loop {
             let now_ns = wait::monotonic_ns();
-            let changes = self.media.open_due(now_ns);
-            self.media_changed(changes);
+            let changes = self.link_set.open_due(now_ns);
+            self.report_link_changes(changes);
             if let Some(witness) = &mut self.witness {
-                witness.maintain(&self.bell, now_ns);
+                witness.maintain(&self.wake_event, now_ns);
             }
             if self.hands_due_ns().is_some_and(|at| at <= now_ns) {
                 self.hands.start(now_ns);
             }
-            if self.is_over(now_ns) {
-                if let Some(device) = self.device.take() {
-                    device.close();
+            if self.can_exit(now_ns) {
+                if let Some(watchdog) = self.watchdog.take() {
+                    watchdog.close();
                 }
                 return ExitCode::SUCCESS;
             }
@@ -205,8 +205,8 @@ impl Heart {
                 }
             };
             let previous_beat = self.core.newest_beat();
-            self.turn(&ready);
-            if matches!(ready[..], [EventSource::Unwatched, EventSource::Timer, ..])
+            self.run_iteration(&ready);
+            if matches!(ready[..], [EventSource::BatchedLinks, EventSource::Timer, ..])
                 && let Some(by) = self.phase.woke(self.core.newest_beat() != previous_beat)
             {
                 self.feed(Input::AdvanceHeartbeats { by });
@@ -216,15 +216,15 @@ impl Heart {
 
     /// Returns when to restart the hands process. It is never restarted after the goodbye.
     fn hands_due_ns(&self) -> Option<u64> {
-        if self.farewell_ns.is_none() { self.hands.start_again_at_ns() } else { None }
+        if self.exit_deadline_ns.is_none() { self.hands.start_again_at_ns() } else { None }
     }
 
-    fn turn(&mut self, ready: &[EventSource]) {
+    fn run_iteration(&mut self, ready: &[EventSource]) {
         let now_ns = wait::monotonic_ns();
         // Ping the watchdog first: after a pause of the host, systemd may be about to kill this process as hung.
         self.ping_service_watchdog(now_ns);
-        let slept = self.detect_stall(now_ns);
-        if self.keeping.lapsed(now_ns) && self.core.entitled().next().is_some() {
+        let stalled = self.detect_stall(now_ns);
+        if self.address_renewal.has_expired(now_ns) && self.core.entitled().next().is_some() {
             self.feed(Input::AddressesExpired);
         }
         for source in ready {
@@ -239,24 +239,24 @@ impl Heart {
                     self.collect_keys();
                 }
                 EventSource::Hands => self.receive_hands(),
-                EventSource::Medium(index) => self.receive_links([*index], false),
-                EventSource::Unwatched => {
-                    self.receive_links(self.media.readable().map(|(index, _)| index).collect::<Vec<_>>(), true)
+                EventSource::Link(index) => self.receive_links([*index], false),
+                EventSource::BatchedLinks => {
+                    self.receive_links(self.link_set.readable().map(|(index, _)| index).collect::<Vec<_>>(), true)
                 }
                 EventSource::Pings => self.receive_pings(),
                 EventSource::Witness => self.receive_witness(),
             }
         }
-        let changes = self.media.flush_all(now_ns);
-        self.media_changed(changes);
+        let changes = self.link_set.flush_all(now_ns);
+        self.report_link_changes(changes);
         let changes = std::mem::take(&mut self.changes);
-        self.media_changed(changes);
-        for link in self.media.refused() {
+        self.report_link_changes(changes);
+        for link in self.link_set.refused() {
             self.feed(Input::Unreachable { link });
         }
         self.poll_serial_power();
         // Every input also advances the core's clock, so a tick is needed only after a stall or when a timer is due.
-        if slept || wait::monotonic_ns() >= self.wake_ns {
+        if stalled || wait::monotonic_ns() >= self.wake_ns {
             self.feed(Input::Tick);
         }
         self.renew_addresses();
@@ -264,13 +264,13 @@ impl Heart {
         self.supervise_hands(now_ns);
         // Recording entries are buffered until here, so that they cost one write per iteration.
         self.hands.write();
-        if let Some(device) = &mut self.device {
-            device.turned(now_ns);
+        if let Some(watchdog) = &mut self.watchdog {
+            watchdog.feed_if_due(now_ns);
         }
     }
 
     fn ping_service_watchdog(&mut self, now_ns: u64) {
-        if let (Some(notifier), Some((every_ns, due_ns))) = (&self.notifier, &mut self.signs)
+        if let (Some(notifier), Some((every_ns, due_ns))) = (&self.notifier, &mut self.systemd_watchdog)
             && now_ns >= *due_ns
         {
             *due_ns = now_ns.saturating_add(*every_ns);
@@ -283,12 +283,12 @@ impl Heart {
     /// input, then a tick, so that it never mistakes a local stall for a silent peer.
     fn detect_stall(&mut self, now_ns: u64) -> bool {
         let late_ns = now_ns.saturating_sub(self.wake_ns);
-        let slept = late_ns > self.stall_ns;
-        if slept {
+        let stalled = late_ns > self.stall_ns;
+        if stalled {
             self.hang.stalled(now_ns);
             self.feed(Input::Stalled { for_ms: late_ns.div_ceil(1_000_000) });
         }
-        slept
+        stalled
     }
 
     /// Feeds one input to the core and executes all resulting output.
@@ -298,22 +298,22 @@ impl Heart {
 
     /// Feeds an input that arrived at `at_ns`, and executes all resulting output.
     fn feed_at(&mut self, at_ns: u64, input: Input) {
-        let told = matches!(input, Input::Stalled { .. });
-        if !told && self.detect_stall(wait::monotonic_ns()) && input == Input::Tick {
+        let is_stall_report = matches!(input, Input::Stalled { .. });
+        if !is_stall_report && self.detect_stall(wait::monotonic_ns()) && input == Input::Tick {
             // Skip the tick so that queued input comes first. The next iteration starts immediately.
             return;
         }
         let now = Moment(at_ns.min(wait::monotonic_ns()).max(self.moment_ns));
         self.moment_ns = now.0;
         // Stop recording after the goodbye: nothing more is decided, and the hands process writes no more.
-        let recorder = if self.farewell_ns.is_none() { Some(&mut self.recorder) } else { None };
+        let recorder = if self.exit_deadline_ns.is_none() { Some(&mut self.recorder) } else { None };
         let mut turn = recorder.and_then(|recorder| recorder.begin(&self.core, &mut self.hands, now, &input));
-        let ended_before = self.farewell_ns.is_some();
+        let ended_before = self.exit_deadline_ns.is_some();
         self.core.handle(now, input);
         self.observer.observe(&self.core);
         loop {
             let output = self.core.poll();
-            recorder::keep(&mut turn, &output);
+            recorder::add_output(&mut turn, &output);
             match output {
                 Output::SleepUntil(moment) => {
                     self.wake_ns = moment.0;
@@ -327,7 +327,7 @@ impl Heart {
         }
         self.save_periods();
         self.report_safeguards();
-        if self.farewell_ns.is_some() && !ended_before {
+        if self.exit_deadline_ns.is_some() && !ended_before {
             // `End` must follow the recording entry of this input.
             self.hands.queue(&ToHands::End);
         }
@@ -338,37 +338,37 @@ impl Heart {
         match output {
             Output::Send(message) => self.send_message(&message),
             Output::Run(job) => self.dispatch_job(job),
-            Output::Question(question) => self.forward_request(question),
+            Output::Question(request) => self.forward_request(request),
             Output::Report(event) => self.report_event(event),
-            Output::Answer { id: OWN_ASK, answer: ClusterResponse::Refused { why } } => {
+            Output::Answer { id: OWN_REQUEST, answer: ClusterResponse::Refused { why } } => {
                 self.hands.log(LogLevel::Warn, why)
             }
-            Output::Answer { id: OWN_ASK, .. } => {}
+            Output::Answer { id: OWN_REQUEST, .. } => {}
             Output::Answer { id, answer } => self.answer(id, answer),
             Output::PersistGeneration { generation } => {
-                self.hands.queue(&ToHands::Remember { generation: generation.0 })
+                self.hands.queue(&ToHands::PersistGeneration { generation: generation.0 })
             }
             Output::PersistPeer { node, generation, sequence, unstopped } => {
-                self.hands.queue(&ToHands::RememberPeer { node, generation, sequence, unstopped });
+                self.hands.queue(&ToHands::PersistPeer { node, generation, sequence, unstopped });
             }
-            Output::PersistGaps { node, observed } => self.hands.queue(&ToHands::RememberGaps { node, observed }),
-            Output::PersistMaintenance { pause } => {
-                self.hands.queue(&ToHands::RememberPause { pause });
+            Output::PersistGaps { node, observed } => self.hands.queue(&ToHands::PersistGaps { node, observed }),
+            Output::PersistMaintenance { pause: maintenance } => {
+                self.hands.queue(&ToHands::PersistMaintenance { maintenance });
                 // Maintenance changes the lifetime of the addresses.
-                self.keeping.renew();
+                self.address_renewal.renew();
             }
-            Output::PersistRule { agreed } => self.hands.queue(&ToHands::RememberRule(agreed)),
-            Output::PersistGrants { records } => self.hands.queue(&ToHands::RememberRights(records)),
+            Output::PersistRule { agreed } => self.hands.queue(&ToHands::PersistRule(agreed)),
+            Output::PersistGrants { records } => self.hands.queue(&ToHands::PersistGrants(records)),
             Output::Steer { group, steer } => {
                 self.hands.queue(&ToHands::GroupRequest(GroupRequest::Steer { group, steer }))
             }
             Output::Withhold { groups } => self.withhold(groups),
             Output::Restart { since, lifetime_s } => {
                 self.leave_addresses(since, lifetime_s);
-                self.farewell_ns = Some(wait::monotonic_ns() + EXIT_TIMEOUT_NS);
+                self.exit_deadline_ns = Some(wait::monotonic_ns() + EXIT_TIMEOUT_NS);
             }
             Output::Exit => {
-                self.farewell_ns = Some(wait::monotonic_ns() + EXIT_TIMEOUT_NS);
+                self.exit_deadline_ns = Some(wait::monotonic_ns() + EXIT_TIMEOUT_NS);
             }
             Output::SleepUntil(_) => {}
         }
@@ -377,7 +377,7 @@ impl Heart {
     fn supervise_hands(&mut self, now_ns: u64) {
         match self.hang.poll(self.hands.child(), now_ns) {
             hang::LivenessAction::Wait => {}
-            hang::LivenessAction::Ask => self.hands.queue(&ToHands::Hello),
+            hang::LivenessAction::Check => self.hands.queue(&ToHands::LivenessCheck),
             hang::LivenessAction::Hangs { for_ns } => {
                 self.hands.kill_hung(for_ns);
                 // Do not wait for its exit: a process blocked on a dead disk survives SIGKILL.
@@ -386,16 +386,16 @@ impl Heart {
         }
     }
 
-    fn media_changed(&mut self, changes: Vec<LinkStateChange>) {
+    fn report_link_changes(&mut self, changes: Vec<LinkStateChange>) {
         for LinkStateChange { link, open, why } in changes {
             self.feed(Input::LinkChanged { link, open, why });
         }
     }
 
     /// Returns true after the goodbye, once the hands process has exited and the links have drained, or on timeout.
-    fn is_over(&mut self, now_ns: u64) -> bool {
-        let Some(limit_ns) = self.farewell_ns else { return false };
+    fn can_exit(&mut self, now_ns: u64) -> bool {
+        let Some(limit_ns) = self.exit_deadline_ns else { return false };
         self.wake_ns = now_ns + 10_000_000;
-        (self.hands.reap() && self.media.is_flushed()) || now_ns >= limit_ns
+        (self.hands.reap() && self.link_set.is_flushed()) || now_ns >= limit_ns
     }
 }

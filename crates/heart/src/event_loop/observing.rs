@@ -9,7 +9,7 @@ use systole_types::{ClusterResponse, Event, Input, LinkName, RequestId};
 use systole_wire::ReceivedMessage;
 
 /// The groups' uptimes and downtimes are saved at most this often, because a thousand groups may change in a row.
-const PAUSE_NS: u64 = 500_000_000;
+const SAVE_INTERVAL_NS: u64 = 500_000_000;
 
 impl Heart {
     pub(super) fn handle_message(
@@ -53,11 +53,11 @@ impl Heart {
     /// those of the previous daemon have not been read.
     pub(super) fn save_periods(&mut self) {
         if self.ready
-            && (self.moment_ns >= self.periods_due_ns || self.farewell_ns.is_some())
+            && (self.moment_ns >= self.periods_due_ns || self.exit_deadline_ns.is_some())
             && let Some(periods) = self.observer.changed(&self.core)
         {
-            self.periods_due_ns = self.moment_ns + PAUSE_NS;
-            self.hands.queue(&ToHands::RememberPeriods(periods));
+            self.periods_due_ns = self.moment_ns + SAVE_INTERVAL_NS;
+            self.hands.queue(&ToHands::PersistPeriods(periods));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Reads each event source of the loop and turns its data into inputs for the core.
 
-use super::{Heart, OWN_ASK};
+use super::{Heart, OWN_REQUEST};
 use crate::hands::HandsInput;
 use crate::interfaces;
 use systole_host::links::ReceivedFrame;
@@ -14,25 +14,27 @@ use systole_types::{AddressPlacement, ClusterRequest, Input, LinkName, NetworkRe
 
 impl Heart {
     /// Receives from these links. If `waited`, they were not polled, so frames are processed with their arrival times.
-    pub(super) fn receive_links(&mut self, media: impl IntoIterator<Item = usize>, waited: bool) {
+    pub(super) fn receive_links(&mut self, indexes: impl IntoIterator<Item = usize>, waited: bool) {
         let mut arrivals = Vec::new();
-        let receive = |index| self.media.receive(index, &mut self.session, &mut arrivals);
-        let changes = media.into_iter().filter_map(receive).collect();
+        let receive = |index| self.link_set.receive(index, &mut self.session, &mut arrivals);
+        let changes = indexes.into_iter().filter_map(receive).collect();
         if waited {
             arrivals.sort_by_key(|arrival| arrival.at_ns);
         }
         for ReceivedFrame { link, from, at_ns, read } in arrivals {
-            if let Ok(Some(heard)) = &read {
-                self.check_for_duplicate(&heard.message, from);
+            if let Ok(Some(received)) = &read {
+                self.check_for_duplicate(&received.message, from);
             }
-            self.batching
-                .received(read.as_ref().ok().map(|heard| heard.as_ref().is_some_and(|heard| heard.steady)), at_ns);
+            self.batching.received(
+                read.as_ref().ok().map(|received| received.as_ref().is_some_and(|received| received.steady)),
+                at_ns,
+            );
             match read {
                 Ok(None) => {}
-                Ok(Some(heard)) if self.relayed(&heard.message) => {}
-                Ok(Some(heard)) => self.handle_message(if waited { at_ns } else { u64::MAX }, link, heard),
+                Ok(Some(received)) if self.relayed(&received.message) => {}
+                Ok(Some(received)) => self.handle_message(if waited { at_ns } else { u64::MAX }, link, received),
                 Err((reject, refused)) => {
-                    if let Some(RejectedFrame { node, why, placed }) = refused {
+                    if let Some(RejectedFrame { node, why, from_known_address: placed }) = refused {
                         self.feed(Input::Refused { link: link.clone(), node, why, placed });
                     }
                     if let Some(text) = self.rejects.note(&link, &reject, at_ns) {
@@ -41,7 +43,7 @@ impl Heart {
                 }
             }
         }
-        self.media_changed(changes);
+        self.report_link_changes(changes);
     }
 
     pub(super) fn receive_pings(&mut self) {
@@ -51,7 +53,7 @@ impl Heart {
     }
 
     pub(super) fn receive_witness(&mut self) {
-        let answers = self.witness.as_mut().map(|way| way.receive(&mut self.session, wait::monotonic_ns()));
+        let answers = self.witness.as_mut().map(|channel| channel.receive(&mut self.session, wait::monotonic_ns()));
         for message in answers.into_iter().flatten() {
             self.feed(Input::Received { link: LinkName::from("witness".to_owned()), message });
         }
@@ -60,11 +62,11 @@ impl Heart {
     pub(super) fn receive_hands(&mut self) {
         self.hands.write();
         match self.hands.receive() {
-            HandsInput::Lines(lines) => {
-                if !lines.is_empty() {
-                    self.hang.spoke(wait::monotonic_ns());
+            HandsInput::Messages(messages) => {
+                if !messages.is_empty() {
+                    self.hang.message_received(wait::monotonic_ns());
                 }
-                lines.into_iter().for_each(|line| self.handle_hands_message(line));
+                messages.into_iter().for_each(|message| self.handle_hands_message(message));
             }
             HandsInput::Gone => self.hands_gone(),
         }
@@ -72,7 +74,7 @@ impl Heart {
 
     pub(super) fn hands_gone(&mut self) {
         self.hands.gone(wait::monotonic_ns());
-        if self.farewell_ns.is_none() {
+        if self.exit_deadline_ns.is_none() {
             self.feed(Input::HandsDown);
         }
     }
@@ -81,16 +83,16 @@ impl Heart {
     /// hung disk may keep the bridge open for ever.
     fn hands_ended(&mut self) {
         self.receive_hands();
-        if self.hands.fd().is_some() && self.farewell_ns.is_none() {
+        if self.hands.fd().is_some() && self.exit_deadline_ns.is_none() {
             self.hands_gone();
         }
     }
 
-    fn handle_hands_message(&mut self, line: ToHeart) {
-        match line {
+    fn handle_hands_message(&mut self, message: ToHeart) {
+        match message {
             ToHeart::Ready { found } => {
-                self.keeping.renew();
-                self.last_words.renew();
+                self.address_renewal.renew();
+                self.crash_goodbye.renew();
                 self.resume_neighbour_probes();
                 self.feed(Input::HandsUp { found });
                 if !std::mem::replace(&mut self.ready, true)
@@ -100,7 +102,7 @@ impl Heart {
                 }
             }
             ToHeart::Periods(periods) => self.observer.restore(&self.core, periods),
-            ToHeart::Stays => self.hands.detach(),
+            ToHeart::Detached => self.hands.detach(),
             ToHeart::Input(input) => {
                 // These messages prove that the main loop of the hands process runs. A thousand of them may be queued
                 // before the liveness response.
@@ -110,15 +112,15 @@ impl Heart {
                 self.feed(input);
             }
             ToHeart::Placed { group, interfaces, lacks } => {
-                let carrier = |name: String| (name.clone(), self.links.has_carrier(&name));
+                let carrier = |name: String| (name.clone(), self.interfaces.has_carrier(&name));
                 let interfaces = interfaces.into_iter().map(carrier).collect();
                 self.feed(Input::Placed { group, place: AddressPlacement { interfaces, lacks } });
             }
-            ToHeart::Readdressed { interface } => self.media.device_readdressed(&interface),
+            ToHeart::Readdressed { interface } => self.link_set.device_readdressed(&interface),
             ToHeart::Lines { to, body } => self.relay_to_peer(to, body),
             ToHeart::ReadKeys => self.read_keys(),
-            ToHeart::Here => self.hang.answered(),
-            ToHeart::RecordAgain { lost } => self.recorder.again(lost),
+            ToHeart::Alive => self.hang.answered(),
+            ToHeart::RecordAgain { lost } => self.recorder.start_new_file(lost),
         }
     }
 
@@ -129,7 +131,7 @@ impl Heart {
                     if let Some(notifier) = &self.notifier {
                         let _ = notifier.send(&[SystemdMessage::Stopping]);
                     }
-                    self.feed(Input::Requested { id: OWN_ASK, ask: ClusterRequest::Shutdown });
+                    self.feed(Input::Requested { id: OWN_REQUEST, ask: ClusterRequest::Shutdown });
                 }
                 Signal::Child if self.hands.reap() => self.hands_ended(),
                 Signal::Child => {}
@@ -151,14 +153,14 @@ impl Heart {
         loop {
             match self.watch.next() {
                 Ok(Some(KernelEvent::LinkChanged { index, name, carrier, up })) => {
-                    let changes = self.links.changed(index, name, carrier && up);
-                    self.links_changed(changes);
+                    let changes = self.interfaces.changed(index, name, carrier && up);
+                    self.interfaces_changed(changes);
                 }
                 Ok(Some(KernelEvent::LinkGone { index, .. })) => {
-                    let change = self.links.gone(index);
-                    self.links_changed(change);
+                    let change = self.interfaces.gone(index);
+                    self.interfaces_changed(change);
                 }
-                Ok(Some(KernelEvent::Overrun)) => self.list_links(),
+                Ok(Some(KernelEvent::Overrun)) => self.list_interfaces(),
                 Ok(Some(KernelEvent::AddressAdded(_) | KernelEvent::AddressGone(_) | KernelEvent::RouteChanged)) => {}
                 Ok(None) => return,
                 Err(e) => {
@@ -170,33 +172,33 @@ impl Heart {
     }
 
     /// Requests the state of all interfaces, at start-up and after lost events.
-    pub(super) fn list_links(&mut self) {
-        if let Err(why) = self.links.list(&self.bell) {
+    pub(super) fn list_interfaces(&mut self) {
+        if let Err(why) = self.interfaces.list(&self.wake_event) {
             self.hands.log(LogLevel::Error, format!("cannot list the interfaces: {why}"));
         }
     }
 
     pub(super) fn collect_interface_list(&mut self) {
-        self.bell.reset();
-        match self.links.listed(&self.bell) {
-            Ok(changes) => self.links_changed(changes),
+        self.wake_event.reset();
+        match self.interfaces.listed(&self.wake_event) {
+            Ok(changes) => self.interfaces_changed(changes),
             Err(why) => self.hands.log(LogLevel::Error, format!("cannot list the interfaces: {why}")),
         }
     }
 
-    fn links_changed(&mut self, changes: impl IntoIterator<Item = interfaces::InterfaceChange>) {
+    fn interfaces_changed(&mut self, changes: impl IntoIterator<Item = interfaces::InterfaceChange>) {
         for change in changes {
             match change {
-                interfaces::InterfaceChange::Appeared(name) => self.media.device_appeared(&name),
+                interfaces::InterfaceChange::Appeared(name) => self.link_set.device_appeared(&name),
                 interfaces::InterfaceChange::Carrier(interface, carrier) => {
                     if carrier {
-                        self.media.device_plugged(&interface);
+                        self.link_set.device_plugged(&interface);
                     }
                     self.feed(Input::CarrierChanged { interface, carrier });
                 }
                 interfaces::InterfaceChange::Gone(interface) => {
-                    let changes = self.media.device_gone(&interface);
-                    self.media_changed(changes);
+                    let changes = self.link_set.device_gone(&interface);
+                    self.report_link_changes(changes);
                     self.feed(Input::CarrierChanged { interface, carrier: false });
                 }
             }

@@ -11,7 +11,7 @@ impl Heart {
     pub(super) fn read_keys(&mut self) {
         let file = self.configuration.directory.join("authkeys");
         let state_dir = self.hands.state_dir().to_owned();
-        match BackgroundWork::begin(Some(&self.bell), move || Ok(keys::of_node(&file, &state_dir)?)) {
+        match BackgroundWork::begin(Some(&self.wake_event), move || Ok(keys::of_node(&file, &state_dir)?)) {
             Ok(reading) => self.new_keys = Some(reading),
             Err(why) => self.keys_read(Err(why)),
         }
@@ -26,8 +26,8 @@ impl Heart {
     }
 
     fn keys_read(&mut self, read: anyhow::Result<NodeKeys>) {
-        let read = read.map_err(|error| format!("{error:#}")).map(|NodeKeys { keys, protection, unkept }| {
-            if let Some(error) = unkept {
+        let read = read.map_err(|error| format!("{error:#}")).map(|NodeKeys { keys, protection, save_error }| {
+            if let Some(error) = save_error {
                 self.hands.log(LogLevel::Warn, error.to_string());
             }
             self.observer.use_keys(keys.in_use());
@@ -36,8 +36,8 @@ impl Heart {
         });
         let (level, text) = match &read {
             Ok(protection) => {
-                let proves = protection.as_ref().map(|protection| protection.describe()).unwrap_or_default();
-                (LogLevel::Info, format!("Keys reloaded: {proves}."))
+                let description = protection.as_ref().map(|protection| protection.describe()).unwrap_or_default();
+                (LogLevel::Info, format!("Keys reloaded: {description}."))
             }
             Err(why) => (LogLevel::Warn, format!("Cannot reload the keys, so the old ones stay in use: {why}")),
         };

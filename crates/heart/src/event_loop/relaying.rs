@@ -10,20 +10,20 @@ use systole_types::{Message, MessageBody, NodeName};
 use systole_wire::MessageStamp;
 
 /// At most one request and one response per peer pass in this time. This also drops duplicates from a second link.
-const PAUSE_NS: u64 = 10_000_000;
+const RELAY_INTERVAL_NS: u64 = 10_000_000;
 
 /// The state of the rate limit.
 #[derive(Debug, Default)]
 pub struct RelayLimiter {
     /// When the last request (true) or response (false) of each configured peer was relayed.
     passed_ns: BTreeMap<(NodeName, bool), u64>,
-    said_ns: [u64; 2],
+    sent_ns: [u64; 2],
 }
 
 impl RelayLimiter {
-    fn passes(&mut self, from: &NodeName, asks: bool, now_ns: u64) -> bool {
-        let last = self.passed_ns.entry((from.clone(), asks)).or_default();
-        let passes = now_ns >= *last + PAUSE_NS;
+    fn passes(&mut self, from: &NodeName, is_request: bool, now_ns: u64) -> bool {
+        let last = self.passed_ns.entry((from.clone(), is_request)).or_default();
+        let passes = now_ns >= *last + RELAY_INTERVAL_NS;
         if passes {
             *last = now_ns;
         }
@@ -34,7 +34,7 @@ impl RelayLimiter {
 impl Heart {
     /// Relays a message to the hands process if it is addressed to it. Returns false if the message is for the core.
     pub(super) fn relayed(&mut self, message: &Message) -> bool {
-        let asks = match message.body {
+        let is_request = match message.body {
             MessageBody::AskLines { .. } => true,
             MessageBody::Lines { .. } => false,
             _ => return false,
@@ -42,7 +42,7 @@ impl Heart {
         let core = &self.configuration.core;
         let ours =
             message.to.as_ref() == Some(&core.me) && message.from != core.me && core.nodes.contains(&message.from);
-        if ours && self.relay.passes(&message.from, asks, wait::monotonic_ns()) {
+        if ours && self.relay.passes(&message.from, is_request, wait::monotonic_ns()) {
             if core.former.is_some() {
                 self.hands.queue(&ToHands::Digest(self.core.announced_digest()));
             }
@@ -58,8 +58,10 @@ impl Heart {
             return;
         }
         let now_ns = wait::monotonic_ns();
-        let last = &mut self.relay.said_ns[usize::from(matches!(body, MessageBody::AskLines { .. }))];
-        if !matches!(body, MessageBody::AskLines { .. } | MessageBody::Lines { .. }) || now_ns < *last + PAUSE_NS / 2 {
+        let last = &mut self.relay.sent_ns[usize::from(matches!(body, MessageBody::AskLines { .. }))];
+        if !matches!(body, MessageBody::AskLines { .. } | MessageBody::Lines { .. })
+            || now_ns < *last + RELAY_INTERVAL_NS / 2
+        {
             return;
         }
         *last = now_ns;

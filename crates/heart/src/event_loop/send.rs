@@ -14,7 +14,7 @@ impl Heart {
         }
         // Flush jobs first, so that they do not wait for signing and sending.
         self.hands.send();
-        self.last_words.observe_sent(message);
+        self.crash_goodbye.observe_sent(message);
         // A serial link queues only one heartbeat, so a retransmitted one must not count as the newest.
         let newest = message.sequence == Some(self.core.newest_beat());
         let is_beat = newest && matches!(message.body, MessageBody::Status { .. });
@@ -25,31 +25,31 @@ impl Heart {
                 .log(LogLevel::Warn, format!("cannot open an ICMP socket, so all ping nodes count as dead: {why}"));
         }
         if is_beat {
-            self.keeping.heartbeat_sent(wait::monotonic_ns());
+            self.address_renewal.heartbeat_sent(wait::monotonic_ns());
         }
         let remarks = if is_beat { self.observer.remarks(&self.core) } else { None };
-        let weight = match message.body {
+        let class = match message.body {
             _ if is_beat => QueueClass::Beat,
             // A legacy peer requests every sequence number that it misses, so this may be dropped only without one.
             MessageBody::ReqNodes if self.core.all_peers_run_systole() => QueueClass::Droppable,
             _ => QueueClass::Ordered,
         };
-        let written = self.session.write(message, &stamp, remarks.as_ref(), self.media.has_serial_link());
+        let encoded = self.session.write(message, &stamp, remarks.as_ref(), self.link_set.has_serial_link());
         let votes =
             is_beat && matches!(&message.body, MessageBody::Status { beat: Some(beat), .. } if beat.vote.is_some());
-        if let (Some(way), Ok(written), true) = (&mut self.witness, &written, votes) {
-            way.send(&written.datagram);
+        if let (Some(channel), Ok(encoded), true) = (&mut self.witness, &encoded, votes) {
+            channel.send(&encoded.datagram);
         }
-        self.send(written, weight);
+        self.send(encoded, class);
         self.check_for_duplicate(message, None);
     }
 
-    pub(super) fn send(&mut self, written: Result<EncodedMessage, EncodeError>, weight: QueueClass) {
-        match written {
-            Ok(written) => {
-                self.batching.sent(written.steady);
+    pub(super) fn send(&mut self, encoded: Result<EncodedMessage, EncodeError>, class: QueueClass) {
+        match encoded {
+            Ok(encoded) => {
+                self.batching.sent(encoded.steady);
                 // Deferred, because the core's output for another input is still being processed.
-                self.changes.extend(self.media.send(written, weight, wait::monotonic_ns()));
+                self.changes.extend(self.link_set.send(encoded, class, wait::monotonic_ns()));
             }
             Err(e) => self.hands.log(LogLevel::Error, e.to_string()),
         }
@@ -61,9 +61,9 @@ impl Heart {
     fn must_fall_silent(&self) -> bool {
         let core = &self.configuration.core;
         (core.nodes.len() == 2 || core.third.is_some())
-            && self.farewell_ns.is_none()
+            && self.exit_deadline_ns.is_none()
             && !core.groups.iter().any(|group| group.has_data)
-            && self.hang.is_missed(wait::monotonic_ns())
+            && self.hang.is_missing(wait::monotonic_ns())
     }
 
     pub(super) fn ttl(&self) -> u32 {

@@ -10,13 +10,13 @@ use systole_sys::wait;
 #[derive(Clone, Copy)]
 pub(super) enum EventSource {
     /// All links, because none was polled while frames were batched.
-    Unwatched,
+    BatchedLinks,
     Timer,
     Signals,
     Kernel,
     Background,
     Hands,
-    Medium(usize),
+    Link(usize),
     Pings,
     Witness,
 }
@@ -24,8 +24,9 @@ pub(super) enum EventSource {
 impl Heart {
     pub(super) fn wait(&mut self, now_ns: u64) -> std::io::Result<Vec<EventSource>> {
         let batching = self.batching.until_ns(now_ns);
-        let wakes = [self.media.next_wake_ns(now_ns), self.hands_due_ns(), self.signs.map(|(_, due_ns)| due_ns)];
-        let wakes = wakes.into_iter().chain([self.device.as_ref().map(WatchdogFeeder::due_ns), batching]);
+        let wakes =
+            [self.link_set.next_wake_ns(now_ns), self.hands_due_ns(), self.systemd_watchdog.map(|(_, due_ns)| due_ns)];
+        let wakes = wakes.into_iter().chain([self.watchdog.as_ref().map(WatchdogFeeder::due_ns), batching]);
         let at_ns = wakes.flatten().fold(self.wake_ns, u64::min);
         // Save a system call: input between two heartbeats rarely changes the wake-up time.
         if at_ns != self.armed_ns {
@@ -37,7 +38,7 @@ impl Heart {
             PollFd::new(&self.timer, PollFlags::IN),
             PollFd::new(&self.signals, PollFlags::IN),
             PollFd::new(&self.watch, PollFlags::IN),
-            PollFd::new(&self.bell, PollFlags::IN),
+            PollFd::new(&self.wake_event, PollFlags::IN),
         ];
         if let Some(fd) = self.hands.fd() {
             let write = if self.hands.wants_to_write() { PollFlags::OUT } else { PollFlags::empty() };
@@ -45,8 +46,8 @@ impl Heart {
             fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN | write));
         }
         if batching.is_none() {
-            for (index, fd) in self.media.readable() {
-                sources.push(EventSource::Medium(index));
+            for (index, fd) in self.link_set.readable() {
+                sources.push(EventSource::Link(index));
                 fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN));
             }
         }
@@ -60,6 +61,6 @@ impl Heart {
         wait::poll(&mut fds, None)?;
         let ready = fds.iter().zip(&sources).filter(|(fd, _)| !fd.revents().is_empty());
         // Batched frames come first. Otherwise the core would evaluate its failure timeouts without them.
-        Ok(batching.map(|_| EventSource::Unwatched).into_iter().chain(ready.map(|(_, source)| *source)).collect())
+        Ok(batching.map(|_| EventSource::BatchedLinks).into_iter().chain(ready.map(|(_, source)| *source)).collect())
     }
 }

@@ -22,8 +22,8 @@ fn load_at(dir: &Path, now_s: u64) -> io::Result<(NodeIdentity, Vec<String>)> {
     let store = StateStore::new(DiskDirectory::new(dir), WriterProcess::Heart);
     let (identity, warnings) = state::load(&store, dir, now_s, fresh_uuid)?;
     // Start even without randomness, at the cost of weaker replay protection.
-    let chance = random().map_or(0, u32::from_ne_bytes);
-    Ok((NodeIdentity { sequence_seed: chance, ..identity }, warnings))
+    let sequence_seed = random().map_or(0, u32::from_ne_bytes);
+    Ok((NodeIdentity { sequence_seed, ..identity }, warnings))
 }
 
 fn fresh_uuid() -> io::Result<Uuid> {

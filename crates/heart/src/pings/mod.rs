@@ -15,9 +15,9 @@ const ROUNDS: usize = 8;
 /// The most replies read at once.
 const BURST: usize = 128;
 /// A host name is resolved again after this long without a reply, because its address may have changed.
-const LOOK_AGAIN_NS: u64 = 60_000_000_000;
+const RESOLVE_INTERVAL_NS: u64 = 60_000_000_000;
 /// The retry interval for a name that has never resolved, as during boot.
-const LOOK_SOON_NS: u64 = 2_000_000_000;
+const RESOLVE_RETRY_NS: u64 = 2_000_000_000;
 
 /// The ICMP socket, the ping nodes and the recent requests.
 pub struct Pinger {
@@ -41,7 +41,7 @@ struct PingHost {
     resolving: HostLookup,
     fallback: ResolverFallback,
     /// When to resolve the name again.
-    look_at_ns: u64,
+    resolve_at_ns: u64,
 }
 
 /// The payloads sent with one heartbeat, one per target.
@@ -58,7 +58,7 @@ impl Pinger {
             address: None,
             resolving: HostLookup::Idle,
             fallback: fallback.clone(),
-            look_at_ns: 0,
+            resolve_at_ns: 0,
         };
         let target = |node: &PingNode| PingTarget { node: node.clone(), hosts: node.hosts.iter().map(host).collect() };
         let targets = nodes.iter().map(target).collect();
@@ -112,9 +112,9 @@ impl Pinger {
                     break;
                 }
             };
-            let heard = accept(rounds, targets, reply.from, reply.sequence, reply.payload);
-            let Some((target, host)) = heard else { continue };
-            host.look_at_ns = now_ns.saturating_add(LOOK_AGAIN_NS);
+            let matched = accept(rounds, targets, reply.from, reply.sequence, reply.payload);
+            let Some((target, host)) = matched else { continue };
+            host.resolve_at_ns = now_ns.saturating_add(RESOLVE_INTERVAL_NS);
             if !answered.contains(target) {
                 answered.push(target.clone());
             }
@@ -143,15 +143,15 @@ impl Pinger {
 impl PingHost {
     /// Returns the last known address, and refreshes it in the background when due.
     fn address(&mut self, now_ns: u64) -> Option<Ipv4Addr> {
-        if self.look_at_ns <= now_ns {
+        if self.resolve_at_ns <= now_ns {
             let found = self.resolving.address(&self.name, false, &self.fallback);
-            let over = !matches!(found, Ok(None));
+            let finished = !matches!(found, Ok(None));
             if let Ok(Some(IpAddr::V4(address))) = found {
                 self.address = Some(address);
             }
-            if over {
-                let pause_ns = if self.address.is_some() { LOOK_AGAIN_NS } else { LOOK_SOON_NS };
-                self.look_at_ns = now_ns.saturating_add(pause_ns);
+            if finished {
+                let pause_ns = if self.address.is_some() { RESOLVE_INTERVAL_NS } else { RESOLVE_RETRY_NS };
+                self.resolve_at_ns = now_ns.saturating_add(pause_ns);
             }
         }
         self.address

@@ -16,15 +16,15 @@ fn targets() -> Vec<PingTarget> {
     let mut targets = Pinger::new(&nodes, &super::ResolverFallback::Getent).targets;
     for host in targets.iter_mut().flat_map(|t| &mut t.hosts) {
         assert_eq!(host.address(5), Some(host.name.parse().unwrap()), "an address is known at once");
-        assert_eq!(host.look_at_ns, 5 + LOOK_AGAIN_NS);
+        assert_eq!(host.resolve_at_ns, 5 + RESOLVE_INTERVAL_NS);
     }
     targets
 }
 
 fn rounds() -> VecDeque<PingRound> {
     let round = |sequence: u16| {
-        let said = |name: &str| format!("{name} {sequence}").into_bytes();
-        PingRound { sequence, frames: vec![said("one"), said("grp"), Vec::new()] }
+        let payload = |name: &str| format!("{name} {sequence}").into_bytes();
+        PingRound { sequence, frames: vec![payload("one"), payload("grp"), Vec::new()] }
     };
     [0, u16::MAX].map(round).into()
 }
@@ -70,8 +70,8 @@ fn an_answer_counts_when_it_is_what_was_sent_lately_to_that_host() {
     ];
     for (from, sequence, payload, wanted) in table {
         let mut targets = targets();
-        let heard = accept(&rounds(), &mut targets, *from, *sequence, payload.as_bytes());
-        assert_eq!(heard.map(|(name, _)| name.as_str()), *wanted, "{from} {sequence} {payload:?}");
+        let matched = accept(&rounds(), &mut targets, *from, *sequence, payload.as_bytes());
+        assert_eq!(matched.map(|(name, _)| name.as_str()), *wanted, "{from} {sequence} {payload:?}");
     }
 }
 

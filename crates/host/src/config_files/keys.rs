@@ -25,7 +25,7 @@ pub struct NodeKeys {
     pub keys: KeyRing,
     pub protection: Option<KeySummary>,
     /// Set if the fallback copy for the next start could not be saved.
-    pub unkept: Option<crate::state::SaveError>,
+    pub save_error: Option<crate::state::SaveError>,
 }
 
 /// Reads the keys of this node and saves a fallback copy. Rejects a file that other users can read or change.
@@ -36,8 +36,8 @@ pub fn of_node(path: &Path, state_dir: &Path) -> Result<NodeKeys, KeyFileError> 
     let file = source(path)?;
     let read = read(&file)?;
     let keys = wire_keys(&read).map_err(|error| KeyFileError::Unusable(path.to_owned(), error))?;
-    let unkept = accepted::save_keys(state_dir, &file).err();
-    Ok(NodeKeys { keys, protection: read.protection(), unkept })
+    let save_error = accepted::save_keys(state_dir, &file).err();
+    Ok(NodeKeys { keys, protection: read.protection(), save_error })
 }
 
 /// Reads keys for decoding captures. The mode and owner of the file are not checked, because it does not run a node.
@@ -55,19 +55,19 @@ pub fn of_file(path: &Path) -> Result<KeyRing, KeyFileError> {
 /// Fails if the file is unreadable, too large or not a regular file.
 pub fn source(path: &Path) -> Result<SourceFile, KeyFileError> {
     let unreadable = |error| KeyFileError::Unreadable(path.to_owned(), error);
-    let there = std::fs::metadata(path).map_err(unreadable)?;
-    if !there.is_file() || there.len() > FILE_MAX as u64 {
+    let metadata = std::fs::metadata(path).map_err(unreadable)?;
+    if !metadata.is_file() || metadata.len() > FILE_MAX as u64 {
         return Err(KeyFileError::NotRegular(path.to_owned()));
     }
     let text = std::fs::read(path).map_err(unreadable)?;
-    Ok(SourceFile { path: path.to_owned(), text: text.into(), mode: there.mode() & 0o7777, uid: there.uid() })
+    Ok(SourceFile { path: path.to_owned(), text: text.into(), mode: metadata.mode() & 0o7777, uid: metadata.uid() })
 }
 
 fn read(file: &SourceFile) -> Result<AuthKeys, KeyFileError> {
     match read_authkeys(file, rustix::process::geteuid().as_raw()) {
         (_, Some(keys)) => Ok(keys),
-        (found, None) => {
-            let first = found.iter().find(|diagnostic| diagnostic.severity == Severity::Error);
+        (diagnostics, None) => {
+            let first = diagnostics.iter().find(|diagnostic| diagnostic.severity == Severity::Error);
             Err(KeyFileError::Invalid(
                 file.path.clone(),
                 first.map_or_else(|| "no keys".to_owned(), |diagnostic| diagnostic.message.clone()),
@@ -99,7 +99,7 @@ mod tests {
     use super::of_file;
 
     #[test]
-    fn keys_are_read_whatever_the_mode_and_faults_are_told_without_secrets() {
+    fn keys_are_read_with_any_mode_and_errors_contain_no_secrets() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "auth 2\n1 crc\n2 sha1 geheim\n").unwrap();
         assert!(of_file(file.path()).is_ok());

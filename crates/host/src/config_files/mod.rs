@@ -18,13 +18,13 @@ pub struct LoadedConfig {
     pub keys: KeyRing,
     pub sources: ConfigSources,
     /// Set if the last valid configuration is used as a fallback: the reason and the fix.
-    pub instead: Option<String>,
+    pub fallback_reason: Option<String>,
 }
 
 /// The result of loading. The diagnostics describe the configuration directory, even if the fallback is used.
 #[derive(Debug)]
 pub struct LoadOutcome {
-    pub found: Vec<Diagnostic>,
+    pub diagnostics: Vec<Diagnostic>,
     pub files: Result<LoadedConfig, LoadError>,
 }
 
@@ -42,36 +42,36 @@ pub fn load(paths: &Paths) -> LoadOutcome {
     let sources = host_facts::sources(paths);
     let (found, files) = parse_sources(paths, sources.clone());
     // An administrator who removed all three files wants no node here.
-    let begun = paths.config_dir.is_some() || paths.missing_configuration().is_none();
+    let is_configured = paths.config_dir.is_some() || paths.missing_configuration().is_none();
     let files = files.or_else(|why| {
-        if !begun {
+        if !is_configured {
             return Err(why);
         }
         let error = |found: &&Diagnostic| found.severity == Severity::Error;
         let wrong = |kinds: &[FileKind]| found.iter().filter(error).any(|found| kinds.contains(&found.file));
         // haresources refers to the nodes in ha.cf, so the two files fall back together.
-        let lines = wrong(&[FileKind::HaCf, FileKind::Haresources]);
-        let keys = wrong(&[FileKind::Authkeys]) || !lines;
+        let settings = wrong(&[FileKind::HaCf, FileKind::Haresources]);
+        let keys = wrong(&[FileKind::Authkeys]) || !settings;
         let older = |wrong: bool, name, file| if wrong { as_accepted(paths, name, file) } else { Some(file) };
         let older = || {
             Some(ConfigSources {
-                ha_cf: older(lines, "ha.cf", sources.ha_cf)?,
-                haresources: older(lines, "haresources", sources.haresources)?,
+                ha_cf: older(settings, "ha.cf", sources.ha_cf)?,
+                haresources: older(settings, "haresources", sources.haresources)?,
                 authkeys: older(keys, "authkeys", sources.authkeys)?,
             })
         };
-        let instead = instead(&found, &why, paths);
+        let fallback_reason = explain_fallback(&found, &why, paths);
         let files = older().and_then(|older| parse_sources(paths, older).1.ok());
-        files.map(|files| LoadedConfig { instead: Some(instead), ..files }).ok_or(why)
+        files.map(|files| LoadedConfig { fallback_reason: Some(fallback_reason), ..files }).ok_or(why)
     });
-    LoadOutcome { found, files }
+    LoadOutcome { diagnostics: found, files }
 }
 
 fn parse_sources(paths: &Paths, sources: ConfigSources) -> (Vec<Diagnostic>, Result<LoadedConfig, LoadError>) {
     let reading = systole_config::read(&sources, &host_facts::gather_facts(paths, &sources));
     let files = match (reading.configuration, reading.authkeys) {
         (Some(configuration), Some(authkeys)) => wire_keys(&authkeys)
-            .map(|keys| LoadedConfig { configuration, keys, sources, instead: None })
+            .map(|keys| LoadedConfig { configuration, keys, sources, fallback_reason: None })
             .map_err(LoadError::Keys),
         _ => Err(LoadError::Invalid { hint: offer_to_fix(&reading.diagnostics) }),
     };
@@ -94,7 +94,7 @@ fn as_accepted(paths: &Paths, name: &str, file: Source) -> Option<Source> {
 }
 
 /// Explains to the operator why the fallback is used.
-fn instead(found: &[Diagnostic], why: &LoadError, paths: &Paths) -> String {
+fn explain_fallback(found: &[Diagnostic], why: &LoadError, paths: &Paths) -> String {
     let errors: Vec<&Diagnostic> = found.iter().filter(|found| found.severity == Severity::Error).collect();
     // Prefer an error with a line number: a missing directive is usually caused by a misspelt line.
     let Some(first) = errors.iter().find(|error| error.place.is_some()).or(errors.first()) else {
@@ -104,8 +104,8 @@ fn instead(found: &[Diagnostic], why: &LoadError, paths: &Paths) -> String {
         Some(place) => format!("error in line {} of {}: ", place.line, path.display()),
         None => String::new(),
     };
-    let cure = match (&first.suggestion, first.notes.first()) {
-        (Some(lines), _) => format!(" (write: {})", lines.replace('\n', " and ")),
+    let advice = match (&first.suggestion, first.notes.first()) {
+        (Some(settings), _) => format!(" (write: {})", settings.replace('\n', " and ")),
         (None, Some(note)) => format!(" ({note})"),
         (None, None) if first.label.is_empty() => String::new(),
         (None, None) => format!(" ({})", first.label),
@@ -115,7 +115,7 @@ fn instead(found: &[Diagnostic], why: &LoadError, paths: &Paths) -> String {
         all => format!("; `systole check` shows {} more", all - 1),
     };
     format!(
-        "this node uses its last valid configuration ({}) instead of the one in {}: {}{}{cure}{more}. Fix that, \
+        "this node uses its last valid configuration ({}) instead of the one in {}: {}{}{advice}{more}. Fix that, \
          then run: systole reload",
         accepted::directory(&paths.state_dir).display(),
         paths.config().display(),

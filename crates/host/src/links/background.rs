@@ -46,14 +46,17 @@ impl<T: Send + 'static, E: From<io::Error> + Send + 'static> BackgroundWork<T, E
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub fn begin(bell: Option<&WakeEvent>, work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<Self, E> {
-        let (tell, result) = channel();
-        let bell = bell.cloned();
+    pub fn begin(
+        wake_event: Option<&WakeEvent>,
+        work: impl FnOnce() -> Result<T, E> + Send + 'static,
+    ) -> Result<Self, E> {
+        let (sender, result) = channel();
+        let wake_event = wake_event.cloned();
         let work = move || {
             // The receiver may have been dropped.
-            let _ = tell.send(work());
-            if let Some(bell) = &bell {
-                bell.notify();
+            let _ = sender.send(work());
+            if let Some(wake_event) = &wake_event {
+                wake_event.notify();
             }
         };
         let thread = std::thread::Builder::new().name("background".into()).stack_size(STACK).spawn(work);

@@ -62,8 +62,8 @@ pub struct LinkSet {
     last_sent: Vec<u8>,
     senders: PeerSources,
     /// True if "port unreachable" errors are meaningful, which requires all network links to be unicast.
-    hears_refusals: bool,
-    bell: WakeEvent,
+    unicast_only: bool,
+    wake_event: WakeEvent,
     fallback: ResolverFallback,
     /// The service addresses. Their subnets are the last choice for an interface's broadcast address.
     services: Vec<IpAddr>,
@@ -83,18 +83,18 @@ pub struct ReceivedFrame {
 
 #[derive(Debug)]
 struct LinkSlot {
-    medium: LinkConfig,
+    config: LinkConfig,
     link: LinkName,
-    line: LinkTransport,
+    transport: LinkTransport,
     /// The last error. `None` if the link works or has not been tried.
     fault: Option<String>,
     retry_at_ns: u64,
     /// The peer's power state as last reported to the core. `None` until a serial link has opened.
     power: Option<PowerSignal>,
     /// A replacement socket being opened, because the interface's or the peer's address may have changed.
-    again: Option<BackgroundWork<LinkTransport>>,
+    replacement: Option<BackgroundWork<LinkTransport>>,
     /// When to resolve the peer's name again.
-    look_at_ns: u64,
+    resolve_at_ns: u64,
 }
 
 #[derive(Debug)]
@@ -115,24 +115,24 @@ pub struct LinkStateChange {
 
 impl LinkSet {
     /// Creates the links, all closed. The event is signalled when an attempt to open one finishes.
-    pub fn new(configuration: &Configuration, fallback: ResolverFallback, bell: WakeEvent) -> LinkSet {
+    pub fn new(configuration: &Configuration, fallback: ResolverFallback, wake_event: WakeEvent) -> LinkSet {
         let slot = |m: &LinkConfig| LinkSlot {
-            medium: m.clone(),
+            config: m.clone(),
             link: m.link(),
-            line: LinkTransport::Closed,
+            transport: LinkTransport::Closed,
             fault: None,
             retry_at_ns: 0,
             power: None,
-            again: None,
-            look_at_ns: 0,
+            replacement: None,
+            resolve_at_ns: 0,
         };
         LinkSet {
             slots: configuration.links.iter().map(slot).collect(),
             batch: DatagramBatch::default(),
             last_sent: Vec::new(),
             senders: PeerSources::new(configuration),
-            hears_refusals: configuration.is_unicast_only(),
-            bell,
+            unicast_only: configuration.is_unicast_only(),
+            wake_event,
             fallback,
             services: configuration.service_addresses(),
         }
@@ -140,9 +140,9 @@ impl LinkSet {
 
     /// Descriptors to wait for, with the number to give back to [`LinkSet::receive`].
     pub fn readable(&self) -> impl Iterator<Item = (usize, BorrowedFd<'_>)> {
-        self.slots.iter().enumerate().filter_map(|(i, s)| match &s.line {
+        self.slots.iter().enumerate().filter_map(|(i, s)| match &s.transport {
             LinkTransport::Udp(link) if link.receives() => Some((i, link.as_fd())),
-            LinkTransport::Serial(line) => Some((i, line.as_fd())),
+            LinkTransport::Serial(transport) => Some((i, transport.as_fd())),
             _ => None,
         })
     }
@@ -157,29 +157,30 @@ impl LinkSet {
         let LinkSet { slots, batch, last_sent, senders, .. } = self;
         let slot = slots.get_mut(index)?;
         let link = &slot.link;
-        let result = match &mut slot.line {
+        let result = match &mut slot.transport {
             LinkTransport::Closed | LinkTransport::Opening(_) => Ok(()),
             LinkTransport::Udp(udp) => {
                 receive_datagrams(udp, batch, last_sent, |bytes, DatagramInfo { at_ns, from }| {
                     let read = session.read_datagram(bytes);
-                    if let Ok(Some(heard)) = &read {
-                        senders.received(index, &heard.message, from.ip());
+                    if let Ok(Some(received)) = &read {
+                        senders.received(index, &received.message, from.ip());
                     }
-                    let whose = |e: DecodeError| {
-                        (e, e.refusal().and_then(|why| senders.of_datagram(bytes, from.ip(), why, at_ns)))
+                    let attribute = |e: DecodeError| {
+                        (e, e.refusal().and_then(|why| senders.attribute_datagram(bytes, from.ip(), why, at_ns)))
                     };
                     arrivals.push(ReceivedFrame {
                         link: link.clone(),
                         from: Some(from.ip()),
                         at_ns,
-                        read: read.map_err(whose),
+                        read: read.map_err(attribute),
                     });
                 })
             }
-            LinkTransport::Serial(line) => line.read(session, |read| {
+            LinkTransport::Serial(transport) => transport.read(session, |read| {
                 let at_ns = wait::monotonic_ns();
-                let whose = |e: DecodeError| (e, e.refusal().and_then(|why| senders.of_line(why, at_ns)));
-                arrivals.push(ReceivedFrame { link: link.clone(), from: None, at_ns, read: read.map_err(whose) });
+                let attribute =
+                    |e: DecodeError| (e, e.refusal().and_then(|why| senders.attribute_serial_frame(why, at_ns)));
+                arrivals.push(ReceivedFrame { link: link.clone(), from: None, at_ns, read: read.map_err(attribute) });
             }),
         };
         result.err().and_then(|e| self.broken(index, &e))
@@ -187,20 +188,20 @@ impl LinkSet {
 
     /// Returns true if any serial link is open.
     pub fn has_serial_link(&self) -> bool {
-        self.slots.iter().any(|slot| matches!(slot.line, LinkTransport::Serial(_)))
+        self.slots.iter().any(|slot| matches!(slot.transport, LinkTransport::Serial(_)))
     }
 
     /// Sends a frame on every open link. Serial links are skipped unless the frame has a serial encoding.
     pub fn send(
         &mut self,
         EncodedMessage { datagram, line: text, .. }: EncodedMessage,
-        weight: QueueClass,
+        class: QueueClass,
         now_ns: u64,
     ) -> Vec<LinkStateChange> {
         self.last_sent = datagram;
         let mut changes = Vec::new();
         for index in 0..self.slots.len() {
-            match &mut self.slots[index].line {
+            match &mut self.slots[index].transport {
                 LinkTransport::Closed | LinkTransport::Opening(_) => {}
                 LinkTransport::Udp(link) => {
                     if let Err(e) = link.send(&self.last_sent) {
@@ -208,8 +209,8 @@ impl LinkSet {
                     }
                 }
                 LinkTransport::Serial(_) if text.is_empty() => {}
-                LinkTransport::Serial(line) => {
-                    line.put(text.clone(), weight);
+                LinkTransport::Serial(transport) => {
+                    transport.put(text.clone(), class);
                     changes.extend(self.flush(index, now_ns));
                 }
             }
@@ -224,11 +225,11 @@ impl LinkSet {
 
     fn flush(&mut self, index: usize, now_ns: u64) -> Option<LinkStateChange> {
         let slot = self.slots.get_mut(index)?;
-        let LinkTransport::Serial(line) = &mut slot.line else { return None };
+        let LinkTransport::Serial(transport) = &mut slot.transport else { return None };
         let link = slot.link.clone();
-        match line.flush(now_ns) {
+        match transport.flush(now_ns) {
             Ok(FlowChange::Same) => None,
-            Ok(FlowChange::Moving) => Some(LinkStateChange { link, open: true, why: slot.medium.to_string() }),
+            Ok(FlowChange::Moving) => Some(LinkStateChange { link, open: true, why: slot.config.to_string() }),
             Ok(FlowChange::Stuck) => {
                 let why = "cannot send on the serial link: check the cable, its RTS/CTS wiring, and that the peer is \
                      running"
@@ -242,10 +243,10 @@ impl LinkSet {
     /// Returns the links that received "port unreachable" since the last call, which means that no daemon runs on the
     /// peer.
     pub fn refused(&self) -> Vec<LinkName> {
-        let refused = |s: &&LinkSlot| matches!(&s.line, LinkTransport::Udp(link) if link.was_refused());
+        let refused = |s: &&LinkSlot| matches!(&s.transport, LinkTransport::Udp(link) if link.was_refused());
         // Always drain the error queues, so that they do not fill up.
         let links = self.slots.iter().filter(refused).map(|s| s.link.clone()).collect();
-        if self.hears_refusals { links } else { Vec::new() }
+        if self.unicast_only { links } else { Vec::new() }
     }
 
     /// Returns the known source addresses of one peer, or of all.
@@ -255,14 +256,14 @@ impl LinkSet {
 
     /// Returns true if no serial link has a backlog.
     pub fn is_flushed(&self) -> bool {
-        self.slots.iter().all(|s| !matches!(&s.line, LinkTransport::Serial(line) if !line.is_empty()))
+        self.slots.iter().all(|s| !matches!(&s.transport, LinkTransport::Serial(transport) if !transport.is_empty()))
     }
 
     /// Returns the time of the next retry.
     pub fn next_wake_ns(&self, now_ns: u64) -> Option<u64> {
-        let wake = |s: &LinkSlot| match &s.line {
+        let wake = |s: &LinkSlot| match &s.transport {
             LinkTransport::Closed => Some(s.retry_at_ns),
-            LinkTransport::Serial(line) => line.next_look_ns(now_ns),
+            LinkTransport::Serial(transport) => transport.next_retry_ns(now_ns),
             // A file descriptor wakes the loop for these.
             LinkTransport::Opening(_) | LinkTransport::Udp(_) => None,
         };
@@ -271,31 +272,31 @@ impl LinkSet {
 
     /// Closes the links on a removed interface. Their sockets would stay dead even if the name reappeared.
     pub fn device_gone(&mut self, device: &str) -> Vec<LinkStateChange> {
-        let hit = |s: &LinkSlot| s.medium.device() == Some(device) && !matches!(s.line, LinkTransport::Closed);
+        let hit = |s: &LinkSlot| s.config.device() == Some(device) && !matches!(s.transport, LinkTransport::Closed);
         let indexes: Vec<usize> = (0..self.slots.len()).filter(|i| self.slots.get(*i).is_some_and(hit)).collect();
         indexes.into_iter().map(|i| self.failed(i, format!("the interface {device} was removed"))).collect()
     }
 
     fn failed(&mut self, index: usize, why: String) -> LinkStateChange {
         let slot = &mut self.slots[index];
-        let line = std::mem::replace(&mut slot.line, LinkTransport::Closed);
-        if matches!(slot.medium, LinkConfig::Mcast { .. } | LinkConfig::Mcast6 { .. })
-            && matches!(line, LinkTransport::Udp(_))
+        let transport = std::mem::replace(&mut slot.transport, LinkTransport::Closed);
+        if matches!(slot.config, LinkConfig::Mcast { .. } | LinkConfig::Mcast6 { .. })
+            && matches!(transport, LinkTransport::Udp(_))
         {
             // Close in the background: leaving a multicast group takes a kernel lock that a driver may hold for
             // seconds.
             let _ = BackgroundWork::begin(None, move || {
-                drop(line);
+                drop(transport);
                 io::Result::Ok(())
             });
         }
-        slot.again = None;
+        slot.replacement = None;
         slot.fault = Some(why);
-        let device = slot.medium.device().map(str::to_owned);
+        let device = slot.config.device().map(str::to_owned);
         // Links that shared the receiving socket must be reopened too.
-        for other in self.slots.iter_mut().filter(|s| device.is_some() && s.medium.device() == device.as_deref()) {
-            if matches!(&other.line, LinkTransport::Udp(link) if !link.receives()) {
-                other.line = LinkTransport::Closed;
+        for other in self.slots.iter_mut().filter(|s| device.is_some() && s.config.device() == device.as_deref()) {
+            if matches!(&other.transport, LinkTransport::Udp(link) if !link.receives()) {
+                other.transport = LinkTransport::Closed;
             }
         }
         self.change(index)
@@ -305,15 +306,15 @@ impl LinkSet {
     /// any of their sockets is.
     fn change(&self, index: usize) -> LinkStateChange {
         let link = self.slots[index].link.clone();
-        let beside: Vec<&LinkSlot> = self.slots.iter().filter(|slot| slot.link == link).collect();
-        let works = |slot: &LinkSlot| !matches!(slot.line, LinkTransport::Closed | LinkTransport::Opening(_));
-        let words = |slot: &&LinkSlot| match &slot.fault {
-            Some(fault) if beside.len() > 1 => Some(format!("{} does not work: {fault}", slot.medium)),
+        let siblings: Vec<&LinkSlot> = self.slots.iter().filter(|slot| slot.link == link).collect();
+        let works = |slot: &LinkSlot| !matches!(slot.transport, LinkTransport::Closed | LinkTransport::Opening(_));
+        let describe = |slot: &&LinkSlot| match &slot.fault {
+            Some(fault) if siblings.len() > 1 => Some(format!("{} does not work: {fault}", slot.config)),
             Some(fault) => Some(fault.clone()),
-            None => works(slot).then(|| slot.medium.to_string()),
+            None => works(slot).then(|| slot.config.to_string()),
         };
-        let why = beside.iter().filter_map(words).collect::<Vec<_>>().join("; ");
-        LinkStateChange { link, open: beside.iter().any(|slot| works(slot)), why }
+        let why = siblings.iter().filter_map(describe).collect::<Vec<_>>().join("; ");
+        LinkStateChange { link, open: siblings.iter().any(|slot| works(slot)), why }
     }
 }
 

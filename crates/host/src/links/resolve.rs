@@ -33,7 +33,7 @@ impl ResolverFallback {
 
 /// All addresses of a host; none if it is not known. Blocks, and may start `getent`, so it is not for heart.
 pub fn addresses(host: &str) -> Vec<IpAddr> {
-    (host, 0).to_socket_addrs().map_or_else(|_| getent(host), |found| found.map(|place| place.ip()).collect())
+    (host, 0).to_socket_addrs().map_or_else(|_| getent(host), |found| found.map(|address| address.ip()).collect())
 }
 
 fn getent(host: &str) -> Vec<IpAddr> {
@@ -119,8 +119,8 @@ fn default_route6(line: &str, interface: &str) -> Option<(u32, Ipv6Addr)> {
     let fields: Vec<&str> = line.split_ascii_whitespace().collect();
     let [to, "00", _, _, router, metric, .., name] = fields.as_slice() else { return None };
     let router = Ipv6Addr::from_bits(u128::from_str_radix(router, 16).ok()?);
-    let whole = to.bytes().all(|byte| byte == b'0') && !router.is_unspecified() && *name == interface;
-    whole.then_some((u32::from_str_radix(metric, 16).ok()?, router))
+    let is_default = to.bytes().all(|byte| byte == b'0') && !router.is_unspecified() && *name == interface;
+    is_default.then_some((u32::from_str_radix(metric, 16).ok()?, router))
 }
 
 /// Parses the metric and router of a default route in /proc/net/route. Addresses are in native byte order.
@@ -130,8 +130,8 @@ fn default_route(line: &str) -> Option<(u32, Ipv4Addr)> {
     let router = u32::from_str_radix(fields.next()?, 16).ok()?;
     let metric = fields.nth(3)?.parse().ok()?;
     let mask = fields.next()?;
-    let whole = to == "00000000" && mask == "00000000" && router != 0;
-    whole.then(|| (metric, Ipv4Addr::from(router.to_ne_bytes())))
+    let is_default = to == "00000000" && mask == "00000000" && router != 0;
+    is_default.then(|| (metric, Ipv4Addr::from(router.to_ne_bytes())))
 }
 
 fn wrong_family(host: &str, v6: bool) -> LinkError {
@@ -159,18 +159,21 @@ mod tests {
 
     #[test]
     fn ipv6_default_route_has_a_router() {
-        let nobody = "0".repeat(32);
+        let unspecified = "0".repeat(32);
         let line = |to: &str, prefix, router: &str| {
-            format!("{to} {prefix} {nobody} 00 {router} 00000400 00000001 00000000 00450003     eth0")
+            format!("{to} {prefix} {unspecified} 00 {router} 00000400 00000001 00000000 00450003     eth0")
         };
         let router = "fe80000000000000000000000000000001".get(..32).unwrap();
-        let found = default_route6(&line(&nobody, "00", router), "eth0").unwrap();
+        let found = default_route6(&line(&unspecified, "00", router), "eth0").unwrap();
         assert_eq!((found.0, found.1.segments()[0]), (1024, 0xfe80));
-        for other in
-            [line(&nobody, "40", router), line(&nobody, "00", &nobody), line(router, "00", router), String::new()]
-        {
+        for other in [
+            line(&unspecified, "40", router),
+            line(&unspecified, "00", &unspecified),
+            line(router, "00", router),
+            String::new(),
+        ] {
             assert_eq!(default_route6(&other, "eth0"), None, "{other}");
         }
-        assert_eq!(default_route6(&line(&nobody, "00", router), "eth1"), None);
+        assert_eq!(default_route6(&line(&unspecified, "00", router), "eth1"), None);
     }
 }

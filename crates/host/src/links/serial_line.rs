@@ -10,7 +10,7 @@ use systole_wire::{DecodeError, ReceivedMessage, TextStream, WireSession};
 /// a newer one.
 const QUEUE_MS: u32 = 50;
 /// The polling interval while the queue is full.
-const LOOK_AGAIN_NS: u64 = 20_000_000;
+const POLL_INTERVAL_NS: u64 = 20_000_000;
 /// A link that accepts nothing for this long is stuck: the peer is not reading, or flow control is not wired.
 const STUCK_NS: u64 = 3_000_000_000;
 /// How a message is queued on a slow link.
@@ -87,8 +87,8 @@ impl SerialTransport {
 
     /// Queues a frame. Repeated requests are sent only on an idle link, because ten per second would saturate a slow
     /// one and delay the heartbeats.
-    pub fn put(&mut self, bytes: Vec<u8>, weight: QueueClass) {
-        match weight {
+    pub fn put(&mut self, bytes: Vec<u8>, class: QueueClass) {
+        match class {
             QueueClass::Beat => self.beat = Some(bytes),
             QueueClass::Droppable if !self.is_idle() => {}
             QueueClass::Droppable | QueueClass::Ordered if self.waiting.len() >= WAITING_MAX => {}
@@ -158,8 +158,8 @@ impl SerialTransport {
     }
 
     /// Returns when to retry a blocked write. A stuck link is retried only with each heartbeat.
-    pub fn next_look_ns(&self, now_ns: u64) -> Option<u64> {
-        if self.blocked_since_ns.is_some() && !self.stuck { Some(now_ns + LOOK_AGAIN_NS) } else { None }
+    pub fn next_retry_ns(&self, now_ns: u64) -> Option<u64> {
+        if self.blocked_since_ns.is_some() && !self.stuck { Some(now_ns + POLL_INTERVAL_NS) } else { None }
     }
 
     /// Returns true if the queue is empty or the link is stuck.

@@ -6,7 +6,7 @@ use rustix::event::{PollFd, PollFlags, poll};
 use std::net::Ipv4Addr;
 
 #[test]
-fn media_on_one_card_are_one_link_with_all_their_names() {
+fn sockets_on_one_interface_form_one_link() {
     let mcast = |device: &str, last: u8| LinkConfig::Mcast {
         device: device.into(),
         group: Ipv4Addr::new(239, 255, 77, last),
@@ -15,23 +15,23 @@ fn media_on_one_card_are_one_link_with_all_their_names() {
         loopback: false,
     };
     let wanted = vec![mcast("lo", 1), mcast("lo", 2), mcast("no-such-card", 3), mcast("no-such-card", 4)];
-    let bell = WakeEvent::new().unwrap();
+    let wake_event = WakeEvent::new().unwrap();
     let configuration = Configuration { links: wanted, ..systole_drivers::testing::configuration(vec![]) };
-    let mut media = LinkSet::new(&configuration, super::ResolverFallback::Getent, bell.clone());
-    let mut changes = media.open_due(0);
+    let mut link_set = LinkSet::new(&configuration, super::ResolverFallback::Getent, wake_event.clone());
+    let mut changes = link_set.open_due(0);
     while changes.len() < 4 {
         // Other tests send signals to this process.
-        rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&bell, PollFlags::IN)], None)).unwrap();
-        bell.reset();
-        changes.extend(media.open_due(0));
+        rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&wake_event, PollFlags::IN)], None)).unwrap();
+        wake_event.reset();
+        changes.extend(link_set.open_due(0));
     }
-    let said = |link: &str| changes.iter().rfind(|change| *change.link.0 == *link).unwrap();
+    let last_change = |link: &str| changes.iter().rfind(|change| *change.link.0 == *link).unwrap();
     let both = "multicast on lo to 239.255.77.1, port 6941; multicast on lo to 239.255.77.2, port 6941";
-    assert_eq!((said("lo").open, said("lo").why.as_str()), (true, both));
-    let none = said("no-such-card");
+    assert_eq!((last_change("lo").open, last_change("lo").why.as_str()), (true, both));
+    let none = last_change("no-such-card");
     assert!(!none.open && none.why.matches(" does not work: ").count() == 2, "{}", none.why);
     // One of two that fails leaves the link open, and is named.
-    let change = media.failed(1, "gone".into());
+    let change = link_set.failed(1, "gone".into());
     assert_eq!((change.open, change.why), (true, format!("{both} does not work: gone")));
-    assert!(!media.failed(0, "gone too".into()).open);
+    assert!(!link_set.failed(0, "gone too".into()).open);
 }

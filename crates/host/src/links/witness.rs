@@ -12,7 +12,7 @@ use systole_types::{Message, NodeName};
 use systole_wire::WireSession;
 
 /// The witness's name is resolved again after this long without a response.
-const LOOK_AGAIN_NS: u64 = 5_000_000_000;
+const RESOLVE_INTERVAL_NS: u64 = 5_000_000_000;
 /// The most datagrams read at once, so that a flood cannot delay the heartbeats.
 const BURST: usize = 64;
 /// The size limit of a response, which only acknowledges one heartbeat.
@@ -35,7 +35,7 @@ impl WitnessEndpoint {
         let Some(WitnessConfig::Machine { name, host, port: Some(port) }) = configuration.witness.clone() else {
             return None;
         };
-        let broadcast = configuration.links.iter().find(|medium| matches!(medium, LinkConfig::Bcast { .. }));
+        let broadcast = configuration.links.iter().find(|link| matches!(link, LinkConfig::Bcast { .. }));
         let device =
             if host == name.as_str() { broadcast.and_then(LinkConfig::device).map(str::to_owned) } else { None };
         Some(WitnessEndpoint { name, host, port, device, services: configuration.service_addresses() })
@@ -62,10 +62,10 @@ impl WitnessEndpoint {
     }
 
     /// Reads the pending responses from the witness.
-    pub fn answers(&self, caller: &UdpClient, session: &mut WireSession) -> Vec<Message> {
+    pub fn answers(&self, socket: &UdpClient, session: &mut WireSession) -> Vec<Message> {
         let mut buffer = [0; ANSWER_MAX];
-        let read = std::iter::from_fn(|| Some(session.read_datagram(caller.receive(&mut buffer)?)));
-        let messages = read.take(BURST).flatten().flatten().map(|heard| heard.message);
+        let read = std::iter::from_fn(|| Some(session.read_datagram(socket.receive(&mut buffer)?)));
+        let messages = read.take(BURST).flatten().flatten().map(|received| received.message);
         messages.filter(|message| message.from == self.name).collect()
     }
 }
@@ -73,55 +73,55 @@ impl WitnessEndpoint {
 /// A socket to the witness that is reopened when necessary.
 #[derive(Debug)]
 pub struct WitnessChannel {
-    place: WitnessEndpoint,
+    endpoint: WitnessEndpoint,
     fallback: ResolverFallback,
-    caller: Option<UdpClient>,
+    socket: Option<UdpClient>,
     opening: Option<BackgroundWork<UdpClient>>,
-    look_at_ns: u64,
+    resolve_at_ns: u64,
 }
 
 impl WitnessChannel {
     /// Creates the channel without opening it.
-    pub fn to(place: WitnessEndpoint, fallback: ResolverFallback) -> WitnessChannel {
-        WitnessChannel { place, fallback, caller: None, opening: None, look_at_ns: 0 }
+    pub fn to(endpoint: WitnessEndpoint, fallback: ResolverFallback) -> WitnessChannel {
+        WitnessChannel { endpoint, fallback, socket: None, opening: None, resolve_at_ns: 0 }
     }
 
     /// Returns the socket to poll, if it is open.
     pub fn fd(&self) -> Option<BorrowedFd<'_>> {
-        self.caller.as_ref().map(AsFd::as_fd)
+        self.socket.as_ref().map(AsFd::as_fd)
     }
 
     /// Opens the socket in the background, at start-up and whenever the witness stops responding.
-    pub fn maintain(&mut self, bell: &WakeEvent, now_ns: u64) {
+    pub fn maintain(&mut self, wake_event: &WakeEvent, now_ns: u64) {
         if let Some(opened) = self.opening.as_ref().and_then(BackgroundWork::take) {
             self.opening = None;
-            self.look_at_ns = now_ns + LOOK_AGAIN_NS;
+            self.resolve_at_ns = now_ns + RESOLVE_INTERVAL_NS;
             // Keep the old socket if the address is unchanged, because a response may be in flight.
-            let moved = |new: &UdpClient| self.caller.as_ref().is_none_or(|old| old.peer() != new.peer());
-            self.caller = opened.ok().filter(moved).or(self.caller.take());
+            let moved = |new: &UdpClient| self.socket.as_ref().is_none_or(|old| old.peer() != new.peer());
+            self.socket = opened.ok().filter(moved).or(self.socket.take());
         }
-        if self.opening.is_none() && now_ns >= self.look_at_ns {
-            let place = self.place.clone();
+        if self.opening.is_none() && now_ns >= self.resolve_at_ns {
+            let endpoint = self.endpoint.clone();
             let fallback = self.fallback.clone();
-            self.opening = BackgroundWork::begin(Some(bell), move || place.open(&fallback)).ok();
-            self.look_at_ns = now_ns + LOOK_AGAIN_NS;
+            self.opening = BackgroundWork::begin(Some(wake_event), move || endpoint.open(&fallback)).ok();
+            self.resolve_at_ns = now_ns + RESOLVE_INTERVAL_NS;
         }
     }
 
     /// Sends a datagram. A failure shows as a missing response.
     pub fn send(&mut self, datagram: &[u8]) {
         let gone = |error: std::io::Error| error.raw_os_error() == Some(rustix::io::Errno::NODEV.raw_os_error());
-        if self.caller.as_ref().is_some_and(|caller| caller.send(datagram).is_err_and(gone)) {
-            self.caller = None;
-            self.look_at_ns = 0;
+        if self.socket.as_ref().is_some_and(|socket| socket.send(datagram).is_err_and(gone)) {
+            self.socket = None;
+            self.resolve_at_ns = 0;
         }
     }
 
     /// Reads the pending responses.
     pub fn receive(&mut self, session: &mut WireSession, now_ns: u64) -> Vec<Message> {
-        let answers = self.caller.as_ref().map(|caller| self.place.answers(caller, session)).unwrap_or_default();
+        let answers = self.socket.as_ref().map(|socket| self.endpoint.answers(socket, session)).unwrap_or_default();
         if !answers.is_empty() {
-            self.look_at_ns = now_ns + LOOK_AGAIN_NS;
+            self.resolve_at_ns = now_ns + RESOLVE_INTERVAL_NS;
         }
         answers
     }

@@ -13,16 +13,16 @@ const LISTENS: &str = "0A";
 /// Returns whether the address is in use. A loopback address stands for the wildcard address. This tries to bind,
 /// because listing the sockets can take 10 ms, which is too slow during a failover.
 pub fn is_taken(at: SocketAddr) -> bool {
-    let place = match at.ip() {
+    let bind_address = match at.ip() {
         ip if !ip.is_loopback() => at,
         IpAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, at.port()).into(),
         IpAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, at.port()).into(),
     };
-    let family = if place.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let family = if bind_address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let tried = net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None).and_then(|socket| {
         // Ignore sockets in `TIME_WAIT`, which do not block a server.
         net::sockopt::set_socket_reuseaddr(&socket, true)?;
-        net::bind(&socket, &place)
+        net::bind(&socket, &bind_address)
     });
     match tried {
         // Only root can bind low ports, so other users fall back to the socket table.
@@ -54,11 +54,11 @@ pub fn address_on_port(port: u16) -> Option<SocketAddr> {
 
 /// Returns the listening sockets that conflict with `at`, as `socket:[INODE]`.
 pub fn sockets(at: SocketAddr) -> Vec<String> {
-    let meets = |(local, _): &(SocketAddr, String)| {
+    let conflicts = |(local, _): &(SocketAddr, String)| {
         let everywhere = local.ip().is_unspecified() || at.ip().is_loopback();
         local.port() == at.port() && (everywhere || local.ip() == at.ip())
     };
-    listeners().filter(meets).map(|(_, inode)| format!("socket:[{inode}]")).collect()
+    listeners().filter(conflicts).map(|(_, inode)| format!("socket:[{inode}]")).collect()
 }
 
 /// Returns whether the process has one of the sockets open.
@@ -76,22 +76,23 @@ pub fn open_files(pid: i32) -> impl Iterator<Item = String> {
 /// Returns `None` if there is no such process, or if one is runnable and may just be waiting for a CPU.
 pub fn context_switches(at: SocketAddr) -> Option<u64> {
     let sockets = sockets(at);
-    let listen = ProcessStat::all().into_iter().filter(|kin| has(kin.pid, &sockets));
-    let threads = |kin: ProcessStat| read_dir(format!("/proc/{}/task", kin.pid)).into_iter().flatten().flatten();
+    let listen = ProcessStat::all().into_iter().filter(|process| has(process.pid, &sockets));
+    let threads =
+        |process: ProcessStat| read_dir(format!("/proc/{}/task", process.pid)).into_iter().flatten().flatten();
     let all: Option<Vec<u64>> = listen
         .flat_map(threads)
         .filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok())
         .map(|status| thread_context_switches(&status))
         .collect();
-    all.filter(|turns| !turns.is_empty()).map(|turns| turns.iter().sum())
+    all.filter(|switches| !switches.is_empty()).map(|switches| switches.iter().sum())
 }
 
 /// Reads a thread's context switches from its `status` file. Returns `None` while it is runnable.
 fn thread_context_switches(status: &str) -> Option<u64> {
     let value = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     let count = |name| value(name).and_then(|count| count.parse::<u64>().ok());
-    let waits = value("State:")?.starts_with('R');
-    (!waits).then_some(count("voluntary_ctxt_switches:")? + count("nonvoluntary_ctxt_switches:")?)
+    let is_runnable = value("State:")?.starts_with('R');
+    (!is_runnable).then_some(count("voluntary_ctxt_switches:")? + count("nonvoluntary_ctxt_switches:")?)
 }
 
 /// Parses a line of /proc/net/tcp into the local address and inode, if the socket is listening.

@@ -61,8 +61,8 @@ pub fn signal(leader: Pid, signal: Signal) {
 fn descendants(leader: i32, all: &[ProcessStat]) -> BTreeSet<i32> {
     let mut found = BTreeSet::from([leader]);
     loop {
-        let new = |kin: &&ProcessStat| found.contains(&kin.parent) && !found.contains(&kin.pid);
-        let more: Vec<i32> = all.iter().filter(new).map(|kin| kin.pid).collect();
+        let new = |stat: &&ProcessStat| found.contains(&stat.parent) && !found.contains(&stat.pid);
+        let more: Vec<i32> = all.iter().filter(new).map(|stat| stat.pid).collect();
         if more.is_empty() {
             found.remove(&leader);
             return found;
@@ -83,7 +83,7 @@ impl LeftoverGroup {
     pub fn find(group: Pid) -> Option<LeftoverGroup> {
         // Do the cheap test first, because most agents leave nothing running.
         rustix::process::test_kill_process_group(group).ok()?;
-        let in_group = |kin: &ProcessStat| kin.group == group.as_raw_pid();
+        let in_group = |stat: &ProcessStat| stat.group == group.as_raw_pid();
         let members: Vec<ProcessStat> = ProcessStat::all().into_iter().filter(in_group).collect();
         (!members.is_empty()).then_some(LeftoverGroup { group, members })
     }
@@ -106,7 +106,7 @@ impl LeftoverGroup {
 
 /// Returns the PID and start time of every running process.
 pub fn process_snapshot() -> BTreeSet<(i32, u64)> {
-    ProcessStat::all().into_iter().map(|kin| (kin.pid, kin.started)).collect()
+    ProcessStat::all().into_iter().map(|stat| (stat.pid, stat.started)).collect()
 }
 
 /// The processes that a start script may have left running. A daemon detaches from its script, so this includes every
@@ -122,19 +122,19 @@ impl OrphanProcesses {
     /// Finds the orphans that are not in `before`, the snapshot from before the start. `may_be` decides whether a
     /// systemd unit could belong to the script.
     pub fn since(before: &BTreeSet<(i32, u64)>, may_be: impl Fn(&str) -> bool) -> OrphanProcesses {
-        let is_new = |kin: &ProcessStat| !before.contains(&(kin.pid, kin.started));
+        let is_new = |stat: &ProcessStat| !before.contains(&(stat.pid, stat.started));
         let new: BTreeMap<i32, ProcessStat> =
-            ProcessStat::all().into_iter().filter(is_new).map(|kin| (kin.pid, kin)).collect();
-        let is_orphan = |kin: &&ProcessStat| {
-            let mut first = kin.parent;
+            ProcessStat::all().into_iter().filter(is_new).map(|stat| (stat.pid, stat)).collect();
+        let is_orphan = |stat: &&ProcessStat| {
+            let mut first = stat.parent;
             while let Some(parent) = new.get(&first) {
                 first = parent.parent;
             }
             first <= 1
         };
         let own = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let counts = |kin: &&ProcessStat| {
-            let group = std::fs::read_to_string(format!("/proc/{}/cgroup", kin.pid)).unwrap_or_default();
+        let counts = |stat: &&ProcessStat| {
+            let group = std::fs::read_to_string(format!("/proc/{}/cgroup", stat.pid)).unwrap_or_default();
             let unit = group.lines().filter_map(|line| line.rsplit('/').next()).find(|name| name.ends_with(".service"));
             group == own || unit.is_none_or(&may_be)
         };
@@ -144,12 +144,12 @@ impl OrphanProcesses {
 
     /// Updates the list, and returns whether any orphan or one of its children is still running.
     pub fn live(&mut self) -> bool {
-        let known: BTreeSet<i32> = self.living.iter().map(|kin| kin.pid).collect();
+        let known: BTreeSet<i32> = self.living.iter().map(|stat| stat.pid).collect();
         let same =
-            |kin: &ProcessStat| self.living.iter().any(|seen| (seen.pid, seen.started) == (kin.pid, kin.started));
+            |stat: &ProcessStat| self.living.iter().any(|seen| (seen.pid, seen.started) == (stat.pid, stat.started));
         let all = ProcessStat::all().into_iter();
         self.living =
-            all.filter(|kin| same(kin) || known.contains(&kin.parent) || known.contains(&kin.group)).collect();
+            all.filter(|stat| same(stat) || known.contains(&stat.parent) || known.contains(&stat.group)).collect();
         !self.living.is_empty()
     }
 }
@@ -162,15 +162,15 @@ mod tests {
     #[test]
     fn a_name_full_of_parentheses_does_not_move_the_fields() {
         let line = "42 (a) S 1) R 7 42 42 0 -1 4194304 1 2 3 4 5 6 7 8 20 0 1 0 98765 1000 1";
-        let kin = parse(line).unwrap();
-        assert_eq!((kin.pid, kin.parent, kin.group, kin.started), (42, 7, 42, 98765));
+        let stat = parse(line).unwrap();
+        assert_eq!((stat.pid, stat.parent, stat.group, stat.started), (42, 7, 42, 98765));
         assert_eq!(parse(&line.replace("R 7", "Z 7")), None, "a zombie does not live");
     }
 
     #[test]
     fn descendants_are_followed_over_generations() {
-        let kin = |pid, parent| ProcessStat { pid, parent, group: pid, started: 1 };
-        let all = [kin(5, 4), kin(3, 2), kin(4, 3), kin(9, 1)];
+        let stat = |pid, parent| ProcessStat { pid, parent, group: pid, started: 1 };
+        let all = [stat(5, 4), stat(3, 2), stat(4, 3), stat(9, 1)];
         assert_eq!(descendants(2, &all), BTreeSet::from([3, 4, 5]));
     }
 }

@@ -75,7 +75,7 @@ fn is_ours(pid: u32) -> bool {
 
 /// Returns the local node name, determined as the daemon does.
 pub fn node(paths: &Paths) -> String {
-    let named = host_facts::named_in(&paths.config());
+    let named = host_facts::host_name_facts(&paths.config());
     named.nodeinfo.unwrap_or(named.uname).to_lowercase()
 }
 
@@ -157,40 +157,40 @@ mod tests {
 
     #[test]
     fn the_content_of_a_file_decides_whether_it_has_changed_and_not_its_time() {
-        let room = tempfile::tempdir().unwrap();
+        let root = tempfile::tempdir().unwrap();
         let paths = Paths {
-            config_dir: Some(room.path().into()),
-            state_dir: room.path().into(),
+            config_dir: Some(root.path().into()),
+            state_dir: root.path().into(),
             run_dir: "/nonexistent".into(),
         };
-        let accepted = accepted::directory(room.path());
+        let accepted = accepted::directory(root.path());
         fs::create_dir(&accepted).unwrap();
         for name in ["ha.cf", "haresources", "authkeys"] {
             fs::write(accepted.join(name), name).unwrap();
-            fs::write(room.path().join(name), name).unwrap();
+            fs::write(root.path().join(name), name).unwrap();
         }
         assert_eq!(changed_files(&paths, std::process::id()), [""; 0]);
-        fs::write(room.path().join("authkeys"), "restored from a backup").unwrap();
-        fs::File::open(room.path().join("authkeys")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        fs::write(root.path().join("authkeys"), "restored from a backup").unwrap();
+        fs::File::open(root.path().join("authkeys")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
         assert_eq!(changed_files(&paths, std::process::id()), ["authkeys"]);
     }
 
     #[test]
     fn changed_content_is_detected_regardless_of_file_age() {
-        let room = tempfile::tempdir().unwrap();
+        let root = tempfile::tempdir().unwrap();
         let paths = Paths {
-            config_dir: Some(room.path().into()),
-            state_dir: room.path().into(),
+            config_dir: Some(root.path().into()),
+            state_dir: root.path().into(),
             run_dir: "/nonexistent".into(),
         };
         assert_eq!(uses_current_configuration(&paths), None, "an earlier version says nothing of it");
-        fs::create_dir(accepted::directory(room.path())).unwrap();
+        fs::create_dir(accepted::directory(root.path())).unwrap();
         for (name, accepted) in [("ha.cf", true), ("haresources", true), ("ha.cf", false)] {
-            let directory = if accepted { accepted::directory(room.path()) } else { room.path().into() };
+            let directory = if accepted { accepted::directory(root.path()) } else { root.path().into() };
             fs::write(directory.join(name), name).unwrap();
             assert_eq!(uses_current_configuration(&paths), Some(false));
         }
-        fs::write(room.path().join("haresources"), "haresources").unwrap();
+        fs::write(root.path().join("haresources"), "haresources").unwrap();
         assert_eq!(uses_current_configuration(&paths), Some(true));
     }
 }

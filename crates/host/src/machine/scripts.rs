@@ -52,12 +52,13 @@ fn text_lacks_status(text: &str) -> bool {
 /// Does this line handle `status`, or pass it to something that may?
 fn may_handle_status(line: &str) -> bool {
     let lower = line.to_ascii_lowercase();
-    let says = ["status", "monitor"].iter().any(|word| lower.contains(word));
+    let mentions_status = ["status", "monitor"].iter().any(|word| lower.contains(word));
     let reads_another = line.starts_with(". ") || line.starts_with("source ");
     // A comparison uses the argument without passing it on.
     let compares = ["case ", "if ", "[ ", "test "].iter().any(|start| line.starts_with(start));
-    let gives = ["$1", "${1", "$@", "${@", "$*", "${*", "$2", "$#", "${!"].iter().any(|word| line.contains(word));
-    says || reads_another || gives && !compares
+    let uses_arguments =
+        ["$1", "${1", "$@", "${@", "$*", "${*", "$2", "$#", "${!"].iter().any(|word| line.contains(word));
+    mentions_status || reads_another || uses_arguments && !compares
 }
 
 #[cfg(test)]
@@ -66,14 +67,14 @@ mod tests {
 
     #[test]
     fn missing_status_action_is_reported_only_when_certain() {
-        for deaf in [
+        for without_status in [
             "#!/bin/sh\n# no status here\npkill -9 filed\nexit 0\n",
             "#! /bin/bash -e\ncase \"$1\" in\nstart) ip addr add 10.0.0.9/24 dev eth0;;\nstop) true;;\nesac\nexit 0\n",
             "#!/usr/bin/env bash\nif [ \"$1\" = start ]; then touch /run/x; fi\n",
         ] {
-            assert!(text_lacks_status(deaf), "{deaf}");
+            assert!(text_lacks_status(without_status), "{without_status}");
         }
-        for able in [
+        for with_status in [
             "#!/bin/sh\ncase $1 in status) echo running;; esac\n",
             "#!/bin/sh\nexec /opt/shop/ctl \"$@\"\n",
             "#!/bin/sh\naction=$1\n/opt/shop/ctl $action\n",
@@ -83,7 +84,7 @@ mod tests {
             "\u{7f}ELF",
             "",
         ] {
-            assert!(!text_lacks_status(able), "{able}");
+            assert!(!text_lacks_status(with_status), "{with_status}");
         }
     }
 }

@@ -37,9 +37,9 @@ pub fn save_keys(state_dir: &Path, file: &SourceFile) -> Result<(), SaveError> {
 fn put(state_dir: &Path, name: &str, text: &[u8]) -> Result<(), SaveError> {
     let directory = directory(state_dir);
     let secret = name == AUTHKEYS || fence::has_lines(&plain_text(text).unwrap_or_default());
-    let place = if secret { DiskDirectory::of_secrets(&directory) } else { DiskDirectory::new(&directory) };
-    let store = StateStore::new(place, WriterProcess::Heart);
-    if matches!(store.read(name), FileContent::Bytes(kept) if kept == *text) {
+    let disk = if secret { DiskDirectory::of_secrets(&directory) } else { DiskDirectory::new(&directory) };
+    let store = StateStore::new(disk, WriterProcess::Heart);
+    if matches!(store.read(name), FileContent::Bytes(saved) if saved == *text) {
         return Ok(());
     }
     store.replace(name, text).map_err(|error| SaveError::Configuration(directory.join(name), error))
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_accepted_files_lie_there_and_a_full_place_is_told() {
+    fn latest_files_are_saved_and_write_errors_are_reported() {
         let root = tempfile::tempdir().unwrap();
         for text in ["keepalive 2\n", "keepalive 1\n"] {
             save(root.path(), &files(text)).unwrap();
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_machine_accepted_says_nothing_here() {
+    fn files_saved_by_another_host_are_ignored() {
         let root = tempfile::tempdir().unwrap();
         assert_eq!(text(root.path(), "ha.cf"), None);
         save(root.path(), &files("keepalive 1\n")).unwrap();

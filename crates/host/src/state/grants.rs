@@ -7,7 +7,7 @@ use systole_types::GroupId;
 use systole_types::grant::{GrantRecord, GrantRecords, GrantTerm};
 
 /// The file name on a node.
-pub const RIGHTS: &str = "rights";
+pub const GRANTS_FILE: &str = "rights";
 
 /// One line of JSON, and its checksum.
 pub fn text(value: &impl Serialize) -> String {
@@ -32,8 +32,8 @@ pub fn records(bytes: &[u8]) -> Option<GrantRecords> {
 #[test]
 fn it_is_read_as_it_was_written_and_each_damage_is_noticed() {
     use systole_types::grant::{GrantArbiter, GrantRequest, WriteGrant};
-    let line = GrantTerm { number: 17, grant: WriteGrant::Both(GrantArbiter::Witness(9)) };
-    let all = vec![(GroupId(7), GrantRecord { term: line, asks: GrantRequest::Arbiter, aside: true })];
+    let term = GrantTerm { number: 17, grant: WriteGrant::Both(GrantArbiter::Witness(9)) };
+    let all = vec![(GroupId(7), GrantRecord { term, request: GrantRequest::Arbiter, aside: true })];
     let text = text(&all).into_bytes();
     let stored = br#"[[7,{"line":{"number":17,"right":{"both":{"witness":9}}},"asks":"arbiter","aside":true}]] "#;
     assert!(text.starts_with(stored));

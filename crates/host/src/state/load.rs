@@ -2,7 +2,9 @@
 //! from starting.
 
 use super::formats::{self, StoredIdentity};
-use super::{FileContent, GENERATION, LIFE, PEERS, SaveError, StateDisk, StateStore, UUID, grants, peers, rule};
+use super::{
+    FileContent, GENERATION, IDENTITY_BACKUP, PEERS, SaveError, StateDisk, StateStore, UUID, grants, peers, rule,
+};
 use std::path::Path;
 use systole_core::NodeIdentity;
 use systole_types::{Generation, QuorumRecord, Uuid};
@@ -40,48 +42,48 @@ pub(super) fn read_parsed<D: StateDisk, T>(
 /// Fails only if `fresh` fails.
 pub fn load<D: StateDisk>(
     store: &StateStore<D>,
-    place: &Path,
+    directory: &Path,
     now_s: u64,
     fresh: impl FnOnce() -> std::io::Result<Uuid>,
 ) -> std::io::Result<(NodeIdentity, Vec<String>)> {
-    let mut warnings = Warnings { place, said: Vec::new() };
-    let life = read_parsed(store, LIFE, formats::life);
+    let mut warnings = Warnings { directory, messages: Vec::new() };
+    let backup = read_parsed(store, IDENTITY_BACKUP, formats::parse_identity);
     let number = read_parsed(store, GENERATION, formats::generation);
     let (found, damage) = peers::load(store);
     let agreed = read_parsed(store, rule::RULE, rule::parse);
     // If the peers are stored but no quorum rule is, this node has never agreed to one.
     let never = agreed.damage.is_none() && !found.is_empty();
-    let records = read_parsed(store, grants::RIGHTS, grants::records);
+    let records = read_parsed(store, grants::GRANTS_FILE, grants::records);
     let identity = NodeIdentity {
         rights: records.value.unwrap_or_default(),
         agreed: agreed.value.unwrap_or(if never { QuorumRecord::default() } else { QuorumRecord::UNKNOWN }),
-        uuid: known_uuid(store, life.value.as_ref(), &mut warnings).map_or_else(fresh, Ok)?,
-        generation: next_generation(number.value, life.value.map(|life| life.generation), now_s),
+        uuid: known_uuid(store, backup.value.as_ref(), &mut warnings).map_or_else(fresh, Ok)?,
+        generation: next_generation(number.value, backup.value.map(|backup| backup.generation), now_s),
         sequence_seed: 0,
-        known: found.iter().map(|(node, heard)| (node.clone(), heard.life, heard.number)).collect(),
-        unstopped: found.iter().map(|(node, heard)| (node.clone(), heard.unstopped.clone())).collect(),
+        known: found.iter().map(|(node, peer)| (node.clone(), peer.generation, peer.sequence)).collect(),
+        unstopped: found.iter().map(|(node, peer)| (node.clone(), peer.unstopped.clone())).collect(),
     };
-    let went_on = format!("continuing with generation {}", identity.generation.0);
-    if number.value.is_none() && number.damage.is_none() && life.value.is_some() {
-        warnings.said.push(format!("{} is missing; {went_on}", place.join(GENERATION).display()));
+    let recovery = format!("continuing with generation {}", identity.generation.0);
+    if number.value.is_none() && number.damage.is_none() && backup.value.is_some() {
+        warnings.messages.push(format!("{} is missing; {recovery}", directory.join(GENERATION).display()));
     }
-    for (name, damage) in [(GENERATION, number.damage), (LIFE, life.damage)] {
-        warnings.damaged(store, name, damage, &went_on);
+    for (name, damage) in [(GENERATION, number.damage), (IDENTITY_BACKUP, backup.damage)] {
+        warnings.damaged(store, name, damage, &recovery);
     }
     warnings.damaged(store, rule::RULE, agreed.damage, "this node requires quorum until it reaches its peers");
-    warnings.damaged(store, grants::RIGHTS, records.damage, "the replicas on this node are treated as stale");
+    warnings.damaged(store, grants::GRANTS_FILE, records.damage, "the replicas on this node are treated as stale");
     let broken = damage.is_some();
     warnings.damaged(store, PEERS, damage, "replayed heartbeats may be accepted until the peers are reached");
     if let Err(error) = write(store, &identity, broken.then(|| peers::text(&found))) {
         warnings.unwritten(&error);
     }
-    Ok((identity, warnings.said))
+    Ok((identity, warnings.messages))
 }
 
 /// Returns a generation above the last one and not below the clock, so it grows even if the file is lost or the clock
 /// is wrong. If both happen, the peer corrects it (`GenerationRaised`).
-fn next_generation(kept: Option<Generation>, copy: Option<Generation>, now_s: u64) -> Generation {
-    let last = kept.max(copy).map_or(0, |generation| generation.0);
+fn next_generation(stored: Option<Generation>, copy: Option<Generation>, now_s: u64) -> Generation {
+    let last = stored.max(copy).map_or(0, |generation| generation.0);
     Generation(last.saturating_add(1).max(now_s))
 }
 
@@ -89,21 +91,21 @@ fn next_generation(kept: Option<Generation>, copy: Option<Generation>, now_s: u6
 /// operators give a cloned host a new one.
 fn known_uuid<D: StateDisk>(
     store: &StateStore<D>,
-    life: Option<&StoredIdentity>,
+    backup: Option<&StoredIdentity>,
     warnings: &mut Warnings,
 ) -> Option<Uuid> {
-    let copy = life.map(|life| life.uuid);
+    let copy = backup.map(|backup| backup.uuid);
     let found = read_parsed(store, UUID, formats::uuid);
     let damage = match (found.value, copy) {
         (Some(uuid), Some(copy)) if uuid != copy && differing_bits(uuid, copy) <= DAMAGED_BITS_MAX => {
-            Some(format!("the file differs by a few bits from its backup copy in the state file `{LIFE}`"))
+            Some(format!("the file differs by a few bits from its backup copy in the state file `{IDENTITY_BACKUP}`"))
         }
         (Some(uuid), _) => return Some(uuid),
         (None, _) => found.damage,
     };
     damage.as_ref()?;
-    let instead = if copy.is_some() { "the UUID was restored from its backup" } else { "this node has a new UUID" };
-    warnings.damaged(store, UUID, damage, instead);
+    let consequence = if copy.is_some() { "the UUID was restored from its backup" } else { "this node has a new UUID" };
+    warnings.damaged(store, UUID, damage, consequence);
     copy
 }
 
@@ -114,44 +116,46 @@ fn differing_bits(one: Uuid, other: Uuid) -> u32 {
 /// Saves the identity. The backup is written only after `hb_uuid` has been.
 fn write<D: StateDisk>(store: &StateStore<D>, identity: &NodeIdentity, peers: Option<String>) -> Result<(), SaveError> {
     let named = |name: &'static str| move |error: std::io::Error| SaveError::File(name, error);
-    let life = StoredIdentity { uuid: identity.uuid, generation: identity.generation };
+    let backup = StoredIdentity { uuid: identity.uuid, generation: identity.generation };
     let number =
-        store.replace(GENERATION, formats::generation_text(life.generation).as_bytes()).map_err(named(GENERATION));
+        store.replace(GENERATION, formats::generation_text(backup.generation).as_bytes()).map_err(named(GENERATION));
     let uuid = match read_parsed(store, UUID, formats::uuid).value {
-        Some(kept) if kept == life.uuid => Ok(()),
-        _ => store.replace(UUID, &life.uuid.0).map_err(named(UUID)),
+        Some(stored) if stored == backup.uuid => Ok(()),
+        _ => store.replace(UUID, &backup.uuid.0).map_err(named(UUID)),
     };
-    let copy = uuid.and_then(|()| store.replace(LIFE, formats::life_text(&life).as_bytes()).map_err(named(LIFE)));
+    let copy = uuid.and_then(|()| {
+        store.replace(IDENTITY_BACKUP, formats::identity_text(&backup).as_bytes()).map_err(named(IDENTITY_BACKUP))
+    });
     let peers = peers.map_or(Ok(()), |text| store.replace(PEERS, text.as_bytes()).map_err(named(PEERS)));
     number.and(copy).and(peers)
 }
 
 /// Collects warnings for the log.
 struct Warnings<'a> {
-    place: &'a Path,
-    said: Vec<String>,
+    directory: &'a Path,
+    messages: Vec<String>,
 }
 
 impl Warnings<'_> {
-    fn damaged<D: StateDisk>(&mut self, store: &StateStore<D>, name: &str, damage: Option<String>, instead: &str) {
+    fn damaged<D: StateDisk>(&mut self, store: &StateStore<D>, name: &str, damage: Option<String>, consequence: &str) {
         let Some(damage) = damage else { return };
         let aside = match store.set_aside(name) {
             Ok(aside) => format!("was saved as {aside}"),
             Err(error) => format!("could not be saved as {name}.damaged ({error})"),
         };
-        self.said.push(format!(
-            "{} is damaged ({damage}) and {aside}. It will be rewritten; {instead}. If this happens again, \
+        self.messages.push(format!(
+            "{} is damaged ({damage}) and {aside}. It will be rewritten; {consequence}. If this happens again, \
              check the disk (dmesg, smartctl)",
-            self.place.join(name).display()
+            self.directory.join(name).display()
         ));
     }
 
     fn unwritten(&mut self, error: &SaveError) {
-        self.said.push(format!(
+        self.messages.push(format!(
             "cannot write to {}: {error}; the node keeps running and will retry. Free disk space or repair the \
              directory. Until then, a restart may change this node's UUID or make the peer reject its first \
              heartbeats",
-            self.place.display()
+            self.directory.display()
         ));
     }
 }

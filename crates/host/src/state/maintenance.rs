@@ -6,17 +6,17 @@ use systole_types::{GroupId, MaintenanceRecord};
 
 /// Formats one line: number, time of writing, end, latest end of any earlier record (all Unix milliseconds), groups or
 /// `-`, reason and checksum. Returns an empty string if both ends have passed.
-pub fn text(pause: &MaintenanceRecord, now_ms: u64) -> String {
-    if pause.left_ms.max(pause.echo_ms) == 0 {
+pub fn text(record: &MaintenanceRecord, now_ms: u64) -> String {
+    if record.left_ms.max(record.echo_ms) == 0 {
         return String::new();
     }
     let at = |left_ms: u32| now_ms.saturating_add(left_ms.into());
-    let groups: Vec<String> = pause.groups.iter().map(|group| format!("{:08x}", group.0)).collect();
+    let groups: Vec<String> = record.groups.iter().map(|group| format!("{:08x}", group.0)).collect();
     let groups = if groups.is_empty() { "-".to_owned() } else { groups.join(",") };
-    let number = pause.number;
-    let until = at(pause.left_ms);
-    let echo = at(pause.echo_ms);
-    with_checksum(&format!("{number} {now_ms} {until} {echo} {groups} {}", pause.why))
+    let number = record.number;
+    let until = at(record.left_ms);
+    let echo = at(record.echo_ms);
+    with_checksum(&format!("{number} {now_ms} {until} {echo} {groups} {}", record.why))
 }
 
 /// Parses the file. Returns `None` if it is damaged, and `Some(None)` if no maintenance remains at `now_ms`.
@@ -41,8 +41,8 @@ pub fn parse(bytes: &[u8], now_ms: u64) -> Option<Option<MaintenanceRecord>> {
     }
     // A clock that was set back must not extend the maintenance.
     let left = |at: u64| u32::try_from(at.saturating_sub(now_ms.max(written))).ok();
-    let pause = MaintenanceRecord { number: count, left_ms: left(until)?, echo_ms: left(echo)?, groups, why };
-    Some(Some(pause).filter(|pause| pause.left_ms.max(pause.echo_ms) > 0))
+    let record = MaintenanceRecord { number: count, left_ms: left(until)?, echo_ms: left(echo)?, groups, why };
+    Some(Some(record).filter(|record| record.left_ms.max(record.echo_ms) > 0))
 }
 
 #[cfg(test)]
@@ -50,7 +50,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn pause() -> MaintenanceRecord {
+    fn sample_record() -> MaintenanceRecord {
         let groups = vec![GroupId(10), GroupId(0xa1b2_c3d4)];
         MaintenanceRecord {
             number: 65,
@@ -63,21 +63,24 @@ mod tests {
 
     #[test]
     fn time_passes_while_the_machine_is_off_and_a_wrong_clock_makes_it_no_longer() {
-        let text = text(&pause(), 1_000_000);
+        let text = text(&sample_record(), 1_000_000);
         let read = |now_ms| parse(text.as_bytes(), now_ms).unwrap();
-        assert_eq!(read(1_000_000), Some(pause()));
-        assert_eq!(read(1_600_000), Some(MaintenanceRecord { left_ms: 3_000_000, echo_ms: 6_600_000, ..pause() }));
+        assert_eq!(read(1_000_000), Some(sample_record()));
+        assert_eq!(
+            read(1_600_000),
+            Some(MaintenanceRecord { left_ms: 3_000_000, echo_ms: 6_600_000, ..sample_record() })
+        );
         assert_eq!(read(5_000_000).unwrap().left_ms, 0);
         assert_eq!(read(9_000_000), None);
-        assert_eq!(read(5), Some(pause()));
+        assert_eq!(read(5), Some(sample_record()));
         assert_eq!(read(u64::MAX), None);
     }
 
     #[test]
     fn nothing_is_an_empty_file_and_each_damage_is_noticed() {
-        let over = MaintenanceRecord { left_ms: 0, echo_ms: 0, ..pause() };
+        let over = MaintenanceRecord { left_ms: 0, echo_ms: 0, ..sample_record() };
         assert_eq!(parse(super::text(&over, 7).as_bytes(), 7), Some(None));
-        let all = MaintenanceRecord { groups: vec![], why: String::new(), ..pause() };
+        let all = MaintenanceRecord { groups: vec![], why: String::new(), ..sample_record() };
         let text = super::text(&all, 7);
         assert_eq!(parse(text.as_bytes(), 7), Some(Some(all)));
         for at in 0..text.len() {

@@ -29,7 +29,7 @@ pub const GENERATION: &str = "hb_generation";
 /// Heartbeat's UUID file.
 pub const UUID: &str = "hb_uuid";
 /// A checksummed backup of the generation and the UUID. Heartbeat's two files have no checksum.
-pub const LIFE: &str = "life";
+pub const IDENTITY_BACKUP: &str = "life";
 /// The last sequence number received from each peer.
 pub const PEERS: &str = "peers";
 
@@ -119,7 +119,7 @@ impl<D: StateDisk> StateStore<D> {
     /// Fails if the file can be neither linked nor renamed.
     pub fn set_aside(&self, name: &str) -> io::Result<String> {
         let aside = format!("{name}.damaged");
-        self.make_free(&aside)?;
+        self.remove_if_present(&aside)?;
         // Rename what cannot be hard-linked, such as a directory.
         self.disk.link(name, &aside).or_else(|_| self.disk.rename(name, &aside))?;
         Ok(aside)
@@ -141,13 +141,13 @@ impl<D: StateDisk> StateStore<D> {
     }
 
     fn fill(&self, new: &str, bytes: &[u8]) -> io::Result<()> {
-        self.make_free(new)?;
+        self.remove_if_present(new)?;
         let mut file = self.disk.create(new)?;
         self.disk.write(&mut file, bytes)?;
         self.disk.sync(&mut file)
     }
 
-    fn make_free(&self, name: &str) -> io::Result<()> {
+    fn remove_if_present(&self, name: &str) -> io::Result<()> {
         match self.disk.remove(name) {
             Err(e) if e.kind() != ErrorKind::NotFound => Err(e),
             _ => Ok(()),

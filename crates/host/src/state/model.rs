@@ -29,7 +29,7 @@ struct ModelFile {
     /// True if the content has not been synced.
     dirty: bool,
     /// A sync has failed. The kernel has dropped the dirty state, so later syncs falsely succeed.
-    lying: bool,
+    sync_failed: bool,
 }
 
 /// A change to one directory entry.
@@ -39,7 +39,7 @@ struct EntryChange {
     file: Option<usize>,
     synced: bool,
     /// A directory sync failed after this change, so later syncs do not make it durable.
-    lost_sight: bool,
+    sync_failed: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -54,20 +54,20 @@ struct ModelState {
 #[derive(Debug)]
 pub struct DiskModel {
     before: DiskImage,
-    trouble: InjectedFault,
+    fault: InjectedFault,
     /// Turns file syncs into no-ops, to verify that the tests can detect damage.
-    pub sync_is_nothing: bool,
+    pub ignores_sync: bool,
     state: RefCell<ModelState>,
 }
 
 impl DiskModel {
     /// Creates a disk with this content, which will fail as specified.
-    pub fn new(medium: &DiskImage, trouble: InjectedFault) -> DiskModel {
-        let file = |content: &Vec<u8>| ModelFile { content: content.clone(), dirty: false, lying: false };
-        let files = medium.values().map(file).collect();
-        let names = medium.keys().cloned().zip(0..).collect();
+    pub fn new(image: &DiskImage, fault: InjectedFault) -> DiskModel {
+        let file = |content: &Vec<u8>| ModelFile { content: content.clone(), dirty: false, sync_failed: false };
+        let files = image.values().map(file).collect();
+        let names = image.keys().cloned().zip(0..).collect();
         let state = RefCell::new(ModelState { files, names, changes: Vec::new(), calls: 0 });
-        DiskModel { before: medium.clone(), trouble, sync_is_nothing: false, state }
+        DiskModel { before: image.clone(), fault, ignores_sync: false, state }
     }
 
     /// Calls so far.
@@ -89,19 +89,19 @@ impl DiskModel {
                     None => drop(names.remove(change.name.as_str())),
                 }
             }
-            let mut media = vec![DiskImage::new()];
+            let mut images = vec![DiskImage::new()];
             for (name, file) in names {
                 let contents = state.files[file].may_hold();
-                let with = |medium: DiskImage| {
+                let with = |image: DiskImage| {
                     contents.clone().into_iter().map(move |content| {
-                        let mut medium = medium.clone();
-                        medium.insert(name.to_owned(), content);
-                        medium
+                        let mut image = image.clone();
+                        image.insert(name.to_owned(), content);
+                        image
                     })
                 };
-                media = media.into_iter().flat_map(with).collect();
+                images = images.into_iter().flat_map(with).collect();
             }
-            all.extend(media);
+            all.extend(images);
         }
         all.into_iter().collect()
     }
@@ -116,7 +116,7 @@ impl DiskModel {
         let mut state = self.state.borrow_mut();
         let call = state.calls;
         state.calls += 1;
-        let error = match self.trouble {
+        let error = match self.fault {
             InjectedFault::PowerCut(at) if call >= at => Some(ErrorKind::Other),
             InjectedFault::Once(at, cut) if call == at || call >= cut => Some(ErrorKind::Other),
             InjectedFault::Dead(at) if call >= at => Some(ErrorKind::Other),
@@ -128,7 +128,7 @@ impl DiskModel {
 
     fn powered(&self) -> bool {
         let calls = self.state.borrow().calls;
-        !matches!(self.trouble, InjectedFault::PowerCut(at) | InjectedFault::Once(_, at) if calls > at)
+        !matches!(self.fault, InjectedFault::PowerCut(at) | InjectedFault::Once(_, at) if calls > at)
     }
 }
 
@@ -158,7 +158,7 @@ impl ModelState {
             Some(file) => drop(self.names.insert(name.into(), file)),
             None => drop(self.names.remove(name)),
         }
-        self.changes.push(EntryChange { name: name.into(), file, synced: false, lost_sight: false });
+        self.changes.push(EntryChange { name: name.into(), file, synced: false, sync_failed: false });
     }
 
     fn file(&self, name: &str) -> io::Result<usize> {
@@ -179,7 +179,7 @@ impl StateDisk for &DiskModel {
         if state.names.contains_key(name) {
             return Err(ErrorKind::AlreadyExists.into());
         }
-        state.files.push(ModelFile { content: Vec::new(), dirty: false, lying: false });
+        state.files.push(ModelFile { content: Vec::new(), dirty: false, sync_failed: false });
         let file = state.files.len() - 1;
         state.change(name, Some(file));
         Ok(file)
@@ -196,12 +196,12 @@ impl StateDisk for &DiskModel {
         match self.call(false) {
             Ok(mut state) => {
                 let file = &mut state.files[*file];
-                file.dirty &= file.lying || self.sync_is_nothing;
+                file.dirty &= file.sync_failed || self.ignores_sync;
                 Ok(())
             }
             Err(error) => {
                 if self.powered() {
-                    self.state.borrow_mut().files[*file].lying = true;
+                    self.state.borrow_mut().files[*file].sync_failed = true;
                 }
                 Err(error)
             }
@@ -239,15 +239,15 @@ impl StateDisk for &DiskModel {
     }
 
     fn has_room(&self) -> io::Result<()> {
-        if self.trouble == InjectedFault::Full { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
+        if self.fault == InjectedFault::Full { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
     fn sync_directory(&self) -> io::Result<()> {
         match self.call(false) {
-            Ok(mut state) => state.changes.iter_mut().for_each(|change| change.synced |= !change.lost_sight),
+            Ok(mut state) => state.changes.iter_mut().for_each(|change| change.synced |= !change.sync_failed),
             Err(error) => {
                 if self.powered() {
-                    self.state.borrow_mut().changes.iter_mut().for_each(|change| change.lost_sight |= !change.synced);
+                    self.state.borrow_mut().changes.iter_mut().for_each(|change| change.sync_failed |= !change.synced);
                 }
                 return Err(error);
             }

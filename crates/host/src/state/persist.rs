@@ -2,7 +2,7 @@
 
 use super::formats::{self, StoredIdentity};
 use super::load::read_parsed;
-use super::{GENERATION, LIFE, PEERS, SaveError, StateDisk, StateStore, UUID, peers, peers::StoredPeers};
+use super::{GENERATION, IDENTITY_BACKUP, PEERS, SaveError, StateDisk, StateStore, UUID, peers, peers::StoredPeers};
 use std::io;
 use systole_types::{Generation, NodeName, Uuid};
 
@@ -23,15 +23,15 @@ pub struct PersistentState {
 /// Returns the first failure, after trying all files.
 pub fn save<D: StateDisk>(
     store: &StateStore<D>,
-    kept: &PersistentState,
+    state: &PersistentState,
     nodes: &[NodeName],
 ) -> Result<Vec<&'static str>, SaveError> {
     let mut written = Vec::new();
-    let generation = save_generation(store, kept.generation, &mut written)
-        .map_err(|error| SaveError::Generation(kept.generation.0, error));
-    let life = save_identity(store, kept, &mut written).map_err(SaveError::Identity);
-    let peers = save_peers(store, &kept.peers, nodes, &mut written).map_err(SaveError::Peers);
-    generation.and(life).and(peers).map(|()| written)
+    let generation = save_generation(store, state.generation, &mut written)
+        .map_err(|error| SaveError::Generation(state.generation.0, error));
+    let backup = save_identity(store, state, &mut written).map_err(SaveError::Identity);
+    let peers = save_peers(store, &state.peers, nodes, &mut written).map_err(SaveError::Peers);
+    generation.and(backup).and(peers).map(|()| written)
 }
 
 fn save_generation<D: StateDisk>(
@@ -51,34 +51,37 @@ fn save_generation<D: StateDisk>(
 /// next start.
 fn save_identity<D: StateDisk>(
     store: &StateStore<D>,
-    kept: &PersistentState,
+    state: &PersistentState,
     written: &mut Vec<&'static str>,
 ) -> io::Result<()> {
-    let life = read_parsed(store, LIFE, formats::life);
+    let backup = read_parsed(store, IDENTITY_BACKUP, formats::parse_identity);
     let uuid = read_parsed(store, UUID, formats::uuid);
-    if uuid.damage.is_some() || (uuid.value.is_none() && life.value.is_none()) {
-        store.replace(UUID, &kept.uuid.0)?;
+    if uuid.damage.is_some() || (uuid.value.is_none() && backup.value.is_none()) {
+        store.replace(UUID, &state.uuid.0)?;
         written.push(UUID);
     }
-    let there = life.value.filter(|life| life.uuid == kept.uuid && life.generation >= kept.generation);
-    if there.is_none() {
-        let generation = life.value.map_or(kept.generation, |life| life.generation.max(kept.generation));
-        store.replace(LIFE, formats::life_text(&StoredIdentity { uuid: kept.uuid, generation }).as_bytes())?;
-        written.push(LIFE);
+    let current = backup.value.filter(|backup| backup.uuid == state.uuid && backup.generation >= state.generation);
+    if current.is_none() {
+        let generation = backup.value.map_or(state.generation, |backup| backup.generation.max(state.generation));
+        store.replace(
+            IDENTITY_BACKUP,
+            formats::identity_text(&StoredIdentity { uuid: state.uuid, generation }).as_bytes(),
+        )?;
+        written.push(IDENTITY_BACKUP);
     }
     Ok(())
 }
 
 fn save_peers<D: StateDisk>(
     store: &StateStore<D>,
-    heard: &StoredPeers,
+    received: &StoredPeers,
     nodes: &[NodeName],
     written: &mut Vec<&'static str>,
 ) -> io::Result<()> {
     let (before, damage) = peers::load(store);
     let mut wanted = before.clone();
     wanted.retain(|node, _| nodes.contains(node));
-    peers::join(&mut wanted, heard.clone());
+    peers::join(&mut wanted, received.clone());
     if damage.is_none() && wanted == before {
         return Ok(());
     }

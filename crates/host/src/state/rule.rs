@@ -8,18 +8,18 @@ pub const RULE: &str = "rule";
 
 /// Formats one line: the rule's number, the witness store's mark or `-`, the index of a node that was left to run alone
 /// or `-`, and the checksum.
-pub fn text(QuorumRecord { number, store: folder, spares }: QuorumRecord) -> String {
-    let word = |value: Option<u32>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
-    with_checksum(&format!("{number} {} {}", word(folder), word(spares.map(|seat| seat.0.into()))))
+pub fn text(QuorumRecord { number, store, spares }: QuorumRecord) -> String {
+    let field = |value: Option<u32>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
+    with_checksum(&format!("{number} {} {}", field(store), field(spares.map(|index| index.0.into()))))
 }
 
 /// Parses the file. Returns `None` if it is damaged.
 pub fn parse(bytes: &[u8]) -> Option<QuorumRecord> {
     let line = verify_checksum(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?)?;
-    let [number, mark, seat] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
-    let folder = if mark == "-" { None } else { Some(mark.parse().ok()?) };
-    let spares = if seat == "-" { None } else { Some(NodeIndex(seat.parse().ok()?)) };
-    Some(QuorumRecord { number: number.parse().ok().filter(|number| *number < 1 << 60)?, store: folder, spares })
+    let [number, mark, index] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+    let store = if mark == "-" { None } else { Some(mark.parse().ok()?) };
+    let spares = if index == "-" { None } else { Some(NodeIndex(index.parse().ok()?)) };
+    Some(QuorumRecord { number: number.parse().ok().filter(|number| *number < 1 << 60)?, store, spares })
 }
 
 #[cfg(test)]

@@ -13,26 +13,26 @@ const FILES: [(&str, &str); 3] = [
 
 /// Shows the errors in the original files, fixes them, and verifies the result on both nodes.
 pub fn step(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
-    write_as_printed(pair)?;
+    write_original_files(pair)?;
     report.print("  systole check, on the example configuration with its mistakes:");
     let check = pair.alpha.node.run(&["systole", "check"])?;
-    let words = format!("{}{}", check.out, check.err);
-    report.quote(&words);
+    let output = format!("{}{}", check.out, check.err);
+    report.quote(&output);
     report.checked("the original files are rejected (exit status 2)", check.code() == Some(2));
     for fault in ["demarrer", "serveur-miatre", "IPaddr2 ::", "MailTo ::root", "authkeys", "crc"] {
-        report.checked(&format!("problem reported: {fault}"), words.contains(fault));
+        report.checked(&format!("problem reported: {fault}"), output.contains(fault));
     }
     report.print("  systole check --fix:");
     let fix = correct(pair)?;
     report.quote(&format!("{}{}", fix.out, fix.err));
     for node in [&pair.alpha.node, &pair.beta.node] {
         let again = node.run(&["systole", "check"])?;
-        let good = matches!(again.code(), Some(0 | 1));
-        if !good {
+        let valid = matches!(again.code(), Some(0 | 1));
+        if !valid {
             report.quote(&format!("{}{}", again.out, again.err));
         }
-        report.checked(&format!("the corrected files are valid on {}", node.name()), good);
-        if !good {
+        report.checked(&format!("the corrected files are valid on {}", node.name()), valid);
+        if !valid {
             bail!("the cluster cannot start with this configuration");
         }
     }
@@ -41,11 +41,11 @@ pub fn step(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
 
 /// Installs the corrected configuration without reporting anything.
 pub fn prepare(pair: &LabPair) -> Result<()> {
-    write_as_printed(pair)?;
+    write_original_files(pair)?;
     correct(pair).map(drop)
 }
 
-fn write_as_printed(pair: &LabPair) -> Result<()> {
+fn write_original_files(pair: &LabPair) -> Result<()> {
     FILES.iter().try_for_each(|(name, text)| pair.alpha.node.write(name, text, 0o644))
 }
 

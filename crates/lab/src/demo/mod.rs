@@ -57,7 +57,7 @@ const STEPS: &[(DemoCluster, &str, DemoStep)] = &[
         files::step,
     ),
     (DemoCluster::Tutorial, "Start Systole on both nodes", steps::start),
-    (DemoCluster::Tutorial, "Check that Apache runs only on the active node", steps::absent),
+    (DemoCluster::Tutorial, "Check that Apache runs only on the active node", steps::standby_is_idle),
     (DemoCluster::Tutorial, "Check that the active node serves http://192.168.1.236/", steps::page),
     (DemoCluster::Tutorial, "Unplug the active node's network cable, then plug it back in", steps::cable),
     (DemoCluster::Power, "Cut the active node's power, then boot it again", steps::power),
@@ -99,15 +99,15 @@ pub fn demo(options: &DemoOptions, stop: &StopSignal) -> Result<bool> {
     let mut pair = LabPair::of_tutorial(stop, &options.program).context("cannot set up the demo cluster")?;
     std::thread::scope(|scope| {
         let others = [DemoCluster::Power, DemoCluster::Kill, DemoCluster::Hang, DemoCluster::Stop, DemoCluster::Filter]
-            .map(|place| {
+            .map(|cluster| {
                 let mut report = report.parallel();
-                scope.spawn(move || run_on_new_cluster(place, options, stop, &mut report).map(|()| report))
+                scope.spawn(move || run_on_new_cluster(cluster, options, stop, &mut report).map(|()| report))
             });
-        let followed = run_steps(DemoCluster::Tutorial, &mut pair, &mut report);
+        let tutorial_result = run_steps(DemoCluster::Tutorial, &mut pair, &mut report);
         for other in others {
             report.add(other.join().unwrap_or_else(|_| bail!("the thread of a demo cluster panicked"))?);
         }
-        followed
+        tutorial_result
     })?;
     report.table();
     if options.keep {
@@ -118,18 +118,18 @@ pub fn demo(options: &DemoOptions, stop: &StopSignal) -> Result<bool> {
 
 /// Sets up a separate cluster and runs its steps.
 fn run_on_new_cluster(
-    place: DemoCluster,
+    cluster: DemoCluster,
     options: &DemoOptions,
     stop: &StopSignal,
     report: &mut DemoReport,
 ) -> Result<()> {
     let mut pair = LabPair::of_tutorial(stop, &options.program).context("cannot set up an additional demo cluster")?;
-    run_steps(place, &mut pair, report)
+    run_steps(cluster, &mut pair, report)
 }
 
 /// Starts an additional cluster silently. The tutorial's cluster reports the same steps.
-fn prepared(place: DemoCluster, pair: &mut LabPair, report: &DemoReport) -> Result<()> {
-    if place == DemoCluster::Tutorial || pair.alpha.daemon.is_some() {
+fn prepare_cluster(cluster: DemoCluster, pair: &mut LabPair, report: &DemoReport) -> Result<()> {
+    if cluster == DemoCluster::Tutorial || pair.alpha.daemon.is_some() {
         return Ok(());
     }
     files::prepare(pair)?;
@@ -137,24 +137,25 @@ fn prepared(place: DemoCluster, pair: &mut LabPair, report: &DemoReport) -> Resu
 }
 
 /// Runs one cluster's steps in order, and stops at the first that aborts.
-fn run_steps(place: DemoCluster, pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
-    let mut steps = (1..).zip(STEPS).filter(|(_, (at, ..))| *at == place);
+fn run_steps(cluster: DemoCluster, pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
+    let mut steps = (1..).zip(STEPS).filter(|(_, (at, ..))| *at == cluster);
     while let Some((number, (_, title, step))) = steps.next() {
         report.begin(number, title);
-        let ended = prepared(place, pair, report).and_then(|()| step(pair, report));
-        if let Err(error) = &ended {
+        let result = prepare_cluster(cluster, pair, report).and_then(|()| step(pair, report));
+        if let Err(error) = &result {
             pair.stop().check()?;
-            report.broken(error);
+            report.aborted(error);
         }
         if report.failed(number) {
-            pair.explain(report);
+            pair.print_log_tails(report);
         }
-        let left: Vec<usize> = if ended.is_err() { steps.by_ref().map(|(number, _)| number).collect() } else { vec![] };
-        if !left.is_empty() {
+        let skipped: Vec<usize> =
+            if result.is_err() { steps.by_ref().map(|(number, _)| number).collect() } else { vec![] };
+        if !skipped.is_empty() {
             report.print("The remaining steps on this cluster were skipped, because they depend on this one.");
         }
         report.end(number);
-        left.into_iter().for_each(|number| report.end(number));
+        skipped.into_iter().for_each(|number| report.end(number));
     }
     Ok(())
 }
@@ -164,11 +165,11 @@ fn keep(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     report.print("");
     report.print("Restarting the cluster and leaving it running.");
     pair.start_what_is_down()?;
-    if let Err(error) = pair.home(report) {
+    if let Err(error) = pair.wait_until_home_serves(report) {
         pair.stop().check()?;
         report.print(&format!("The cluster did not start: {error:#}"));
     }
-    for line in pair.how_to_play() {
+    for line in pair.instructions() {
         report.print(&line);
     }
     pair.stop().wait();

@@ -11,17 +11,17 @@ use std::time::{Duration, Instant};
 
 impl LabPair {
     pub(super) fn of_tutorial(stop: &StopSignal, program: &Path) -> Result<LabPair> {
-        let wiring =
+        let options =
             PairOptions { names: ["nico.test.local", "dracofeu"], program: Some(program), ..PairOptions::default() };
-        let mut pair = LabPair::new(stop, &wiring, |node| Ok(DaemonNode::new(node)))?;
-        pair.browse(PERIOD)?;
+        let mut pair = LabPair::new(stop, &options, |node| Ok(DaemonNode::new(node)))?;
+        pair.start_probing(PERIOD)?;
         Ok(pair)
     }
 
     /// Waits for the first successful response from `who` after `from`.
-    pub(super) fn page_of(&self, report: &DemoReport, who: &str, from: Instant) -> Result<Instant> {
+    pub(super) fn wait_for_response(&self, report: &DemoReport, who: &str, from: Instant) -> Result<Instant> {
         let what = format!("a response from {who}");
-        report.wait(self.stop(), &what, WAIT_TIMEOUT, || Ok(self.prober.look(|seen| seen.first(from, who))))
+        report.wait(self.stop(), &what, WAIT_TIMEOUT, || Ok(self.prober.query(|timeline| timeline.first(from, who))))
     }
 
     /// Waits until `count` requests in a row were answered by `who`.
@@ -29,25 +29,25 @@ impl LabPair {
         let from = Instant::now();
         let what = format!("{count} consecutive responses from {who}");
         report.wait(self.stop(), &what, WAIT_TIMEOUT, || {
-            Ok(self.prober.look(|seen| seen.steady(from, who, count)).then_some(()))
+            Ok(self.prober.query(|timeline| timeline.steady(from, who, count)).then_some(()))
         })
     }
 
     /// Waits until only the home node serves, which is the starting state of every step.
-    pub(super) fn home(&self, report: &DemoReport) -> Result<()> {
+    pub(super) fn wait_until_home_serves(&self, report: &DemoReport) -> Result<()> {
         self.steady(report, self.alpha.node.name(), 100)?;
-        self.only_holder(report, self.alpha.node.name())
+        self.wait_for_sole_owner(report, self.alpha.node.name())
     }
 
     /// Waits until `who` holds the address, and nobody else.
-    pub(super) fn only_holder(&self, report: &DemoReport, who: &str) -> Result<()> {
+    pub(super) fn wait_for_sole_owner(&self, report: &DemoReport, who: &str) -> Result<()> {
         let what = format!("the service address to be on {who} only");
         report.wait(self.stop(), &what, DEADTIME, || Ok((self.holders.now()? == [who]).then_some(())))
     }
 
     /// Outage of the move to `who` that began after `from`.
-    pub(super) fn moved(&self, from: Instant, who: &str) -> Result<Duration> {
-        self.prober.look(|seen| seen.moved(from, who)).with_context(|| format!("{who} never answered"))
+    pub(super) fn move_outage(&self, from: Instant, who: &str) -> Result<Duration> {
+        self.prober.query(|timeline| timeline.moved(from, who)).with_context(|| format!("{who} never answered"))
     }
 
     /// Starts the daemon wherever a machine or its daemon is down.
@@ -64,7 +64,7 @@ impl LabPair {
     }
 
     /// Prints the end of both daemon logs after a failed step. Forty lines cover a failover and a failback.
-    pub(super) fn explain(&self, report: &mut DemoReport) {
+    pub(super) fn print_log_tails(&self, report: &mut DemoReport) {
         for member in self.both().into_iter().filter(|member| member.daemon.is_some()) {
             report.print(&format!("  End of the daemon's log on {}:", member.node.name()));
             report.quote(&last_lines(&member.daemon_log(), 40));
@@ -72,7 +72,7 @@ impl LabPair {
     }
 
     /// Returns the instructions that `--keep` prints.
-    pub(super) fn how_to_play(&self) -> Vec<String> {
+    pub(super) fn instructions(&self) -> Vec<String> {
         let mut lines = vec!["Run these commands as root in another terminal.".to_owned()];
         for member in self.both() {
             let Ok(pid) = member.node.pid() else { continue };

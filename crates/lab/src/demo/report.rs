@@ -12,7 +12,7 @@ struct DemoResult {
     step: usize,
     what: String,
     outage: Option<Duration>,
-    two: Option<Duration>,
+    split_brain: Option<Duration>,
     bound: String,
     passed: bool,
 }
@@ -24,24 +24,24 @@ pub struct DemoReport {
     step: usize,
     title: &'static str,
     /// Whether messages and results are printed. Progress lines are always printed.
-    heard: bool,
-    script: Arc<OrderedOutput>,
+    prints: bool,
+    output: Arc<OrderedOutput>,
 }
 
 impl DemoReport {
     /// Creates a report on standard output. Triggers `stop` if that is closed.
     pub fn new(stop: &StopSignal) -> DemoReport {
-        DemoReport { rows: Vec::new(), step: 0, title: "", heard: true, script: Arc::new(OrderedOutput::new(stop)) }
+        DemoReport { rows: Vec::new(), step: 0, title: "", prints: true, output: Arc::new(OrderedOutput::new(stop)) }
     }
 
     /// Creates a report for steps that run in parallel. Its output appears in step order.
     pub fn parallel(&self) -> DemoReport {
-        DemoReport { rows: Vec::new(), script: Arc::clone(&self.script), ..*self }
+        DemoReport { rows: Vec::new(), output: Arc::clone(&self.output), ..*self }
     }
 
     /// A silent report, for preparations that another step reports.
     pub fn silent(&self) -> DemoReport {
-        DemoReport { heard: false, ..self.parallel() }
+        DemoReport { prints: false, ..self.parallel() }
     }
 
     /// Merges the results of another report.
@@ -52,8 +52,8 @@ impl DemoReport {
 
     /// Prints one line.
     pub fn print(&self, line: &str) {
-        if self.heard {
-            self.script.say(self.step, line);
+        if self.prints {
+            self.output.print(self.step, line);
         }
     }
 
@@ -74,7 +74,7 @@ impl DemoReport {
 
     /// Marks the output of a step as complete.
     pub fn end(&self, step: usize) {
-        self.script.end(step);
+        self.output.end(step);
     }
 
     /// Waits for `condition`, printing progress meanwhile.
@@ -89,14 +89,15 @@ impl DemoReport {
         mut condition: impl FnMut() -> Result<Option<T>>,
     ) -> Result<T> {
         let begin = Instant::now();
-        let mut told = begin;
+        let mut printed_at = begin;
         let found = stop.until(limit, || {
             let found = condition()?;
-            if found.is_none() && told.elapsed() > self.script.progress_interval() {
-                told = Instant::now();
+            if found.is_none() && printed_at.elapsed() > self.output.progress_interval() {
+                printed_at = Instant::now();
                 let since = begin.elapsed().as_secs_f64();
-                let most = limit.as_secs();
-                self.script.progress(self.step, &format!("  ... waiting for {what}: {since:.1} s (at most {most} s)"));
+                let limit_s = limit.as_secs();
+                self.output
+                    .progress(self.step, &format!("  ... waiting for {what}: {since:.1} s (at most {limit_s} s)"));
             }
             Ok(found)
         });
@@ -104,10 +105,10 @@ impl DemoReport {
     }
 
     /// Records a measurement. It passes if the outage is within `bound` and the address was never on two nodes.
-    pub fn measured(&mut self, what: &str, outage: Duration, two: Duration, bound: Duration) {
-        let passed = outage <= bound && two.is_zero();
+    pub fn measured(&mut self, what: &str, outage: Duration, split_brain: Duration, bound: Duration) {
+        let passed = outage <= bound && split_brain.is_zero();
         let bound = format!("at most {}, 0 s", seconds(bound));
-        self.row(what, Some(outage), Some(two), bound, passed);
+        self.row(what, Some(outage), Some(split_brain), bound, passed);
     }
 
     /// Records a pass/fail check.
@@ -116,23 +117,30 @@ impl DemoReport {
     }
 
     /// Records that the step aborted with an error.
-    pub fn broken(&mut self, error: &anyhow::Error) {
+    pub fn aborted(&mut self, error: &anyhow::Error) {
         self.print(&format!("  {error:#}"));
         let title = self.title.to_owned();
         self.row(&title, None, None, "must complete".to_owned(), false);
     }
 
-    fn row(&mut self, what: &str, outage: Option<Duration>, two: Option<Duration>, bound: String, passed: bool) {
+    fn row(
+        &mut self,
+        what: &str,
+        outage: Option<Duration>,
+        split_brain: Option<Duration>,
+        bound: String,
+        passed: bool,
+    ) {
         let verdict = verdict(passed);
-        match (outage, two) {
-            (Some(outage), Some(two)) => self.print(&format!(
+        match (outage, split_brain) {
+            (Some(outage), Some(split_brain)) => self.print(&format!(
                 "  {verdict}  {what}: outage {}, split brain {} (limits: {bound})",
                 seconds(outage),
-                seconds(two)
+                seconds(split_brain)
             )),
             _ => self.print(&format!("  {verdict}  {what}")),
         }
-        self.rows.push(DemoResult { step: self.step, what: what.to_owned(), outage, two, bound, passed });
+        self.rows.push(DemoResult { step: self.step, what: what.to_owned(), outage, split_brain, bound, passed });
     }
 
     /// Returns whether any check of the step failed.
@@ -154,7 +162,7 @@ impl DemoReport {
             .chain(self.rows.iter().map(|row| {
                 let step = row.step.to_string();
                 let verdict = verdict(row.passed).to_owned();
-                [step, row.what.clone(), dash(row.outage), dash(row.two), row.bound.clone(), verdict]
+                [step, row.what.clone(), dash(row.outage), dash(row.split_brain), row.bound.clone(), verdict]
             }))
             .collect();
         let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|c| c.chars().count()).max();

@@ -15,7 +15,7 @@ const HANG_LIMIT: Duration = Duration::from_secs(24);
 
 /// Kills Apache and measures its restart.
 pub fn killed(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
-    pair.home(report)?;
+    pair.wait_until_home_serves(report)?;
     let from = Instant::now();
     signal(&pair.alpha.node.pids(LabProcessInfo::is_apache)?, Signal::KILL);
     report_restart(pair, report, from, "Apache killed, restarted in place", CRASH_LIMIT)
@@ -23,7 +23,7 @@ pub fn killed(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
 
 /// Freezes Apache and measures its restart.
 pub fn hung(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
-    pair.home(report)?;
+    pair.wait_until_home_serves(report)?;
     let old = pair.alpha.node.pids(LabProcessInfo::is_apache)?;
     let from = Instant::now();
     signal(&old, Signal::STOP);
@@ -42,13 +42,13 @@ pub fn hung(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
 fn report_restart(pair: &LabPair, report: &mut DemoReport, from: Instant, what: &str, bound: Duration) -> Result<()> {
     let home = pair.alpha.name();
     let standby = pair.beta.name();
-    pair.page_of(report, home, from)?;
+    pair.wait_for_response(report, home, from)?;
     pair.steady(report, home, 100)?;
-    pair.only_holder(report, home)?;
-    if pair.prober.look(|seen| seen.first(from, standby)).is_some() {
+    pair.wait_for_sole_owner(report, home)?;
+    if pair.prober.query(|seen| seen.first(from, standby)).is_some() {
         bail!("unexpected failover to {standby}");
     }
-    let outage = pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
+    let outage = pair.prober.query(|seen| seen.longest_gap(from, Instant::now())).length;
     report.measured(what, outage, pair.split_brain_since(from)?, bound);
     Ok(())
 }

@@ -16,7 +16,7 @@ const NO_FILTER: &str = "nft delete table ip wrong";
 
 /// Freezes and resumes the active daemon, measuring failover and failback.
 pub fn stopped(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
-    pair.home(report)?;
+    pair.wait_until_home_serves(report)?;
     let daemon = pair.alpha.alive()?;
     let from = Instant::now();
     daemon.signal(Signal::STOP)?;
@@ -31,7 +31,7 @@ pub fn stopped(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
 
 /// Blocks all heartbeats, and checks that no failover happens.
 pub fn filtered(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
-    pair.home(report)?;
+    pair.wait_until_home_serves(report)?;
     let from = Instant::now();
     pair.cable.cut();
     for member in pair.both() {
@@ -58,8 +58,8 @@ pub fn filtered(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         let standby = fresh(pair.beta.last_beat(pair.alpha.name())?);
         Ok((standby && fresh(pair.alpha.last_beat(pair.beta.name())?)).then_some(()))
     })?;
-    pair.home(report)?;
-    let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
+    pair.wait_until_home_serves(report)?;
+    let gap = pair.prober.query(|seen| seen.longest_gap(from, Instant::now())).length;
     report.measured("all heartbeats blocked, both nodes up", gap, pair.split_brain_since(from)?, NO_OUTAGE_LIMIT);
     Ok(())
 }

@@ -47,15 +47,15 @@ pub fn start(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     let from = Instant::now();
     pair.alpha.start()?;
     pair.beta.start()?;
-    let heard = both_heard(pair, report)?;
-    let page = pair.page_of(report, pair.alpha.name(), from)?;
+    let heard = wait_for_contact(pair, report)?;
+    let page = pair.wait_for_response(report, pair.alpha.name(), from)?;
     let after = page.saturating_duration_since(heard);
     report.print(&format!(
         "  The first response came {} after startup, {} after the nodes made contact.",
         seconds(page - from),
         seconds(after)
     ));
-    pair.home(report)?;
+    pair.wait_until_home_serves(report)?;
     report.measured(
         "startup, from first contact to first response",
         after,
@@ -66,7 +66,7 @@ pub fn start(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
 }
 
 /// Waits until each node has received a heartbeat from the other, and returns the later of the two times.
-fn both_heard(pair: &LabPair, report: &DemoReport) -> Result<Instant> {
+fn wait_for_contact(pair: &LabPair, report: &DemoReport) -> Result<Instant> {
     let [home, standby] = pair.both();
     let mut heard: [Option<Instant>; 2] = [None, None];
     report.wait(pair.stop(), "the nodes to exchange heartbeats", WAIT_TIMEOUT, || {
@@ -84,7 +84,7 @@ fn both_heard(pair: &LabPair, report: &DemoReport) -> Result<Instant> {
 }
 
 /// Checks that only the active node has Apache and the address.
-pub fn absent(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
+pub fn standby_is_idle(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     report.checked("Apache runs on the active node", pair.alpha.runs_apache()?);
     report.checked("Apache does not run on the standby", !pair.beta.runs_apache()?);
     report.checked("only the active node has the service address", pair.holders.now()? == [pair.alpha.name()]);
@@ -95,32 +95,32 @@ pub fn absent(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
 pub fn page(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     let from = Instant::now();
     pair.steady(report, pair.alpha.name(), 200)?;
-    let failed = pair.prober.look(|seen| seen.failed(from, Instant::now()));
+    let failed = pair.prober.query(|timeline| timeline.failed(from, Instant::now()));
     report.checked("200 requests in a row are served by nico.test.local", failed == 0);
     Ok(())
 }
 
 /// Unplugs and reconnects the active node's network cable.
 pub fn cable(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
-    pair.home(report)?;
+    pair.wait_until_home_serves(report)?;
     let pulled = pair.alpha.node.unplug()?;
     report_failover(pair, report, pulled, "network cable unplugged, serial link up", SWITCHOVER_LIMIT)?;
 
     let plugged = pair.alpha.node.plug()?;
-    let back = pair.page_of(report, pair.alpha.name(), plugged)?;
-    let gap = pair.moved(plugged, pair.alpha.name())?;
-    pair.home(report)?;
-    let two = pair.split_brain_since(plugged)?;
+    let back = pair.wait_for_response(report, pair.alpha.name(), plugged)?;
+    let gap = pair.move_outage(plugged, pair.alpha.name())?;
+    pair.wait_until_home_serves(report)?;
+    let split_brain = pair.split_brain_since(plugged)?;
     // Measure the reconnection only up to the standby's last response; the gap after it is the failback.
-    let plug = pair.prober.look(|seen| seen.longest_gap(plugged, back.checked_sub(gap).unwrap_or(plugged)));
-    report.measured("cable reconnected, service continues", plug.length, two, NO_OUTAGE_LIMIT);
-    report.measured("failback to the home node (auto_failback on)", gap, two, SWITCHOVER_LIMIT);
+    let plug = pair.prober.query(|timeline| timeline.longest_gap(plugged, back.checked_sub(gap).unwrap_or(plugged)));
+    report.measured("cable reconnected, service continues", plug.length, split_brain, NO_OUTAGE_LIMIT);
+    report.measured("failback to the home node (auto_failback on)", gap, split_brain, SWITCHOVER_LIMIT);
     Ok(())
 }
 
 /// Cuts and restores the active node's power, with the serial link connected.
 pub fn power(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
-    pair.home(report)?;
+    pair.wait_until_home_serves(report)?;
     let what = "the serial link to report the active node's power state";
     report.wait(pair.stop(), what, WAIT_TIMEOUT, || {
         Ok((StatusJson::of(&pair.beta.node)?.power() == Some("on")).then_some(()))
@@ -140,7 +140,7 @@ pub fn power(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
 
 /// Cuts the active node's power, which only the host probe can detect early.
 pub fn power_without_serial(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
-    pair.home(report)?;
+    pair.wait_until_home_serves(report)?;
     pair.cable.cut();
     pair.steady(report, pair.alpha.name(), 200)?;
     report.wait(pair.stop(), "the active node to answer the standby's pings", WAIT_TIMEOUT, || {
@@ -156,7 +156,7 @@ pub fn power_without_serial(pair: &mut LabPair, report: &mut DemoReport) -> Resu
 
 /// Kills and restarts the active daemon.
 pub fn kill(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
-    pair.home(report)?;
+    pair.wait_until_home_serves(report)?;
     let daemon = pair.alpha.alive()?;
     let killed = Instant::now();
     daemon.signal(Signal::KILL)?;
@@ -178,14 +178,14 @@ pub fn kill(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
 
 /// Shuts down both daemons, and replays their recordings.
 pub fn stop(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
-    pair.home(report)?;
-    let asked = Instant::now();
+    pair.wait_until_home_serves(report)?;
+    let signalled_at = Instant::now();
     pair.alpha.alive()?.signal(Signal::TERM)?;
-    report_failover(pair, report, asked, "clean shutdown, without waiting for deadtime", SWITCHOVER_LIMIT)?;
-    ended(&mut pair.alpha, report)?;
+    report_failover(pair, report, signalled_at, "clean shutdown, without waiting for deadtime", SWITCHOVER_LIMIT)?;
+    check_clean_exit(&mut pair.alpha, report)?;
 
     pair.beta.alive()?.signal(Signal::TERM)?;
-    ended(&mut pair.beta, report)?;
+    check_clean_exit(&mut pair.beta, report)?;
     report.checked("the service address is released on both nodes", pair.holders.now()?.is_empty());
     let same = replays(&pair.alpha, report)? & replays(&pair.beta, report)?;
     report.checked("the recordings of both nodes replay to the same decisions", same);
@@ -210,12 +210,12 @@ fn replays(member: &DaemonNode, report: &DemoReport) -> Result<bool> {
 }
 
 /// Waits for the daemon to exit, and checks that it left no processes.
-fn ended(member: &mut DaemonNode, report: &mut DemoReport) -> Result<()> {
+fn check_clean_exit(member: &mut DaemonNode, report: &mut DemoReport) -> Result<()> {
     let mut daemon = member.daemon.take().context("no daemon to wait for")?;
     let status = daemon.wait(WAIT_TIMEOUT)?;
     let status = status.with_context(|| format!("the daemon on {} did not exit", member.name()))?;
-    let first = member.node.pid()?;
-    let left = member.node.processes()?.into_iter().filter(|p| p.pid != first && !p.zombie);
+    let init_pid = member.node.pid()?;
+    let left = member.node.processes()?.into_iter().filter(|p| p.pid != init_pid && !p.zombie);
     let left: Vec<String> = left.map(|p| p.name).collect();
     if !left.is_empty() || !status.success() {
         report.print(&format!(
@@ -236,15 +236,15 @@ pub(super) fn report_failover(
     what: &str,
     bound: Duration,
 ) -> Result<()> {
-    arrived(pair, report, from, pair.beta.name(), what, bound)
+    report_move(pair, report, from, pair.beta.name(), what, bound)
 }
 
 pub(super) fn report_failback(pair: &LabPair, report: &mut DemoReport, from: Instant, what: &str) -> Result<()> {
-    arrived(pair, report, from, pair.alpha.name(), what, SWITCHOVER_LIMIT)
+    report_move(pair, report, from, pair.alpha.name(), what, SWITCHOVER_LIMIT)
 }
 
 /// Waits until `who` serves steadily, and reports the outage.
-fn arrived(
+fn report_move(
     pair: &LabPair,
     report: &mut DemoReport,
     from: Instant,
@@ -252,10 +252,10 @@ fn arrived(
     what: &str,
     bound: Duration,
 ) -> Result<()> {
-    pair.page_of(report, who, from)?;
+    pair.wait_for_response(report, who, from)?;
     pair.steady(report, who, 100)?;
-    pair.only_holder(report, who)?;
-    let outage = pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
-    report.measured(what, outage.max(pair.moved(from, who)?), pair.split_brain_since(from)?, bound);
+    pair.wait_for_sole_owner(report, who)?;
+    let outage = pair.prober.query(|timeline| timeline.longest_gap(from, Instant::now())).length;
+    report.measured(what, outage.max(pair.move_outage(from, who)?), pair.split_brain_since(from)?, bound);
     Ok(())
 }

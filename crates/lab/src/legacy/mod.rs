@@ -97,15 +97,15 @@ impl<'a> LegacyHeartbeat<'a> {
     /// # Errors
     /// The machine is off.
     pub fn pids(self) -> Result<Vec<u32>> {
-        self.node.pids(|seen| seen.name == "heartbeat")
+        self.node.pids(|process| process.name == "heartbeat")
     }
 
     /// Runs `cl_status` with these arguments.
     ///
     /// # Errors
     /// The machine is off, or the command times out. A non-zero exit status is not an error.
-    pub fn cl_status(self, words: &[&str]) -> Result<LabOutput> {
-        self.node.run(&[&["/usr/bin/cl_status"], words].concat())
+    pub fn cl_status(self, args: &[&str]) -> Result<LabOutput> {
+        self.node.run(&[&["/usr/bin/cl_status"], args].concat())
     }
 
     /// Runs `hb_standby`, which returns without waiting for the switchover.
@@ -133,8 +133,8 @@ impl<'a> LegacyHeartbeat<'a> {
     pub fn unexpected_warnings<'l>(lines: impl Iterator<Item = &'l str>) -> Vec<String> {
         let level =
             |line: &&str| ["WARN", "ERROR", "CRIT", "CRITICAL"].iter().any(|l| line.contains(&format!("{l}: ")));
-        let own = |line: &str| ROUTINE_WARNINGS.iter().any(|known| line.contains(known));
-        lines.filter(level).filter(|line| !own(line)).map(str::to_owned).collect()
+        let is_routine = |line: &str| ROUTINE_WARNINGS.iter().any(|known| line.contains(known));
+        lines.filter(level).filter(|line| !is_routine(line)).map(str::to_owned).collect()
     }
 }
 

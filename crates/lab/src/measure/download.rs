@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// The receive buffer size. With a larger buffer, the server would finish long before the client.
 const BUFFER: usize = 32 * 1024;
 /// The read timeout.
-const SILENCE: Duration = Duration::from_secs(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A download under way.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub struct Download {
 #[derive(Debug, Default)]
 struct DownloadState {
     got: AtomicUsize,
-    hurry: AtomicBool,
+    unthrottled: AtomicBool,
 }
 
 impl Download {
@@ -55,7 +55,7 @@ impl Download {
     /// # Errors
     /// The connection was lost, or there is no such page.
     pub fn finish(self) -> Result<Vec<u8>> {
-        self.shared.hurry.store(true, Ordering::SeqCst);
+        self.shared.unthrottled.store(true, Ordering::SeqCst);
         self.thread.join().unwrap_or_else(|_| bail!("the download thread panicked"))
     }
 }
@@ -67,7 +67,7 @@ impl DownloadState {
         sockopt::set_socket_recv_buffer_size(&socket, BUFFER)?;
         connect(&socket, &target)?;
         let mut stream = TcpStream::from(socket);
-        stream.set_read_timeout(Some(SILENCE))?;
+        stream.set_read_timeout(Some(READ_TIMEOUT))?;
         stream.write_all(request.as_bytes())?;
         let mut page = Vec::new();
         let mut piece = [0u8; PIECE];
@@ -77,7 +77,7 @@ impl DownloadState {
                 count => page.extend_from_slice(piece.get(..count).unwrap_or_default()),
             }
             self.got.store(page.len(), Ordering::SeqCst);
-            if !self.hurry.load(Ordering::SeqCst) {
+            if !self.unthrottled.load(Ordering::SeqCst) {
                 std::thread::sleep(PAUSE);
             }
         }

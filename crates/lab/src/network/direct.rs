@@ -9,14 +9,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The name of the cable's interface in each machine.
-pub const CARD: &str = "eth1";
+pub const INTERFACE: &str = "eth1";
 
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// A direct cable, emulated by a two-port bridge whose ports go up and down together. It is removed with the lab.
 #[derive(Debug)]
 pub struct DirectCable {
-    room: Arc<LabResources>,
+    resources: Arc<LabResources>,
     bridge: &'static str,
     state: Mutex<DirectCableState>,
 }
@@ -32,22 +32,27 @@ struct DirectCableState {
 pub struct DirectEnd {
     cable: Arc<DirectCable>,
     index: usize,
-    card: LabInterface,
+    interface: LabInterface,
     address: String,
 }
 
 impl DirectCable {
-    pub(crate) fn new(room: Arc<LabResources>) -> Result<Arc<DirectCable>> {
+    pub(crate) fn new(resources: Arc<LabResources>) -> Result<Arc<DirectCable>> {
         let bridge = "direct";
         let make =
             "ip link add direct type bridge stp_state 0 forward_delay 0 mcast_snooping 0 && ip link set direct up";
-        room.switch.run(&["bash", "-c", make])?.ok("creating the bridge for the direct cable")?;
-        Ok(Arc::new(DirectCable { room, bridge, state: Mutex::default() }))
+        resources.switch.run(&["bash", "-c", make])?.ok("creating the bridge for the direct cable")?;
+        Ok(Arc::new(DirectCable { resources, bridge, state: Mutex::default() }))
     }
 
     /// Returns end 0 or 1 of the cable. `address` includes the prefix length.
     pub fn end(self: &Arc<DirectCable>, index: usize, address: &str) -> DirectEnd {
-        DirectEnd { cable: Arc::clone(self), index, card: LabInterface::new(CARD), address: address.to_owned() }
+        DirectEnd {
+            cable: Arc::clone(self),
+            index,
+            interface: LabInterface::new(INTERFACE),
+            address: address.to_owned(),
+        }
     }
 
     /// Unplugs or reconnects the cable.
@@ -67,7 +72,7 @@ impl DirectCable {
     fn update_carrier(&self, state: &DirectCableState) -> Result<()> {
         let on = !state.pulled && state.ports.iter().all(Option::is_some);
         for port in state.ports.iter().flatten() {
-            if on { self.room.switch.plug(port)? } else { self.room.switch.unplug(port)? }
+            if on { self.resources.switch.plug(port)? } else { self.resources.switch.unplug(port)? }
         }
         Ok(())
     }
@@ -77,12 +82,13 @@ impl DirectEnd {
     /// Creates the interface in a running machine and connects it.
     pub(crate) fn plug_in(&self, machine: &Namespace) -> Result<()> {
         let mut state = self.cable.lock();
-        let port = self.cable.room.switch.connect_to(machine, &self.card, self.cable.bridge)?;
+        let port = self.cable.resources.switch.connect_to(machine, &self.interface, self.cable.bridge)?;
         *state.ports.get_mut(self.index).context("the cable end must be 0 or 1")? = Some(port);
-        for words in
-            [&["address", "add", &self.address, "broadcast", "+", "dev", CARD][..], &["link", "set", CARD, "up"]]
-        {
-            machine.run(&[&["ip"][..], words].concat(), LIMIT)?.ok("configuring the direct cable's interface")?;
+        for args in [
+            &["address", "add", &self.address, "broadcast", "+", "dev", INTERFACE][..],
+            &["link", "set", INTERFACE, "up"],
+        ] {
+            machine.run(&[&["ip"][..], args].concat(), LIMIT)?.ok("configuring the direct cable's interface")?;
         }
         self.cable.update_carrier(&state)
     }
@@ -90,7 +96,7 @@ impl DirectEnd {
     /// Drops the machine's traffic, while the peer still has carrier.
     pub(crate) fn drop_traffic(&self) -> Result<()> {
         let state = self.cable.lock();
-        state.ports.get(self.index).into_iter().flatten().try_for_each(|port| self.cable.room.switch.silence(port))
+        state.ports.get(self.index).into_iter().flatten().try_for_each(|port| self.cable.resources.switch.silence(port))
     }
 
     /// Removes the port of a machine that has lost power, so that the peer loses carrier.
@@ -98,6 +104,6 @@ impl DirectEnd {
         let mut state = self.cable.lock();
         let Some(port) = state.ports.get_mut(self.index).and_then(Option::take) else { return Ok(()) };
         self.cable.update_carrier(&state)?;
-        self.cable.room.switch.remove(&port)
+        self.cable.resources.switch.remove(&port)
     }
 }

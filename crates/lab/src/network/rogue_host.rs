@@ -31,7 +31,7 @@ pub struct RogueHost {
     socket: UdpSocket,
     own: Ipv4Addr,
     broadcast: Ipv4Addr,
-    ear: PacketCapture,
+    capture: PacketCapture,
     _namespace: Namespace,
 }
 
@@ -49,8 +49,8 @@ impl RogueHost {
             socket.set_broadcast(true)?;
             Ok(socket)
         })?;
-        let (own, broadcast) = places(address)?;
-        Ok(RogueHost { socket, own, broadcast, ear: PacketCapture::open(&namespace)?, _namespace: namespace })
+        let (own, broadcast) = host_and_broadcast(address)?;
+        Ok(RogueHost { socket, own, broadcast, capture: PacketCapture::open(&namespace)?, _namespace: namespace })
     }
 
     /// Broadcasts one datagram to port 694.
@@ -72,7 +72,7 @@ impl RogueHost {
 
     /// Returns the datagrams received from other hosts since `from`, in order.
     pub fn received(&self, from: Instant) -> Vec<CapturedDatagram> {
-        let mut heard = self.ear.received(from);
+        let mut heard = self.capture.received(from);
         heard.retain(|datagram| datagram.from.ip() != self.own);
         heard
     }
@@ -144,7 +144,7 @@ fn listening() -> Result<UdpSocket> {
 }
 
 /// Returns the host and broadcast addresses of `a.b.c.d/prefix`.
-fn places(address: &str) -> Result<(Ipv4Addr, Ipv4Addr)> {
+fn host_and_broadcast(address: &str) -> Result<(Ipv4Addr, Ipv4Addr)> {
     let (ip, prefix) = address.split_once('/').context("an address needs its prefix length")?;
     let (ip, prefix): (Ipv4Addr, u32) = (ip.parse()?, prefix.parse()?);
     Ok((ip, Ipv4Addr::from_bits(ip.to_bits() | u32::MAX.checked_shr(prefix).unwrap_or(0))))

@@ -43,14 +43,14 @@ impl SwitchPort {
 #[derive(Debug, Clone)]
 pub struct LabInterface {
     name: &'static str,
-    hardware: String,
+    mac_address: String,
 }
 
 impl LabInterface {
     /// Defines an interface with a random MAC address.
     pub fn new(name: &'static str) -> LabInterface {
         let [a, b, c, d, e, ..] = RandomState::new().hash_one(name).to_ne_bytes();
-        LabInterface { name, hardware: format!("02:{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}") }
+        LabInterface { name, mac_address: format!("02:{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}") }
     }
 }
 
@@ -67,15 +67,15 @@ impl LabSwitch {
     }
 
     /// Creates the interface in `machine`, and connects it to a new port.
-    pub fn connect(&self, machine: &Namespace, card: &LabInterface) -> Result<SwitchPort> {
-        self.connect_to(machine, card, "br0")
+    pub fn connect(&self, machine: &Namespace, interface: &LabInterface) -> Result<SwitchPort> {
+        self.connect_to(machine, interface, "br0")
     }
 
     /// Like [`LabSwitch::connect`], for another bridge.
-    pub fn connect_to(&self, machine: &Namespace, card: &LabInterface, bridge: &str) -> Result<SwitchPort> {
+    pub fn connect_to(&self, machine: &Namespace, interface: &LabInterface, bridge: &str) -> Result<SwitchPort> {
         let name = format!("port{}", self.ports.fetch_add(1, Ordering::Relaxed));
         let machine = machine.pid().to_string();
-        let peer = ["peer", "name", card.name, "address", &card.hardware, "netns", &machine];
+        let peer = ["peer", "name", interface.name, "address", &interface.mac_address, "netns", &machine];
         self.ip(&[&["link", "add", &name, "type", "veth"][..], &peer].concat())?;
         self.ip(&["link", "set", &name, "master", bridge, "up"])?;
         Ok(SwitchPort { name })
@@ -128,18 +128,18 @@ impl LabSwitch {
 
     /// Deletes the port's veth pair. Succeeds if it has already disappeared with the machine.
     pub fn remove(&self, port: &SwitchPort) -> Result<()> {
-        let gone = "ip link delete \"$0\" 2>/dev/null || ! ip link show \"$0\"";
-        self.namespace.run(&["bash", "-c", gone, &port.name], LIMIT)?.ok("ip link delete")?;
+        let script = "ip link delete \"$0\" 2>/dev/null || ! ip link show \"$0\"";
+        self.namespace.run(&["bash", "-c", script, &port.name], LIMIT)?.ok("ip link delete")?;
         Ok(())
     }
 
     /// Runs a program in the switch's own network.
-    pub fn run(&self, words: &[&str]) -> Result<LabOutput> {
-        self.namespace.run(words, LIMIT)
+    pub fn run(&self, args: &[&str]) -> Result<LabOutput> {
+        self.namespace.run(args, LIMIT)
     }
 
-    fn ip(&self, words: &[&str]) -> Result<()> {
-        let all: Vec<&str> = ["ip"].iter().chain(words).copied().collect();
+    fn ip(&self, args: &[&str]) -> Result<()> {
+        let all: Vec<&str> = ["ip"].iter().chain(args).copied().collect();
         self.namespace.run(&all, LIMIT)?.ok(&all.join(" "))?;
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! A lab machine: namespaces, a disk that survives a power failure, a network interface and a serial port.
 
-use crate::client::{LIMIT, interface_up};
+use crate::client::{COMMAND_TIMEOUT, interface_up};
 use crate::lab::LabResources;
 use crate::measure::addresses::AddressMonitor;
 use crate::namespace::{MACHINE, Namespace};
@@ -38,12 +38,12 @@ pub struct MachineSpec {
 pub struct LabNode {
     running: Option<PoweredNode>,
     machine: MachineSpec,
-    card: LabInterface,
+    interface: LabInterface,
     plugged: bool,
-    watch: Vec<Arc<AddressMonitor>>,
+    monitors: Vec<Arc<AddressMonitor>>,
     direct: Option<DirectEnd>,
     router: Option<String>,
-    room: Arc<LabResources>,
+    resources: Arc<LabResources>,
 }
 
 #[derive(Debug)]
@@ -53,10 +53,19 @@ struct PoweredNode {
 }
 
 impl LabNode {
-    pub(crate) fn new(room: Arc<LabResources>, machine: MachineSpec) -> Result<LabNode> {
-        let card = LabInterface::new("eth0");
-        let watch = Vec::new();
-        let node = LabNode { running: None, machine, card, plugged: true, watch, direct: None, router: None, room };
+    pub(crate) fn new(resources: Arc<LabResources>, machine: MachineSpec) -> Result<LabNode> {
+        let interface = LabInterface::new("eth0");
+        let monitors = Vec::new();
+        let node = LabNode {
+            running: None,
+            machine,
+            interface,
+            plugged: true,
+            monitors,
+            direct: None,
+            router: None,
+            resources,
+        };
         disk::format(&node.base(), node.name())
             .with_context(|| format!("cannot create the disk of {}", node.name()))?;
         Ok(node)
@@ -68,7 +77,7 @@ impl LabNode {
     }
 
     fn base(&self) -> PathBuf {
-        self.room.scratch.path().join(&self.machine.name)
+        self.resources.scratch.path().join(&self.machine.name)
     }
 
     /// Returns the host path of a file on the machine's disk. `path` must start with /etc or /var.
@@ -81,23 +90,23 @@ impl LabNode {
     /// # Errors
     /// The file cannot be written.
     pub fn write(&self, path: &str, text: &str, mode: u32) -> Result<()> {
-        let place = self.disk(&Path::new("/etc/ha.d").join(path).to_string_lossy());
-        place.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-        std::fs::write(&place, text).with_context(|| format!("cannot write {path}"))?;
-        Ok(std::fs::set_permissions(&place, PermissionsExt::from_mode(mode))?)
+        let host_path = self.disk(&Path::new("/etc/ha.d").join(path).to_string_lossy());
+        host_path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        std::fs::write(&host_path, text).with_context(|| format!("cannot write {path}"))?;
+        Ok(std::fs::set_permissions(&host_path, PermissionsExt::from_mode(mode))?)
     }
 
     pub(crate) fn log(&self, name: &str) -> PathBuf {
-        self.room.scratch.path().join("logs").join(format!("{}-{name}.log", self.name()))
+        self.resources.scratch.path().join("logs").join(format!("{}-{name}.log", self.name()))
     }
 
     /// Registers the machine with an address monitor, now and after each boot. It must not have the address yet.
     ///
     /// # Errors
     /// Its network cannot be entered.
-    pub fn watched_by(&mut self, holders: &Arc<AddressMonitor>) -> Result<()> {
-        self.watch.push(Arc::clone(holders));
-        self.running.as_ref().map_or(Ok(()), |running| holders.watch(self.name(), &running.namespace))
+    pub fn watched_by(&mut self, monitor: &Arc<AddressMonitor>) -> Result<()> {
+        self.monitors.push(Arc::clone(monitor));
+        self.running.as_ref().map_or(Ok(()), |running| monitor.watch(self.name(), &running.namespace))
     }
 
     /// Connects a direct cable to a second interface, now and after each boot.
@@ -136,13 +145,13 @@ impl LabNode {
         let program = text(self.machine.program.as_deref());
         let arguments = [self.name(), &text(Some(&root)), &text(Some(&disk)), &program, &serial];
         let script = include_str!("init.sh");
-        let namespace = Namespace::start(&self.room.stop, MACHINE, script, &arguments, &self.log("boot"))?;
-        let port = self.room.switch.connect(&namespace, &self.card)?;
+        let namespace = Namespace::start(&self.resources.stop, MACHINE, script, &arguments, &self.log("boot"))?;
+        let port = self.resources.switch.connect(&namespace, &self.interface)?;
         if !self.plugged {
-            self.room.switch.unplug(&port)?;
+            self.resources.switch.unplug(&port)?;
         }
-        for holders in &self.watch {
-            holders.watch(self.name(), &namespace)?;
+        for monitor in &self.monitors {
+            monitor.watch(self.name(), &namespace)?;
         }
         interface_up(&namespace, &self.machine.address)?;
         if let Some(router) = &self.router {
@@ -170,18 +179,18 @@ impl LabNode {
         if let Some(serial) = &self.machine.serial {
             serial.set_power(false);
         }
-        let hushed = self.direct.as_ref().map_or(Ok(()), DirectEnd::drop_traffic);
-        let unplugged = hushed.and(self.room.switch.unplug(&running.port));
+        let traffic_dropped = self.direct.as_ref().map_or(Ok(()), DirectEnd::drop_traffic);
+        let unplugged = traffic_dropped.and(self.resources.switch.unplug(&running.port));
         if let Some(serial) = &self.machine.serial {
             serial.drop_signal();
         }
-        let dark = self.direct.as_ref().map_or(Ok(()), DirectEnd::power_off);
-        for holders in &self.watch {
-            holders.forget(&self.machine.name, at);
+        let carrier_dropped = self.direct.as_ref().map_or(Ok(()), DirectEnd::power_off);
+        for monitor in &self.monitors {
+            monitor.forget(&self.machine.name, at);
         }
         running.namespace.kill();
-        unplugged.and(dark)?;
-        self.room.switch.remove(&running.port)?;
+        unplugged.and(carrier_dropped)?;
+        self.resources.switch.remove(&running.port)?;
         Ok(at)
     }
 
@@ -200,7 +209,7 @@ impl LabNode {
     /// The machine is off.
     pub fn unplug(&mut self) -> Result<Instant> {
         let at = Instant::now();
-        self.room.switch.unplug(&self.running()?.port)?;
+        self.resources.switch.unplug(&self.running()?.port)?;
         self.plugged = false;
         Ok(at)
     }
@@ -211,7 +220,7 @@ impl LabNode {
     /// The machine is off.
     pub fn plug(&mut self) -> Result<Instant> {
         let at = Instant::now();
-        self.room.switch.plug(&self.running()?.port)?;
+        self.resources.switch.plug(&self.running()?.port)?;
         self.plugged = true;
         Ok(at)
     }
@@ -224,9 +233,9 @@ impl LabNode {
         let at = Instant::now();
         let port = &self.running()?.port;
         if silent {
-            self.room.switch.silence(port)?
+            self.resources.switch.silence(port)?
         } else {
-            self.room.switch.unsilence(port)?
+            self.resources.switch.unsilence(port)?
         }
         Ok(at)
     }
@@ -237,7 +246,7 @@ impl LabNode {
     /// The machine is off.
     pub fn mute(&self, mute: bool) -> Result<()> {
         let port = &self.running()?.port;
-        if mute { self.room.switch.mute(port) } else { self.room.switch.unmute(port) }
+        if mute { self.resources.switch.mute(port) } else { self.resources.switch.unmute(port) }
     }
 
     /// Returns the name of the machine's switch port, while it has power.
@@ -249,8 +258,8 @@ impl LabNode {
     ///
     /// # Errors
     /// The machine is off, or the program cannot be started or times out. A non-zero exit status is not an error.
-    pub fn run(&self, words: &[&str]) -> Result<LabOutput> {
-        self.running()?.namespace.run(words, Duration::from_secs(60))
+    pub fn run(&self, args: &[&str]) -> Result<LabOutput> {
+        self.running()?.namespace.run(args, Duration::from_secs(60))
     }
 
     /// Runs a bash command line on the machine.
@@ -265,8 +274,8 @@ impl LabNode {
     ///
     /// # Errors
     /// The machine is off, or the program does not start.
-    pub fn spawn(&self, name: &str, words: &[&str]) -> Result<LabProcess> {
-        self.running()?.namespace.spawn(words, &self.log(name))
+    pub fn spawn(&self, name: &str, args: &[&str]) -> Result<LabProcess> {
+        self.running()?.namespace.spawn(args, &self.log(name))
     }
 
     /// Captures datagrams on the machine's UDP port 694, alongside the daemon, until the machine is powered off.
@@ -314,6 +323,6 @@ impl Drop for LabNode {
 }
 
 fn route(machine: &Namespace, router: &str) -> Result<()> {
-    machine.run(&["ip", "route", "replace", "default", "via", router], LIMIT)?.ok("ip route")?;
+    machine.run(&["ip", "route", "replace", "default", "via", router], COMMAND_TIMEOUT)?.ok("ip route")?;
     Ok(())
 }

@@ -12,7 +12,7 @@ pub struct LabProcessInfo {
     /// Name of the program.
     pub name: String,
     /// Its command line; empty for a zombie.
-    pub line: String,
+    pub command_line: String,
     /// The process has exited, but has not been reaped.
     pub zombie: bool,
 }
@@ -21,12 +21,12 @@ impl LabProcessInfo {
     /// Returns whether this is an Apache server process. Excludes the preflight check `apache2 -t`, whose command line
     /// is briefly empty as it starts and exits.
     pub fn is_apache(&self) -> bool {
-        self.name == "apache2" && !self.line.is_empty() && !self.line.ends_with(" -t")
+        self.name == "apache2" && !self.command_line.is_empty() && !self.command_line.ends_with(" -t")
     }
 
     /// Returns whether this is the hands process.
     pub fn is_hands(&self) -> bool {
-        self.line.ends_with(" hands")
+        self.command_line.ends_with(" hands")
     }
 }
 
@@ -38,19 +38,19 @@ pub fn inside(machine: &Namespace) -> Result<Vec<LabProcessInfo>> {
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
         // Skip a process that exits while it is being read.
         let here = std::fs::read_link(entry.path().join("ns/pid")).is_ok_and(|namespace| namespace == wanted);
-        if let Some(seen) = here.then(|| look(pid, &entry.path())).flatten() {
-            found.push(seen);
+        if let Some(process) = here.then(|| read_process(pid, &entry.path())).flatten() {
+            found.push(process);
         }
     }
     Ok(found)
 }
 
-fn look(pid: u32, directory: &Path) -> Option<LabProcessInfo> {
+fn read_process(pid: u32, directory: &Path) -> Option<LabProcessInfo> {
     let stat = std::fs::read_to_string(directory.join("stat")).ok()?;
     // "PID (name) S ...": the name itself may hold blanks and brackets.
     let (head, tail) = stat.rsplit_once(')')?;
     let name = head.split_once('(')?.1.to_owned();
-    let line = std::fs::read(directory.join("cmdline")).ok()?;
-    let line = String::from_utf8_lossy(&line).replace('\0', " ").trim().to_owned();
-    Some(LabProcessInfo { pid, name, line, zombie: tail.trim_start().starts_with(['Z', 'X']) })
+    let command_line = std::fs::read(directory.join("cmdline")).ok()?;
+    let command_line = String::from_utf8_lossy(&command_line).replace('\0', " ").trim().to_owned();
+    Some(LabProcessInfo { pid, name, command_line, zombie: tail.trim_start().starts_with(['Z', 'X']) })
 }

@@ -44,7 +44,7 @@ fn what_is_sent_into_a_cut_cable_is_lost_and_only_that() {
 }
 
 #[test]
-fn a_machine_without_power_hears_nothing_and_remembers_nothing() {
+fn power_loss_discards_unread_and_incoming_bytes() {
     let cable = NullModem::new().unwrap();
     let [mut a, mut b] = cable.ends().each_ref().map(open);
     a.write_all(b"unread").unwrap();
@@ -59,14 +59,14 @@ fn a_machine_without_power_hears_nothing_and_remembers_nothing() {
 }
 
 #[test]
-fn a_port_whose_user_listens_to_the_signal_hangs_up_with_the_far_machine_and_is_there_again() {
+fn a_port_that_monitors_carrier_hangs_up_on_peer_power_loss_and_reopens() {
     let cable = NullModem::new().unwrap();
     let open = |end: &SerialEnd| SerialLink::open(end.path(), 19200).unwrap();
     let [mut near, mut far] = cable.ends().each_ref().map(open);
     near.write(b"n").unwrap();
     far.write(b"f").unwrap();
-    heard(&mut near, b"f");
-    heard(&mut far, b"n");
+    assert_receives(&mut near, b"f");
+    assert_receives(&mut far, b"n");
     let [_, end] = cable.ends();
     end.set_power(false);
     end.drop_signal();
@@ -74,14 +74,14 @@ fn a_port_whose_user_listens_to_the_signal_hangs_up_with_the_far_machine_and_is_
     assert_eq!(far.read(&mut [0; 9]).unwrap(), None, "the machine without power notices nothing");
     end.set_power(true);
     far.write(b"again").unwrap();
-    heard(&mut near, b"again");
+    assert_receives(&mut near, b"again");
     // The reopened port does not trust its carrier yet, so unplugging hangs up only the far end.
     cable.cut();
     hung_up(far);
     assert_eq!(near.read(&mut [0; 9]).unwrap(), None);
 }
 
-fn heard(line: &mut SerialLink, wanted: &[u8]) {
+fn assert_receives(line: &mut SerialLink, wanted: &[u8]) {
     let mut bytes = Vec::new();
     let mut buffer = [0; 64];
     while bytes.len() < wanted.len() {

@@ -47,10 +47,10 @@ fn namespaces_in_use() -> Vec<(String, PathBuf)> {
     paths.filter_map(|path| Some((std::fs::read_link(&path).ok()?.to_string_lossy().into_owned(), path))).collect()
 }
 
-fn text(program: &str, words: &[&str]) -> String {
-    let done = Command::new(program).args(words).output().unwrap();
-    assert!(done.status.success(), "{program}: {done:?}");
-    String::from_utf8(done.stdout).unwrap()
+fn text(program: &str, args: &[&str]) -> String {
+    let output = Command::new(program).args(args).output().unwrap();
+    assert!(output.status.success(), "{program}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
 }
 
 impl RunningLab {
@@ -83,11 +83,11 @@ fn host() -> (usize, String) {
 fn a_held_lab_touches_nothing_of_the_host() {
     let tmp = tempdir();
     let before = host();
-    let mut holder = hold(&tmp);
+    let mut lab = hold(&tmp);
     assert_eq!(host(), before);
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
-    assert!(!mounts.contains(&*holder.directory.to_string_lossy()), "mounts are private");
-    holder.signal(Signal::TERM);
+    assert!(!mounts.contains(&*lab.directory.to_string_lossy()), "mounts are private");
+    lab.signal(Signal::TERM);
     std::fs::remove_dir_all(tmp).unwrap();
 }
 
@@ -95,11 +95,11 @@ fn a_held_lab_touches_nothing_of_the_host() {
 fn catchable_signals_clean_up_before_exit() {
     let tmp = tempdir();
     for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
-        let mut holder = hold(&tmp);
-        assert!(holder.directory.exists());
-        holder.signal(signal);
-        assert_eq!(holder.remains(), Vec::<String>::new(), "{signal:?}");
-        assert!(!holder.directory.exists(), "{signal:?}");
+        let mut lab = hold(&tmp);
+        assert!(lab.directory.exists());
+        lab.signal(signal);
+        assert_eq!(lab.remains(), Vec::<String>::new(), "{signal:?}");
+        assert!(!lab.directory.exists(), "{signal:?}");
     }
     std::fs::remove_dir_all(tmp).unwrap();
 }
@@ -107,17 +107,17 @@ fn catchable_signals_clean_up_before_exit() {
 #[test]
 fn sigkill_leaves_a_directory_that_the_next_lab_removes() {
     let tmp = tempdir();
-    let mut holder = hold(&tmp);
-    holder.signal(Signal::KILL);
+    let mut lab = hold(&tmp);
+    lab.signal(Signal::KILL);
     // The killed lab could not wait for its processes, so they may still be exiting.
     let end = Instant::now() + Duration::from_secs(60);
-    while !holder.remains().is_empty() && Instant::now() < end {
+    while !lab.remains().is_empty() && Instant::now() < end {
         std::thread::sleep(Duration::from_millis(5));
     }
-    assert_eq!(holder.remains(), Vec::<String>::new());
-    assert!(holder.directory.exists());
+    assert_eq!(lab.remains(), Vec::<String>::new());
+    assert!(lab.directory.exists());
     let mut next = hold(&tmp);
-    assert!(!holder.directory.exists(), "removed by the next lab");
+    assert!(!lab.directory.exists(), "removed by the next lab");
     next.signal(Signal::TERM);
     assert_eq!(std::fs::read_dir(&tmp).unwrap().count(), 0);
     std::fs::remove_dir_all(tmp).unwrap();

@@ -10,8 +10,8 @@ const LONG: Duration = Duration::from_secs(60);
 type Pair = systole_lab::LabPair<LabNode>;
 
 fn pair() -> (TestPermit, Pair) {
-    let wiring = PairOptions { names: ["nico.test.local", "dracofeu"], ..PairOptions::default() };
-    (TestPermit::take(), Pair::new(&StopSignal::new().unwrap(), &wiring, Ok).unwrap())
+    let options = PairOptions { names: ["nico.test.local", "dracofeu"], ..PairOptions::default() };
+    (TestPermit::take(), Pair::new(&StopSignal::new().unwrap(), &options, Ok).unwrap())
 }
 
 fn wait(pair: &Pair, what: &str, mut condition: impl FnMut() -> bool) {
@@ -19,57 +19,58 @@ fn wait(pair: &Pair, what: &str, mut condition: impl FnMut() -> bool) {
     assert!(seen.is_some(), "waited {LONG:?} for: {what}");
 }
 
-fn done(node: &LabNode, line: &str) -> String {
+fn run_ok(node: &LabNode, line: &str) -> String {
     node.sh(line).unwrap().ok(line).unwrap().out
 }
 
 /// Adds the service address, and announces it with an ARP request to the client.
 fn take(node: &LabNode) {
-    done(node, "ip address add 192.168.1.236/24 dev eth0 label eth0:0 && ip neighbour flush dev eth0");
+    run_ok(node, "ip address add 192.168.1.236/24 dev eth0 label eth0:0 && ip neighbour flush dev eth0");
     reach(node, "192.168.1.100", Some("192.168.1.236"));
 }
 
 /// Returns whether `other` answers ARP. A datagram to the discard port triggers the request.
 fn reach(node: &LabNode, other: &str, from: Option<&str>) -> bool {
     let bind = from.map(|from| format!("src {from}")).unwrap_or_default();
-    done(node, &format!("ip route replace {other}/32 dev eth0 {bind} && echo x >/dev/udp/{other}/9"));
+    run_ok(node, &format!("ip route replace {other}/32 dev eth0 {bind} && echo x >/dev/udp/{other}/9"));
     let found = format!(
         "for i in $(seq 100); do ip neighbour show {other} dev eth0 | grep -q lladdr && exit 0; \
          ip neighbour show {other} dev eth0 | grep -q FAILED && exit 1; sleep 0.05; done; exit 1"
     );
     let code = node.sh(&found).unwrap().code();
-    done(node, &format!("ip route delete {other}/32 dev eth0; ip neighbour flush dev eth0"));
+    run_ok(node, &format!("ip route delete {other}/32 dev eth0; ip neighbour flush dev eth0"));
     code == Some(0)
 }
 
 fn release(node: &LabNode) {
-    done(node, "ip address delete 192.168.1.236/24 dev eth0");
+    run_ok(node, "ip address delete 192.168.1.236/24 dev eth0");
 }
 
 /// Waits for `count` consecutive successful responses from `who`.
 fn steady(pair: &Pair, prober: &HttpProber, who: &str, count: usize) {
     let from = Instant::now();
-    wait(pair, &format!("{count} pages of {who}"), || prober.look(|seen| seen.steady(from, who, count)));
+    wait(pair, &format!("{count} pages of {who}"), || prober.query(|seen| seen.steady(from, who, count)));
 }
 
 /// Waits until `count` newly sent requests have failed.
 fn failing(pair: &Pair, prober: &HttpProber, count: usize) {
     let from = Instant::now();
     wait(pair, &format!("{count} failed requests"), || {
-        prober.look(|seen| seen.answers.iter().filter(|one| one.asked > from && one.who.is_none()).count()) >= count
+        prober.query(|seen| seen.answers.iter().filter(|one| one.started_at > from && one.served_by.is_none()).count())
+            >= count
     });
 }
 
 #[test]
-fn a_machine_has_its_own_name_disk_card_and_processes() {
-    let (_turn, mut pair) = pair();
+fn a_machine_has_its_own_name_disk_interface_and_processes() {
+    let (_permit, mut pair) = pair();
     let [first, second] = pair.both();
-    assert_eq!(done(first, "uname -n").trim(), "nico.test.local");
-    assert_eq!(done(second, "uname -n").trim(), "dracofeu");
-    done(first, "echo kept >/var/lib/heartbeat/x; echo gone >/run/x; echo gone >/tmp/x");
+    assert_eq!(run_ok(first, "uname -n").trim(), "nico.test.local");
+    assert_eq!(run_ok(second, "uname -n").trim(), "dracofeu");
+    run_ok(first, "echo kept >/var/lib/heartbeat/x; echo gone >/run/x; echo gone >/tmp/x");
     assert!(!second.disk("/var/lib/heartbeat/x").exists());
     assert!(first.sh("touch /usr/x").unwrap().code() != Some(0), "the host's programs are read-only");
-    done(first, "test -d /proc/1 && test $(ls -d /proc/[0-9]* | wc -l) -lt 10 && test -d /sys/class/net/eth0");
+    run_ok(first, "test -d /proc/1 && test $(ls -d /proc/[0-9]* | wc -l) -lt 10 && test -d /sys/class/net/eth0");
 
     let mut process = first.spawn("sleeper", &["sleep", "1000"]).unwrap();
     // The process shows as `sleep` only after nsenter has executed it.
@@ -79,33 +80,33 @@ fn a_machine_has_its_own_name_disk_card_and_processes() {
     });
     assert!(second.processes().unwrap().iter().all(|p| p.name != "sleep"));
 
-    let card = done(first, "cat /sys/class/net/eth0/address");
-    assert_ne!(done(second, "cat /sys/class/net/eth0/address"), card);
+    let mac_address = run_ok(first, "cat /sys/class/net/eth0/address");
+    assert_ne!(run_ok(second, "cat /sys/class/net/eth0/address"), mac_address);
     pair.alpha.power_cut().unwrap();
     assert!(process.wait(LONG).unwrap().is_some(), "dead with its machine");
     pair.alpha.power_on().unwrap();
     let first = &pair.alpha;
-    assert_eq!(done(first, "cat /var/lib/heartbeat/x").trim(), "kept");
-    assert_eq!(done(first, "cat /sys/class/net/eth0/address"), card);
-    done(first, "test ! -e /run/x && test ! -e /tmp/x");
+    assert_eq!(run_ok(first, "cat /var/lib/heartbeat/x").trim(), "kept");
+    assert_eq!(run_ok(first, "cat /sys/class/net/eth0/address"), mac_address);
+    run_ok(first, "test ! -e /run/x && test ! -e /tmp/x");
     assert_eq!(first.processes().unwrap().len(), 1);
 }
 
 #[test]
 fn orphans_are_collected() {
-    let (_turn, pair) = pair();
+    let (_permit, pair) = pair();
     let node = &pair.alpha;
-    done(node, "setsid -f sh -c 'sleep 0.01 & exit' </dev/null");
+    run_ok(node, "setsid -f sh -c 'sleep 0.01 & exit' </dev/null");
     wait(&pair, "no process but the first", || node.processes().unwrap().len() == 1);
 }
 
 #[test]
 fn the_serial_test_of_the_tutorial() {
-    let (_turn, pair) = pair();
+    let (_permit, pair) = pair();
     let [first, second] = pair.both();
     for (from, to) in [(first, second), (second, first)] {
         let reader = to.spawn("cat", &["cat", "/dev/ttyS0"]).unwrap();
-        done(from, "echo test >/dev/ttyS0");
+        run_ok(from, "echo test >/dev/ttyS0");
         wait(&pair, "the word", || std::fs::read_to_string(reader.log()).unwrap().ends_with("test\n"));
     }
     // Bytes are counted only after delivery.
@@ -115,8 +116,8 @@ fn the_serial_test_of_the_tutorial() {
 
 #[test]
 fn a_pulled_plug_drops_the_carrier_and_a_silent_port_does_not() {
-    let (_turn, mut pair) = pair();
-    let carrier = |node: &LabNode| done(node, "cat /sys/class/net/eth0/carrier 2>/dev/null || echo 0").trim() == "1";
+    let (_permit, mut pair) = pair();
+    let carrier = |node: &LabNode| run_ok(node, "cat /sys/class/net/eth0/carrier 2>/dev/null || echo 0").trim() == "1";
     wait(&pair, "carrier", || carrier(&pair.alpha));
     pair.alpha.unplug().unwrap();
     wait(&pair, "no carrier", || !carrier(&pair.alpha));
@@ -136,10 +137,10 @@ fn a_pulled_plug_drops_the_carrier_and_a_silent_port_does_not() {
 #[test]
 fn the_client_measures_an_outage_of_known_length() {
     require_program("apache2ctl");
-    let (_turn, pair) = pair();
+    let (_permit, pair) = pair();
     let [first, second] = pair.both();
     for node in pair.both() {
-        done(node, "apache2ctl start");
+        run_ok(node, "apache2ctl start");
     }
     let prober = pair.client.probe(ADDRESS).unwrap();
     take(first);
@@ -158,7 +159,7 @@ fn the_client_measures_an_outage_of_known_length() {
     first.silence(false).unwrap();
     steady(&pair, &prober, "nico.test.local", 20);
     let after = Instant::now();
-    let gap = prober.look(|seen| seen.longest_gap(before, after));
+    let gap = prober.query(|seen| seen.longest_gap(before, after));
     assert!(gap.length >= end - begin && gap.length <= after - serving, "{gap:?}");
     assert_eq!((gap.before.as_deref(), gap.after.as_deref()), (Some("nico.test.local"), Some("nico.test.local")));
 
@@ -173,59 +174,60 @@ fn the_client_measures_an_outage_of_known_length() {
     wait(&pair, "the address on one node", || pair.holders.now().unwrap() == ["dracofeu"]);
     steady(&pair, &prober, "dracofeu", 20);
     let now = Instant::now();
-    let two = pair.holders.split_brain_time(from, now).unwrap();
-    assert!(two >= still - both && two <= now - from, "{two:?}");
-    assert!(prober.look(|seen| seen.moved(from, "dracofeu")).is_some());
+    let split_brain = pair.holders.split_brain_time(from, now).unwrap();
+    assert!(split_brain >= still - both && split_brain <= now - from, "{split_brain:?}");
+    assert!(prober.query(|seen| seen.moved(from, "dracofeu")).is_some());
 }
 
 #[test]
-fn a_power_cut_ends_page_and_holding_at_once() {
+fn a_power_cut_ends_responses_and_address_ownership_at_once() {
     require_program("apache2ctl");
-    let (_turn, mut pair) = pair();
-    done(&pair.alpha, "apache2ctl start");
+    let (_permit, mut pair) = pair();
+    run_ok(&pair.alpha, "apache2ctl start");
     let prober = pair.client.probe(ADDRESS).unwrap();
     take(&pair.alpha);
     steady(&pair, &prober, "nico.test.local", 20);
     pair.alpha.power_cut().unwrap();
     assert_eq!(pair.holders.now().unwrap(), Vec::<String>::new());
-    let dark = Instant::now();
+    let cut_at = Instant::now();
     failing(&pair, &prober, 40);
-    assert!(!prober.look(|seen| seen.answers.iter().any(|one| one.asked > dark && one.who.is_some())));
+    assert!(!prober.query(|seen| seen.answers.iter().any(|one| one.started_at > cut_at && one.served_by.is_some())));
 }
 
 #[test]
-fn two_labs_side_by_side_do_not_meet() {
+fn parallel_labs_are_isolated() {
     require_program("apache2ctl");
-    let (_turn, here) = pair();
-    let (_same_turn, there) = pair();
+    let (_permit, here) = pair();
+    let (_nested_permit, there) = pair();
     for (pair, node) in [(&here, &here.alpha), (&there, &there.beta)] {
-        done(node, "apache2ctl start");
+        run_ok(node, "apache2ctl start");
         take(node);
         let prober = pair.client.probe(ADDRESS).unwrap();
         steady(pair, &prober, node.name(), 20);
         assert_eq!(pair.holders.now().unwrap(), [node.name()]);
     }
-    done(&here.alpha, "echo x >/dev/ttyS0");
+    run_ok(&here.alpha, "echo x >/dev/ttyS0");
     wait(&here, "the byte", || here.cable.carried() == 2);
     assert_eq!(there.cable.carried(), 0);
 }
 
 #[test]
-fn a_stranger_hears_and_reaches_every_machine() {
-    let (_turn, pair) = pair();
-    let stranger = pair.lab.rogue_host("192.168.1.66/24").unwrap();
+fn a_rogue_host_exchanges_datagrams_with_every_machine() {
+    let (_permit, pair) = pair();
+    let rogue = pair.lab.rogue_host("192.168.1.66/24").unwrap();
     let from = Instant::now();
-    let ears = pair.both().map(|node| node.capture().unwrap());
-    let said = |ear: &systole_lab::PacketCapture| ear.received(from).into_iter().map(|d| d.bytes).collect::<Vec<_>>();
+    let captures = pair.both().map(|node| node.capture().unwrap());
+    let payloads =
+        |capture: &systole_lab::PacketCapture| capture.received(from).into_iter().map(|d| d.bytes).collect::<Vec<_>>();
     // One after the other: two datagrams that are under way together may overtake each other.
-    stranger.broadcast(b"to all").unwrap();
-    wait(&pair, "the broadcast", || ears.iter().all(|ear| said(ear) == [b"to all"]));
-    stranger.send_to(Ipv4Addr::new(192, 168, 1, 2), b"to one").unwrap();
-    wait(&pair, "both", || said(&ears[0]) == [b"to all"] && said(&ears[1]) == [b"to all", b"to one"]);
+    rogue.broadcast(b"to all").unwrap();
+    wait(&pair, "the broadcast", || captures.iter().all(|capture| payloads(capture) == [b"to all"]));
+    rogue.send_to(Ipv4Addr::new(192, 168, 1, 2), b"to one").unwrap();
+    wait(&pair, "both", || payloads(&captures[0]) == [b"to all"] && payloads(&captures[1]) == [b"to all", b"to one"]);
     // The rogue host also receives a machine's broadcast.
-    let shout = "socket S, PF_INET, SOCK_DGRAM, 0; setsockopt S, SOL_SOCKET, SO_BROADCAST, 1; \
+    let script = "socket S, PF_INET, SOCK_DGRAM, 0; setsockopt S, SOL_SOCKET, SO_BROADCAST, 1; \
                  send S, q(beat), 0, sockaddr_in 694, inet_aton q(192.168.1.255)";
-    done(&pair.alpha, &format!("perl -MSocket -e '{shout}'"));
-    wait(&pair, "the beat", || stranger.received(from).iter().any(|d| d.bytes == b"beat"));
-    assert!(stranger.broadcast(&vec![0; 70_000]).is_err(), "no datagram is that long");
+    run_ok(&pair.alpha, &format!("perl -MSocket -e '{script}'"));
+    wait(&pair, "the beat", || rogue.received(from).iter().any(|d| d.bytes == b"beat"));
+    assert!(rogue.broadcast(&vec![0; 70_000]).is_err(), "no datagram is that long");
 }

@@ -125,6 +125,6 @@ fn a_partition_is_an_outage_only_without_a_quorum() {
     assert_eq!(availability(&unreachable, me), GroupAvailability::Served);
     let outvoted = during(PartitionStatus::NoQuorum { silent: peer });
     assert_eq!(availability(&outvoted, me), GroupAvailability::Down);
-    let cure = "there is no quorum. If beta is off, run on alpha: systole takeover --now";
-    assert_eq!(why_down(&outvoted, &status, &BTreeMap::new()), cure);
+    let expected = "there is no quorum. If beta is off, run on alpha: systole takeover --now";
+    assert_eq!(why_down(&outvoted, &status, &BTreeMap::new()), expected);
 }

@@ -13,6 +13,6 @@ pub fn all_problems(status: &ClusterStatus, age_ms: u64, found: &NodeFindings) -
         text: finding.text.clone(),
         unmonitored: finding.service().is_some_and(|service| service.state == ServiceState::NotWatched),
     }));
-    all.sort_by_key(|trouble| std::cmp::Reverse(trouble.code));
+    all.sort_by_key(|problem| std::cmp::Reverse(problem.code));
     all
 }

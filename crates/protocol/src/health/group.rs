@@ -28,21 +28,21 @@ pub fn group_problems(group: &GroupStatus) -> Vec<StatusProblem> {
 pub(super) fn of_groups(groups: &[GroupStatus], now_ms: u64) -> Vec<StatusProblem> {
     let mut kinds: Vec<(Vec<StatusProblem>, Vec<&GroupStatus>)> = Vec::new();
     for group in groups {
-        let nameless = ReportedGroup { group, name: "", word: "", now_ms }.problems();
-        match kinds.iter_mut().find(|(troubles, _)| *troubles == nameless) {
+        let nameless = ReportedGroup { group, name: "", argument: "", now_ms }.problems();
+        match kinds.iter_mut().find(|(problems, _)| *problems == nameless) {
             Some((_, alike)) => alike.push(group),
             None => kinds.push((nameless, vec![group])),
         }
     }
-    let told = |together: &[&GroupStatus]| {
+    let report = |together: &[&GroupStatus]| {
         let name = several(together.iter().map(|group| group.label()));
-        let word = if together.len() == 1 { format!(" {}", quoted(&name)) } else { String::new() };
-        ReportedGroup { group: together[0], name: &name, word: &word, now_ms }.problems()
+        let argument = if together.len() == 1 { format!(" {}", quoted(&name)) } else { String::new() };
+        ReportedGroup { group: together[0], name: &name, argument: &argument, now_ms }.problems()
     };
     let together = kinds
         .iter()
         .flat_map(|(_, alike)| alike.chunks(if alike.len() > MAX_SEPARATE_GROUPS { alike.len() } else { 1 }));
-    together.flat_map(told).collect()
+    together.flat_map(report).collect()
 }
 
 /// Describes the uptime or downtime, if known: `since 03:12:07 (2 h)`, `down for 6 min`. `now_ms` is the time at which
@@ -79,11 +79,11 @@ pub fn shortcut(wait: &StartDelay) -> Option<String> {
 }
 
 /// The state of a replica that is not in sync.
-pub fn replica_state(copy: &ReplicationStatus) -> &'static str {
-    match copy.behind_bytes {
-        _ if copy.details.iter().any(|detail| detail.kind == DetailKind::Step) => "being recovered",
+pub fn replica_state(replica: &ReplicationStatus) -> &'static str {
+    match replica.behind_bytes {
+        _ if replica.details.iter().any(|detail| detail.kind == DetailKind::Step) => "being recovered",
         Some(1..) => "catching up",
-        _ if copy.connected || copy.behind_bytes.is_some() => "connected, but not synchronous",
+        _ if replica.connected || replica.behind_bytes.is_some() => "connected, but not synchronous",
         _ => "not connected",
     }
 }
@@ -93,13 +93,13 @@ struct ReportedGroup<'a> {
     group: &'a GroupStatus,
     name: &'a str,
     /// The group argument for suggested commands, with a leading space. Empty for several groups.
-    word: &'a str,
+    argument: &'a str,
     now_ms: u64,
 }
 
 impl ReportedGroup<'_> {
     fn problems(&self) -> Vec<StatusProblem> {
-        let ReportedGroup { group, name, word, .. } = self;
+        let ReportedGroup { group, name, argument, .. } = self;
         let mut all = Vec::from_iter(self.unserved());
         if let Some(why) = &group.left_failed {
             let advice = if group.replica.is_some() {
@@ -119,7 +119,7 @@ impl ReportedGroup<'_> {
             Fitness::Failed => {
                 degraded!(
                     "{name} cannot fail over to {node} because it failed there; fix the cause, then run on \
-                     {node}: systole cleanup{word}"
+                     {node}: systole cleanup{argument}"
                 )
             }
             _ => degraded!(
@@ -127,15 +127,15 @@ impl ReportedGroup<'_> {
             ),
         }));
         match &group.follows {
-            Some(FollowStatus { lead: LeaderState::Unclear, said }) if group.here.runs() => {
+            Some(FollowStatus { lead: LeaderState::Unclear, said: response }) if group.here.runs() => {
                 all.push(degraded!(
                     "{name} stays here until another node becomes the leader; the leader check is inconclusive: \
-                     {said} ({FOLLOW_HINT})"
+                     {response} ({FOLLOW_HINT})"
                 ));
             }
-            Some(FollowStatus { lead: LeaderState::Unclear, said }) if !group.owners.is_empty() => {
+            Some(FollowStatus { lead: LeaderState::Unclear, said: response }) if !group.owners.is_empty() => {
                 all.push(degraded!(
-                    "{name} cannot move to this node, because the leader check is inconclusive: {said} \
+                    "{name} cannot move to this node, because the leader check is inconclusive: {response} \
                      ({FOLLOW_HINT})"
                 ));
             }
@@ -166,27 +166,27 @@ impl ReportedGroup<'_> {
 
     fn replica_problems(&self) -> Vec<StatusProblem> {
         let ReportedGroup { group, name, .. } = self;
-        let Some(copy) = &group.replica else { return Vec::new() };
-        let primary = group.owners.first().map(|active| copy.right.as_ref().unwrap_or(active));
+        let Some(replica) = &group.replica else { return Vec::new() };
+        let primary = group.owners.first().map(|active| replica.right.as_ref().unwrap_or(active));
         let mut all = Vec::new();
-        if let Some(why) = &copy.frozen {
+        if let Some(why) = &replica.frozen {
             all.push(down!("{name} cannot commit writes: {why}"));
         } else if let Some(node) = primary
-            && !copy.complete
+            && !replica.complete
         {
-            let other = replica_state(copy);
+            let other = replica_state(replica);
             all.push(degraded!(
                 "{name} has current data only on {node}, so it cannot fail over: the replica is {other}"
             ));
         }
-        all.extend(copy.details.iter().filter_map(|NodeDetail { node, kind, text, .. }| match kind {
+        all.extend(replica.details.iter().filter_map(|NodeDetail { node, kind, text, .. }| match kind {
             DetailKind::Step | DetailKind::Blocker => {
                 Some(degraded!("{name}: the replica on {node} is not ready: {text}"))
             }
             DetailKind::Risk => Some(degraded!("{name}: commits are at risk on {node}: {text}")),
             DetailKind::Note => None,
         }));
-        if let Some(why) = &copy.trouble
+        if let Some(why) = &replica.trouble
             && all.is_empty()
             && primary.is_some()
         {
@@ -196,20 +196,20 @@ impl ReportedGroup<'_> {
     }
 
     fn unserved(&self) -> Option<StatusProblem> {
-        let ReportedGroup { group, name, word, .. } = self;
+        let ReportedGroup { group, name, argument, .. } = self;
         let able = || group.owners.iter().filter(|node| !group.blocked_on.contains(node));
         Some(match (able().next(), group.blocked_on.first()) {
             _ if group.here == ClaimState::Blocked => {
                 down!(
                     "{name} is blocked: it could not be stopped here; stop it manually, then run: systole \
-                     cleanup{word}"
+                     cleanup{argument}"
                 )
             }
             (None, Some(node)) => down!(
                 "{name}: a stop failed on {node}, so no other node may start it; stop it manually, then run on \
-                 {node}: systole cleanup{word}"
+                 {node}: systole cleanup{argument}"
             ),
-            (None, None) => self.ownerless(),
+            (None, None) => self.without_active_node(),
             (Some(node), _) if able().all(|node| group.starting.contains(node)) => {
                 down!("{name} is not up yet: {node} is trying to start it")
             }
@@ -224,21 +224,21 @@ impl ReportedGroup<'_> {
     }
 
     /// Describes a group that no reachable node runs, without claiming that it is down unless that is known.
-    fn ownerless(&self) -> StatusProblem {
-        let ReportedGroup { group, name, word, now_ms } = self;
+    fn without_active_node(&self) -> StatusProblem {
+        let ReportedGroup { group, name, argument, now_ms } = self;
         if let Some((node, by)) = runs_beyond_reach(group) {
             return degraded!("{name} runs on {node}, which this node cannot reach; {by} still sees {node}");
         }
-        let why = format!("for details, run: systole why{word}");
-        let outdated = group.replica.as_ref().and_then(|copy| copy.outdated.clone());
+        let why = format!("for details, run: systole why{argument}");
+        let outdated = group.replica.as_ref().and_then(|replica| replica.outdated.clone());
         let then = match (&group.waits, &group.follows) {
             _ if let Some(outdated) = outdated => outdated,
             _ if let Some(PartitionStatus::NoQuorum { silent }) = &group.partition => {
                 format!("there is no quorum; if {silent} is off, run here: systole takeover --now")
             }
             (Some(wait), _) => format!("{}; {}", waiting(wait, *now_ms), shortcut(wait).unwrap_or(why)),
-            (_, Some(FollowStatus { lead, said })) if *lead != LeaderState::Here => {
-                format!("it is waiting for a leader, and on this node {said} ({FOLLOW_HINT})")
+            (_, Some(FollowStatus { lead, said: response })) if *lead != LeaderState::Here => {
+                format!("it is waiting for a leader, and on this node {response} ({FOLLOW_HINT})")
             }
             _ => why,
         };
@@ -254,7 +254,7 @@ impl ReportedGroup<'_> {
                 )
             }
             Some(UnknownLocation::Answers { address, by, serves }) => {
-                let address = if word.is_empty() { "the addresses" } else { address };
+                let address = if argument.is_empty() { "the addresses" } else { address };
                 let answers = match group.network.as_ref().and_then(|network| network.answering_node.as_ref()) {
                     Some(node) => format!("{node} sends no heartbeats but still answers for {address} ({by})"),
                     None => format!("another machine answers for {address} ({by})"),
@@ -271,20 +271,22 @@ impl ReportedGroup<'_> {
     }
 
     fn unfit_here(&self) -> Option<StatusProblem> {
-        let ReportedGroup { group, name, word, .. } = self;
+        let ReportedGroup { group, name, argument, .. } = self;
         Some(match group.fitness {
             Fitness::Fit => return None,
             Fitness::Failed if let Some(why) = group.failure.as_ref().map(|why| why.trim_end_matches('.')) => {
-                degraded!("{name} failed here: {why}; fix that, then run: systole cleanup{word}")
+                degraded!("{name} failed here: {why}; fix that, then run: systole cleanup{argument}")
             }
-            Fitness::Failed => degraded!("{name} failed here; fix the cause, then run: systole cleanup{word}"),
+            Fitness::Failed => degraded!("{name} failed here; fix the cause, then run: systole cleanup{argument}"),
             Fitness::NoCarrier => degraded!("{name} cannot run here: its interface has no carrier"),
             // A group with `follow=` runs only where the followed service is the leader, so this is normal on a
             // standby.
             Fitness::Unable if group.follows.as_ref().is_some_and(|follows| follows.lead != LeaderState::Here) => {
                 return None;
             }
-            Fitness::Unable if group.replica.as_ref().is_some_and(|copy| copy.outdated.is_some() || copy.blocked) => {
+            Fitness::Unable
+                if group.replica.as_ref().is_some_and(|replica| replica.outdated.is_some() || replica.blocked) =>
+            {
                 return None;
             }
             Fitness::Unable if group.warm.as_ref().is_some_and(|warm| warm.here == WarmState::Unknown) => {

@@ -64,20 +64,20 @@ pub fn problems(status: &ClusterStatus, age_ms: u64) -> Vec<StatusProblem> {
     all.extend(group::of_groups(&status.groups, wall_ms().saturating_sub(age_ms)));
     all.extend(status.nodes.iter().filter(|node| !node.me).flat_map(node::of_node));
     all.extend(safeguards::problems(status));
-    for medium in status.media.iter().filter(|medium| !medium.open) {
-        all.push(degraded!("link {} is not open: {}", medium.link, medium.detail));
+    for link in status.media.iter().filter(|link| !link.open) {
+        all.push(degraded!("link {} is not open: {}", link.link, link.detail));
     }
     // Groups keep running, but a failed switch can no longer be distinguished from a dead peer.
     for ping in status.pings.iter().filter(|ping| !ping.alive) {
         all.push(degraded!("ping node {} does not answer", ping.name));
     }
-    all.sort_by_key(|trouble| std::cmp::Reverse(trouble.code));
+    all.sort_by_key(|problem| std::cmp::Reverse(problem.code));
     all
 }
 
 /// Returns the exit status for a list of problems.
-pub fn worst(troubles: &[StatusProblem]) -> u8 {
-    troubles.iter().map(|trouble| trouble.code).max().unwrap_or(0)
+pub fn worst(problems: &[StatusProblem]) -> u8 {
+    problems.iter().map(|problem| problem.code).max().unwrap_or(0)
 }
 
 /// Returns the `verdict` value in JSON for an exit status.
@@ -90,9 +90,9 @@ pub fn json_verdict(code: u8) -> &'static str {
 }
 
 /// Returns the verdict shown in the first line of the status.
-pub fn headline(troubles: &[StatusProblem]) -> &'static str {
-    match worst(troubles) {
-        0 if troubles.iter().any(StatusProblem::is_unmonitored) => "not everything is monitored",
+pub fn headline(problems: &[StatusProblem]) -> &'static str {
+    match worst(problems) {
+        0 if problems.iter().any(StatusProblem::is_unmonitored) => "not everything is monitored",
         0 => "everything is fine",
         code => json_verdict(code),
     }

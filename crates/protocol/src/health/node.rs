@@ -7,8 +7,9 @@ use systole_types::{NodeName, NodeState};
 
 pub(super) fn of_node(node: &NodeStatus) -> Vec<StatusProblem> {
     let name = &node.name;
-    if let Some(unheard) = node.problems.iter().find_map(|named| refused(name, named)).or_else(|| silent(node)) {
-        return vec![unheard];
+    if let Some(unreachable) = node.problems.iter().find_map(|problem| refused(name, problem)).or_else(|| silent(node))
+    {
+        return vec![unreachable];
     }
     let by = node.links.iter().find(|other| other.up).map(|other| format!("; heartbeats continue on {}", other.link));
     let by = by.unwrap_or_default();
@@ -21,14 +22,14 @@ pub(super) fn of_node(node: &NodeStatus) -> Vec<StatusProblem> {
              (udpport), the cable and the ucast lines"
         ));
     }
-    all.extend(node.apart.iter().map(|apart| missed(name, apart)));
+    all.extend(node.apart.iter().map(|partition| partition_problem(name, partition)));
     if node.same_configuration == Some(false) {
         all.push(degraded!(
             "the configuration of node {name} differs from ours (see systole diff); make them match, then run \
              on the changed node: systole reload"
         ));
     }
-    all.extend(node.problems.iter().filter_map(|named| match named {
+    all.extend(node.problems.iter().filter_map(|problem| match problem {
         PeerProblem::Restarting { left_ms } => Some(degraded!(
             "the daemon on node {name} is being restarted; failover is delayed for up to {}",
             span(*left_ms)
@@ -66,7 +67,7 @@ fn silent(NodeStatus { name, state, stopped, seen_by, .. }: &NodeStatus) -> Opti
 }
 
 /// Explains a partition on one network, and whether groups move because of it.
-fn missed(name: &NodeName, LinkPartition { link, answered }: &LinkPartition) -> StatusProblem {
+fn partition_problem(name: &NodeName, LinkPartition { link, answered }: &LinkPartition) -> StatusProblem {
     let then = match answered {
         Some((true, true)) => {
             "both nodes reach other hosts on that network, so no group moves; check the path between the nodes"
@@ -87,8 +88,8 @@ fn missed(name: &NodeName, LinkPartition { link, answered }: &LinkPartition) -> 
 }
 
 /// Describes a peer whose host is up, but whose heartbeats are rejected or whose daemon is not running.
-fn refused(name: &NodeName, named: &PeerProblem) -> Option<StatusProblem> {
-    match named {
+fn refused(name: &NodeName, problem: &PeerProblem) -> Option<StatusProblem> {
+    match problem {
         PeerProblem::WrongKey { link, .. } => Some(degraded!(
             "node {name} uses a different key on {link}; it counts as alive, so its groups do not fail over. \
              Make authkeys the same on both nodes, then run on the changed node: systole reload"

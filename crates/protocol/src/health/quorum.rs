@@ -19,8 +19,8 @@ pub(super) fn quorum_problems(quorum: &QuorumStatus) -> Vec<StatusProblem> {
              bring a node or the witness back"
         ));
     }
-    all.extend(quorum.voters.iter().filter_map(|VoterStatus { name, witness, trouble, .. }| {
-        let why = trouble.as_ref()?;
+    all.extend(quorum.voters.iter().filter_map(|VoterStatus { name, witness, trouble: problem, .. }| {
+        let why = problem.as_ref()?;
         Some(match witness {
             true => degraded!("the witness {name} is not usable: {why}; for details, run: systole witness test"),
             false => degraded!("the quorum does not work because of node {name}: {why}"),
@@ -74,9 +74,9 @@ pub fn rule(rule: QuorumRule) -> &'static str {
 /// Describes a voter's latest vote and its age.
 pub fn describe_vote(voter: &VoterStatus) -> String {
     let Some(age) = voter.last_response_ms.map(span) else { return "has not answered yet".to_owned() };
-    let says = voter
+    let vote = voter
         .out
         .as_ref()
         .map_or_else(|| "votes to exclude no node".to_owned(), |out| format!("votes to exclude {out}"));
-    format!("{says} (last answer {age} ago)")
+    format!("{vote} (last answer {age} ago)")
 }

@@ -12,7 +12,7 @@ pub(super) fn problems(status: &ClusterStatus) -> Vec<StatusProblem> {
     // Prefer the quorum's own problems to its safeguard check: they name the voter at fault, and older daemons report
     // nothing else.
     let of_voters = status.quorum.as_ref().map(quorum_problems).unwrap_or_default();
-    let is_news = |check: &&SafeguardCheck| match check.safeguard {
+    let is_unreported = |check: &&SafeguardCheck| match check.safeguard {
         Safeguard::Quorum => of_voters.is_empty(),
         // The hands process reports a failed or untested device as a finding.
         Safeguard::Fence => check.result == SafeguardHealth::Unknown,
@@ -22,7 +22,7 @@ pub(super) fn problems(status: &ClusterStatus) -> Vec<StatusProblem> {
         // The hands process reports each of their problems as a finding.
         Safeguard::Service | Safeguard::Standby => false,
     };
-    let of_checks = status.safeguards.iter().filter(is_news).filter_map(problem).collect();
+    let of_checks = status.safeguards.iter().filter(is_unreported).filter_map(problem).collect();
     [of_voters, of_checks].concat()
 }
 

@@ -70,9 +70,9 @@ fn troubleshooting_page_covers_every_problem_and_quotes_only_real_messages() {
 
     let (_, detail_code) = sources.iter().find(|(path, _)| path.ends_with("protocol/src/detail.rs")).unwrap();
     let details = strings(detail_code);
-    let said = all("down!(").chain(all("degraded!(")).chain(details.filter(|text| text.split(' ').count() > 7));
+    let messages = all("down!(").chain(all("degraded!(")).chain(details.filter(|text| text.split(' ').count() > 7));
     let mut faults: Vec<String> =
-        said.filter(|text| section(text).is_none()).map(|text| format!("no row: {text}")).collect();
+        messages.filter(|text| section(text).is_none()).map(|text| format!("no row: {text}")).collect();
     // Other findings are assembled from parts, so require one documented string in each file that creates them.
     for (path, code) in sources.iter().filter(|(_, code)| code.contains("Finding::new(")) {
         if !strings(code).any(|text| section(text).is_some()) {

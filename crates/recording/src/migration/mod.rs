@@ -64,4 +64,3 @@ fn keep_fields_of(line: &str, value: &mut Value) {
 fn text<'a>(fields: &'a RawFields, name: &str) -> &'a str {
     fields.get(name).map_or("null", |value| value.get())
 }
-

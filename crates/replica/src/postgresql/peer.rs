@@ -4,7 +4,7 @@ use super::access;
 use super::cluster::PgCluster;
 use super::error::{Error, Result};
 use super::process::Postmaster;
-use super::session::{self, PATIENT, PROMPT, SqlSession};
+use super::session::{self, HEALTH_CHECK_TIMEOUT, QUERY_TIMEOUT, SqlSession};
 use super::wal::{Lsn, TimelineHistory};
 use crate::protocol::VerbEnvironment;
 use serde::Deserialize;
@@ -56,7 +56,7 @@ pub fn connect(cluster: &PgCluster, host: &str) -> Result<SqlSession> {
     let mut config = tokio_postgres::Config::new();
     config.host(host).port(port(cluster)).user("systole").password(access::password(cluster)?);
     config.dbname("postgres").application_name("systole-replica").options(session::options(version));
-    match SqlSession::connect(&config, PROMPT) {
+    match SqlSession::connect(&config, HEALTH_CHECK_TIMEOUT) {
         // The peer may require TLS, or have no free connection slot except for a WAL sender.
         Err(
             error @ Error::Server {
@@ -65,7 +65,7 @@ pub fn connect(cluster: &PgCluster, host: &str) -> Result<SqlSession> {
             },
         ) => {
             let conninfo = format!("{} replication=database", with_database(&conninfo(cluster, host), version));
-            let session = SqlSession::by_psql(cluster, conninfo, PROMPT);
+            let session = SqlSession::by_psql(cluster, conninfo, HEALTH_CHECK_TIMEOUT);
             session.execute("SELECT").map(|()| session).map_err(|_| error)
         }
         result => result,
@@ -108,11 +108,13 @@ impl PeerServer {
     /// Returns `None` if the address leads back to this node's server, as a secondary or a translated address can.
     fn at(cluster: &PgCluster, name: &str, host: &str) -> Result<Option<PeerServer>> {
         let mut session = connect(cluster, host)?;
-        session.timeout = PATIENT;
+        session.timeout = QUERY_TIMEOUT;
         let pid_file: String = session.value("encode(pg_read_binary_file('postmaster.pid'), 'escape')")?;
         if crate::files::read_text(cluster.data.join("postmaster.pid")).is_ok_and(|own| own == pid_file) {
             let started = "extract(epoch FROM pg_postmaster_start_time())::text";
-            if session.value::<String>(started)? == SqlSession::local(cluster, PROMPT)?.value::<String>(started)? {
+            if session.value::<String>(started)?
+                == SqlSession::local(cluster, HEALTH_CHECK_TIMEOUT)?.value::<String>(started)?
+            {
                 return Ok(None);
             }
         }

@@ -8,7 +8,7 @@ use super::process::{self, Postmaster, PostmasterPhase, RecoveryProgress};
 use super::recovery::{replay, watermark};
 use super::role::ServerRole;
 use super::server::{self, ServerLog, StartMode};
-use super::session::{PATIENT, PROMPT, SqlSession};
+use super::session::{HEALTH_CHECK_TIMEOUT, QUERY_TIMEOUT, SqlSession};
 use super::settings::{self, STANDBY_NAMES, SYNCHRONOUS};
 use crate::error::IoContext;
 use crate::files;
@@ -42,7 +42,7 @@ pub fn start(cluster: &PgCluster) -> Result<()> {
     if is_ready && control.in_production {
         files::touch(&cluster.standby_signal())?;
         let keep_mb = ServerRole::read(cluster).and_then(|role| role.keep_mb());
-        ServerRole::Primary { keep_mb }.apply(cluster, &SqlSession::local(cluster, PATIENT)?)?;
+        ServerRole::Primary { keep_mb }.apply(cluster, &SqlSession::local(cluster, QUERY_TIMEOUT)?)?;
     } else if (!is_ready || server::is_open_for_comparison(cluster))
         && !control.lowered_limits(&cluster.configuration()).is_empty()
     {
@@ -75,7 +75,7 @@ fn promote_hot(cluster: &PgCluster, control: &ControlFile) -> Result<()> {
     let configuration = cluster.configuration();
     let mut sizes = configuration.entries.iter().filter(|entry| entry.name == "wal_keep_size");
     let configured =
-        sizes.rfind(|entry| entry.place.file != cluster.role_file()).and_then(|entry| megabytes(&entry.value));
+        sizes.rfind(|entry| entry.location.file != cluster.role_file()).and_then(|entry| megabytes(&entry.value));
     let keep_mb = configured.map(|size| size + (replica.replayed.bytes_after(control.redo) >> 20));
     ServerRole::Primary { keep_mb }.apply(cluster, &session)?;
     promote(cluster, || session.value("NOT pg_is_in_recovery()"))
@@ -190,7 +190,7 @@ pub fn alone(cluster: &PgCluster) -> Result<()> {
     let role = ServerRole::Standalone { keep_mb: require_primary(cluster)? };
     // Commits are blocked, so request the reload before running any query.
     role.write(cluster)?;
-    match SqlSession::local(cluster, PROMPT) {
+    match SqlSession::local(cluster, HEALTH_CHECK_TIMEOUT) {
         Ok(session) => role.apply(cluster, &session),
         Err(error) if error.is_refusal() => {
             settings::disable_conflicts(cluster)?;

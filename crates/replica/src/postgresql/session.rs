@@ -14,9 +14,9 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
 /// The timeout of health checks. The daemon asks twice before it treats a server as hung.
-pub const PROMPT: Duration = Duration::from_secs(4);
+pub const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 /// The timeout of queries that change something, or that read files.
-pub const PATIENT: Duration = Duration::from_secs(60);
+pub const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Keeps frequent checks and the role's password out of the log. Only a superuser may set these.
 const QUIET: &str = "-c log_statement=none -c log_min_duration_statement=-1 -c log_duration=off -c pgaudit.log=none";
 

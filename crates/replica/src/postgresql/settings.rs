@@ -23,7 +23,7 @@ const NO_RESTORE: &str =
 /// Returns the text for Systole's settings file.
 pub fn template(cluster: &PgCluster) -> String {
     let [origin, role] =
-        [cluster.data.mark_path(DataMarker::Origin), cluster.role_file()].map(|path| quote(&path.to_string_lossy()));
+        [cluster.data.marker_path(DataMarker::Origin), cluster.role_file()].map(|path| quote(&path.to_string_lossy()));
     format!(
         "# Written by `systole replica setup`.
 listen_addresses = '*'
@@ -64,7 +64,7 @@ pub fn complete(cluster: &PgCluster) -> Result<()> {
 /// Lists the user's lines that compete with the driver for the replication.
 pub fn conflicts<'a>(cluster: &PgCluster, configuration: &'a PgConfiguration) -> Vec<&'a ConfEntry> {
     conflicts_with(
-        &[cluster.settings_file(), cluster.role_file(), cluster.data.mark_path(DataMarker::Origin)],
+        &[cluster.settings_file(), cluster.role_file(), cluster.data.marker_path(DataMarker::Origin)],
         configuration,
     )
 }
@@ -72,7 +72,7 @@ pub fn conflicts<'a>(cluster: &PgCluster, configuration: &'a PgConfiguration) ->
 fn conflicts_with<'a>(ours: &[PathBuf], configuration: &'a PgConfiguration) -> Vec<&'a ConfEntry> {
     let mut overrides = false;
     let is_conflict = |entry: &&ConfEntry| {
-        if ours.contains(&entry.place.file) {
+        if ours.contains(&entry.location.file) {
             overrides = true;
             return false;
         }
@@ -99,7 +99,7 @@ fn conflicts_with<'a>(ours: &[PathBuf], configuration: &'a PgConfiguration) -> V
 
 /// Comments the conflicting lines out. The alternative is a database that is down, frozen or silently unprotected.
 pub fn disable_conflicts(cluster: &PgCluster) -> Result<()> {
-    Ok(conflicts(cluster, &cluster.configuration()).iter().try_for_each(|entry| entry.place.disable())?)
+    Ok(conflicts(cluster, &cluster.configuration()).iter().try_for_each(|entry| entry.location.disable())?)
 }
 
 /// Whether a value is safe for the settings in [`DURABILITY`].
@@ -120,10 +120,10 @@ pub fn listens_on_new_addresses(addresses: &str) -> bool {
 
 /// Finds what would break the replication at the next start or reload.
 pub fn review(cluster: &PgCluster, configuration: &PgConfiguration) -> Vec<PgFinding> {
-    if !configuration.entries.iter().any(|entry| entry.place.file == cluster.settings_file()) {
+    if !configuration.entries.iter().any(|entry| entry.location.file == cluster.settings_file()) {
         return vec![PgFinding::NotIncluded(cluster.settings_file())];
     }
-    let conflict = |entry: &ConfEntry| PgFinding::Conflict { name: entry.name.clone(), place: entry.place.clone() };
+    let conflict = |entry: &ConfEntry| PgFinding::Conflict { name: entry.name.clone(), place: entry.location.clone() };
     let mut findings: Vec<_> = conflicts(cluster, configuration).into_iter().map(conflict).collect();
     if configuration.get("wal_level").is_some_and(|level| level.eq_ignore_ascii_case("minimal")) {
         findings.push(PgFinding::Requires("wal_level = replica or logical"));
@@ -181,7 +181,7 @@ fn a_line_conflicts_by_its_value_and_its_place() {
             let entry = |file: &str| ConfEntry {
                 name: name.into(),
                 value: value.into(),
-                place: ConfLocation { file: file.into(), line: 1 },
+                location: ConfLocation { file: file.into(), line: 1 },
             };
             let mut configuration = PgConfiguration::default();
             configuration.entries.extend(order.map(entry));

@@ -11,7 +11,7 @@ use super::recovery::backup::Backup;
 use super::recovery::{rejoin, watermark};
 use super::role::ServerRole;
 use super::server::{self, CLEAN_SHUTDOWN, StartMode};
-use super::session::{PATIENT, SqlSession};
+use super::session::{QUERY_TIMEOUT, SqlSession};
 use super::settings::{self, STANDBY_NAMES};
 use super::{access, primary, process};
 use crate::files::{self, FileSnapshot};
@@ -56,7 +56,7 @@ fn refresh(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     settings::complete(cluster)?;
     access::write_password(cluster, &request.secret)?;
     // A rule that the user has narrowed stays as it is.
-    let is_admitted = SqlSession::local(cluster, PATIENT).and_then(|session| {
+    let is_admitted = SqlSession::local(cluster, QUERY_TIMEOUT).and_then(|session| {
         let peer = ReplicationObservation::take(&session)?.peer_host().and_then(|host| host.parse().ok());
         Ok(peer.is_some() && access::admits_peer(&access::rules(&session)?, peer))
     });
@@ -65,7 +65,7 @@ fn refresh(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     }
     process::reload(cluster);
     if primary::is_in_production(cluster)? {
-        return access::create_role(&SqlSession::local(cluster, PATIENT)?, &request.secret);
+        return access::create_role(&SqlSession::local(cluster, QUERY_TIMEOUT)?, &request.secret);
     }
     match cluster.lock() {
         Ok(_lock) if cluster.has_complete_data() => server::ensure_running(cluster, StartMode::HotStandby),
@@ -75,7 +75,7 @@ fn refresh(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
 }
 
 fn first_setup(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
-    let origin = cluster.data.mark_path(DataMarker::Origin);
+    let origin = cluster.data.marker_path(DataMarker::Origin);
     let snapshot = FileSnapshot::take([cluster.settings_file(), origin, cluster.password_file(), cluster.hba_file()])?;
     access::write_password(cluster, &request.secret)?;
     let peer = match PeerServer::find(cluster, request) {
@@ -125,7 +125,7 @@ fn set_up_replica(cluster: &PgCluster, peer: &PeerServer, snapshot: &FileSnapsho
 /// Leaves the user's server a writable primary, until the daemon starts the group.
 fn set_up_origin(cluster: &PgCluster, request: &VerbEnvironment, snapshot: &FileSnapshot) -> Result<()> {
     server::ensure_running(cluster, StartMode::Plain)?;
-    let session = match SqlSession::local(cluster, PATIENT) {
+    let session = match SqlSession::local(cluster, QUERY_TIMEOUT) {
         Ok(session) => session,
         Err(error) => return refuse(vec![PgFinding::CannotQuery(error.to_string())]),
     };
@@ -135,7 +135,7 @@ fn set_up_origin(cluster: &PgCluster, request: &VerbEnvironment, snapshot: &File
         snapshot.restore()?;
         process::reload(cluster);
         server::ensure_running(cluster, StartMode::Plain)?;
-        if had_role { Ok(()) } else { access::drop_role(&SqlSession::local(cluster, PATIENT)?) }
+        if had_role { Ok(()) } else { access::drop_role(&SqlSession::local(cluster, QUERY_TIMEOUT)?) }
     };
     convert(cluster, request, session).map_err(|cause| undone(cause, undo()))
 }
@@ -144,7 +144,7 @@ fn convert(cluster: &PgCluster, request: &VerbEnvironment, session: SqlSession) 
     print("Creating the database role systole for replication and pg_rewind.");
     access::create_role(&session, &request.secret)?;
     access::write_password(cluster, &request.secret)?;
-    files::write(&cluster.data.mark_path(DataMarker::Origin), format!("{STANDBY_NAMES} = ''\n"), 0o644)?;
+    files::write(&cluster.data.marker_path(DataMarker::Origin), format!("{STANDBY_NAMES} = ''\n"), 0o644)?;
     cluster.data.clear(&[
         DataMarker::Incomplete,
         DataMarker::Rewound,
@@ -189,11 +189,11 @@ pub fn remove(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
             primary::start(cluster)?;
         }
         primary::alone(cluster)?;
-        access::drop_role(&SqlSession::local(cluster, PATIENT)?)?;
+        access::drop_role(&SqlSession::local(cluster, QUERY_TIMEOUT)?)?;
         files::remove(&cluster.standby_signal())?;
     } else {
         primary::demote(cluster)?;
-        server::shut_down(cluster, PATIENT)?;
+        server::shut_down(cluster, QUERY_TIMEOUT)?;
     }
     keep_listening(cluster)?;
     access::remove_rule(cluster)?;
@@ -218,7 +218,7 @@ pub fn remove(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
 fn keep_listening(cluster: &PgCluster) -> Result<()> {
     let file = cluster.etc.join("conf.d/listen_addresses.conf");
     let configuration = cluster.configuration();
-    let ours = configuration.entry("listen_addresses").filter(|entry| entry.place.file == cluster.settings_file());
+    let ours = configuration.entry("listen_addresses").filter(|entry| entry.location.file == cluster.settings_file());
     if let Some(entry) = ours
         && !file.exists()
     {

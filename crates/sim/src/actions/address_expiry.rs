@@ -13,7 +13,7 @@ use systole_types::{Message, MessageBody, Moment};
 pub struct SimAddressLifetime {
     /// The time of expiry, on the node's clock.
     pub(crate) until: u64,
-    pub(crate) ground: LifetimeReason,
+    pub(crate) reason: LifetimeReason,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,9 +58,10 @@ impl SimWorld {
     pub(crate) fn stop_renewing(&mut self, index: usize) {
         let Some(seconds) = self.plan.lifetime_s() else { return };
         let node = &self.nodes[index];
-        let said = node.clock.shows(node.renewed_at);
-        let until = node.core.as_ref().map_or(said, |core| core.lifetime_from(said)).0 + u64::from(seconds) * SECOND;
-        self.set_lifetime(index, SimAddressLifetime { until, ground: LifetimeReason::LastBeat });
+        let renewed_at = node.clock.shows(node.renewed_at);
+        let until = node.core.as_ref().map_or(renewed_at, |core| core.lifetime_from(renewed_at)).0
+            + u64::from(seconds) * SECOND;
+        self.set_lifetime(index, SimAddressLifetime { until, reason: LifetimeReason::LastBeat });
     }
 
     /// Ends the daemon for a restart, leaving services running. The addresses last for `lifetime_s` from `since`, on
@@ -69,7 +70,7 @@ impl SimWorld {
         self.trace(|w| format!("{}: ends, and leaves its addresses for {lifetime_s} s", w.nodes[index].name));
         self.set_lifetime(
             index,
-            SimAddressLifetime { until: since.0 + u64::from(lifetime_s) * SECOND, ground: LifetimeReason::Restart },
+            SimAddressLifetime { until: since.0 + u64::from(lifetime_s) * SECOND, reason: LifetimeReason::Restart },
         );
         self.end_heart(index);
         let node = &mut self.nodes[index];
@@ -79,14 +80,15 @@ impl SimWorld {
     }
 
     /// Gives the renewed addresses this lifetime, extended to the end of any maintenance.
-    fn set_lifetime(&mut self, index: usize, right: SimAddressLifetime) {
+    fn set_lifetime(&mut self, index: usize, lifetime: SimAddressLifetime) {
         let node = &mut self.nodes[index];
-        let (maintained, stays) = node.core.as_ref().and_then(NodeLogic::stays).unwrap_or_default();
+        let (maintained, stays) = node.core.as_ref().and_then(NodeLogic::maintenance_addresses).unwrap_or_default();
         for (group, resource) in node.renewed() {
-            let stays = SimAddressLifetime { until: stays.0.max(right.until), ground: LifetimeReason::Maintenance };
-            resource.lifetime = Some(if maintained.contains(&group) { stays } else { right });
+            let stays = SimAddressLifetime { until: stays.0.max(lifetime.until), reason: LifetimeReason::Maintenance };
+            resource.lifetime = Some(if maintained.contains(&group) { stays } else { lifetime });
         }
-        let ends: BTreeSet<u64> = node.resources.iter().filter_map(|r| r.lifetime).map(|right| right.until).collect();
+        let ends: BTreeSet<u64> =
+            node.resources.iter().filter_map(|r| r.lifetime).map(|lifetime| lifetime.until).collect();
         for until in ends {
             let at = self.nodes[index].clock.reaches(Moment(until)) + KERNEL_LATE;
             self.push(at.max(self.now), ScheduledEvent::Expires { node: index, until });
@@ -107,7 +109,7 @@ impl SimWorld {
         }
         for group in 0..node.resources.len() {
             let resource = &mut self.nodes[index].resources[group];
-            if resource.holds && resource.lifetime.is_some_and(|right| right.until == until) {
+            if resource.holds && resource.lifetime.is_some_and(|lifetime| lifetime.until == until) {
                 resource.expire();
                 self.oracle.note_lapse(index, group);
                 self.trace(|w| format!("{}: the address of group {group} expires", w.nodes[index].name));
@@ -118,7 +120,7 @@ impl SimWorld {
     /// Resumes renewal after a stall, and returns whether any address has expired meanwhile.
     pub(crate) fn has_lapsed(&mut self, index: usize) -> bool {
         let now = self.nodes[index].clock.shows(self.now).0;
-        self.resume_renewing(index).iter().any(|right| right.until <= now)
+        self.resume_renewing(index).iter().any(|lifetime| lifetime.until <= now)
     }
 
     /// Resumes the renewal of addresses, and returns the lifetimes that this cancels.
@@ -136,9 +138,9 @@ impl SimWorld {
         let me = &self.nodes[index];
         let there = &self.nodes[other];
         // A freeze prolongs the addresses, which no message can prevent.
-        let stood = there.frozen.is_some() || there.clock.stood > 0 || me.clock.stood > 0;
-        let left = |right: SimAddressLifetime| right.ground == LifetimeReason::Restart;
-        if there.resources[group].holds && there.resources[group].lifetime.is_some_and(left) && !stood {
+        let was_frozen = there.frozen.is_some() || there.clock.frozen_ns > 0 || me.clock.frozen_ns > 0;
+        let left = |lifetime: SimAddressLifetime| lifetime.reason == LifetimeReason::Restart;
+        if there.resources[group].holds && there.resources[group].lifetime.is_some_and(left) && !was_frozen {
             let what = format!("{} starts what {} left running for its restart", me.name, there.name);
             self.oracle.violate(Invariant::S1, self.now, what);
         }
@@ -152,8 +154,8 @@ impl SimWorld {
         self.end_heart(index);
         match delay {
             Some(span) => {
-                let life = self.nodes[index].incarnation;
-                self.push(self.now + nanos(span), ScheduledEvent::Boot { node: index, life });
+                let incarnation = self.nodes[index].incarnation;
+                self.push(self.now + nanos(span), ScheduledEvent::Boot { node: index, life: incarnation });
             }
             None => self.start_again(index, 20_000),
         }

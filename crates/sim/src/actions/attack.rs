@@ -25,15 +25,15 @@ impl SimWorld {
         // Run due timers first, so that their effects are not blamed on the replay.
         self.input(to, Input::Tick);
         for _ in 0..AT_ONCE {
-            let place = self.random.index(self.recorded.len());
+            let index = self.random.index(self.recorded.len());
             let wanted = |r: &&CapturedFrame| r.from != to && (!unheard || r.unheard);
-            let Some(recorded) = self.recorded.get(place).filter(wanted).cloned() else { continue };
-            self.arrive(recorded.from, to, recorded.link, recorded.parcel);
+            let Some(recorded) = self.recorded.get(index).filter(wanted).cloned() else { continue };
+            self.arrive(recorded.from, to, recorded.link, recorded.frame);
         }
     }
 
     /// Kills the heart process, and replays frames to it while it restarts.
-    pub(crate) fn replay_newborn(&mut self, to: usize) {
+    pub(crate) fn replay_during_restart(&mut self, to: usize) {
         self.kill_heart(to);
         for turn in 1..12 {
             self.push(self.now + turn * 500 * MS, ScheduledEvent::Replayed { to });
@@ -41,10 +41,10 @@ impl SimWorld {
     }
 
     /// Forges a node's newest message with the right key, and a generation or sequence number far ahead.
-    pub(crate) fn forge(&mut self, from: usize, to: usize, life: bool) {
+    pub(crate) fn forge(&mut self, from: usize, to: usize, forge_generation: bool) {
         let Some(mut forged) = self.last_sent[from].clone() else { return };
         self.trace(|w| format!("{}: receives a forged message from {}", w.nodes[to].name, w.nodes[from].name));
-        if life {
+        if forge_generation {
             forged.generation = forged.generation.map(|g| Generation(g.0 + 1_000_000));
         } else {
             forged.sequence = forged.sequence.map(|s| Sequence(s.0.saturating_add(1_000_000)));
@@ -55,22 +55,22 @@ impl SimWorld {
 
     /// Sends a heartbeat from a clone, which has the node's name but another UUID.
     pub(crate) fn send_from_clone(&mut self, node: usize) {
-        let Some(mut said) = self.last_sent[node].clone().filter(|m| matches!(m.body, MessageBody::Status { .. }))
+        let Some(mut message) = self.last_sent[node].clone().filter(|m| matches!(m.body, MessageBody::Status { .. }))
         else {
             return;
         };
         self.oracle.cloned_at[node] = Some(self.now);
-        said.uuid = Some(Uuid([0xee; 16]));
-        said.generation = said.generation.map(|g| Generation(g.0 - 1));
-        said.sequence = Some(Sequence(self.now / MS + 1));
+        message.uuid = Some(Uuid([0xee; 16]));
+        message.generation = message.generation.map(|g| Generation(g.0 - 1));
+        message.sequence = Some(Sequence(self.now / MS + 1));
         for to in 0..self.nodes.len() {
-            self.inject(node, to, &said);
+            self.inject(node, to, &message);
         }
     }
 
     /// Forges disruptive messages with a wrong key. All of them must be rejected.
     pub(crate) fn forge_keyless(&mut self, from: usize, to: usize) {
-        let Some(said) = self.last_sent[from].clone() else { return };
+        let Some(message) = self.last_sent[from].clone() else { return };
         self.trace(|w| {
             format!(
                 "{}: receives messages from {} that were forged without the key",
@@ -89,8 +89,8 @@ impl SimWorld {
         ];
         let keys = attacker_keys();
         for body in bodies {
-            let sequence = said.sequence.map(|s| Sequence(s.0.saturating_add(1 + self.random.below(10))));
-            self.inject_with(&keys, from, to, &Message { sequence, body, ..said.clone() });
+            let sequence = message.sequence.map(|s| Sequence(s.0.saturating_add(1 + self.random.below(10))));
+            self.inject_with(&keys, from, to, &Message { sequence, body, ..message.clone() });
         }
     }
 
@@ -98,9 +98,9 @@ impl SimWorld {
     pub(crate) fn malform(&mut self, to: usize) {
         self.trace(|w| format!("{}: receives malformed frames", w.nodes[to].name));
         for _ in 0..AT_ONCE {
-            let place = self.random.index(self.recorded.len());
-            let Some(recorded) = self.recorded.get(place).filter(|r| r.from != to).cloned() else { continue };
-            let mut bytes = recorded.parcel.bytes().to_vec();
+            let index = self.random.index(self.recorded.len());
+            let Some(recorded) = self.recorded.get(index).filter(|r| r.from != to).cloned() else { continue };
+            let mut bytes = recorded.frame.bytes().to_vec();
             let cut = self.random.index(bytes.len());
             match self.random.below(4) {
                 0 => bytes.truncate(cut),
@@ -132,14 +132,14 @@ impl SimWorld {
         (self.nodes[one].wrong_key > 0) == (self.nodes[other].wrong_key > 0)
     }
 
-    fn inject(&mut self, from: usize, to: usize, said: &Message) {
+    fn inject(&mut self, from: usize, to: usize, message: &Message) {
         let keys = self.keys.clone();
-        self.inject_with(&keys, from, to, said);
+        self.inject_with(&keys, from, to, message);
     }
 
-    fn inject_with(&mut self, keys: &KeyRing, from: usize, to: usize, said: &Message) {
+    fn inject_with(&mut self, keys: &KeyRing, from: usize, to: usize, message: &Message) {
         let stamp = MessageStamp { sent_at_s: self.wall_s(from), load: "0.00 0.00 0.00 1/100 1000".into(), ttl: 3 };
-        let Ok(frame) = message::encode(said, &stamp) else { return };
+        let Ok(frame) = message::encode(message, &stamp) else { return };
         let link = self.random.index(self.links.len());
         let bytes = match self.links[link].1 {
             crate::network::SimLinkKind::Lan => encode_net(&frame, keys),

@@ -12,7 +12,7 @@ impl SimWorld {
     /// Discards the daemon's volatile state when the heart process ends.
     pub(crate) fn end_heart(&mut self, index: usize) {
         let node = &self.nodes[index];
-        let late = node.pending_writes > 0 || node.unkept || !node.hands_up;
+        let late = node.pending_writes > 0 || node.generation_unsaved || !node.hands_up;
         if late && node.generation_in_force().is_some_and(|g| g > node.disk.generation) {
             // The current generation was never persisted.
             self.oracle.forgets(index, self.now);
@@ -20,7 +20,7 @@ impl SimWorld {
         self.reset_replicas(index, true);
         let node = &mut self.nodes[index];
         node.pending_writes = 0;
-        node.unkept = false;
+        node.generation_unsaved = false;
         node.core = None;
         node.refuses_from = None;
         node.incarnation += 1;
@@ -28,10 +28,10 @@ impl SimWorld {
         node.hands_up = false;
         node.paused_until = None;
         if let Some((since, _)) = node.frozen.take() {
-            node.clock.stood += node.clock.length_of(self.now - since);
+            node.clock.frozen_ns += node.clock.length_of(self.now - since);
         }
         node.waiting.clear();
-        node.resources.iter_mut().for_each(|resource| resource.told = None);
+        node.resources.iter_mut().for_each(|resource| resource.reported_failure = None);
         node.away_at = Some(self.now);
     }
 
@@ -41,14 +41,14 @@ impl SimWorld {
         self.end_heart(index);
         self.reset_replicas(index, false);
         self.nodes[index].releasing_until = None;
-        self.nodes[index].view.powered = false;
+        self.nodes[index].environment.powered = false;
         self.nodes[index].resources.iter_mut().for_each(SimResource::vanish);
-        let life = self.nodes[index].incarnation;
+        let incarnation = self.nodes[index].incarnation;
         self.report_cable_signals();
         self.leaders_change();
         if let Some(span) = back_after {
             self.nodes[index].refuses_from = Some(self.now + span - KERNEL_FIRST.min(span / 2));
-            self.push(self.now + span, ScheduledEvent::Boot { node: index, life });
+            self.push(self.now + span, ScheduledEvent::Boot { node: index, life: incarnation });
         }
     }
 
@@ -59,9 +59,12 @@ impl SimWorld {
         }
         self.trace(|w| format!("{}: heart is killed", w.nodes[index].name));
         let node = &self.nodes[index];
-        let words =
-            if node.hands_up { node.core.as_ref().map(NodeLogic::last_words).unwrap_or_default() } else { Vec::new() };
-        self.nodes[index].last_words = (words, self.now + crate::run::nanos(self.plan.timing().deadtime()));
+        let messages = if node.hands_up {
+            node.core.as_ref().map(NodeLogic::final_messages).unwrap_or_default()
+        } else {
+            Vec::new()
+        };
+        self.nodes[index].final_messages = (messages, self.now + crate::run::nanos(self.plan.timing().deadtime()));
         self.stop_renewing(index);
         let spared = self.is_spared(index);
         self.end_heart(index);
@@ -76,9 +79,9 @@ impl SimWorld {
     /// Schedules a restart within `longest_ms`, if a service manager is simulated.
     pub(crate) fn start_again(&mut self, index: usize, longest_ms: u64) {
         if self.restarts {
-            let life = self.nodes[index].incarnation;
+            let incarnation = self.nodes[index].incarnation;
             let pause = self.duration(500, longest_ms);
-            self.push(self.now + pause, ScheduledEvent::Boot { node: index, life });
+            self.push(self.now + pause, ScheduledEvent::Boot { node: index, life: incarnation });
         }
     }
 }

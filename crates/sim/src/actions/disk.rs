@@ -18,53 +18,59 @@ const RETRY_NS: u64 = 30 * SECOND;
 pub(crate) enum PendingWrite {
     Own(Generation),
     Rule(QuorumRecord),
-    Rights(Vec<(GroupId, GrantRecord)>),
+    Grants(Vec<(GroupId, GrantRecord)>),
     Peer(NodeName, (Generation, Sequence, BTreeSet<GroupId>)),
 }
 
 impl SimWorld {
     /// Starts a write. If the power fails or the hands process dies first, the old content remains.
-    pub(crate) fn begin_write(&mut self, index: usize, kept: PendingWrite) {
+    pub(crate) fn begin_write(&mut self, index: usize, write: PendingWrite) {
         let node = &self.nodes[index];
         if node.hands_up {
-            let hands_life = node.hands_incarnation;
+            let hands_incarnation = node.hands_incarnation;
             self.nodes[index].pending_writes += 1;
-            self.push(self.now + WRITE_NS, ScheduledEvent::WriteEnds { node: index, hands_life, kept });
-        } else if matches!(kept, PendingWrite::Own(_)) {
-            self.nodes[index].unkept = true;
+            self.push(
+                self.now + WRITE_NS,
+                ScheduledEvent::WriteEnds { node: index, hands_life: hands_incarnation, kept: write },
+            );
+        } else if matches!(write, PendingWrite::Own(_)) {
+            self.nodes[index].generation_unsaved = true;
         }
     }
 
     /// Completes a write, or schedules a retry if it fails.
-    pub(crate) fn finish_write(&mut self, index: usize, hands_life: u64, kept: PendingWrite) {
+    pub(crate) fn finish_write(&mut self, index: usize, hands_incarnation: u64, write: PendingWrite) {
         let node = &mut self.nodes[index];
-        if node.hands_incarnation != hands_life {
+        if node.hands_incarnation != hands_incarnation {
             return;
         }
-        let manners = &mut node.disk_faults;
-        let fails = manners.full > 0 || manners.unreadable > 0 || manners.sync_fails > 0;
-        if fails || manners.hangs > 0 {
-            manners.sync_fails = manners.sync_fails.saturating_sub(u32::from(manners.hangs == 0));
-            let pause = if manners.hangs > 0 || matches!(kept, PendingWrite::Rule(_) | PendingWrite::Rights(_)) {
+        let faults = &mut node.disk_faults;
+        let fails = faults.full > 0 || faults.unreadable > 0 || faults.sync_fails > 0;
+        if fails || faults.hangs > 0 {
+            faults.sync_fails = faults.sync_fails.saturating_sub(u32::from(faults.hangs == 0));
+            let pause = if faults.hangs > 0 || matches!(write, PendingWrite::Rule(_) | PendingWrite::Grants(_)) {
                 SECOND
             } else {
                 RETRY_NS
             };
-            return self.push(self.now + pause, ScheduledEvent::WriteEnds { node: index, hands_life, kept });
+            return self.push(
+                self.now + pause,
+                ScheduledEvent::WriteEnds { node: index, hands_life: hands_incarnation, kept: write },
+            );
         }
         node.pending_writes = node.pending_writes.saturating_sub(1);
-        match kept {
+        match write {
             PendingWrite::Own(generation) => {
                 node.disk.generation = node.disk.generation.max(generation.0);
-                node.unkept = false;
+                node.generation_unsaved = false;
                 node.disk_faults.unwritten = false;
             }
             PendingWrite::Rule(agreed) => {
-                node.disk.agreed = Some(agreed);
+                node.disk.quorum_record = Some(agreed);
                 self.input(index, Input::RuleWritten { agreed });
             }
-            PendingWrite::Rights(records) => {
-                node.disk.rights = records.iter().copied().collect();
+            PendingWrite::Grants(records) => {
+                node.disk.grants = records.iter().copied().collect();
                 self.input(index, Input::GrantsWritten { records });
             }
             PendingWrite::Peer(name, heard) => {
@@ -81,21 +87,21 @@ impl SimWorld {
     pub(crate) fn next_incarnation(&mut self, index: usize) -> SimDisk {
         let wall = self.wall_s(index);
         let node = &mut self.nodes[index];
-        let manners = &mut node.disk_faults;
-        let fails = manners.full > 0 || manners.unreadable > 0;
+        let faults = &mut node.disk_faults;
+        let fails = faults.full > 0 || faults.unreadable > 0;
         let mut known = node.disk.clone();
-        if manners.unreadable > 0 {
+        if faults.unreadable > 0 {
             // A node that can read nothing of its disk is a new node.
             known = SimDisk { identity: known.identity.wrapping_add(16), ..SimDisk::default() };
         }
         known.generation = known.generation.saturating_add(1).max(wall);
         // A generation that was never persisted may be reused.
-        let forgets = manners.unwritten || manners.unreadable > 0;
-        manners.unwritten = fails;
+        let forgets = faults.unwritten || faults.unreadable > 0;
+        faults.unwritten = fails;
         if !fails {
             node.disk.generation = known.generation;
         }
-        if manners.unreadable > 0 {
+        if faults.unreadable > 0 {
             self.witness.misled = true;
             self.forget_grants(index);
         }

@@ -15,9 +15,9 @@ const NO_ANSWER: &str = "the fence device does not respond";
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SimFenceRequest {
     pub(crate) node: usize,
-    hands_life: u64,
-    at: usize,
-    shoot: bool,
+    hands_incarnation: u64,
+    target: usize,
+    power_off: bool,
 }
 
 impl SimWorld {
@@ -42,7 +42,7 @@ impl SimWorld {
     }
 
     fn reaches_fence(&self, node: usize, victim: usize) -> bool {
-        let network = self.links.iter().position(|(_, medium)| *medium == SimLinkKind::Lan);
+        let network = self.links.iter().position(|(_, link_kind)| *link_kind == SimLinkKind::Lan);
         network.is_none_or(|link| self.is_reached(node, link))
             && !self.fence_faults.contains(&(victim, SimFenceFault::Down))
     }
@@ -62,31 +62,37 @@ impl SimWorld {
         (0..self.nodes.len()).filter(|victim| *victim != node).filter(is_fenced).map(check).collect()
     }
 
-    pub(crate) fn request_fence(&mut self, node: usize, victim: &NodeName, shoot: bool) {
-        let Some(at) = self.nodes.iter().position(|other| other.name == *victim) else { return };
-        let hands_life = self.nodes[node].hands_incarnation;
+    pub(crate) fn request_fence(&mut self, node: usize, victim: &NodeName, power_off: bool) {
+        let Some(target) = self.nodes.iter().position(|other| other.name == *victim) else { return };
+        let hands_incarnation = self.nodes[node].hands_incarnation;
         let takes = self.duration(200, 2000);
-        self.push(self.now + takes, ScheduledEvent::Fence(SimFenceRequest { node, hands_life, at, shoot }));
+        self.push(
+            self.now + takes,
+            ScheduledEvent::Fence(SimFenceRequest { node, hands_incarnation, target, power_off }),
+        );
     }
 
-    pub(crate) fn finish_fence(&mut self, SimFenceRequest { node, hands_life, at, shoot }: SimFenceRequest) {
-        if self.nodes[node].hands_incarnation != hands_life {
+    pub(crate) fn finish_fence(
+        &mut self,
+        SimFenceRequest { node, hands_incarnation, target, power_off }: SimFenceRequest,
+    ) {
+        if self.nodes[node].hands_incarnation != hands_incarnation {
             return;
         }
-        let failed_test = self.switch_test(at).failure();
-        let on = self.nodes[at].view.powered;
+        let failed_test = self.switch_test(target).failure();
+        let on = self.nodes[target].environment.powered;
         let off = match on {
             _ if let Some(why) = &failed_test => Err(why.as_str()),
-            _ if !self.reaches_fence(node, at) => Err(NO_ANSWER),
+            _ if !self.reaches_fence(node, target) => Err(NO_ANSWER),
             false if self.plan.fences_share_power => Err("the fence device has lost power too"),
-            true if !shoot => Err("the fence device reports that the node is on"),
+            true if !power_off => Err("the fence device reports that the node is on"),
             _ => Ok(()),
         };
-        if on && off.is_ok() && !self.has_wrong_plug(at) {
-            self.trace(|w| format!("{}: is fenced by {}", w.nodes[at].name, w.nodes[node].name));
-            self.power_cut(at, Some(BOOT));
+        if on && off.is_ok() && !self.has_wrong_plug(target) {
+            self.trace(|w| format!("{}: is fenced by {}", w.nodes[target].name, w.nodes[node].name));
+            self.power_cut(target, Some(BOOT));
         }
-        let victim = self.nodes[at].name.clone();
+        let victim = self.nodes[target].name.clone();
         let off = off.map_err(str::to_owned);
         self.input(node, Input::Reply(NetworkResponse::Fenced { node: victim, off }));
     }

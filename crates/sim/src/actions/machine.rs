@@ -14,29 +14,29 @@ impl SimWorld {
         (BEGINNING_S + self.now / SECOND).saturating_add_signed(self.nodes[index].wall_error_s)
     }
 
-    pub(crate) fn damage_state(&mut self, index: usize, harm: StateDamage) {
-        self.trace(|w| format!("{}: persistent state is damaged: {harm:?}", w.nodes[index].name));
+    pub(crate) fn damage_state(&mut self, index: usize, damage: StateDamage) {
+        self.trace(|w| format!("{}: persistent state is damaged: {damage:?}", w.nodes[index].name));
         self.oracle.forgets(index, self.now);
         self.witness.misled = true;
-        match harm {
+        match damage {
             StateDamage::Lost => self.forget_grants(index),
             StateDamage::Old => self.excuse_data(),
             StateDamage::LogTail => self.lose_log_tail(index),
             StateDamage::Torn => {}
         }
-        let place = self.random.index(self.nodes.len());
+        let peer_index = self.random.index(self.nodes.len());
         let node = &mut self.nodes[index];
-        match harm {
+        match damage {
             StateDamage::Lost => {
                 node.disk.generation = 0;
                 node.disk.peers.clear();
-                node.disk.pause = None;
-                node.disk.agreed = None;
-                node.disk.rights.clear();
+                node.disk.maintenance = None;
+                node.disk.quorum_record = None;
+                node.disk.grants.clear();
                 // The node's UUID is stored in one of the lost files.
                 node.disk.identity = node.disk.identity.wrapping_add(16);
             }
-            StateDamage::Torn => match node.disk.peers.keys().nth(place).cloned() {
+            StateDamage::Torn => match node.disk.peers.keys().nth(peer_index).cloned() {
                 Some(peer) => drop(node.disk.peers.remove(&peer)),
                 None => node.disk.generation = 0,
             },
@@ -53,13 +53,13 @@ impl SimWorld {
     }
 
     /// Freezes the node and its monotonic clock. Frames that arrive meanwhile are lost.
-    pub fn freeze(&mut self, index: usize, span: u64, told: bool) {
+    pub fn freeze(&mut self, index: usize, span: u64, noticed: bool) {
         let now = self.now;
         let node = &mut self.nodes[index];
         if !node.runs() {
             return;
         }
-        node.frozen = Some((now, told));
+        node.frozen = Some((now, noticed));
         node.paused_until = Some(now + span);
         node.away_at = Some(now);
         self.trace(|w| format!("{}: freezes for {} ms", w.nodes[index].name, span / MS));
@@ -67,18 +67,18 @@ impl SimWorld {
     }
 
     /// Ends a freeze. The node notices it only if it was a suspend.
-    pub(crate) fn thaw(&mut self, index: usize, since: u64, told: bool) {
+    pub(crate) fn thaw(&mut self, index: usize, since: u64, noticed: bool) {
         let now = self.now;
         let node = &mut self.nodes[index];
         let span = now - since;
         node.frozen = None;
-        node.clock.stood += node.clock.length_of(span);
+        node.clock.frozen_ns += node.clock.length_of(span);
         node.wake += span;
         // The lifetimes of its addresses were frozen too.
         node.renewed_at += span;
         node.releasing_until = node.releasing_until.map(|until| until.max(now.min(until + span)));
         self.leaders_change();
-        if told && span / MS > 100 {
+        if noticed && span / MS > 100 {
             self.input(index, Input::Stalled { for_ms: span / MS });
             // Overdue timers must not be reported as a second stall.
             let node = &mut self.nodes[index];
@@ -94,13 +94,13 @@ impl SimWorld {
             return;
         }
         let node = &mut self.nodes[index];
-        let files = node.files.get_or_insert_with(|| node.settings.clone());
-        files.failback = match files.failback {
+        let settings = node.next_settings.get_or_insert_with(|| node.settings.clone());
+        settings.failback = match settings.failback {
             Failback::On => Failback::Off,
             Failback::Off => Failback::On,
             other => other,
         };
-        files.digest ^= 1;
+        settings.digest ^= 1;
         self.ask(index, ClusterRequest::Shutdown);
     }
 

@@ -21,7 +21,7 @@ impl SimWorld {
     /// Would the hands process leave services running if the heart process died?
     pub(crate) fn is_spared(&self, index: usize) -> bool {
         let node = &self.nodes[index];
-        node.hands_up && node.core.as_ref().is_some_and(|core| core.stays().is_some())
+        node.hands_up && node.core.as_ref().is_some_and(|core| core.maintenance_addresses().is_some())
     }
 
     /// The time from the last repair until any maintenance is over on all nodes, including the dead time that follows it.
@@ -32,21 +32,23 @@ impl SimWorld {
     }
 
     /// Persists the maintenance record at once. Slow disks are simulated for the other state files.
-    pub(crate) fn persist_maintenance(&mut self, index: usize, pause: MaintenanceRecord) {
+    pub(crate) fn persist_maintenance(&mut self, index: usize, record: MaintenanceRecord) {
         let wall = self.wall_s(index);
-        self.nodes[index].disk.pause = Some((pause, wall)).filter(|(pause, _)| pause.left_ms.max(pause.echo_ms) > 0);
+        self.nodes[index].disk.maintenance =
+            Some((record, wall)).filter(|(record, _)| record.left_ms.max(record.echo_ms) > 0);
     }
 
     /// Reports the persisted maintenance record when the hands process starts.
     pub(crate) fn restore_maintenance(&mut self, index: usize) {
         let wall = self.wall_s(index);
-        let Some((mut pause, written)) = self.nodes[index].disk.pause.clone() else { return };
+        let Some((mut record, written)) = self.nodes[index].disk.maintenance.clone() else { return };
         let passed = u32::try_from(wall.saturating_sub(written).saturating_mul(1000)).unwrap_or(u32::MAX);
-        (pause.left_ms, pause.echo_ms) = (pause.left_ms.saturating_sub(passed), pause.echo_ms.saturating_sub(passed));
-        if pause.left_ms.max(pause.echo_ms) > 0 {
-            self.input(index, Input::MaintenanceLoaded { pause });
+        (record.left_ms, record.echo_ms) =
+            (record.left_ms.saturating_sub(passed), record.echo_ms.saturating_sub(passed));
+        if record.left_ms.max(record.echo_ms) > 0 {
+            self.input(index, Input::MaintenanceLoaded { pause: record });
         } else {
-            self.nodes[index].disk.pause = None;
+            self.nodes[index].disk.maintenance = None;
         }
     }
 }

@@ -25,11 +25,11 @@ pub(crate) use revert::RecordedResponses;
 
 impl SimWorld {
     /// Applies an action at the current time.
-    pub(crate) fn act(&mut self, act: &SimAction) {
-        if let Some(fault) = act.fault() {
+    pub(crate) fn act(&mut self, action: &SimAction) {
+        if let Some(fault) = action.fault() {
             self.injected.count(fault);
         }
-        match act {
+        match action {
             // A frozen node handles neither signals nor commands.
             SimAction::KillHeart { node }
             | SimAction::KillHands { node }
@@ -48,23 +48,26 @@ impl SimWorld {
                 self.replay(*to, false);
             }
             SimAction::ReplayUnheard { to } => self.replay(*to, true),
-            SimAction::ReplayNewborn { to } => self.replay_newborn(*to),
-            SimAction::Forge { from, to, life } => self.forge(*from, *to, *life),
+            SimAction::ReplayNewborn { to } => self.replay_during_restart(*to),
+            SimAction::Forge { from, to, generation: incarnation } => self.forge(*from, *to, *incarnation),
             SimAction::Keyless { from, to } => self.forge_keyless(*from, *to),
             SimAction::Malformed { to } => self.malform(*to),
             SimAction::ByHand { node, group } => self.take_away(*node, *group),
             SimAction::SyncFails { node } => self.nodes[*node].disk_faults.sync_fails += 1,
             SimAction::PauseAll { ms } => (0..self.nodes.len()).for_each(|node| self.stall(node, ms * MS)),
-            SimAction::Freeze { node, ms, told } => self.freeze(*node, ms * MS, *told),
-            SimAction::Harm { node, harm } => self.damage_state(*node, *harm),
+            SimAction::Freeze { node, ms, noticed: told } => self.freeze(*node, ms * MS, *told),
+            SimAction::Harm { node, damage } => self.damage_state(*node, *damage),
             SimAction::Revert { node, back_ms } => self.revert_node(*node, back_ms * MS),
             SimAction::StepClock { node, seconds } => self.step_clock(*node, *seconds),
             SimAction::AskAll { ask } => (0..self.nodes.len()).for_each(|node| self.ask(node, ask.clone())),
             SimAction::Reload { node } => self.reload(*node),
-            SimAction::Fault { trouble, ms } => {
-                self.set_fault(*trouble, true);
+            SimAction::Fault { fault, ms } => {
+                self.set_fault(*fault, true);
                 if let Some(ms) = ms {
-                    self.push(self.now + ms * MS, ScheduledEvent::Ends { trouble: *trouble, era: self.era });
+                    self.push(
+                        self.now + ms * MS,
+                        ScheduledEvent::FaultEnds { trouble: *fault, era: self.repair_count },
+                    );
                 }
             }
             SimAction::Lead { node, group } => self.switch_over(*group, *node),
@@ -122,25 +125,27 @@ impl SimWorld {
             LastingFault::DiskUnreadable { node } => count_cause(&mut self.nodes[node].disk_faults.unreadable, on),
             LastingFault::DiskHangs { node } => count_cause(&mut self.nodes[node].disk_faults.hangs, on),
             LastingFault::ForkFails { node } => self.fork_fails(node, on),
-            LastingFault::Agent { misdeed, node, group } => self.set_agent_fault(misdeed, node, group, on),
-            weather => self.set_network_conditions(weather, on),
+            LastingFault::Agent { misdeed: agent_fault, node, group } => {
+                self.set_agent_fault(agent_fault, node, group, on)
+            }
+            conditions => self.set_network_conditions(conditions, on),
         }
         if matches!(trouble, LastingFault::Carrier { .. } | LastingFault::Port { .. }) {
             self.leaders_change();
         }
     }
 
-    fn set_periodic_fault(&mut self, trouble: LastingFault, on: bool) {
+    fn set_periodic_fault(&mut self, fault: LastingFault, on: bool) {
         if on {
-            self.begin_periodic_fault(trouble);
+            self.begin_periodic_fault(fault);
         } else {
-            self.end_periodic_fault(trouble);
+            self.end_periodic_fault(fault);
         }
     }
 
-    fn set_agent_fault(&mut self, misdeed: SimAgentFault, node: usize, group: usize, on: bool) {
-        count_cause(agent_fault_counter(&mut self.nodes[node].resources[group].faults, misdeed), on);
-        if on && matches!(misdeed, SimAgentFault::ServiceDies | SimAgentFault::ServiceHangs) {
+    fn set_agent_fault(&mut self, agent_fault: SimAgentFault, node: usize, group: usize, on: bool) {
+        count_cause(agent_fault_counter(&mut self.nodes[node].resources[group].faults, agent_fault), on);
+        if on && matches!(agent_fault, SimAgentFault::ServiceDies | SimAgentFault::ServiceHangs) {
             self.service_fails(node, group);
         }
     }
@@ -152,16 +157,16 @@ impl SimWorld {
         }
     }
 
-    fn set_network_conditions(&mut self, trouble: LastingFault, on: bool) {
-        let weather = &mut self.conditions;
-        let (what, value) = match trouble {
-            LastingFault::Loss { per_mille } => (&mut weather.loss, per_mille),
-            LastingFault::Duplicate { per_mille } => (&mut weather.duplicate, per_mille),
-            LastingFault::Corrupt { per_mille } => (&mut weather.corrupt, per_mille),
-            LastingFault::Noise { per_mille } => (&mut weather.noise, per_mille),
-            LastingFault::Delay { ms } => (&mut weather.delay_ms, ms),
-            LastingFault::Tail { per_mille } => (&mut weather.tail, per_mille),
-            LastingFault::Reorder { per_mille } => (&mut weather.reorder, per_mille),
+    fn set_network_conditions(&mut self, fault: LastingFault, on: bool) {
+        let conditions = &mut self.conditions;
+        let (what, value) = match fault {
+            LastingFault::Loss { per_mille } => (&mut conditions.loss, per_mille),
+            LastingFault::Duplicate { per_mille } => (&mut conditions.duplicate, per_mille),
+            LastingFault::Corrupt { per_mille } => (&mut conditions.corrupt, per_mille),
+            LastingFault::Noise { per_mille } => (&mut conditions.noise, per_mille),
+            LastingFault::Delay { ms } => (&mut conditions.delay_ms, ms),
+            LastingFault::Tail { per_mille } => (&mut conditions.tail, per_mille),
+            LastingFault::Reorder { per_mille } => (&mut conditions.reorder, per_mille),
             _ => return,
         };
         *what = if on { value } else { 0 };
@@ -192,7 +197,7 @@ impl SimWorld {
         if before != after {
             let interface = self.links[link].0.0.clone();
             self.input(node, Input::CarrierChanged { interface: interface.as_ref().to_owned(), carrier: !after });
-            self.nodes[node].view.live[link] = None;
+            self.nodes[node].environment.live[link] = None;
             self.report_cable_signals();
         }
     }
@@ -208,15 +213,15 @@ impl SimWorld {
         self.nodes[index].refuses_from = Some(self.now);
         self.nodes[index].resources.iter_mut().for_each(|resource| resource.job = None);
         if let Some(span) = back_after {
-            let life = self.nodes[index].incarnation;
-            self.push(self.now + span, ScheduledEvent::Boot { node: index, life });
+            let incarnation = self.nodes[index].incarnation;
+            self.push(self.now + span, ScheduledEvent::Boot { node: index, life: incarnation });
         }
     }
 
     /// Repairs all faults. Nodes that are down boot within a second.
     pub(crate) fn repair_all(&mut self) {
         self.trace(|_| "all faults are repaired".into());
-        self.era += 1;
+        self.repair_count += 1;
         self.end_periodic_faults();
         self.repair_ping_nodes();
         self.router_down = 0;
@@ -237,7 +242,7 @@ impl SimWorld {
         }
         for node in 0..self.nodes.len() {
             for link in 0..self.links.len() {
-                while self.nodes[node].view.shut[link] > 0 {
+                while self.nodes[node].environment.blocked_ports[link] > 0 {
                     self.shut_port(node, link, false);
                 }
                 while self.nodes[node].pulled[link] > 0 {
@@ -266,10 +271,10 @@ impl SimWorld {
             }
             self.repair_disk_and_key(node);
             let now = self.now;
-            let life = self.nodes[node].incarnation;
+            let incarnation = self.nodes[node].incarnation;
             self.nodes[node].paused_until = self.nodes[node].paused_until.map(|until| until.min(now + 10 * MS));
             if self.nodes[node].core.is_none() {
-                self.push(now + SECOND, ScheduledEvent::Boot { node, life });
+                self.push(now + SECOND, ScheduledEvent::Boot { node, life: incarnation });
             }
         }
         self.repair_leaders();
@@ -290,19 +295,19 @@ pub(crate) fn pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
     (0..count).flat_map(move |from| (0..count).filter(move |to| *to != from).map(move |to| (from, to)))
 }
 
-fn agent_fault_counter(manners: &mut AgentFaultCounts, misdeed: SimAgentFault) -> &mut u32 {
-    match misdeed {
-        SimAgentFault::StartFails => &mut manners.start_fails,
-        SimAgentFault::StopFails => &mut manners.stop_fails,
-        SimAgentFault::Hangs => &mut manners.hangs,
-        SimAgentFault::Slow => &mut manners.slow,
-        SimAgentFault::StartLies => &mut manners.start_lies,
-        SimAgentFault::StatusLies => &mut manners.status_lies,
-        SimAgentFault::Dies => &mut manners.dies,
-        SimAgentFault::ServiceDies => &mut manners.service_dies,
-        SimAgentFault::ServiceHangs => &mut manners.service_hangs,
-        SimAgentFault::PortRefuses => &mut manners.port_refuses,
-        SimAgentFault::Unreachable => &mut manners.unreachable,
-        SimAgentFault::Stray => &mut manners.stray,
+fn agent_fault_counter(faults: &mut AgentFaultCounts, agent_fault: SimAgentFault) -> &mut u32 {
+    match agent_fault {
+        SimAgentFault::StartFails => &mut faults.start_fails,
+        SimAgentFault::StopFails => &mut faults.stop_fails,
+        SimAgentFault::Hangs => &mut faults.hangs,
+        SimAgentFault::Slow => &mut faults.slow,
+        SimAgentFault::StartLies => &mut faults.start_lies,
+        SimAgentFault::StatusLies => &mut faults.status_lies,
+        SimAgentFault::Dies => &mut faults.dies,
+        SimAgentFault::ServiceDies => &mut faults.service_dies,
+        SimAgentFault::ServiceHangs => &mut faults.service_hangs,
+        SimAgentFault::PortRefuses => &mut faults.port_refuses,
+        SimAgentFault::Unreachable => &mut faults.unreachable,
+        SimAgentFault::Stray => &mut faults.stray,
     }
 }

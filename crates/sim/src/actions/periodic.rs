@@ -8,48 +8,48 @@ use crate::world::{ScheduledEvent, SimWorld};
 #[derive(Debug, Clone)]
 pub(crate) struct PeriodicFault {
     pub(crate) id: u64,
-    trouble: LastingFault,
+    fault: LastingFault,
     /// The fault is in its harmful phase.
     on: bool,
 }
 
 impl SimWorld {
-    pub(crate) fn begin_periodic_fault(&mut self, trouble: LastingFault) {
-        let id = self.periodic_faults.iter().map(|r| r.id).max().unwrap_or(0).max(self.rhythms_begun) + 1;
-        self.rhythms_begun = id;
-        self.periodic_faults.push(PeriodicFault { id, trouble, on: false });
+    pub(crate) fn begin_periodic_fault(&mut self, fault: LastingFault) {
+        let id = self.periodic_faults.iter().map(|r| r.id).max().unwrap_or(0).max(self.periodic_faults_started) + 1;
+        self.periodic_faults_started = id;
+        self.periodic_faults.push(PeriodicFault { id, fault, on: false });
         self.next_fault_phase(id);
     }
 
-    pub(crate) fn end_periodic_fault(&mut self, trouble: LastingFault) {
-        if let Some(place) = self.periodic_faults.iter().position(|r| r.trouble == trouble) {
-            let rhythm = self.periodic_faults.remove(place);
-            if rhythm.on {
-                self.begin_fault_phase(trouble, false);
+    pub(crate) fn end_periodic_fault(&mut self, fault: LastingFault) {
+        if let Some(index) = self.periodic_faults.iter().position(|r| r.fault == fault) {
+            let periodic = self.periodic_faults.remove(index);
+            if periodic.on {
+                self.begin_fault_phase(fault, false);
             }
         }
     }
 
     /// Ends all periodic faults.
     pub(crate) fn end_periodic_faults(&mut self) {
-        while let Some(rhythm) = self.periodic_faults.first() {
-            self.end_periodic_fault(rhythm.trouble);
+        while let Some(periodic) = self.periodic_faults.first() {
+            self.end_periodic_fault(periodic.fault);
         }
     }
 
     /// Switches a periodic fault to its next phase, if it is still active.
     pub(crate) fn next_fault_phase(&mut self, id: u64) {
-        let Some(rhythm) = self.periodic_faults.iter_mut().find(|r| r.id == id) else { return };
-        rhythm.on = !rhythm.on;
-        let trouble = rhythm.trouble;
-        let on = rhythm.on;
-        let span = self.begin_fault_phase(trouble, on);
-        self.push(self.now + span, ScheduledEvent::Turn { id });
+        let Some(periodic) = self.periodic_faults.iter_mut().find(|r| r.id == id) else { return };
+        periodic.on = !periodic.on;
+        let fault = periodic.fault;
+        let on = periodic.on;
+        let span = self.begin_fault_phase(fault, on);
+        self.push(self.now + span, ScheduledEvent::FaultPhase { id });
     }
 
     /// Starts one phase, and returns its duration.
-    fn begin_fault_phase(&mut self, trouble: LastingFault, on: bool) -> u64 {
-        match trouble {
+    fn begin_fault_phase(&mut self, fault: LastingFault, on: bool) -> u64 {
+        match fault {
             LastingFault::Bursts { link } => {
                 for (from, to) in super::pairs(self.nodes.len()) {
                     self.cut(from, to, link, on);

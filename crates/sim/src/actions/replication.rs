@@ -33,16 +33,16 @@ impl ReplicatedData {
 #[derive(Debug, Clone, Default)]
 struct SimReplica {
     /// The newest write up to which this node has the complete history.
-    has: u64,
+    position: u64,
     /// This node has committed writes that the peer continued without.
     orphans: bool,
-    alone: bool,
+    standalone: bool,
     follows: bool,
     /// This node has received writes since its last promotion.
     has_followed: bool,
     /// The core's latest instruction, and whether its verb has run.
-    steer: Option<(ReplicaInstruction, bool)>,
-    told: Option<ReplicaObservation>,
+    instruction: Option<(ReplicaInstruction, bool)>,
+    reported: Option<ReplicaObservation>,
 }
 
 impl SimWorld {
@@ -52,9 +52,9 @@ impl SimWorld {
 
     /// Do both nodes have all committed writes, and will the next write go to both?
     fn is_in_sync(&self, group: usize) -> bool {
-        let ReplicatedData { committed: confirmed, replicas: halves, .. } = &self.data[group];
-        let whole = halves.iter().all(|half| half.has == *confirmed);
-        whole && (0..2).any(|node| self.writes(node, group) && !halves[node].alone && halves[1 - node].follows)
+        let ReplicatedData { committed: confirmed, replicas, .. } = &self.data[group];
+        let whole = replicas.iter().all(|replica| replica.position == *confirmed);
+        whole && (0..2).any(|node| self.writes(node, group) && !replicas[node].standalone && replicas[1 - node].follows)
     }
 
     /// Checks L2 for replicas: each is in sync. Allows time for a failback in progress.
@@ -80,8 +80,8 @@ impl SimWorld {
     }
 
     pub(crate) fn lose_log_tail(&mut self, node: usize) {
-        for half in self.data.iter_mut().filter_map(|data| data.replicas.get_mut(node)) {
-            half.has = half.has.saturating_sub(10);
+        for replica in self.data.iter_mut().filter_map(|data| data.replicas.get_mut(node)) {
+            replica.position = replica.position.saturating_sub(10);
         }
     }
 
@@ -89,9 +89,9 @@ impl SimWorld {
     /// for a minute at most.
     pub(crate) fn keeps_primary(&self, node: usize, group: usize) -> bool {
         let resource = &self.nodes[node].resources[group];
-        let steer = self.data[group].replicas.get(node).and_then(|half| half.steer);
+        let instruction = self.data[group].replicas.get(node).and_then(|replica| replica.instruction);
         let fails = resource.faults.start_fails > 0 && self.now < resource.held_since + 60 * SECOND;
-        fails && steer.is_some_and(|(steer, _)| steer.keep_primary)
+        fails && instruction.is_some_and(|(instruction, _)| instruction.keep_primary)
     }
 
     /// Is the node a primary? The replica is the group's first resource, so it is promoted while any part of the group
@@ -100,23 +100,23 @@ impl SimWorld {
         self.nodes[node].resources[group].found != GroupCondition::Stopped
     }
 
-    pub(crate) fn steer(&mut self, node: usize, id: GroupId, steer: ReplicaInstruction) {
+    pub(crate) fn instruct_replica(&mut self, node: usize, id: GroupId, instruction: ReplicaInstruction) {
         let group = self.plan.groups().iter().position(|group| group.id == id);
         if self.nodes[node].hands_up
             && let Some(group) = group
         {
-            self.data[group].replicas[node].steer = Some((steer, false));
+            self.data[group].replicas[node].instruction = Some((instruction, false));
         }
     }
 
     /// Promotes a replica. Its commits wait for the peer until the core makes it standalone.
     pub(crate) fn promote(&mut self, node: usize, group: usize) {
         if self.plan.groups()[group].replica.is_some() && !self.writes(node, group) {
-            let half = &mut self.data[group].replicas[node];
-            half.alone = false;
-            half.follows = false;
-            half.has_followed = false;
-            if let Some((_, done)) = &mut half.steer {
+            let replica = &mut self.data[group].replicas[node];
+            replica.standalone = false;
+            replica.follows = false;
+            replica.has_followed = false;
+            if let Some((_, done)) = &mut replica.instruction {
                 *done = false;
             }
         }
@@ -125,10 +125,10 @@ impl SimWorld {
     /// Resets what the hands process knew about replicas. Without power, replication stops too.
     pub(crate) fn reset_replicas(&mut self, node: usize, power: bool) {
         for group in self.replicated_groups() {
-            let half = &mut self.data[group].replicas[node];
-            half.steer = None;
-            half.told = None;
-            half.follows &= power;
+            let replica = &mut self.data[group].replicas[node];
+            replica.instruction = None;
+            replica.reported = None;
+            replica.follows &= power;
         }
     }
 
@@ -139,45 +139,46 @@ impl SimWorld {
     }
 
     pub(crate) fn replication_round(&mut self) {
-        let lan = self.links.iter().position(|(_, medium)| *medium == SimLinkKind::Lan);
-        let runs = |node: usize| self.nodes[node].view.powered && self.nodes[node].frozen.is_none();
+        let lan = self.links.iter().position(|(_, link_kind)| *link_kind == SimLinkKind::Lan);
+        let runs = |node: usize| self.nodes[node].environment.powered && self.nodes[node].frozen.is_none();
         let awake = [runs(0), runs(1)];
-        let meet = awake == [true; 2] && lan.is_some_and(|link| self.hosts_connected(0, 1, link));
+        let connected = awake == [true; 2] && lan.is_some_and(|link| self.hosts_connected(0, 1, link));
         for group in self.replicated_groups() {
             for node in (0..2).filter(|node| awake[*node]) {
-                self.run_verbs(node, group, meet);
-                self.commit(node, group, meet);
+                self.run_verbs(node, group, connected);
+                self.commit(node, group, connected);
             }
         }
         let pause = self.random.below(150) + 20;
         self.push(self.now + pause * MS, ScheduledEvent::Replication);
     }
 
-    fn streams(&self, writer: usize, group: usize, meet: bool) -> bool {
-        let sound = self.nodes[writer].resources[group].down.is_none();
-        meet && sound && self.writes(writer, group) && self.data[group].replicas[1 - writer].follows
+    fn streams(&self, writer: usize, group: usize, connected: bool) -> bool {
+        let healthy = self.nodes[writer].resources[group].down.is_none();
+        connected && healthy && self.writes(writer, group) && self.data[group].replicas[1 - writer].follows
     }
 
-    fn run_verbs(&mut self, node: usize, group: usize, meet: bool) {
+    fn run_verbs(&mut self, node: usize, group: usize, connected: bool) {
         let writes = self.writes(node, group);
-        let source = meet && self.writes(1 - node, group);
+        let source = connected && self.writes(1 - node, group);
         let data = &mut self.data[group];
         if !self.nodes[node].hands_up {
             return;
         }
-        let Some((steer, done)) = data.replicas[node].steer else { return };
+        let Some((instruction, done)) = data.replicas[node].instruction else { return };
         // Rejoining discards commits if the primary lacks them and has committed nothing since.
-        let drops = data.replicas[node].has == data.committed && data.replicas[1 - node].has != data.committed;
+        let drops =
+            data.replicas[node].position == data.committed && data.replicas[1 - node].position != data.committed;
         let drops = (drops || data.replicas[node].orphans) && !data.is_misled();
-        let half = &mut data.replicas[node];
-        match steer.role {
+        let replica = &mut data.replicas[node];
+        match instruction.role {
             ReplicaRole::Standalone | ReplicaRole::Synchronous if writes && !done => {
-                half.alone = steer.role == ReplicaRole::Standalone
+                replica.standalone = instruction.role == ReplicaRole::Standalone
             }
-            ReplicaRole::Rejoin { aside } if !writes && !half.follows && source => {
-                half.follows = true;
+            ReplicaRole::Rejoin { aside } if !writes && !replica.follows && source => {
+                replica.follows = true;
                 // From here on there is one history.
-                data.replicas.iter_mut().for_each(|half| half.orphans = false);
+                data.replicas.iter_mut().for_each(|replica| replica.orphans = false);
                 if drops && !aside {
                     let what = format!(
                         "{} discards committed writes of group {group} without keeping a backup",
@@ -189,45 +190,48 @@ impl SimWorld {
             _ => {}
         }
         let writer = if writes { node } else { 1 - node };
-        let halves = &self.data[group].replicas;
-        let fit = match self.streams(writer, group, meet) {
+        let replicas = &self.data[group].replicas;
+        let fit = match self.streams(writer, group, connected) {
             _ if writes && self.nodes[node].resources[group].down.is_some() => Err("it does not run".to_owned()),
-            true if !halves[writer].alone && halves[0].has == halves[1].has => Ok(SyncState::InSync),
+            true if !replicas[writer].standalone && replicas[0].position == replicas[1].position => {
+                Ok(SyncState::InSync)
+            }
             true => Ok(SyncState::Behind(0)),
             false => Ok(SyncState::Unknown),
         };
         let mut facts = Box::<ReplicaFacts>::default();
-        if self.plan.groups()[group].replica.is_some_and(|copy| copy.reports) {
+        if self.plan.groups()[group].replica.is_some_and(|settings| settings.reports) {
             let at_rest = !writes && fit == Ok(SyncState::Unknown);
-            let position = at_rest.then_some(LogPosition { timeline: 1, offset: halves[node].has });
-            facts.data = DataState { identity: Some(1), position, origin: false, follower: halves[node].has_followed };
+            let position = at_rest.then_some(LogPosition { timeline: 1, offset: replicas[node].position });
+            facts.data =
+                DataState { identity: Some(1), position, origin: false, follower: replicas[node].has_followed };
         }
-        let half = &mut self.data[group].replicas[node];
-        let sight = ReplicaObservation { serial: steer.serial, writes, fit, facts };
-        half.steer = Some((steer, true));
-        if half.told.replace(sight.clone()).as_ref() != Some(&sight) {
-            self.input(node, Input::ReplicaObserved { group: self.plan.groups()[group].id, sight });
+        let replica = &mut self.data[group].replicas[node];
+        let observation = ReplicaObservation { serial: instruction.serial, is_primary: writes, fit, facts };
+        replica.instruction = Some((instruction, true));
+        if replica.reported.replace(observation.clone()).as_ref() != Some(&observation) {
+            self.input(node, Input::ReplicaObserved { group: self.plan.groups()[group].id, observation });
         }
     }
 
     /// Commits a write if the node can, and checks D1: a primary that commits has all earlier committed writes.
-    fn commit(&mut self, node: usize, group: usize, meet: bool) {
-        let streams = self.streams(node, group, meet);
-        let sound = self.nodes[node].resources[group].down.is_none();
+    fn commit(&mut self, node: usize, group: usize, connected: bool) {
+        let streams = self.streams(node, group, connected);
+        let healthy = self.nodes[node].resources[group].down.is_none();
         let writes = self.writes(node, group);
         let late = self.random.chance(500);
-        let risk = self.plan.groups()[group].replica.is_some_and(|copy| copy.risk);
+        let risk = self.plan.groups()[group].replica.is_some_and(|settings| settings.grant_on_timeout);
         let data = &mut self.data[group];
-        let alone = data.replicas[node].alone;
-        if !writes || !sound || !alone && !streams {
+        let alone = data.replicas[node].standalone;
+        if !writes || !healthy || !alone && !streams {
             return;
         }
-        let lacks = data.replicas[node].has != data.committed;
+        let lacks = data.replicas[node].position != data.committed;
         data.replicas[1 - node].orphans |= lacks && !data.replicas[1 - node].follows;
         data.committed += 1;
-        data.replicas[node].has = data.committed;
+        data.replicas[node].position = data.committed;
         if streams && !(alone && late) {
-            data.replicas[1 - node].has = data.committed;
+            data.replicas[1 - node].position = data.committed;
             data.replicas[1 - node].has_followed = true;
         }
         data.lost |= lacks;

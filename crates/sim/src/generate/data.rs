@@ -20,18 +20,18 @@ pub fn generate_data(seed: u64) -> SimScript {
     if fenced {
         plan.add_fences(random.chance(300));
     }
-    let harms = random.chance(250);
-    if plan.groups()[0].replica.is_some_and(|copy| !copy.risk) && random.chance(500) {
+    let damages_state = random.chance(250);
+    if plan.groups()[0].replica.is_some_and(|replica| !replica.grant_on_timeout) && random.chance(500) {
         plan.add_database(0);
     }
-    let keeps = |act: &SimAction| match act {
+    let keeps = |action: &SimAction| match action {
         // An attacker with the key could claim that a replica is in sync.
-        SimAction::Forge { .. } | SimAction::Fault { trouble: LastingFault::Clone { .. }, .. } => false,
+        SimAction::Forge { .. } | SimAction::Fault { fault: LastingFault::Clone { .. }, .. } => false,
         SimAction::Harm { .. }
         | SimAction::Revert { .. }
-        | SimAction::Fault { trouble: LastingFault::DiskUnreadable { .. }, .. } => harms,
+        | SimAction::Fault { fault: LastingFault::DiskUnreadable { .. }, .. } => damages_state,
         _ => true,
     };
-    script.acts.retain(|step| keeps(&step.act));
+    script.actions.retain(|step| keeps(&step.action));
     SimScript { ending: ScriptEnding::After { ms: 1000 }, ..script }
 }

@@ -25,34 +25,37 @@ const SERVICE_FAULTS: [SimAgentFault; 4] =
 pub fn generate_half_broken(seed: u64) -> (SimScript, Vec<SimScript>) {
     let mut random = SeededRandom::new(seed);
     let plan = cluster(&mut random);
-    let acts = (0..plan.count()).map(|node| TimedAction { at_ms: 0, act: SimAction::Boot { node } }).collect();
+    let actions = (0..plan.count()).map(|node| TimedAction { at_ms: 0, action: SimAction::Boot { node } }).collect();
     let mut at_ms = 15_000;
-    let boot = SimScript { dice: random.number(), plan, acts, ending: ScriptEnding::After { ms: at_ms } };
+    let boot = SimScript { seed: random.number(), plan, actions, ending: ScriptEnding::After { ms: at_ms } };
     let mut phases = Vec::new();
     for _ in 0..1 + random.below(4) {
-        let (acts, least_ms) = if boot.plan.count() == 2 && random.chance(100) {
+        let (actions, least_ms) = if boot.plan.count() == 2 && random.chance(100) {
             (restore(&mut random), BACKUP_AGE_MS)
         } else {
             let ms = random.chance(700).then(|| 200 + random.below(39_800));
-            (fault(&mut random, &boot.plan).into_iter().map(|trouble| SimAction::Fault { trouble, ms }).collect(), 0)
+            (fault(&mut random, &boot.plan).into_iter().map(|fault| SimAction::Fault { fault, ms }).collect(), 0)
         };
         // A check right after the fault shows whether the nodes notice it in time.
         let ms = least_ms + if random.chance(200) { 0 } else { random.below(40_000) };
-        let acts = acts.into_iter().map(|act| TimedAction { at_ms, act }).collect();
-        phases.push(SimScript { acts, ending: ScriptEnding::After { ms }, ..boot.clone() });
+        let actions = actions.into_iter().map(|action| TimedAction { at_ms, action }).collect();
+        phases.push(SimScript { actions, ending: ScriptEnding::After { ms }, ..boot.clone() });
         at_ms += ms;
     }
-    let acts = vec![TimedAction { at_ms, act: service_fault(&mut random, &boot.plan) }];
-    phases.push(SimScript { acts, ending: ScriptEnding::After { ms: random.below(10_000) }, ..boot.clone() });
+    let actions = vec![TimedAction { at_ms, action: service_fault(&mut random, &boot.plan) }];
+    phases.push(SimScript { actions, ending: ScriptEnding::After { ms: random.below(10_000) }, ..boot.clone() });
     (boot, phases)
 }
 
 /// A fault that no heartbeat shows.
 fn service_fault(random: &mut SeededRandom, plan: &ClusterPlan) -> SimAction {
-    let misdeed = SERVICE_FAULTS[random.index(SERVICE_FAULTS.len())];
-    let trouble =
-        LastingFault::Agent { misdeed, node: random.index(plan.count()), group: random.index(plan.groups().len()) };
-    SimAction::Fault { trouble, ms: random.chance(300).then(|| 200 + random.below(19_800)) }
+    let agent_fault = SERVICE_FAULTS[random.index(SERVICE_FAULTS.len())];
+    let fault = LastingFault::Agent {
+        misdeed: agent_fault,
+        node: random.index(plan.count()),
+        group: random.index(plan.groups().len()),
+    };
+    SimAction::Fault { fault, ms: random.chance(300).then(|| 200 + random.below(19_800)) }
 }
 
 /// Three nodes, or a pair with a witness, fences or both. Some pairs have a replica, or a network that misleads their probes.
@@ -73,7 +76,7 @@ fn cluster(random: &mut SeededRandom) -> ClusterPlan {
     if is_fenced && random.chance(500) {
         return plan;
     }
-    let witness = witness::drawn(random, &plan);
+    let witness = witness::random_witness(random, &plan);
     plan.witnessed_by(&witness)
 }
 
@@ -110,7 +113,6 @@ fn fault(random: &mut SeededRandom, plan: &ClusterPlan) -> Vec<LastingFault> {
 /// Backs up and restores the witness store around a partition, because only then do the nodes write lease entries that
 /// a restore can lose.
 fn restore(random: &mut SeededRandom) -> Vec<SimAction> {
-    let backup =
-        SimAction::Fault { trouble: LastingFault::Witness(SimWitnessFault::Restored), ms: Some(BACKUP_AGE_MS) };
+    let backup = SimAction::Fault { fault: LastingFault::Witness(SimWitnessFault::Restored), ms: Some(BACKUP_AGE_MS) };
     vec![backup, lasting(random, LastingFault::Pair { one: 0, other: 1 })]
 }

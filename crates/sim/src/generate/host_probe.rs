@@ -9,13 +9,13 @@ use crate::script::{LastingFault, ScriptEnding, SimAction, SimScript, TimedActio
 pub fn generate_host_probe(seed: u64) -> SimScript {
     let mut random = SeededRandom::new(seed);
     let plan = plain_pair(&mut random);
-    let mut acts: Vec<TimedAction> =
-        (0..2).map(|node| TimedAction { at_ms: 0, act: SimAction::Boot { node } }).collect();
+    let mut actions: Vec<TimedAction> =
+        (0..2).map(|node| TimedAction { at_ms: 0, action: SimAction::Boot { node } }).collect();
     for _ in 0..2 + random.below(5) {
-        acts.push(TimedAction { at_ms: 15_000 + random.below(30_000), act: act(&mut random) });
+        actions.push(TimedAction { at_ms: 15_000 + random.below(30_000), action: act(&mut random) });
     }
-    acts.sort_by_key(|step| step.at_ms);
-    SimScript { dice: random.number(), plan, acts, ending: ScriptEnding::After { ms: 15_000 } }
+    actions.sort_by_key(|step| step.at_ms);
+    SimScript { seed: random.number(), plan, actions, ending: ScriptEnding::After { ms: 15_000 } }
 }
 
 fn act(random: &mut SeededRandom) -> SimAction {
@@ -23,8 +23,8 @@ fn act(random: &mut SeededRandom) -> SimAction {
     let longest_ms = 50 << random.below(9);
     let node = random.index(2);
     let ms = 1 + random.below(longest_ms);
-    let trouble = match random.below(14) {
-        0..3 => return SimAction::Freeze { node, ms, told: false },
+    let fault = match random.below(14) {
+        0..3 => return SimAction::Freeze { node, ms, noticed: false },
         3 | 4 => return SimAction::Pause { node, ms },
         5 => return SimAction::KillBoth { node, back_ms: Some(ms) },
         6 => return SimAction::KillHands { node },
@@ -35,5 +35,5 @@ fn act(random: &mut SeededRandom) -> SimAction {
         12 => LastingFault::Filtered { node },
         _ => LastingFault::Router,
     };
-    lasting(random, trouble)
+    lasting(random, fault)
 }

@@ -20,10 +20,10 @@ pub fn generate_interruption(seed: u64) -> SimScript {
     let longest_ms = 500 << random.below(7);
     let node = random.index(2);
     let ms = 1 + random.below(longest_ms);
-    let lasting = |trouble, ms| SimAction::Fault { trouble, ms: Some(ms) };
+    let lasting = |fault, ms| SimAction::Fault { fault, ms: Some(ms) };
     let blocked = lasting(LastingFault::Port { node, link: 0 }, ms);
     let events = match random.below(8) {
-        0..3 => vec![SimAction::Freeze { node, ms, told: random.chance(500) }],
+        0..3 => vec![SimAction::Freeze { node, ms, noticed: random.chance(500) }],
         3 => vec![SimAction::Pause { node, ms }],
         // Only with a single link: over a second one the node reports its lost carrier, so the peer needs no failure
         // detection.
@@ -43,9 +43,9 @@ pub fn generate_interruption(seed: u64) -> SimScript {
         plan.settings.iter_mut().for_each(|settings| settings.failback = Failback::Off);
     }
     let at_ms = SETTLED_MS + random.below(2000);
-    let boots = (0..2).map(|node| TimedAction { at_ms: 0, act: SimAction::Boot { node } });
-    let acts = boots.chain(events.into_iter().map(|act| TimedAction { at_ms, act })).collect();
-    SimScript { dice: random.number(), plan, acts, ending: ScriptEnding::After { ms: WATCHED_MS } }
+    let boots = (0..2).map(|node| TimedAction { at_ms: 0, action: SimAction::Boot { node } });
+    let actions = boots.chain(events.into_iter().map(|action| TimedAction { at_ms, action })).collect();
+    SimScript { seed: random.number(), plan, actions, ending: ScriptEnding::After { ms: WATCHED_MS } }
 }
 
 /// A pair in which fast failure detection has all that it needs.
@@ -63,6 +63,6 @@ fn pair(random: &mut SeededRandom) -> ClusterPlan {
     if random.chance(600) {
         return plan;
     }
-    let witness = witness::drawn(random, &plan);
+    let witness = witness::random_witness(random, &plan);
     plan.witnessed_by(&witness)
 }

@@ -23,17 +23,17 @@ use crate::random::SeededRandom;
 use crate::script::{LastingFault, ScriptEnding, SimAction, SimAgentFault, SimScript, StateDamage, TimedAction};
 use systole_types::{ClusterRequest, GroupSelection};
 
-const WORDS: [GroupSelection; 4] =
+const SELECTIONS: [GroupSelection; 4] =
     [GroupSelection::All, GroupSelection::Local, GroupSelection::Foreign, GroupSelection::Failback];
 
 /// Generates the script of a seed, which lasts about 15 simulated minutes.
 pub fn generate_script(seed: u64) -> SimScript {
     let mut random = SeededRandom::new(seed);
     let plan = ClusterPlan::random(&mut random);
-    let mut acts = Vec::new();
+    let mut actions = Vec::new();
     let mut at_ms = 0;
     for node in 0..plan.count() {
-        acts.push(TimedAction { at_ms, act: SimAction::Boot { node } });
+        actions.push(TimedAction { at_ms, action: SimAction::Boot { node } });
         at_ms += random.below(3000);
     }
     let rate = 150 + random.below(700);
@@ -42,16 +42,16 @@ pub fn generate_script(seed: u64) -> SimScript {
         .filter(|fault| !SEPARATELY_GENERATED.contains(fault) && random.chance(rate))
         .collect();
     for _ in 0..40 + random.below(70) {
-        let place = random.index(allowed.len());
-        if let Some(act) = allowed.get(place).and_then(|fault| random_fault(&mut random, &plan, *fault)) {
+        let index = random.index(allowed.len());
+        if let Some(action) = allowed.get(index).and_then(|fault| random_fault(&mut random, &plan, *fault)) {
             // Damaged state takes effect only at a start, so a reboot follows.
-            let follows = match act {
+            let follows = match action {
                 SimAction::Harm { node, .. } => {
                     Some(SimAction::PowerCut { node, back_ms: Some(1000 + random.below(20_000)) })
                 }
                 _ => None,
             };
-            acts.extend([Some(act), follows].into_iter().flatten().map(|act| TimedAction { at_ms, act }));
+            actions.extend([Some(action), follows].into_iter().flatten().map(|action| TimedAction { at_ms, action }));
         }
         let longest = match random.below(10) {
             0..3 => 500,
@@ -60,101 +60,104 @@ pub fn generate_script(seed: u64) -> SimScript {
         };
         at_ms += random.below(longest);
     }
-    let dice = random.number();
-    let plan = with_hosts(seed, plan, &mut acts);
-    add_repeated_failures(seed, &plan, &mut acts);
-    add_revert(seed, &plan, &mut acts);
-    add_silent_failures(seed, &plan, &mut acts);
-    add_maintenance(seed, &plan, &mut acts);
-    let plan = with_leaders(seed, plan, &mut acts);
-    let plan = witness::with_witness(seed, plan, &mut acts);
-    SimScript { dice, plan, acts, ending: ScriptEnding::Repaired }
+    let world_seed = random.number();
+    let plan = with_ping_nodes(seed, plan, &mut actions);
+    add_repeated_failures(seed, &plan, &mut actions);
+    add_revert(seed, &plan, &mut actions);
+    add_silent_failures(seed, &plan, &mut actions);
+    add_maintenance(seed, &plan, &mut actions);
+    let plan = with_leaders(seed, plan, &mut actions);
+    let plan = witness::with_witness(seed, plan, &mut actions);
+    SimScript { seed: world_seed, plan, actions, ending: ScriptEnding::Repaired }
 }
 
 /// Gives a quarter of all clusters ping nodes, which stop answering one node or all of them.
-fn with_hosts(seed: u64, mut plan: ClusterPlan, acts: &mut Vec<TimedAction>) -> ClusterPlan {
+fn with_ping_nodes(seed: u64, mut plan: ClusterPlan, actions: &mut Vec<TimedAction>) -> ClusterPlan {
     let mut random = SeededRandom::new(seed.rotate_left(32) ^ 0x7069_6e67);
     if !random.chance(250) {
         return plan;
     }
     let hosts = 1 + random.index(2);
     plan.pinging(hosts);
-    let end = acts.last().map_or(0, |step| step.at_ms);
+    let end = actions.last().map_or(0, |step| step.at_ms);
     for _ in 0..random.below(12) {
         let host = random.index(hosts);
         let by = random.chance(700).then(|| random.index(plan.count()));
         let ms = Some(200 + random.below(99_800));
         let step = TimedAction {
             at_ms: random.below(end + 1),
-            act: SimAction::Fault { trouble: LastingFault::Unanswered { host, by }, ms },
+            action: SimAction::Fault { fault: LastingFault::Unanswered { host, by }, ms },
         };
-        acts.push(step);
+        actions.push(step);
     }
-    acts.sort_by_key(|step| step.at_ms);
+    actions.sort_by_key(|step| step.at_ms);
     plan
 }
 
 /// Adds a series of failures to a quarter of all runs: a service crashes repeatedly and often fails to restart, on one
 /// node after another, with power failures in between.
-fn add_repeated_failures(seed: u64, plan: &ClusterPlan, acts: &mut Vec<TimedAction>) {
+fn add_repeated_failures(seed: u64, plan: &ClusterPlan, actions: &mut Vec<TimedAction>) {
     let mut random = SeededRandom::new(seed.rotate_left(32) ^ 0x726f_7773);
     if !random.chance(250) {
         return;
     }
     let group = random.index(plan.groups().len());
-    let mut at_ms = random.below(acts.last().map_or(0, |step| step.at_ms) + 1);
+    let mut at_ms = random.below(actions.last().map_or(0, |step| step.at_ms) + 1);
     let mut node = random.index(plan.count());
     for _ in 0..2 + random.below(4) {
-        let agent =
-            |misdeed, ms| SimAction::Fault { trouble: LastingFault::Agent { misdeed, node, group }, ms: Some(ms) };
+        let agent = |agent_fault, ms| SimAction::Fault {
+            fault: LastingFault::Agent { misdeed: agent_fault, node, group },
+            ms: Some(ms),
+        };
         for _ in 0..1 + random.below(5) {
             if random.chance(500) {
-                acts.push(TimedAction { at_ms, act: agent(SimAgentFault::StartFails, 20 + random.below(2000)) });
+                actions.push(TimedAction { at_ms, action: agent(SimAgentFault::StartFails, 20 + random.below(2000)) });
             }
-            acts.push(TimedAction { at_ms, act: agent(SimAgentFault::ServiceDies, 1) });
+            actions.push(TimedAction { at_ms, action: agent(SimAgentFault::ServiceDies, 1) });
             at_ms += 100 + random.below(4000);
         }
         if random.chance(400) {
             let back_ms = Some(20_000 + random.below(100_000));
-            acts.push(TimedAction { at_ms, act: SimAction::PowerCut { node: random.index(plan.count()), back_ms } });
+            actions
+                .push(TimedAction { at_ms, action: SimAction::PowerCut { node: random.index(plan.count()), back_ms } });
         }
         let longest = if random.chance(500) { 1000 } else { 60_000 };
         at_ms += random.below(longest);
         node = (node + 1) % plan.count();
     }
-    acts.sort_by_key(|step| step.at_ms);
+    actions.sort_by_key(|step| step.at_ms);
 }
 
 /// Reverts an isolated node in a fifth of all runs. This mostly happens early, when the recorded responses show the
 /// peers holding the fewest groups.
-fn add_revert(seed: u64, plan: &ClusterPlan, acts: &mut Vec<TimedAction>) {
+fn add_revert(seed: u64, plan: &ClusterPlan, actions: &mut Vec<TimedAction>) {
     let mut random = SeededRandom::new(seed.rotate_left(32) ^ 0x616e_6577);
     if !random.chance(200) {
         return;
     }
-    let end = acts.last().map_or(0, |step| step.at_ms);
+    let end = actions.last().map_or(0, |step| step.at_ms);
     let latest = if random.chance(700) { end.min(60_000) } else { end };
     let at_ms = random.below(latest + 1);
     let node = random.index(plan.count());
     let back_ms = 1000 + random.below(29_000);
     let alone =
-        SimAction::Fault { trouble: LastingFault::Alone { node }, ms: Some(back_ms + 500 + random.below(20_000)) };
-    acts.extend([alone, SimAction::Revert { node, back_ms }].map(|act| TimedAction { at_ms, act }));
-    acts.sort_by_key(|step| step.at_ms);
+        SimAction::Fault { fault: LastingFault::Alone { node }, ms: Some(back_ms + 500 + random.below(20_000)) };
+    actions.extend([alone, SimAction::Revert { node, back_ms }].map(|action| TimedAction { at_ms, action }));
+    actions.sort_by_key(|step| step.at_ms);
 }
 
 /// Adds blocked switch ports, a dead router, and unplugged or loose serial cables to a third of all runs.
-fn add_silent_failures(seed: u64, plan: &ClusterPlan, acts: &mut Vec<TimedAction>) {
+fn add_silent_failures(seed: u64, plan: &ClusterPlan, actions: &mut Vec<TimedAction>) {
     let mut random = SeededRandom::new(seed.rotate_left(32) ^ 0x706f_7274);
     if !random.chance(333) {
         return;
     }
-    let end = acts.last().map_or(0, |step| step.at_ms);
-    let serial = plan.links.iter().position(|(_, medium)| *medium != SimLinkKind::Lan);
+    let end = actions.last().map_or(0, |step| step.at_ms);
+    let serial = plan.links.iter().position(|(_, link_kind)| *link_kind != SimLinkKind::Lan);
     for _ in 0..1 + random.below(8) {
         let node = random.index(plan.count());
         let at_ms = random.below(end + 1);
-        let trouble = match (random.below(10), serial) {
+        let fault = match (random.below(10), serial) {
             (0..5, _) => {
                 LastingFault::Port { node, link: random.index(plan.links.len().min(serial.unwrap_or(usize::MAX))) }
             }
@@ -162,57 +165,57 @@ fn add_silent_failures(seed: u64, plan: &ClusterPlan, acts: &mut Vec<TimedAction
             (7, Some(link)) => LastingFault::Carrier { node, link },
             (_, Some(link)) => LastingFault::Flapping { node, link, ms: 10 + random.below(5000) },
         };
-        acts.push(TimedAction { at_ms, act: SimAction::Fault { trouble, ms: Some(1000 + random.below(99_000)) } });
+        actions.push(TimedAction { at_ms, action: SimAction::Fault { fault, ms: Some(1000 + random.below(99_000)) } });
     }
-    acts.sort_by_key(|step| step.at_ms);
+    actions.sort_by_key(|step| step.at_ms);
 }
 
 /// Adds maintenance to a sixth of all runs. It is sometimes extended or ended early.
-fn add_maintenance(seed: u64, plan: &ClusterPlan, acts: &mut Vec<TimedAction>) {
+fn add_maintenance(seed: u64, plan: &ClusterPlan, actions: &mut Vec<TimedAction>) {
     let mut random = SeededRandom::new(seed.rotate_left(32) ^ 0x7065_6163);
     if !random.chance(167) {
         return;
     }
-    let end = acts.last().map_or(0, |step| step.at_ms);
+    let end = actions.last().map_or(0, |step| step.at_ms);
     for _ in 0..1 + random.below(3) {
         let mut at_ms = random.below(end + 1);
         let for_ms = 2000 + random.below(118_000);
         for _ in 0..1 + random.below(2) {
             let ask = ClusterRequest::Maintain { groups: vec![], for_ms: Some(for_ms), why: String::new() };
-            acts.push(TimedAction { at_ms, act: SimAction::Ask { node: random.index(plan.count()), ask } });
+            actions.push(TimedAction { at_ms, action: SimAction::Ask { node: random.index(plan.count()), ask } });
             at_ms += random.below(for_ms);
         }
         if random.chance(500) {
-            acts.push(TimedAction {
+            actions.push(TimedAction {
                 at_ms,
-                act: SimAction::Ask { node: random.index(plan.count()), ask: ClusterRequest::EndMaintenance },
+                action: SimAction::Ask { node: random.index(plan.count()), ask: ClusterRequest::EndMaintenance },
             });
         }
     }
-    acts.sort_by_key(|step| step.at_ms);
+    actions.sort_by_key(|step| step.at_ms);
 }
 
 /// Makes a group follow an application's leader in an eighth of all clusters. The leader moves or is missing, or its
 /// check does not respond.
-fn with_leaders(seed: u64, mut plan: ClusterPlan, acts: &mut Vec<TimedAction>) -> ClusterPlan {
+fn with_leaders(seed: u64, mut plan: ClusterPlan, actions: &mut Vec<TimedAction>) -> ClusterPlan {
     let mut random = SeededRandom::new(seed.rotate_left(32) ^ 0x6c65_6164);
     if !random.chance(125) {
         return plan;
     }
     let group = random.index(plan.groups().len());
     plan.settings.iter_mut().filter_map(|s| s.groups.get_mut(group)).for_each(|group| group.follows = true);
-    let end = acts.last().map_or(0, |step| step.at_ms);
+    let end = actions.last().map_or(0, |step| step.at_ms);
     for _ in 0..2 + random.below(20) {
         let node = random.index(plan.count());
         let ms = Some(200 + random.below(29_800));
-        let act = match random.below(10) {
+        let action = match random.below(10) {
             0..5 => SimAction::Lead { node, group },
-            5..7 => SimAction::Fault { trouble: LastingFault::Leaderless { group }, ms },
-            _ => SimAction::Fault { trouble: LastingFault::Mute { node, group }, ms },
+            5..7 => SimAction::Fault { fault: LastingFault::Leaderless { group }, ms },
+            _ => SimAction::Fault { fault: LastingFault::Mute { node, group }, ms },
         };
-        acts.push(TimedAction { at_ms: random.below(end + 1), act });
+        actions.push(TimedAction { at_ms: random.below(end + 1), action });
     }
-    acts.sort_by_key(|step| step.at_ms);
+    actions.sort_by_key(|step| step.at_ms);
     plan
 }
 
@@ -253,7 +256,7 @@ fn random_fault(random: &mut SeededRandom, plan: &ClusterPlan, fault: SimFaultKi
     let link = random.index(plan.links.len());
     // Heavy loss on a single link is indistinguishable from a dead node.
     let strength = 1 + random.below(if plan.links.len() > 1 { 300 } else { 20 });
-    let agent = |misdeed| LastingFault::Agent { misdeed, node, group };
+    let agent = |agent_fault| LastingFault::Agent { misdeed: agent_fault, node, group };
     let trouble = match fault {
         SimFaultKind::Loss => LastingFault::Loss { per_mille: strength },
         SimFaultKind::Duplicate => LastingFault::Duplicate { per_mille: 400 },
@@ -306,7 +309,7 @@ fn random_fault(random: &mut SeededRandom, plan: &ClusterPlan, fault: SimFaultKi
         }
         _ => 200 + random.below(39_800),
     };
-    Some(SimAction::Fault { trouble, ms: Some(ms) })
+    Some(SimAction::Fault { fault: trouble, ms: Some(ms) })
 }
 
 /// Generates a fault that is instantaneous or includes its own end.
@@ -329,13 +332,13 @@ fn one_off_fault(
             SimAction::Freeze {
                 node,
                 ms: 50 + (drawn >> (drawn % 16).saturating_sub(7)),
-                told: fault == SimFaultKind::Suspend,
+                noticed: fault == SimFaultKind::Suspend,
             }
         }
         SimFaultKind::PowerCut => SimAction::PowerCut { node, back_ms: Some(1000 + random.below(59_000)) },
-        SimFaultKind::StateLost => SimAction::Harm { node, harm: StateDamage::Lost },
-        SimFaultKind::StateTorn => SimAction::Harm { node, harm: StateDamage::Torn },
-        SimFaultKind::StateOld => SimAction::Harm { node, harm: StateDamage::Old },
+        SimFaultKind::StateLost => SimAction::Harm { node, damage: StateDamage::Lost },
+        SimFaultKind::StateTorn => SimAction::Harm { node, damage: StateDamage::Torn },
+        SimFaultKind::StateOld => SimAction::Harm { node, damage: StateDamage::Old },
         SimFaultKind::WallClock => {
             let seconds = [1, 60, 3600, 31_536_000][random.index(4)];
             SimAction::StepClock { node, seconds: if random.chance(500) { seconds } else { -seconds } }
@@ -348,15 +351,15 @@ fn one_off_fault(
         SimFaultKind::Malformed => SimAction::Malformed { to: node },
         SimFaultKind::ByHand => SimAction::ByHand { node, group },
         SimFaultKind::SyncFails => SimAction::SyncFails { node },
-        SimFaultKind::Forged => SimAction::Forge { from: other, to: node, life: random.chance(500) },
+        SimFaultKind::Forged => SimAction::Forge { from: other, to: node, generation: random.chance(500) },
         SimFaultKind::Operator => SimAction::Ask { node, ask: random_command(random, plan, other, group) },
         _ => SimAction::Replay { to: node },
     }
 }
 
 fn random_command(random: &mut SeededRandom, plan: &ClusterPlan, other: usize, group: usize) -> ClusterRequest {
-    let place = random.index(WORDS.len());
-    let which = WORDS.get(place).copied().unwrap_or(GroupSelection::All);
+    let index = random.index(SELECTIONS.len());
+    let which = SELECTIONS.get(index).copied().unwrap_or(GroupSelection::All);
     match random.below(7) {
         6 => ClusterRequest::Status,
         0 | 1 => ClusterRequest::Standby { which },

@@ -7,14 +7,14 @@ use std::time::Duration;
 use systole_types::{NodeName, ThirdVoter};
 
 /// Gives two pairs in five a witness, and adds faults of it.
-pub(super) fn with_witness(seed: u64, plan: ClusterPlan, acts: &mut Vec<TimedAction>) -> ClusterPlan {
+pub(super) fn with_witness(seed: u64, plan: ClusterPlan, actions: &mut Vec<TimedAction>) -> ClusterPlan {
     let mut random = SeededRandom::new(seed.rotate_left(32) ^ 0x766f_7465);
     if plan.count() != 2 || !random.chance(400) {
         return plan;
     }
-    let end = acts.last().map_or(0, |step| step.at_ms);
+    let end = actions.last().map_or(0, |step| step.at_ms);
     for _ in 0..random.below(12) {
-        let ailment = match random.below(12) {
+        let witness_fault = match random.below(12) {
             0..3 => Some(SimWitnessFault::Down),
             3..6 => Some(SimWitnessFault::CutFrom { node: random.index(2) }),
             6 => Some(SimWitnessFault::Slow { ms: 10 + random.below(3000) }),
@@ -23,16 +23,17 @@ pub(super) fn with_witness(seed: u64, plan: ClusterPlan, acts: &mut Vec<TimedAct
             9 => Some(SimWitnessFault::NotAtomic),
             _ => None,
         };
-        let act =
-            ailment.map_or(SimAction::WitnessForgets, |ailment| lasting(&mut random, LastingFault::Witness(ailment)));
-        acts.push(TimedAction { at_ms: random.below(end + 1), act });
+        let action = witness_fault.map_or(SimAction::WitnessForgets, |witness_fault| {
+            lasting(&mut random, LastingFault::Witness(witness_fault))
+        });
+        actions.push(TimedAction { at_ms: random.below(end + 1), action });
     }
-    acts.sort_by_key(|step| step.at_ms);
-    let witness = drawn(&mut random, &plan);
+    actions.sort_by_key(|step| step.at_ms);
+    let witness = random_witness(&mut random, &plan);
     plan.witnessed_by(&witness)
 }
 
-pub(super) fn drawn(random: &mut SeededRandom, plan: &ClusterPlan) -> ThirdVoter {
+pub(super) fn random_witness(random: &mut SeededRandom, plan: &ClusterPlan) -> ThirdVoter {
     match NodeName::new("wit") {
         Ok(name) if random.chance(500) => ThirdVoter::Daemon(name),
         _ => {
@@ -42,8 +43,8 @@ pub(super) fn drawn(random: &mut SeededRandom, plan: &ClusterPlan) -> ThirdVoter
     }
 }
 
-pub(super) fn lasting(random: &mut SeededRandom, trouble: LastingFault) -> SimAction {
-    SimAction::Fault { trouble, ms: Some(200 + random.below(39_800)) }
+pub(super) fn lasting(random: &mut SeededRandom, fault: LastingFault) -> SimAction {
+    SimAction::Fault { fault, ms: Some(200 + random.below(39_800)) }
 }
 
 /// Generates two nodes with the same configuration.
@@ -61,24 +62,24 @@ pub(super) fn plain_pair(random: &mut SeededRandom) -> ClusterPlan {
 pub fn generate_harmless(seed: u64) -> (SimScript, SimScript) {
     let mut random = SeededRandom::new(seed);
     let plan = plain_pair(&mut random);
-    let boots = (0..2).map(|node| TimedAction { at_ms: 0, act: SimAction::Boot { node } }).collect();
-    let mut acts = Vec::new();
+    let boots = (0..2).map(|node| TimedAction { at_ms: 0, action: SimAction::Boot { node } }).collect();
+    let mut actions = Vec::new();
     for _ in 0..2 + random.below(5) {
-        let trouble = match random.below(7) {
+        let fault = match random.below(7) {
             0..3 => LastingFault::Loss { per_mille: 1 + random.below(200) },
             3 | 4 => LastingFault::Witness(SimWitnessFault::Slow { ms: 10 + random.below(3000) }),
             5 => LastingFault::Witness(SimWitnessFault::Down),
             _ => LastingFault::Router,
         };
-        acts.push(TimedAction { at_ms: 15_000 + random.below(30_000), act: lasting(&mut random, trouble) });
+        actions.push(TimedAction { at_ms: 15_000 + random.below(30_000), action: lasting(&mut random, fault) });
     }
-    acts.sort_by_key(|step| step.at_ms);
-    let witness = drawn(&mut random, &plan);
+    actions.sort_by_key(|step| step.at_ms);
+    let witness = random_witness(&mut random, &plan);
     let boot = SimScript {
-        dice: random.number(),
+        seed: random.number(),
         plan: plan.witnessed_by(&witness),
-        acts: boots,
+        actions: boots,
         ending: ScriptEnding::After { ms: 15_000 },
     };
-    (boot.clone(), SimScript { acts, ending: ScriptEnding::After { ms: 30_000 }, ..boot })
+    (boot.clone(), SimScript { actions, ending: ScriptEnding::After { ms: 30_000 }, ..boot })
 }

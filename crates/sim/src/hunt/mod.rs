@@ -55,63 +55,63 @@ pub enum HuntUpdate<'a> {
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
 /// Runs the seeds, and reports progress and failures to the callback.
-pub fn hunt(which: &HuntOptions, tell: impl Fn(HuntUpdate<'_>)) -> HuntResults {
+pub fn hunt(options: &HuntOptions, on_update: impl Fn(HuntUpdate<'_>)) -> HuntResults {
     let begun = Instant::now();
-    let next = AtomicU64::new(which.from);
-    let end = AtomicU64::new(which.from.saturating_add(which.seeds));
+    let next = AtomicU64::new(options.from);
+    let end = AtomicU64::new(options.from.saturating_add(options.seeds));
     let (sender, reports) = mpsc::channel::<RunReport>();
-    let mut bag = HuntResults::default();
+    let mut results = HuntResults::default();
     std::thread::scope(|scope| {
-        for _ in 0..which.jobs.max(1) {
+        for _ in 0..options.jobs.max(1) {
             let sender = sender.clone();
             let next = &next;
             let end = &end;
             scope.spawn(move || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    let late = which.limit.is_some_and(|limit| begun.elapsed() > limit);
-                    if seed >= end.load(Ordering::Relaxed) || late || sender.send((which.run)(seed, false)).is_err() {
+                    let late = options.limit.is_some_and(|limit| begun.elapsed() > limit);
+                    if seed >= end.load(Ordering::Relaxed) || late || sender.send((options.run)(seed, false)).is_err() {
                         return;
                     }
                 }
             });
         }
         drop(sender);
-        let mut told = Instant::now();
+        let mut reported_at = Instant::now();
         for report in reports {
-            bag.seeds += 1;
-            bag.simulated_ns += u128::from(report.simulated_ns);
-            bag.injected.add(&report.injected);
-            bag.totals.add(&report.totals);
+            results.seeds += 1;
+            results.simulated_ns += u128::from(report.simulated_ns);
+            results.injected.add(&report.injected);
+            results.totals.add(&report.totals);
             if let Some(violation) = report.violation {
-                tell(HuntUpdate::Failed(report.seed, &violation));
-                if !which.all {
+                on_update(HuntUpdate::Failed(report.seed, &violation));
+                if !options.all {
                     end.fetch_min(report.seed, Ordering::Relaxed);
                 }
-                bag.failed.insert(report.seed, violation);
+                results.failed.insert(report.seed, violation);
             }
-            if told.elapsed() > PROGRESS_EVERY {
-                told = Instant::now();
-                tell(HuntUpdate::Progress(&bag, begun.elapsed()));
+            if reported_at.elapsed() > PROGRESS_EVERY {
+                reported_at = Instant::now();
+                on_update(HuntUpdate::Progress(&results, begun.elapsed()));
             }
         }
     });
-    tell(HuntUpdate::Progress(&bag, begun.elapsed()));
-    bag
+    on_update(HuntUpdate::Progress(&results, begun.elapsed()));
+    results
 }
 
 /// Formats a progress report.
-pub fn line(bag: &HuntResults, taken: Duration) -> String {
-    let seconds = taken.as_secs_f64().max(0.001);
-    let simulated = bag.simulated_ns as f64 / SECOND as f64;
+pub fn progress_line(results: &HuntResults, elapsed: Duration) -> String {
+    let seconds = elapsed.as_secs_f64().max(0.001);
+    let simulated = results.simulated_ns as f64 / SECOND as f64;
     format!(
         "{} seeds, {:.1} seeds/s, {:.1} h simulated, {:.0} times real time, {} faults of {} of {} kinds",
-        bag.seeds,
-        bag.seeds as f64 / seconds,
+        results.seeds,
+        results.seeds as f64 / seconds,
         simulated / 3600.0,
         simulated / seconds,
-        bag.injected.total(),
-        bag.injected.kinds(),
+        results.injected.total(),
+        results.injected.kinds(),
         SimFaultKind::ALL.len()
     )
 }

@@ -20,13 +20,13 @@ use systole_types::{
 /// The interval at which Heartbeat checks its timers.
 const POLL: Duration = Duration::from_millis(250);
 const SECOND: Duration = Duration::from_secs(1);
-/// For this long after its start, Heartbeat announces a deadtime that is longer by `MORE`.
-const MORE_UNTIL: Duration = Duration::from_secs(5);
-const MORE: Duration = Duration::from_secs(2);
+/// For this long after its start, Heartbeat announces a deadtime that is longer by `STARTUP_EXTRA_DEADTIME`.
+const STARTUP_PERIOD: Duration = Duration::from_secs(5);
+const STARTUP_EXTRA_DEADTIME: Duration = Duration::from_secs(2);
 /// The time from the end of a partition until both nodes release everything and restart.
 const BEFORE_GIVING_UP: Duration = Duration::from_secs(2);
 /// The extra deadtime that Heartbeat announces before it restarts itself.
-const MORE_FOR_RESTART: Duration = Duration::from_secs(30);
+const RESTART_EXTRA_DEADTIME: Duration = Duration::from_secs(30);
 
 /// A simulated Heartbeat node.
 #[derive(Debug, Clone)]
@@ -35,12 +35,12 @@ pub struct HeartbeatModel {
     identity: NodeIdentity,
     other: NodeName,
     now: Moment,
-    born: Moment,
+    started_at: Moment,
     next_beat: Moment,
     next_poll: Moment,
     state: NodeState,
     /// When the request for the node list is repeated, while the node is joining.
-    asks_nodes: Option<Moment>,
+    next_node_request: Option<Moment>,
     /// When the last message from the peer arrived.
     heard_at: Option<Moment>,
     timeout: Duration,
@@ -48,11 +48,11 @@ pub struct HeartbeatModel {
     other_state: NodeState,
     /// When the node releases everything because of a split brain.
     gives_up_at: Option<Moment>,
-    farewell: ModelShutdown,
+    shutdown: ModelShutdown,
     /// Received messages, which are processed only when the next heartbeat is due.
     inbox: VecDeque<Message>,
     numbers: ModelSequences,
-    books: ModelResources,
+    resources: ModelResources,
     out: VecDeque<Output>,
 }
 
@@ -63,7 +63,7 @@ enum ModelShutdown {
     /// The scripts are stopping all resources.
     Releasing,
     /// The shutdown message has been sent.
-    Said {
+    Announced {
         ends_at: Moment,
     },
     Ended,
@@ -74,31 +74,31 @@ impl HeartbeatModel {
     pub fn new(settings: ClusterSettings, identity: NodeIdentity, now: Moment) -> HeartbeatModel {
         let other = settings.nodes.iter().find(|n| **n != settings.me).unwrap_or(&settings.me).clone();
         let timeout = settings.timing.deadtime();
-        let mut old = HeartbeatModel {
-            books: ModelResources::new(&settings),
+        let mut model = HeartbeatModel {
+            resources: ModelResources::new(&settings),
             settings,
             identity,
             other,
             now,
-            born: now,
+            started_at: now,
             next_beat: now,
             next_poll: now,
             state: NodeState::Init,
-            asks_nodes: None,
+            next_node_request: None,
             heard_at: None,
             timeout,
             dead: false,
             other_state: NodeState::Init,
             gives_up_at: None,
-            farewell: ModelShutdown::None,
+            shutdown: ModelShutdown::None,
             inbox: VecDeque::new(),
             numbers: ModelSequences::default(),
             out: VecDeque::new(),
         };
-        old.send_status();
-        old.state = NodeState::Up;
-        old.send_status();
-        old
+        model.send_status();
+        model.state = NodeState::Up;
+        model.send_status();
+        model
     }
 
     /// Handles one input.
@@ -110,14 +110,14 @@ impl HeartbeatModel {
                 self.detect();
                 self.inbox.push_back(message);
             }
-            Input::JobDone { id, .. } => self.books.done(id),
-            Input::Requested { id, ask } => {
-                let answer = self.handle_command(&ask);
+            Input::JobDone { id, .. } => self.resources.done(id),
+            Input::Requested { id, ask: request } => {
+                let answer = self.handle_command(&request);
                 self.out.push_back(Output::Answer { id, answer });
             }
             _ => {}
         }
-        if self.farewell != ModelShutdown::Ended {
+        if self.shutdown != ModelShutdown::Ended {
             self.turn();
         }
     }
@@ -146,7 +146,7 @@ impl HeartbeatModel {
             self.next_poll = self.now + POLL;
         }
         self.join();
-        if self.farewell == ModelShutdown::None {
+        if self.shutdown == ModelShutdown::None {
             self.check_timers();
             if self.gives_up_at.is_some_and(|at| self.now >= at) {
                 self.give_up();
@@ -158,7 +158,7 @@ impl HeartbeatModel {
 
     fn detect(&mut self) {
         let timeout = if self.is_up() { self.timeout } else { self.settings.timing.initdead() };
-        let silent = self.now.since(self.heard_at.unwrap_or(self.born));
+        let silent = self.now.since(self.heard_at.unwrap_or(self.started_at));
         if self.dead || silent <= timeout {
             return;
         }
@@ -166,7 +166,7 @@ impl HeartbeatModel {
         self.numbers.forget_missing();
         let silent_ms = u64::try_from(silent.as_millis()).unwrap_or(u64::MAX);
         self.out.push_back(Output::Report(Event::PeerDead { node: self.other.clone(), silent_ms }));
-        if self.farewell == ModelShutdown::None && self.state == NodeState::Active {
+        if self.shutdown == ModelShutdown::None && self.state == NodeState::Active {
             self.survive();
         }
     }
@@ -184,8 +184,8 @@ impl HeartbeatModel {
         if self.dead {
             return self.become_active();
         }
-        if self.asks_nodes.is_none_or(|at| self.now >= at) {
-            self.asks_nodes = Some(self.now + SECOND);
+        if self.next_node_request.is_none_or(|at| self.now >= at) {
+            self.next_node_request = Some(self.now + SECOND);
             let to = Some(self.other.clone());
             self.send(to, MessageBody::ReqNodes);
         }
@@ -229,15 +229,15 @@ impl HeartbeatModel {
                 self.send(to, MessageBody::RepNodes { nodes, deleted: Vec::new() });
             }
             MessageBody::RepNodes { .. } if self.state == NodeState::Up => self.become_active(),
-            body if self.state == NodeState::Active && self.farewell == ModelShutdown::None => {
+            body if self.state == NodeState::Active && self.shutdown == ModelShutdown::None => {
                 self.handle_resource_message(&body)
             }
             _ => {}
         }
     }
 
-    fn handle_command(&mut self, ask: &ClusterRequest) -> ClusterResponse {
-        match ask {
+    fn handle_command(&mut self, request: &ClusterRequest) -> ClusterResponse {
+        match request {
             ClusterRequest::Shutdown => {
                 self.give_up();
                 ClusterResponse::Done { said: "shutting down".into() }
@@ -256,23 +256,23 @@ impl HeartbeatModel {
 
     /// Releases everything and shuts down, on request or after a split brain.
     fn give_up(&mut self) {
-        if self.farewell != ModelShutdown::None {
+        if self.shutdown != ModelShutdown::None {
             return;
         }
-        self.farewell = ModelShutdown::Releasing;
+        self.shutdown = ModelShutdown::Releasing;
         self.send_status();
         self.release_all();
     }
 
     fn leave(&mut self) {
-        match self.farewell {
-            ModelShutdown::Releasing if self.books.is_quiet() => {
+        match self.shutdown {
+            ModelShutdown::Releasing if self.resources.is_quiet() => {
                 self.send(None, MessageBody::ShutDone);
-                self.farewell = ModelShutdown::Said { ends_at: self.now + 2 * SECOND };
+                self.shutdown = ModelShutdown::Announced { ends_at: self.now + 2 * SECOND };
             }
-            ModelShutdown::Said { ends_at } if self.now >= ends_at => {
+            ModelShutdown::Announced { ends_at } if self.now >= ends_at => {
                 self.send_status();
-                self.farewell = ModelShutdown::Ended;
+                self.shutdown = ModelShutdown::Ended;
                 self.out.push_back(Output::Report(Event::ShutdownDone));
                 self.out.push_back(Output::Exit);
             }
@@ -282,11 +282,11 @@ impl HeartbeatModel {
 
     fn send_status(&mut self) {
         let mut timeout = self.settings.timing.deadtime();
-        if self.now.since(self.born) < MORE_UNTIL {
-            timeout += MORE;
+        if self.now.since(self.started_at) < STARTUP_PERIOD {
+            timeout += STARTUP_EXTRA_DEADTIME;
         }
-        if self.farewell != ModelShutdown::None && self.gives_up_at.is_some() {
-            timeout += MORE_FOR_RESTART;
+        if self.shutdown != ModelShutdown::None && self.gives_up_at.is_some() {
+            timeout += RESTART_EXTRA_DEADTIME;
         }
         let body = MessageBody::Status {
             state: self.state,

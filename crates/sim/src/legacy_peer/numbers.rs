@@ -43,12 +43,12 @@ impl ModelSequences {
     /// Is this a new message of the known generation?
     pub(super) fn goes_on(&self, message: &Message) -> bool {
         let number = message.generation.zip(message.sequence);
-        self.known.is_some_and(|(life, last)| number.is_some_and(|(g, s)| g == life && s.0 > last))
+        self.known.is_some_and(|(generation, last)| number.is_some_and(|(g, s)| g == generation && s.0 > last))
     }
 
     /// Records a received message, and returns whether to act on it. Also serves retransmission requests.
     pub(super) fn accept(&mut self, message: &Message, out: &mut VecDeque<Output>) -> bool {
-        let (Some(life), Some(Sequence(number))) = (message.generation, message.sequence) else {
+        let (Some(generation), Some(Sequence(number))) = (message.generation, message.sequence) else {
             if let MessageBody::Rexmit { first, last } = message.body {
                 let wanted = self.kept.range(first.0..=last.0.max(first.0));
                 out.extend(wanted.map(|(_, kept)| Output::Send(kept.clone())));
@@ -57,11 +57,11 @@ impl ModelSequences {
         };
         let status = matches!(message.body, MessageBody::Status { .. });
         match self.known {
-            Some((known, _)) if life < known => false,
-            Some((known, last)) if life == known => self.count(last, number, life),
+            Some((known, _)) if generation < known => false,
+            Some((known, last)) if generation == known => self.count(last, number, generation),
             // A new generation is accepted only with a status message.
             _ if status => {
-                self.known = Some((life, number));
+                self.known = Some((generation, number));
                 self.missing.clear();
                 self.owed = None;
                 true
@@ -70,9 +70,9 @@ impl ModelSequences {
         }
     }
 
-    fn count(&mut self, last: u64, number: u64, life: Generation) -> bool {
+    fn count(&mut self, last: u64, number: u64, generation: Generation) -> bool {
         if number > last {
-            self.known = Some((life, number));
+            self.known = Some((generation, number));
             if number - last > HOLE_MAX {
                 self.missing.clear();
             } else {

@@ -114,7 +114,7 @@ pub(super) struct ModelResources {
     standby: ModelStandby,
     due: bool,
     /// The peer has reported that it is stable, and failback has not been requested since.
-    thinks_of_failback: bool,
+    may_request_failback: bool,
     jobs: BTreeMap<JobId, GroupId>,
     then: VecDeque<AfterScripts>,
     number: u64,
@@ -131,7 +131,7 @@ impl ModelResources {
             phase: ModelPhase::Init,
             standby: ModelStandby::Not,
             due: false,
-            thinks_of_failback: false,
+            may_request_failback: false,
             jobs: BTreeMap::new(),
             then: VecDeque::new(),
             number: 0,
@@ -158,7 +158,7 @@ impl ModelResources {
 impl HeartbeatModel {
     /// Announces that the node has become active.
     pub(super) fn start(&mut self) {
-        self.books.phase = ModelPhase::Starting;
+        self.resources.phase = ModelPhase::Starting;
         self.send(None, MessageBody::Starting);
     }
 
@@ -166,20 +166,23 @@ impl HeartbeatModel {
     pub(super) fn handle_resource_message(&mut self, body: &MessageBody) {
         match body {
             MessageBody::Starting => {
-                self.books.other_stable = false;
+                self.resources.other_stable = false;
                 self.report(None);
                 self.received();
             }
             MessageBody::Resource { hold, full, stable, info } => {
-                let said = OwnershipBits::of_theirs(*hold);
-                self.books.claimed =
-                    if *full || said == OwnershipBits::NONE { said } else { self.books.claimed.or(said) };
+                let reported = OwnershipBits::of_theirs(*hold);
+                self.resources.claimed = if *full || reported == OwnershipBits::NONE {
+                    reported
+                } else {
+                    self.resources.claimed.or(reported)
+                };
                 self.received();
-                let before = self.books.other_stable;
-                self.books.other_stable = stable.unwrap_or(before) && info.as_deref() != Some("shutdown");
-                if self.books.other_stable && !before {
-                    self.books.thinks_of_failback = true;
-                    if self.books.phase == ModelPhase::Stable { self.report(None) } else { self.settle_down() }
+                let before = self.resources.other_stable;
+                self.resources.other_stable = stable.unwrap_or(before) && info.as_deref() != Some("shutdown");
+                if self.resources.other_stable && !before {
+                    self.resources.may_request_failback = true;
+                    if self.resources.phase == ModelPhase::Stable { self.report(None) } else { self.settle_down() }
                 }
             }
             MessageBody::AskResources { hold, info } => self.hand_over(*hold, info),
@@ -195,26 +198,26 @@ impl HeartbeatModel {
 
     /// Handles the timeouts of start-up and standby, and begins a failback that is due.
     pub(super) fn check_timers(&mut self) {
-        if let ModelPhase::Received { since } = self.books.phase
+        if let ModelPhase::Received { since } = self.resources.phase
             && self.now.since(since) >= TIMEOUT
         {
             self.settle_down();
         }
-        if let ModelStandby::Asked { at, .. } = self.books.standby
+        if let ModelStandby::Asked { at, .. } = self.resources.standby
             && self.now.since(at) >= TIMEOUT
         {
-            self.books.standby = ModelStandby::Not;
+            self.resources.standby = ModelStandby::Not;
         }
-        let due = self.fails_back() && self.books.due && self.books.thinks_of_failback;
-        if due && self.books.held.foreign && self.books.is_settled() {
-            self.books.thinks_of_failback = false;
+        let due = self.fails_back() && self.resources.due && self.resources.may_request_failback;
+        if due && self.resources.held.foreign && self.resources.is_settled() {
+            self.resources.may_request_failback = false;
             self.give(OwnershipBits::FOREIGN);
         }
     }
 
     /// Takes over from a dead peer.
     pub(super) fn survive(&mut self) {
-        let left = self.books.held == OwnershipBits::ALL;
+        let left = self.resources.held == OwnershipBits::ALL;
         let result = if left { "unneeded" } else { "n_stnth" };
         self.send(None, MessageBody::Stonith { node: self.other.to_string(), result: result.into() });
         if !left {
@@ -224,26 +227,26 @@ impl HeartbeatModel {
 
     /// Offers groups to the peer, unless a transition is in progress.
     pub(super) fn give(&mut self, bits: OwnershipBits) {
-        if self.state == NodeState::Active && self.books.is_settled() {
-            self.books.standby = ModelStandby::Asked { bits, at: self.now };
+        if self.state == NodeState::Active && self.resources.is_settled() {
+            self.resources.standby = ModelStandby::Asked { bits, at: self.now };
             self.send(None, MessageBody::AskResources { hold: bits.hold(), info: "me".into() });
         }
     }
 
     /// Announces the shutdown, then stops all groups.
     pub(super) fn release_all(&mut self) {
-        self.books.then.clear();
-        let held = std::mem::replace(&mut self.books.held, OwnershipBits::NONE);
-        self.books.standby = ModelStandby::Not;
-        self.books.phase = ModelPhase::Init;
+        self.resources.then.clear();
+        let held = std::mem::replace(&mut self.resources.held, OwnershipBits::NONE);
+        self.resources.standby = ModelStandby::Not;
+        self.resources.phase = ModelPhase::Init;
         self.report(Some("shutdown"));
         self.run(JobKind::Stop, held, "shutting down");
     }
 
     /// Takes the steps that were waiting for the scripts to finish.
     pub(super) fn continue_after_scripts(&mut self) {
-        while self.books.is_quiet() {
-            let Some(then) = self.books.then.pop_front() else { return };
+        while self.resources.is_quiet() {
+            let Some(then) = self.resources.then.pop_front() else { return };
             match then {
                 AfterScripts::Report => self.report(Some("req_our_resources()")),
                 AfterScripts::Released { bits } => {
@@ -252,7 +255,7 @@ impl HeartbeatModel {
                 AfterScripts::Acquired { bits } => {
                     let hold = bits.mirrored().hold();
                     self.send(None, MessageBody::AskResources { hold, info: "done".into() });
-                    self.books.standby = ModelStandby::Not;
+                    self.resources.standby = ModelStandby::Not;
                     self.report(None);
                 }
             }
@@ -261,35 +264,35 @@ impl HeartbeatModel {
 
     fn hand_over(&mut self, hold: LegacyGroupSet, info: &str) {
         let theirs = OwnershipBits::of_theirs(hold);
-        match (info, self.books.standby) {
-            ("me", _) if self.books.is_settled() => {
-                self.books.standby = ModelStandby::Taking { bits: theirs };
+        match (info, self.resources.standby) {
+            ("me", _) if self.resources.is_settled() => {
+                self.resources.standby = ModelStandby::Taking { bits: theirs };
                 self.send(None, MessageBody::AskResources { hold, info: "other".into() });
             }
             ("other", ModelStandby::Asked { bits, .. }) => {
-                self.books.standby = ModelStandby::Giving { bits };
-                let held = self.books.held;
-                self.books.held = held.minus(bits);
-                self.books.due &= !bits.foreign;
+                self.resources.standby = ModelStandby::Giving { bits };
+                let held = self.resources.held;
+                self.resources.held = held.minus(bits);
+                self.resources.due &= !bits.foreign;
                 let body = MessageBody::Resource {
-                    hold: self.books.held.hold(),
+                    hold: self.resources.held.hold(),
                     full: true,
                     stable: Some(false),
                     info: Some("standby".into()),
                 };
                 self.send(None, body);
-                self.run(JobKind::Stop, held.minus(self.books.held), "standby");
-                self.books.then.push_back(AfterScripts::Released { bits });
+                self.run(JobKind::Stop, held.minus(self.resources.held), "standby");
+                self.resources.then.push_back(AfterScripts::Released { bits });
             }
             ("done", ModelStandby::Taking { bits }) => {
-                let lacking = bits.minus(self.books.held);
-                self.books.held = self.books.held.or(bits);
-                self.books.claimed = self.books.claimed.minus(bits);
+                let lacking = bits.minus(self.resources.held);
+                self.resources.held = self.resources.held.or(bits);
+                self.resources.claimed = self.resources.claimed.minus(bits);
                 self.run(JobKind::Start, lacking, "the peer went to standby");
-                self.books.then.push_back(AfterScripts::Acquired { bits });
+                self.resources.then.push_back(AfterScripts::Acquired { bits });
             }
             ("done", ModelStandby::Giving { .. }) => {
-                self.books.standby = ModelStandby::Not;
+                self.resources.standby = ModelStandby::Not;
                 self.report(None);
                 self.report(None);
             }
@@ -298,34 +301,34 @@ impl HeartbeatModel {
     }
 
     fn received(&mut self) {
-        if self.books.phase == ModelPhase::Starting {
-            self.books.phase = ModelPhase::Received { since: self.now };
+        if self.resources.phase == ModelPhase::Starting {
+            self.resources.phase = ModelPhase::Received { since: self.now };
         }
     }
 
     /// Starts the local groups, unless the peer claims them.
     fn settle_down(&mut self) {
-        self.books.phase = ModelPhase::Stable;
+        self.resources.phase = ModelPhase::Stable;
         self.report(None);
-        if !self.books.claimed.local && !self.books.held.local {
-            self.books.held.local = true;
+        if !self.resources.claimed.local && !self.resources.held.local {
+            self.resources.held.local = true;
             self.run(JobKind::Start, OwnershipBits::LOCAL, "this is its home node");
-            self.books.then.push_back(AfterScripts::Report);
+            self.resources.then.push_back(AfterScripts::Report);
         }
     }
 
     fn take_everything(&mut self, why: &str) {
-        let lacking = OwnershipBits::ALL.minus(self.books.held);
-        self.books.held = OwnershipBits::ALL;
-        self.books.claimed = OwnershipBits::NONE;
-        self.books.other_stable = true;
-        self.books.phase = ModelPhase::Stable;
-        self.books.standby = ModelStandby::Not;
-        self.books.due = true;
-        self.books.thinks_of_failback = false;
-        self.books.then.clear();
+        let lacking = OwnershipBits::ALL.minus(self.resources.held);
+        self.resources.held = OwnershipBits::ALL;
+        self.resources.claimed = OwnershipBits::NONE;
+        self.resources.other_stable = true;
+        self.resources.phase = ModelPhase::Stable;
+        self.resources.standby = ModelStandby::Not;
+        self.resources.due = true;
+        self.resources.may_request_failback = false;
+        self.resources.then.clear();
         self.run(JobKind::Start, lacking, why);
-        self.books.then.push_back(AfterScripts::Report);
+        self.resources.then.push_back(AfterScripts::Report);
         let body = MessageBody::Resource {
             hold: LegacyGroupSet::Foreign,
             full: false,
@@ -337,9 +340,9 @@ impl HeartbeatModel {
 
     fn report(&mut self, info: Option<&str>) {
         let body = MessageBody::Resource {
-            hold: self.books.held.hold(),
+            hold: self.resources.held.hold(),
             full: true,
-            stable: Some(self.books.phase == ModelPhase::Stable),
+            stable: Some(self.resources.phase == ModelPhase::Stable),
             info: info.map(str::to_owned),
         };
         self.send(None, body);
@@ -347,13 +350,13 @@ impl HeartbeatModel {
 
     fn run(&mut self, kind: JobKind, bits: OwnershipBits, why: &str) {
         let change = if kind == JobKind::Start { GroupChange::Acquiring } else { GroupChange::Releasing };
-        for (group, key, own) in self.books.groups.clone() {
+        for (group, key, own) in self.resources.groups.clone() {
             if !(if own { bits.local } else { bits.foreign }) {
                 continue;
             }
-            self.books.number += 1;
-            let id = JobId(self.books.number);
-            self.books.jobs.insert(id, group);
+            self.resources.number += 1;
+            let id = JobId(self.resources.number);
+            self.resources.jobs.insert(id, group);
             self.out.push_back(Output::Report(Event::Group { group, key, change, why: why.into(), cause: None }));
             self.out.push_back(Output::Run(Job { id, group, kind, with: None, addresses_first: false }));
         }

@@ -18,7 +18,7 @@ const RACE_NS: u64 = 1500 * MS;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ArpRound {
     pub(crate) node: usize,
-    pub(crate) hands_life: u64,
+    pub(crate) hands_incarnation: u64,
     pub(crate) group: usize,
     pub(crate) turn: u32,
     /// Nanoseconds between probes.
@@ -38,24 +38,24 @@ impl SimWorld {
             return;
         };
         let step = span_ms * MS / u64::from(TIMES);
-        node.resources[group].asked_until = self.now + span_ms * MS;
-        let hands_life = node.hands_incarnation;
-        let round = ArpRound { node: index, hands_life, group, turn: 0, step, answer: None };
+        node.resources[group].probing_until = self.now + span_ms * MS;
+        let hands_incarnation = node.hands_incarnation;
+        let round = ArpRound { node: index, hands_incarnation, group, turn: 0, step, answer: None };
         self.push(self.now, ScheduledEvent::ArpProbe(round));
     }
 
     /// Sends the next probe, or ends the round.
     pub(crate) fn continue_arp_round(&mut self, mut round: ArpRound) {
         let ArpRound { node: index, group, .. } = round;
-        if self.nodes[index].hands_incarnation != round.hands_life {
+        if self.nodes[index].hands_incarnation != round.hands_incarnation {
             return;
         }
         if let Some((_, by)) = round.answer.filter(|(at, _)| *at <= self.now) {
             let resource = &self.nodes[by].resources[group];
             let serves = Some(resource.holds && resource.found == GroupCondition::Running);
-            let wire =
+            let result =
                 ArpProbeResult::Answered { address: self.address(group), by: self.nodes[by].name.to_string(), serves };
-            return self.end_round(&round, wire);
+            return self.end_round(&round, result);
         }
         if round.turn == TIMES {
             return self.end_round(&round, ArpProbeResult::Silent);
@@ -75,19 +75,19 @@ impl SimWorld {
         self.push(self.now + round.step, ScheduledEvent::ArpProbe(round));
     }
 
-    fn end_round(&mut self, round: &ArpRound, wire: ArpProbeResult) {
-        self.idle.note_probe(round.node, round.group, wire != ArpProbeResult::Silent, self.now);
-        let silent = &mut self.oracle.watches[round.node].unanswered_arp;
-        if wire == ArpProbeResult::Silent {
+    fn end_round(&mut self, round: &ArpRound, result: ArpProbeResult) {
+        self.idle.note_probe(round.node, round.group, result != ArpProbeResult::Silent, self.now);
+        let silent = &mut self.oracle.observations[round.node].unanswered_arp;
+        if result == ArpProbeResult::Silent {
             silent.insert(round.group);
         } else {
             silent.remove(&round.group);
         }
         let node = &mut self.nodes[round.node];
-        node.resources[round.group].asked_until = 0;
+        node.resources[round.group].probing_until = 0;
         let group = node.settings.groups[round.group].id;
-        self.trace(|w| format!("{}: ARP probe for group {}: {wire:?}", w.nodes[round.node].name, round.group));
-        self.input(round.node, Input::Reply(NetworkResponse::Probed { group, wire }));
+        self.trace(|w| format!("{}: ARP probe for group {}: {result:?}", w.nodes[round.node].name, round.group));
+        self.input(round.node, Input::Reply(NetworkResponse::Probed { group, wire: result }));
     }
 
     /// Would `other` answer a probe from this node? If both probe at once, the lower index stands for the lower MAC
@@ -96,8 +96,8 @@ impl SimWorld {
         let now = self.now;
         let node = &self.nodes[other];
         let awake = node.frozen.is_none();
-        let asks = node.core.is_some() && node.resources[group].asked_until > now && other < index;
-        awake && (node.resources[group].holds || asks) && self.segment_passes(index, other, group)
+        let is_probing = node.core.is_some() && node.resources[group].probing_until > now && other < index;
+        awake && (node.resources[group].holds || is_probing) && self.segment_passes(index, other, group)
     }
 
     /// Does the switch answer in the name of that machine, which announced the address last?
@@ -137,10 +137,11 @@ impl SimWorld {
     /// Checks S1 for a takeover from a silent node: the address must not answer on a network that was healthy
     /// throughout the probe.
     pub(crate) fn check_arp_probe(&mut self, index: usize, other: usize, group: usize) {
-        let asked = self.nodes[index].settings.groups[group].probe == ArpProbeMode::On && !self.plan.arp_suppression;
+        let probe_enabled =
+            self.nodes[index].settings.groups[group].probe == ArpProbeMode::On && !self.plan.arp_suppression;
         // Two of three nodes hand a group over without probing for an address that the silent third has kept.
-        let passed_on = self.nodes.len() > 2 && self.oracle.given.contains_key(&group);
-        if !asked || passed_on || !self.plan.has_automatic_failover() {
+        let passed_on = self.nodes.len() > 2 && self.oracle.handed_over.contains_key(&group);
+        if !probe_enabled || passed_on || !self.plan.has_automatic_failover() {
             return;
         }
         let since = self.now.saturating_sub(RACE_NS);
@@ -154,7 +155,7 @@ impl SimWorld {
         let here = &self.nodes[index];
         let there = &self.nodes[other];
         // A node whose clock was frozen mistakes an old result for a new one.
-        let lossy = lossy || here.clock.stood > 0 && here.away_at.is_some_and(|at| at >= since);
+        let lossy = lossy || here.clock.frozen_ns > 0 && here.away_at.is_some_and(|at| at >= since);
         let settled = there.away_at.is_none_or(|at| at < since) && there.resources[group].held_since < since;
         if !lossy && wires && settled && self.answers(index, other, group) {
             let me = self.nodes[index].name.clone();

@@ -22,22 +22,22 @@ pub(crate) struct DecodeCache {
 
 impl DecodeCache {
     /// Decodes a datagram. `wrong` tells which of the two sets of keys `keys` is.
-    pub(crate) fn read(&mut self, parcel: &InFlightFrame, keys: &KeyRing, wrong: bool) -> DecodedDatagram {
-        if let Some(said) = parcel.intact_message(wrong) {
-            return Ok(said.clone());
+    pub(crate) fn read(&mut self, frame: &InFlightFrame, keys: &KeyRing, wrong: bool) -> DecodedDatagram {
+        if let Some(decoded) = frame.intact_message(wrong) {
+            return Ok(decoded.clone());
         }
-        let bytes = parcel.bytes();
+        let bytes = frame.bytes();
         // The cache keeps each buffer alive, so an equal pointer means the same datagram.
         let same = |(known, by, _): &&(Arc<[u8]>, bool, DecodedDatagram)| *by == wrong && Arc::ptr_eq(known, bytes);
-        if let Some((_, _, said)) = self.known.iter().find(same) {
-            return said.clone();
+        if let Some((_, _, decoded)) = self.known.iter().find(same) {
+            return decoded.clone();
         }
-        let said = decode_datagram(bytes, keys).and_then(message::decode);
-        let said = said.map(|read| read.into_inner().0).map_err(|reject| reject.refusal());
+        let decoded = decode_datagram(bytes, keys).and_then(message::decode);
+        let decoded = decoded.map(|read| read.into_inner().0).map_err(|reject| reject.refusal());
         if self.known.len() >= KNOWN_MAX {
             self.known.pop_back();
         }
-        self.known.push_front((bytes.clone(), wrong, said.clone()));
-        said
+        self.known.push_front((bytes.clone(), wrong, decoded.clone()));
+        decoded
     }
 }

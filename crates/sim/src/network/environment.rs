@@ -23,9 +23,9 @@ pub(crate) struct NodeEnvironment {
     /// For each link that signals power, the peer's last reported state.
     pub(crate) live: Vec<Option<bool>>,
     /// For each link, the number of active faults that silence its switch port.
-    pub(crate) shut: Vec<u32>,
+    pub(crate) blocked_ports: Vec<u32>,
     /// The interfaces on which neighbours are probed, and the number of that request.
-    pub(crate) looks: (Vec<String>, u64),
+    pub(crate) neighbour_probes: (Vec<String>, u64),
     /// The result of the last round, unless packet loss made it random.
     pub(crate) reported: Option<Reachable>,
     /// With an ICMP rate limit, the time at which the token bucket is full again.
@@ -44,10 +44,10 @@ pub(crate) struct Reachable {
 impl SimWorld {
     /// Is this link a direct cable that loses its signal when the peer loses power?
     fn signals_power(&self, link: usize) -> bool {
-        let (name, medium) = &self.links[link];
+        let (name, link_kind) = &self.links[link];
         let serves = || self.plan.groups().iter().any(|group| group.interfaces.iter().any(|i| **i == *name.0));
         self.nodes.len() == 2
-            && match medium {
+            && match link_kind {
                 SimLinkKind::Serial { .. } => self.plan.null_modem,
                 SimLinkKind::Lan => self.plan.direct && link > 0 && !serves(),
             }
@@ -58,15 +58,15 @@ impl SimWorld {
         for link in (0..self.links.len()).filter(|link| self.signals_power(*link)).collect::<Vec<_>>() {
             let plugged = self.nodes.iter().all(|node| node.pulled[link] == 0);
             for index in 0..self.nodes.len() {
-                let live = plugged && self.nodes[1 - index].view.powered;
+                let live = plugged && self.nodes[1 - index].environment.powered;
                 let node = &mut self.nodes[index];
-                if node.core.is_none() || node.view.live[link].replace(live) == Some(live) {
+                if node.core.is_none() || node.environment.live[link].replace(live) == Some(live) {
                     continue;
                 }
-                let (name, medium) = self.links[link].clone();
+                let (name, link_kind) = self.links[link].clone();
                 self.input(
                     index,
-                    match medium {
+                    match link_kind {
                         SimLinkKind::Lan => {
                             Input::CarrierChanged { interface: name.0.as_ref().to_owned(), carrier: live }
                         }
@@ -80,7 +80,7 @@ impl SimWorld {
     }
 
     pub(crate) fn shut_port(&mut self, node: usize, link: usize, on: bool) {
-        crate::actions::count_cause(&mut self.nodes[node].view.shut[link], on);
+        crate::actions::count_cause(&mut self.nodes[node].environment.blocked_ports[link], on);
         for (from, to) in crate::actions::pairs(self.nodes.len()).filter(|(from, to)| *from == node || *to == node) {
             self.cut(from, to, link, on);
         }
@@ -90,7 +90,10 @@ impl SimWorld {
     /// Can other hosts reach the node on this link?
     pub(crate) fn is_reached(&self, node: usize, link: usize) -> bool {
         let node = &self.nodes[node];
-        node.view.powered && node.frozen.is_none() && node.pulled[link] == 0 && node.view.shut[link] == 0
+        node.environment.powered
+            && node.frozen.is_none()
+            && node.pulled[link] == 0
+            && node.environment.blocked_ports[link] == 0
     }
 
     /// Could a healthy node that clients reach start the group? None may after a failed stop.
@@ -122,12 +125,16 @@ impl SimWorld {
     }
 
     /// Starts a burst of probes to find out whether a peer's host is up.
-    pub(crate) fn begin_examination(&mut self, index: usize, other: &NodeName, span_ms: u64) {
-        let hands_life = self.nodes[index].hands_incarnation;
+    pub(crate) fn begin_host_check(&mut self, index: usize, other: &NodeName, span_ms: u64) {
+        let hands_incarnation = self.nodes[index].hands_incarnation;
         let Some(other) = self.nodes.iter().position(|node| node.name == *other) else { return };
-        let happening =
-            ScheduledEvent::Examined { node: index, hands_life, other, answered: self.is_there(index, other, span_ms) };
-        self.push(self.now + span_ms * MS, happening);
+        let event = ScheduledEvent::Examined {
+            node: index,
+            hands_life: hands_incarnation,
+            other,
+            answered: self.is_there(index, other, span_ms),
+        };
+        self.push(self.now + span_ms * MS, event);
     }
 
     /// Do both machines run, and do frames pass both ways on that link?
@@ -142,7 +149,7 @@ impl SimWorld {
             && self.answered_within(span_ms * MS, HOST_PROBES)
     }
 
-    pub(crate) fn end_examination(&mut self, index: usize, other: usize, answered: bool) {
+    pub(crate) fn end_host_check(&mut self, index: usize, other: usize, answered: bool) {
         let witnessed = self.plan.neighbours && self.is_reached(index, 0) && self.neighbour_responds();
         // A host that has returned in the meantime answers the last probe.
         let host_probe = if answered || self.plan.arp_suppression || self.is_there(index, other, 20) {
@@ -152,7 +159,7 @@ impl SimWorld {
         };
         let own = self.nodes[index].own_time(self.now);
         let heard_own = self.oracle.last_heard_own(index, other);
-        self.oracle.watches[index].note_host_probe(other, host_probe, own, heard_own);
+        self.oracle.observations[index].note_host_probe(other, host_probe, own, heard_own);
         self.trace(|w| format!("{}: probed the host of {}: {host_probe:?}", w.nodes[index].name, w.nodes[other].name));
         let node = self.nodes[other].name.clone();
         self.input(index, Input::Reply(NetworkResponse::HostChecked { node, result: host_probe }));
@@ -161,11 +168,11 @@ impl SimWorld {
     /// Starts probing the neighbours on these interfaces. An empty list stops the probes.
     pub(crate) fn begin_neighbour_probes(&mut self, index: usize, interfaces: Vec<String>) {
         let node = &mut self.nodes[index];
-        let id = node.view.looks.1 + 1;
-        node.view.looks = (interfaces, id);
-        node.view.reported = None;
-        let hands_life = node.hands_incarnation;
-        self.push(self.now + ROUND, ScheduledEvent::NeighbourProbe { node: index, hands_life, id });
+        let id = node.environment.neighbour_probes.1 + 1;
+        node.environment.neighbour_probes = (interfaces, id);
+        node.environment.reported = None;
+        let hands_incarnation = node.hands_incarnation;
+        self.push(self.now + ROUND, ScheduledEvent::NeighbourProbe { node: index, hands_life: hands_incarnation, id });
     }
 
     fn reachable(&self, index: usize) -> Option<Reachable> {
@@ -176,22 +183,29 @@ impl SimWorld {
 
     /// Would another round of probes to the neighbours tell the core nothing new?
     pub(crate) fn has_reported_outside(&self, index: usize) -> bool {
-        let view = &self.nodes[index].view;
-        view.looks.0.is_empty() || view.reported.is_some() && view.reported == self.reachable(index)
+        let environment = &self.nodes[index].environment;
+        environment.neighbour_probes.0.is_empty()
+            || environment.reported.is_some() && environment.reported == self.reachable(index)
     }
 
-    pub(crate) fn probe_neighbours(&mut self, index: usize, hands_life: u64, id: u64) {
+    pub(crate) fn probe_neighbours(&mut self, index: usize, hands_incarnation: u64, id: u64) {
         let node = &self.nodes[index];
-        if node.hands_incarnation != hands_life || node.view.looks.1 != id || node.view.looks.0.is_empty() {
+        if node.hands_incarnation != hands_incarnation
+            || node.environment.neighbour_probes.1 != id
+            || node.environment.neighbour_probes.0.is_empty()
+        {
             return;
         }
         if self.idle.enabled {
             if self.has_reported_outside(index) {
-                return self.push(self.now + ROUND, ScheduledEvent::NeighbourProbe { node: index, hands_life, id });
+                return self.push(
+                    self.now + ROUND,
+                    ScheduledEvent::NeighbourProbe { node: index, hands_life: hands_incarnation, id },
+                );
             }
-            self.nodes[index].view.reported = self.reachable(index);
+            self.nodes[index].environment.reported = self.reachable(index);
         }
-        for interface in self.nodes[index].view.looks.0.clone() {
+        for interface in self.nodes[index].environment.neighbour_probes.0.clone() {
             let Some(link) = self.links.iter().position(|(name, _)| *name.0 == *interface) else { continue };
             let neighbours = if self.plan.neighbours { &NEIGHBOURS[..] } else { &[] };
             let hosts = [ROUTER].iter().chain(neighbours).copied().map(|id| ExternalHost {
@@ -205,6 +219,6 @@ impl SimWorld {
             let hosts = hosts.collect::<Vec<_>>();
             self.input(index, Input::Reply(NetworkResponse::Outside { interface, hosts }));
         }
-        self.push(self.now + ROUND, ScheduledEvent::NeighbourProbe { node: index, hands_life, id });
+        self.push(self.now + ROUND, ScheduledEvent::NeighbourProbe { node: index, hands_life: hands_incarnation, id });
     }
 }

@@ -24,16 +24,16 @@ const MISSES_TO_REPORT: u32 = 8;
 /// The state of one node's probes of one peer.
 #[derive(Debug, Clone)]
 pub(crate) struct SimHostProbe {
-    pulser: HostProbeSchedule,
+    schedule: HostProbeSchedule,
     links: Vec<usize>,
-    hands_life: u64,
+    hands_incarnation: u64,
     /// A separate generator, so that probes do not shift the world's random sequence.
-    dice: SeededRandom,
+    random: SeededRandom,
     /// The moment of its next step.
     next: u64,
     step: SimProbeStep,
     /// Answers on their way, and when each arrives.
-    coming: Vec<(u64, HostProbeProtocol)>,
+    replies_in_flight: Vec<(u64, HostProbeProtocol)>,
     answered_at: u64,
     /// Since when the peer has been reachable for every probe.
     reached_since: Option<u64>,
@@ -50,14 +50,14 @@ enum SimProbeStep {
 impl SimWorld {
     pub(crate) fn begin_host_probe(&mut self, index: usize, other: &NodeName, links: &[LinkName]) {
         let Some(other) = self.nodes.iter().position(|node| node.name == *other) else { return };
-        self.nodes[index].view.host_probes[other] = (!links.is_empty()).then(|| SimHostProbe {
-            pulser: HostProbeSchedule::default(),
+        self.nodes[index].environment.host_probes[other] = (!links.is_empty()).then(|| SimHostProbe {
+            schedule: HostProbeSchedule::default(),
             links: (0..self.links.len()).filter(|link| links.contains(&self.links[*link].0)).collect(),
-            hands_life: self.nodes[index].hands_incarnation,
-            dice: SeededRandom::new(self.now),
+            hands_incarnation: self.nodes[index].hands_incarnation,
+            random: SeededRandom::new(self.now),
             next: self.now,
             step: SimProbeStep::Ask,
-            coming: Vec::new(),
+            replies_in_flight: Vec::new(),
             answered_at: self.now,
             reached_since: None,
         });
@@ -71,63 +71,68 @@ impl SimWorld {
     /// Resumes each resting probe, in its original phase, if its next request may go unanswered.
     pub(crate) fn resume_host_probes(&mut self) {
         for (index, other) in pairs(self.nodes.len()) {
-            let Some(mut host_probe) =
-                self.nodes[index].view.host_probes[other].take_if(|host_probe| host_probe.step == SimProbeStep::Rest)
+            let Some(mut host_probe) = self.nodes[index].environment.host_probes[other]
+                .take_if(|host_probe| host_probe.step == SimProbeStep::Rest)
             else {
                 continue;
             };
             if !self.is_calm() || !host_probe.links.iter().any(|link| self.hosts_connected(index, other, *link)) {
-                let period = nanos(host_probe.pulser.pause());
+                let period = nanos(host_probe.schedule.pause());
                 host_probe.answered_at += (self.now - host_probe.answered_at) / period * period;
                 host_probe.step = SimProbeStep::Ask;
                 host_probe.next = host_probe.answered_at + period;
                 self.push(host_probe.next, ScheduledEvent::HostProbe { node: index, other });
             }
-            self.nodes[index].view.host_probes[other] = Some(host_probe);
+            self.nodes[index].environment.host_probes[other] = Some(host_probe);
         }
     }
 
     /// The period of a host probe that has nothing to report until the world changes; `None` if it may report something.
     pub(crate) fn idle_host_probe_period(&mut self, index: usize, other: usize) -> Option<u64> {
-        let host_probe = self.nodes[index].view.host_probes[other].as_ref();
+        let host_probe = self.nodes[index].environment.host_probes[other].as_ref();
         let Some(host_probe) = host_probe.filter(|host_probe| host_probe.step != SimProbeStep::Rest) else {
             return Some(1);
         };
-        let mut pulser = host_probe.pulser;
+        let mut schedule = host_probe.schedule;
         let links = host_probe.links.clone();
-        let reported = host_probe.coming.is_empty() && (0..MISSES_TO_REPORT).all(|_| pulser.note(None).is_none());
+        let reported =
+            host_probe.replies_in_flight.is_empty() && (0..MISSES_TO_REPORT).all(|_| schedule.note(None).is_none());
         let unreachable = !links.into_iter().any(|link| self.hosts_connected(index, other, link));
-        (reported && unreachable).then(|| nanos(pulser.timeout() + pulser.pause()))
+        (reported && unreachable).then(|| nanos(schedule.timeout() + schedule.pause()))
     }
 
     pub(crate) fn step_host_probe(&mut self, index: usize, other: usize) {
         let now = self.now;
         let node = &mut self.nodes[index];
-        let due = node.view.host_probes[other]
+        let due = node.environment.host_probes[other]
             .take_if(|host_probe| host_probe.step != SimProbeStep::Rest && host_probe.next <= now);
         let Some(mut host_probe) =
-            due.filter(|host_probe| host_probe.hands_life == node.hands_incarnation && node.hands_up)
+            due.filter(|host_probe| host_probe.hands_incarnation == node.hands_incarnation && node.hands_up)
         else {
             return;
         };
         let mut echo = None;
         if host_probe.step == SimProbeStep::Ask {
             self.send_host_probe(index, other, &mut host_probe);
-            let first =
-                host_probe.coming.iter().map(|(at, _)| *at).fold(now + nanos(host_probe.pulser.timeout()), u64::min);
+            let first = host_probe
+                .replies_in_flight
+                .iter()
+                .map(|(at, _)| *at)
+                .fold(now + nanos(host_probe.schedule.timeout()), u64::min);
             host_probe.step = SimProbeStep::Listen;
             host_probe.next = first.max(now);
         } else {
-            let answer = host_probe.coming.iter().find(|(at, _)| *at <= now).map(|(_, protocol)| *protocol);
-            host_probe.coming.retain(|(at, _)| *at > now);
+            let answer = host_probe.replies_in_flight.iter().find(|(at, _)| *at <= now).map(|(_, protocol)| *protocol);
+            host_probe.replies_in_flight.retain(|(at, _)| *at > now);
             host_probe.answered_at = answer.map_or(host_probe.answered_at, |_| now);
-            echo = host_probe.pulser.note(answer);
-            let is_steady = answer.is_some() && !host_probe.pulser.pause().is_zero() && self.plan.icmp_limit.is_none();
+            echo = host_probe.schedule.note(answer);
+            let is_steady =
+                answer.is_some() && !host_probe.schedule.pause().is_zero() && self.plan.icmp_limit.is_none();
             host_probe.step = if is_steady && self.is_calm() { SimProbeStep::Rest } else { SimProbeStep::Ask };
-            host_probe.next = now + nanos(host_probe.pulser.pause());
+            host_probe.next = now + nanos(host_probe.schedule.pause());
         }
         self.push(host_probe.next, ScheduledEvent::HostProbe { node: index, other });
-        self.nodes[index].view.host_probes[other] = Some(host_probe);
+        self.nodes[index].environment.host_probes[other] = Some(host_probe);
         self.resume_host_probes();
         if let Some(echo) = echo {
             self.trace(|w| format!("{}: host probe of {}: {echo:?}", w.nodes[index].name, w.nodes[other].name));
@@ -139,28 +144,30 @@ impl SimWorld {
     /// Does the firewall of that machine let one more ICMP packet in?
     pub(crate) fn admits_icmp(&mut self, node: usize) -> bool {
         let Some(cost) = self.plan.icmp_limit.map(|rate| SECOND / rate) else { return true };
-        let view = &mut self.nodes[node].view;
-        let refilled = view.icmp_refilled.max(self.now) + cost;
+        let environment = &mut self.nodes[node].environment;
+        let refilled = environment.icmp_refilled.max(self.now) + cost;
         let admits = refilled <= self.now + ICMP_BURST * cost;
         if admits {
-            view.icmp_refilled = refilled;
+            environment.icmp_refilled = refilled;
         }
         admits
     }
 
     fn send_host_probe(&mut self, index: usize, other: usize, host_probe: &mut SimHostProbe) {
-        let ways = host_probe.links.iter().filter(|link| self.hosts_connected(index, other, **link)).count();
-        host_probe.reached_since = if ways > 0 { host_probe.reached_since.or(Some(self.now)) } else { None };
-        for _ in 0..ways {
-            let echoes =
-                self.plan.icmp && host_probe.pulser.wants_ping() && self.admits_icmp(other) && self.admits_icmp(index);
+        let working_links = host_probe.links.iter().filter(|link| self.hosts_connected(index, other, **link)).count();
+        host_probe.reached_since = if working_links > 0 { host_probe.reached_since.or(Some(self.now)) } else { None };
+        for _ in 0..working_links {
+            let echoes = self.plan.icmp
+                && host_probe.schedule.wants_ping()
+                && self.admits_icmp(other)
+                && self.admits_icmp(index);
             let protocol = echoes
                 .then_some(HostProbeProtocol::Icmp)
-                .or(host_probe.pulser.wants_arp().then_some(HostProbeProtocol::Arp));
-            let lost = host_probe.dice.chance(self.conditions.loss) || host_probe.dice.chance(self.conditions.loss);
-            let arrives = self.now + 2 * host_probe.dice.below(self.conditions.delay_ms * MS + 1);
+                .or(host_probe.schedule.wants_arp().then_some(HostProbeProtocol::Arp));
+            let lost = host_probe.random.chance(self.conditions.loss) || host_probe.random.chance(self.conditions.loss);
+            let arrives = self.now + 2 * host_probe.random.below(self.conditions.delay_ms * MS + 1);
             if !lost && let Some(protocol) = protocol {
-                host_probe.coming.push((arrives, protocol));
+                host_probe.replies_in_flight.push((arrives, protocol));
             }
         }
     }
@@ -168,7 +175,7 @@ impl SimWorld {
     /// Checks S5 when a node starts a group at the moment at which the host probe declares the peer dead.
     pub(crate) fn check_host_probe(&mut self, index: usize, group: GroupId) {
         let node = &self.nodes[index];
-        let watch = &self.oracle.watches[index];
+        let watch = &self.oracle.observations[index];
         let Some(NodeLogic::Systole(core)) = &node.core else { return };
         let Some(GroupDecision { silence, from: Some(from), .. }) = core.decision(group) else { return };
         let Some(other) = self.nodes.iter().position(|node| node.name == *from) else { return };
@@ -185,7 +192,7 @@ impl SimWorld {
         if node.away_at == Some(self.now) {
             return;
         }
-        let Some(host_probe) = &node.view.host_probes[other] else { return };
+        let Some(host_probe) = &node.environment.host_probes[other] else { return };
         let needed = (2 * watch.probe_gap_ms.max(200) + 200) * MS / 100 * 98;
         let witnessed =
             watch.host_probes_since(other, None).any(|found| found == HostCheckResult::None { witnessed: true });

@@ -90,7 +90,7 @@ pub(crate) enum FrameFate {
 pub(crate) struct CapturedFrame {
     pub(crate) from: usize,
     pub(crate) link: usize,
-    pub(crate) parcel: InFlightFrame,
+    pub(crate) frame: InFlightFrame,
     /// No node could receive the original.
     pub(crate) unheard: bool,
 }
@@ -141,42 +141,42 @@ impl SimWorld {
     }
 
     /// Sends a message to all peers on all links.
-    pub(crate) fn send(&mut self, from: usize, said: &Message) {
-        self.last_sent[from] = Some(said.clone());
-        self.replay_responses(from, said);
+    pub(crate) fn send(&mut self, from: usize, message: &Message) {
+        self.last_sent[from] = Some(message.clone());
+        self.replay_responses(from, message);
         let fates = self.fates_of_next(from);
         let stamp = MessageStamp { sent_at_s: self.wall_s(from), load: "0.00 0.00 0.00 1/100 1000".into(), ttl: 3 };
-        let (net, text) = match self.parcels(from, said, stamp) {
-            Ok(parcels) => parcels,
+        let (net, text) = match self.frames_of(from, message, stamp) {
+            Ok(frames) => frames,
             Err(why) => return self.oracle.cannot_be_sent(self.now, &self.nodes[from].name, &why.to_string()),
         };
         for link in 0..self.links.len() {
-            let parcel = match self.links[link].1 {
+            let frame = match self.links[link].1 {
                 SimLinkKind::Lan => &net,
                 SimLinkKind::Serial { .. } => &text,
             };
             if self.records {
-                self.record((from, said), link, parcel);
+                self.record((from, message), link, frame);
             }
             for to in 0..self.nodes.len() {
                 let fate = fates.get(to).copied().unwrap_or_default();
                 if to != from && fate != FrameFate::Lost {
-                    self.send_one(from, to, link, parcel, (&said.body, fate));
+                    self.send_one(from, to, link, frame, (&message.body, fate));
                 }
             }
         }
     }
 
-    fn record(&mut self, (from, said): (usize, &Message), link: usize, parcel: &InFlightFrame) {
+    fn record(&mut self, (from, message): (usize, &Message), link: usize, frame: &InFlightFrame) {
         let unheard =
             (0..self.nodes.len()).all(|to| to == from || !self.passes(from, to, link) || !self.shares_key(from, to));
-        let recorded = CapturedFrame { from, link, parcel: parcel.clone(), unheard };
-        self.record_response(said, &recorded);
+        let recorded = CapturedFrame { from, link, frame: frame.clone(), unheard };
+        self.record_response(message, &recorded);
         if self.recorded.len() < RECORDED_MAX {
             self.recorded.push(recorded);
         } else if self.random.chance(50) {
-            let place = self.random.index(RECORDED_MAX);
-            self.recorded[place] = recorded;
+            let index = self.random.index(RECORDED_MAX);
+            self.recorded[index] = recorded;
         }
     }
 
@@ -185,54 +185,54 @@ impl SimWorld {
         from: usize,
         to: usize,
         link: usize,
-        parcel: &InFlightFrame,
-        (said, fate): (&MessageBody, FrameFate),
+        frame: &InFlightFrame,
+        (body, fate): (&MessageBody, FrameFate),
     ) {
         if !self.passes(from, to, link) {
             return;
         }
-        let weather = self.conditions;
+        let conditions = self.conditions;
         let now = self.now;
         let delay = match self.links[link].1 {
             SimLinkKind::Lan => {
-                let delay = self.random.span(0, 1) + self.random.below(weather.delay_ms * MS + 1);
+                let delay = self.random.span(0, 1) + self.random.below(conditions.delay_ms * MS + 1);
                 if self.in_order { self.in_turn(from, to, link, delay) } else { delay }
             }
             SimLinkKind::Serial { baud } => {
-                let Some(delay) = self.wire(from, to, link).serial.enqueue(said, parcel, baud, now) else { return };
+                let Some(delay) = self.wire(from, to, link).serial.enqueue(body, frame, baud, now) else { return };
                 delay
             }
         };
-        if self.random.chance(weather.loss) {
+        if self.random.chance(conditions.loss) {
             return;
         }
-        let mut parcel = parcel.clone();
+        let mut frame = frame.clone();
         let is_serial = matches!(self.links[link].1, SimLinkKind::Serial { .. });
-        if self.random.chance(weather.corrupt) || is_serial && self.random.chance(weather.noise) {
-            let mut damaged = parcel.bytes().to_vec();
+        if self.random.chance(conditions.corrupt) || is_serial && self.random.chance(conditions.noise) {
+            let mut damaged = frame.bytes().to_vec();
             self.damage(&mut damaged, is_serial);
-            parcel = damaged.into();
+            frame = damaged.into();
         }
-        if !is_serial && self.random.chance(weather.duplicate) {
+        if !is_serial && self.random.chance(conditions.duplicate) {
             let later = now + delay + self.random.span(0, 500);
-            self.push(later, ScheduledEvent::Arrive { from, to, link, parcel: parcel.clone() });
+            self.push(later, ScheduledEvent::Arrive { from, to, link, parcel: frame.clone() });
         }
         let keepalive = nanos(self.plan.timing().keepalive());
         if fate == FrameFate::Twice {
-            self.push(now + delay + keepalive, ScheduledEvent::Arrive { from, to, link, parcel: parcel.clone() });
+            self.push(now + delay + keepalive, ScheduledEvent::Arrive { from, to, link, parcel: frame.clone() });
         }
-        let delay = if is_serial { delay } else { delay + self.extra_delay(weather) };
+        let delay = if is_serial { delay } else { delay + self.extra_delay(conditions) };
         let delay = if fate == FrameFate::Late { delay + keepalive } else { delay };
-        self.push(now + delay, ScheduledEvent::Arrive { from, to, link, parcel });
+        self.push(now + delay, ScheduledEvent::Arrive { from, to, link, parcel: frame });
     }
 
     /// Draws the extra delay of a frame: one to three keepalives if reordered, or up to eight seconds from a
     /// heavy-tailed distribution.
-    fn extra_delay(&mut self, weather: NetworkConditions) -> u64 {
-        if weather.reorder > 0 && self.random.chance(weather.reorder) {
+    fn extra_delay(&mut self, conditions: NetworkConditions) -> u64 {
+        if conditions.reorder > 0 && self.random.chance(conditions.reorder) {
             return self.keepalive_ns() + self.random.below(2 * self.keepalive_ns());
         }
-        if weather.tail > 0 && self.random.chance(weather.tail) {
+        if conditions.tail > 0 && self.random.chance(conditions.tail) {
             let doublings = self.random.number().leading_zeros().min(12);
             return self.random.span(1, 2) << doublings;
         }
@@ -264,13 +264,13 @@ impl SimWorld {
     /// Changes one to four bytes. On a serial link, bytes may also be dropped or inserted.
     fn damage(&mut self, bytes: &mut Vec<u8>, is_serial: bool) {
         for _ in 0..=self.random.below(4) {
-            let place = self.random.index(bytes.len());
+            let index = self.random.index(bytes.len());
             let byte = (self.random.number() & 0xff) as u8;
             match self.random.below(3) {
-                0 if is_serial => bytes.truncate(place),
-                1 if is_serial => bytes.insert(place, byte),
+                0 if is_serial => bytes.truncate(index),
+                1 if is_serial => bytes.insert(index, byte),
                 _ => {
-                    if let Some(old) = bytes.get_mut(place) {
+                    if let Some(old) = bytes.get_mut(index) {
                         *old ^= byte | 1;
                     }
                 }
@@ -279,9 +279,9 @@ impl SimWorld {
     }
 
     /// Delivers a frame to a host. A stalled heart process reads it when it resumes.
-    pub(crate) fn arrive(&mut self, from: usize, to: usize, link: usize, parcel: InFlightFrame) {
+    pub(crate) fn arrive(&mut self, from: usize, to: usize, link: usize, frame: InFlightFrame) {
         let now = self.now;
-        let parcel = self.wire(from, to, link).serial.deliver(parcel, now);
+        let frame = self.wire(from, to, link).serial.deliver(frame, now);
         let node = &mut self.nodes[to];
         if node.core.is_none() {
             return self.send_port_unreachable(from, to, link);
@@ -290,10 +290,10 @@ impl SimWorld {
             return;
         }
         if node.paused_until.is_some() {
-            node.waiting.push(QueuedInput::Parcel { at: self.now, from, link, parcel });
+            node.waiting.push(QueuedInput::Frame { at: self.now, from, link, parcel: frame });
             return;
         }
-        self.receive((from, to), link, &parcel, self.now);
+        self.receive((from, to), link, &frame, self.now);
     }
 
     /// Sends ICMP port unreachable for a unicast frame to a running host without a daemon.
@@ -305,37 +305,37 @@ impl SimWorld {
             && self.nodes[from].pulled[link] == 0;
         if there && lan && back && from != to {
             let own = self.nodes[from].own_time(self.now);
-            self.oracle.watches[from].unreachable.insert(to, own);
+            self.oracle.observations[from].unreachable.insert(to, own);
             self.input(from, Input::Unreachable { link: self.links[link].0.clone() });
         }
     }
 
     /// Decodes a frame that reached the host at the time `at`, and passes it to the core.
-    pub(crate) fn receive(&mut self, (from, to): (usize, usize), link: usize, parcel: &InFlightFrame, at: u64) {
+    pub(crate) fn receive(&mut self, (from, to): (usize, usize), link: usize, frame: &InFlightFrame, at: u64) {
         let keys = self.keys_of(to);
         match self.links[link].1 {
-            SimLinkKind::Lan => match self.reader.read(parcel, &keys, self.nodes[to].wrong_key > 0) {
+            SimLinkKind::Lan => match self.reader.read(frame, &keys, self.nodes[to].wrong_key > 0) {
                 Ok(message) => {
-                    self.nodes[to].places.learn(from, &message.from);
+                    self.nodes[to].known_sources.learn(from, &message.from);
                     self.receive_message(to, link, message, at);
                 }
-                Err(Some(why)) => self.refuse((from, to), link, parcel.bytes(), why),
+                Err(Some(why)) => self.refuse((from, to), link, frame.bytes(), why),
                 Err(None) => {}
             },
             SimLinkKind::Serial { .. } => {
                 let node = &mut self.nodes[to];
-                if let Some(said) = parcel.intact_message(node.wrong_key > 0)
+                if let Some(intact) = frame.intact_message(node.wrong_key > 0)
                     && node.streams[link].is_idle()
                 {
-                    return self.receive_message(to, link, said.clone(), at);
+                    return self.receive_message(to, link, intact.clone(), at);
                 }
-                node.streams[link].push(parcel.bytes());
+                node.streams[link].push(frame.bytes());
                 while let Some(found) = self.nodes[to].streams[link].next(&keys) {
                     match found.and_then(message::decode) {
                         Ok(read) => self.receive_message(to, link, read.into_inner().0, at),
                         Err(reject) => {
                             if let Some(why) = reject.refusal() {
-                                self.refuse((from, to), link, parcel.bytes(), why);
+                                self.refuse((from, to), link, frame.bytes(), why);
                             }
                         }
                     }

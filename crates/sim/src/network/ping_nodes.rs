@@ -18,21 +18,21 @@ impl SimWorld {
     /// Starts a node's pings, which repeat every keepalive.
     pub(crate) fn pings_begin(&mut self, index: usize) {
         if !self.plan.hosts().is_empty() && !self.nodes[index].legacy {
-            let life = self.nodes[index].incarnation;
-            self.push(self.now, ScheduledEvent::Pings { node: index, life });
+            let incarnation = self.nodes[index].incarnation;
+            self.push(self.now, ScheduledEvent::Pings { node: index, life: incarnation });
         }
     }
 
     /// Sends one round of pings. A stalled node sends its next round when it resumes.
-    pub(crate) fn ping(&mut self, index: usize, life: u64) {
+    pub(crate) fn ping(&mut self, index: usize, incarnation: u64) {
         let node = &self.nodes[index];
-        if node.incarnation != life || node.core.is_none() {
+        if node.incarnation != incarnation || node.core.is_none() {
             return;
         }
         let keepalive = nanos(node.settings.timing.keepalive());
         let next = node.paused_until.unwrap_or(self.now + keepalive);
         let runs = node.runs();
-        self.push(next.max(self.now + 1), ScheduledEvent::Pings { node: index, life });
+        self.push(next.max(self.now + 1), ScheduledEvent::Pings { node: index, life: incarnation });
         if !runs {
             return;
         }

@@ -15,15 +15,15 @@ const PAUSE_NS: u64 = 100 * MS;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KnownSources {
     /// The sources from which a frame of each peer was accepted.
-    believed: BTreeSet<(usize, NodeName)>,
+    accepted: BTreeSet<(usize, NodeName)>,
     /// When a rejected frame was last reported, by peer and by whether its source was known.
-    passed: BTreeMap<(NodeName, bool), u64>,
+    reported_at: BTreeMap<(NodeName, bool), u64>,
 }
 
 impl KnownSources {
     pub(crate) fn learn(&mut self, from: usize, name: &NodeName) {
-        if !self.believed.iter().any(|(place, known)| *place == from && known == name) {
-            self.believed.insert((from, name.clone()));
+        if !self.accepted.iter().any(|(source, known)| *source == from && known == name) {
+            self.accepted.insert((from, name.clone()));
         }
     }
 }
@@ -35,24 +35,24 @@ impl SimWorld {
         let pause = PAUSE_NS.min(self.keepalive_ns());
         let me = &nodes[to].name;
         let others = || nodes.iter().map(|node| &node.name).filter(|name| *name != me);
-        let (node, placed) = match self.links[link].1 {
+        let (node, known_source) = match self.links[link].1 {
             SimLinkKind::Serial { .. } if nodes.len() == 2 => (others().next(), true),
             SimLinkKind::Serial { .. } => (None, false),
             SimLinkKind::Lan => {
                 let named = others().find(|name| claims_sender(bytes, name));
-                let known = |name: &NodeName| nodes[to].places.believed.contains(&(from, name.clone()));
+                let known = |name: &NodeName| nodes[to].known_sources.accepted.contains(&(from, name.clone()));
                 (named, named.is_some_and(known))
             }
         };
         let Some(node) = node.cloned() else { return };
         let named = nodes.iter().position(|other| other.name == node);
-        self.oracle.watches[to].unread.extend(named.map(|named| (named, self.now)));
-        let passed = &mut self.nodes[to].places.passed;
-        if passed.get(&(node.clone(), placed)).is_some_and(|at| self.now - at < pause) {
+        self.oracle.observations[to].rejected_at.extend(named.map(|named| (named, self.now)));
+        let reported_at = &mut self.nodes[to].known_sources.reported_at;
+        if reported_at.get(&(node.clone(), known_source)).is_some_and(|at| self.now - at < pause) {
             return;
         }
-        passed.insert((node.clone(), placed), self.now);
+        reported_at.insert((node.clone(), known_source), self.now);
         let link = self.links[link].0.clone();
-        self.input(to, Input::Refused { link, node, why, placed });
+        self.input(to, Input::Refused { link, node, why, placed: known_source });
     }
 }

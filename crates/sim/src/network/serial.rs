@@ -25,15 +25,15 @@ struct WaitingBeat {
 
 impl SimSerialQueue {
     /// Queues a frame, and returns its transit time. Returns `None` if it is dropped or replaces a waiting heartbeat.
-    pub(crate) fn enqueue(&mut self, said: &MessageBody, parcel: &InFlightFrame, baud: u64, now: u64) -> Option<u64> {
+    pub(crate) fn enqueue(&mut self, body: &MessageBody, frame: &InFlightFrame, baud: u64, now: u64) -> Option<u64> {
         let begins = self.busy_until.max(now);
-        let arrives = begins + parcel.len() as u64 * 10 * SECOND / baud;
-        match said {
+        let arrives = begins + frame.len() as u64 * 10 * SECOND / baud;
+        match body {
             // The traffic on a busy link already makes this node known.
             MessageBody::ReqNodes if begins > now => return None,
             MessageBody::Status { .. } => {
                 if let Some(older) = self.waited.last_mut().filter(|older| older.until > now) {
-                    older.newer = Some(parcel.clone());
+                    older.newer = Some(frame.clone());
                     return None;
                 }
                 let until = begins.saturating_sub(QUEUE);
@@ -59,8 +59,8 @@ impl SimSerialQueue {
     }
 
     /// Returns the frame that actually arrives: the given one, or the heartbeat that replaced it.
-    pub(crate) fn deliver(&mut self, parcel: InFlightFrame, now: u64) -> InFlightFrame {
+    pub(crate) fn deliver(&mut self, frame: InFlightFrame, now: u64) -> InFlightFrame {
         let waited = self.waited.iter_mut().find(|beat| beat.arrives == now);
-        waited.and_then(|beat| beat.newer.take()).unwrap_or(parcel)
+        waited.and_then(|beat| beat.newer.take()).unwrap_or(frame)
     }
 }

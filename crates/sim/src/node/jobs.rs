@@ -43,9 +43,9 @@ impl SimWorld {
             self.cancelled(index, group, old);
         }
         let resource = &self.nodes[index].resources[group];
-        let manners = resource.faults;
+        let faults = resource.faults;
         let moves = job.kind == JobKind::Yield || job.kind == JobKind::Start && resource.is_ready();
-        let span = match (manners.hangs, manners.slow) {
+        let span = match (faults.hangs, faults.slow) {
             // Only the address moves, which needs no agent.
             _ if moves && self.is_warm(group) => self.duration(1, 3),
             (1.., _) => LIMIT_NS,
@@ -72,25 +72,28 @@ impl SimWorld {
     }
 
     fn input_later(&mut self, node: usize, id: JobId, group: usize, span: u64) {
-        let hands_life = self.nodes[node].hands_incarnation;
-        self.push(self.now + span, ScheduledEvent::JobEnds { node, hands_life, group, id });
+        let hands_incarnation = self.nodes[node].hands_incarnation;
+        self.push(self.now + span, ScheduledEvent::JobEnds { node, hands_life: hands_incarnation, group, id });
     }
 
     fn cancelled(&mut self, index: usize, group: usize, id: JobId) {
         let group = self.nodes[index].settings.groups[group].id;
         // The core is being polled, so it receives this afterwards, as it would over the bridge.
-        let life = self.nodes[index].hands_incarnation;
-        self.late.push((index, life, Input::JobDone { id, group, outcome: JobOutcome::Cancelled }));
+        let incarnation = self.nodes[index].hands_incarnation;
+        self.deferred_inputs.push((index, incarnation, Input::JobDone { id, group, outcome: JobOutcome::Cancelled }));
     }
 
-    pub(crate) fn end_job(&mut self, index: usize, hands_life: u64, group: usize, id: JobId) {
+    pub(crate) fn end_job(&mut self, index: usize, hands_incarnation: u64, group: usize, id: JobId) {
         if self.nodes[index].resources[group].job == Some((id, JobKind::Start)) && self.keeps_primary(index, group) {
-            return self.push(self.now + 50 * MS, ScheduledEvent::JobEnds { node: index, hands_life, group, id });
+            return self.push(
+                self.now + 50 * MS,
+                ScheduledEvent::JobEnds { node: index, hands_life: hands_incarnation, group, id },
+            );
         }
         let is_warm = self.is_warm(group);
         let bound = self.plan.bound;
         let node = &mut self.nodes[index];
-        if node.hands_incarnation != hands_life {
+        if node.hands_incarnation != hands_incarnation {
             return;
         }
         let resource = &mut node.resources[group];
@@ -131,34 +134,34 @@ impl SimWorld {
 
     /// Starts the hands process. It inspects all groups once its predecessor has finished.
     pub(crate) fn hands_begin(&mut self, index: usize) {
-        let look = self.duration(10, 300);
+        let inspection = self.duration(10, 300);
         let node = &self.nodes[index];
-        let life = node.incarnation;
-        let hands_life = node.hands_incarnation;
-        let at = node.releasing_until.unwrap_or(0).max(self.now) + look;
-        self.push(at, ScheduledEvent::HandsReady { node: index, life, hands_life });
+        let incarnation = node.incarnation;
+        let hands_incarnation = node.hands_incarnation;
+        let at = node.releasing_until.unwrap_or(0).max(self.now) + inspection;
+        self.push(at, ScheduledEvent::HandsReady { node: index, life: incarnation, hands_life: hands_incarnation });
     }
 
-    pub(crate) fn hands_ready(&mut self, index: usize, life: u64, hands_life: u64) {
+    pub(crate) fn hands_ready(&mut self, index: usize, incarnation: u64, hands_incarnation: u64) {
         let node = &mut self.nodes[index];
-        if node.core.is_none() || (node.incarnation, node.hands_incarnation) != (life, hands_life) {
+        if node.core.is_none() || (node.incarnation, node.hands_incarnation) != (incarnation, hands_incarnation) {
             return;
         }
         // After a freeze, the old process's release and the new one's start may be due in either order.
-        self.released(index, hands_life);
+        self.released(index, hands_incarnation);
         let node = &mut self.nodes[index];
         node.hands_up = true;
         // The new process does not know of addresses that its predecessor withheld.
         node.resources.iter_mut().filter(|resource| resource.withheld).for_each(SimResource::lose_address);
         let clock_now = node.clock.shows(self.now).0;
         // The remaining lifetime of an address, in whole seconds as the kernel reports it.
-        let left = |right: SimAddressLifetime| u32::try_from(right.until.saturating_sub(clock_now) / SECOND).ok();
+        let left = |lifetime: SimAddressLifetime| u32::try_from(lifetime.until.saturating_sub(clock_now) / SECOND).ok();
         let lasts = |r: &SimResource| match (inspect(r), r.lifetime.and_then(left)) {
             (GroupCondition::Running, Some(for_s @ 1..)) if r.holds => GroupCondition::Lasts { for_s },
             (other, _) => other,
         };
         let found: Vec<_> = node.settings.groups.iter().zip(&node.resources).map(|(g, r)| (g.id, lasts(r))).collect();
-        let watch = &mut self.oracle.watches[index];
+        let watch = &mut self.oracle.observations[index];
         let until = |condition: &GroupCondition| match condition {
             GroupCondition::Lasts { for_s } => Some(clock_now + u64::from(*for_s) * SECOND),
             _ => None,
@@ -191,7 +194,7 @@ impl SimWorld {
         node.pending_writes = 0;
         for resource in &mut node.resources {
             resource.job = None;
-            resource.told = None;
+            resource.reported_failure = None;
         }
         self.reset_replicas(index, true);
         self.trace(|w| format!("{}: hands is killed", w.nodes[index].name));
@@ -217,14 +220,14 @@ impl SimWorld {
         }
         let node = &mut self.nodes[index];
         let at = self.now + longest;
-        let hands_life = node.hands_incarnation;
+        let hands_incarnation = node.hands_incarnation;
         node.releasing_until = Some(at);
-        self.push(at, ScheduledEvent::Released { node: index, hands_life });
+        self.push(at, ScheduledEvent::Released { node: index, hands_life: hands_incarnation });
     }
 
-    pub(crate) fn released(&mut self, index: usize, hands_life: u64) {
+    pub(crate) fn released(&mut self, index: usize, hands_incarnation: u64) {
         let releasing = self.nodes[index].releasing_until.take().is_some();
-        if releasing && self.nodes[index].hands_incarnation == hands_life {
+        if releasing && self.nodes[index].hands_incarnation == hands_incarnation {
             for resource in &mut self.nodes[index].resources {
                 resource.holds = false;
                 if resource.faults.stop_fails == 0 && resource.faults.hangs == 0 {
@@ -234,22 +237,22 @@ impl SimWorld {
                 }
             }
             self.nodes[index].refuses_from = Some(self.now);
-            let (words, useful) = std::mem::take(&mut self.nodes[index].last_words);
+            let (messages, useful_until) = std::mem::take(&mut self.nodes[index].final_messages);
             let node = &self.nodes[index];
             if node.core.is_none()
-                && self.now < useful
+                && self.now < useful_until
                 && node.resources.iter().all(|r| r.found == GroupCondition::Stopped)
             {
-                self.send_shutdown_messages(index, &words);
+                self.send_shutdown_messages(index, &messages);
             }
         }
     }
 
     /// Sends the shutdown messages that the heart process prepared.
-    fn send_shutdown_messages(&mut self, index: usize, words: &[Message]) {
+    fn send_shutdown_messages(&mut self, index: usize, messages: &[Message]) {
         self.trace(|w| format!("{}: the hands process reports that everything is released", w.nodes[index].name));
         let forgot = self.oracle.is_forgetful(index);
-        for message in words {
+        for message in messages {
             self.oracle.note_sent(index, message, None, self.now);
             self.send(index, message);
         }
@@ -262,7 +265,10 @@ impl SimWorld {
 
 /// Returns the result of an inspection, which sees the address directly but relies on agents for services.
 fn inspect(resource: &SimResource) -> GroupCondition {
-    if resource.down.is_some() && resource.told != resource.down && resource.faults.service_hangs > 0 && resource.holds
+    if resource.down.is_some()
+        && resource.reported_failure != resource.down
+        && resource.faults.service_hangs > 0
+        && resource.holds
     {
         // A hung service looks as if it runs. An inspection includes the health check only for a service that has
         // already failed.

@@ -63,7 +63,7 @@ impl SimWorld {
         let interfaces = &self.plan.groups()[group].interfaces;
         let needed = |link: &usize| interfaces.iter().any(|name| **name == *self.links[*link].0.0);
         let reached = (0..self.links.len()).filter(needed).all(|link| self.is_reached(index, link));
-        reached && self.nodes[index].view.powered && self.nodes[index].frozen.is_none()
+        reached && self.nodes[index].environment.powered && self.nodes[index].frozen.is_none()
     }
 
     /// Removes the leader, and elects `to` or another eligible node after a delay.
@@ -72,7 +72,7 @@ impl SimWorld {
         leader.node = None;
         leader.choice += 1;
         let choice = leader.choice;
-        self.push(self.now + after, ScheduledEvent::Leads { group, to, choice });
+        self.push(self.now + after, ScheduledEvent::ElectionEnds { group, to, choice });
     }
 
     /// Moves the leader, as `patronictl switchover` does.
@@ -87,8 +87,8 @@ impl SimWorld {
             return;
         }
         let preferred = self.plan.groups()[group].nodes.clone();
-        let place = |name: &NodeName| self.nodes.iter().position(|node| node.name == *name);
-        let mut able = to.into_iter().chain(preferred.iter().filter_map(place));
+        let index_of = |name: &NodeName| self.nodes.iter().position(|node| node.name == *name);
+        let mut able = to.into_iter().chain(preferred.iter().filter_map(index_of));
         let chosen = able.find(|node| self.may_lead(*node, group));
         drop(able);
         self.leaders[group].node = chosen;
@@ -127,10 +127,10 @@ impl SimWorld {
 
     /// Starts the periodic leader checks of a new hands process.
     pub(crate) fn start_leader_checks(&mut self, index: usize) {
-        self.nodes[index].led.fill(None);
+        self.nodes[index].reported_leaders.fill(None);
         if !self.following().is_empty() && !self.nodes[index].legacy {
-            let hands_life = self.nodes[index].hands_incarnation;
-            self.push(self.now, ScheduledEvent::LeaderCheck { node: index, hands_life });
+            let hands_incarnation = self.nodes[index].hands_incarnation;
+            self.push(self.now, ScheduledEvent::LeaderCheck { node: index, hands_life: hands_incarnation });
         }
     }
 
@@ -147,24 +147,24 @@ impl SimWorld {
     pub(crate) fn has_reported_leaders(&self, index: usize) -> bool {
         self.following()
             .into_iter()
-            .all(|group| self.nodes[index].led[group] == Some(self.leader_check_result(index, group)))
+            .all(|group| self.nodes[index].reported_leaders[group] == Some(self.leader_check_result(index, group)))
     }
 
-    pub(crate) fn run_leader_checks(&mut self, index: usize, hands_life: u64) {
-        if self.nodes[index].hands_incarnation != hands_life || !self.nodes[index].hands_up {
+    pub(crate) fn run_leader_checks(&mut self, index: usize, hands_incarnation: u64) {
+        if self.nodes[index].hands_incarnation != hands_incarnation || !self.nodes[index].hands_up {
             return;
         }
-        self.push(self.now + PERIOD, ScheduledEvent::LeaderCheck { node: index, hands_life });
+        self.push(self.now + PERIOD, ScheduledEvent::LeaderCheck { node: index, hands_life: hands_incarnation });
         for group in self.following() {
             let lead = self.leader_check_result(index, group);
-            if self.nodes[index].led[group].replace(lead) != Some(lead) {
+            if self.nodes[index].reported_leaders[group].replace(lead) != Some(lead) {
                 let id = self.plan.groups()[group].id;
-                let said = match lead {
+                let detail = match lead {
                     LeaderState::Here => "this node is the leader",
                     LeaderState::NotHere => "this node is not the leader",
                     LeaderState::Unclear => "the leader check gets no response",
                 };
-                self.input(index, Input::LeaderChecked { group: id, lead, said: said.into() });
+                self.input(index, Input::LeaderChecked { group: id, lead, said: detail.into() });
             }
         }
     }

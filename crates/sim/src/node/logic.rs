@@ -48,7 +48,7 @@ impl NodeLogic {
     }
 
     /// Returns the messages that the hands process sends if the heart process dies. A legacy node has none.
-    pub(crate) fn last_words(&self) -> Vec<Message> {
+    pub(crate) fn final_messages(&self) -> Vec<Message> {
         match self {
             NodeLogic::Systole(core) => core.crash_notice(),
             NodeLogic::Old(_) => Vec::new(),
@@ -79,10 +79,10 @@ impl NodeLogic {
     }
 
     /// Returns the moment from which address lifetimes count, given the time at which a heartbeat was sent.
-    pub(crate) fn lifetime_from(&self, said: Moment) -> Moment {
+    pub(crate) fn lifetime_from(&self, sent_at: Moment) -> Moment {
         match self {
-            NodeLogic::Systole(core) => core.lifetime_from(said),
-            NodeLogic::Old(_) => said,
+            NodeLogic::Systole(core) => core.lifetime_from(sent_at),
+            NodeLogic::Old(_) => sent_at,
         }
     }
 
@@ -95,7 +95,7 @@ impl NodeLogic {
     }
 
     /// Returns the groups whose addresses are kept for maintenance, and until when on the node's clock.
-    pub(crate) fn stays(&self) -> Option<(Vec<GroupId>, Moment)> {
+    pub(crate) fn maintenance_addresses(&self) -> Option<(Vec<GroupId>, Moment)> {
         match self {
             NodeLogic::Systole(core) => {
                 core.maintenance_addresses().map(|(groups, since, s)| (groups, since + Duration::from_secs(s.into())))

@@ -30,11 +30,11 @@ pub struct SimDisk {
     /// The newest number and the failed stops of each peer.
     pub peers: BTreeMap<NodeName, (Generation, Sequence, BTreeSet<GroupId>)>,
     /// The maintenance record, and the wall-clock second at which it was written.
-    pub pause: Option<(MaintenanceRecord, u64)>,
+    pub maintenance: Option<(MaintenanceRecord, u64)>,
     /// The persisted quorum rule.
-    pub agreed: Option<QuorumRecord>,
+    pub quorum_record: Option<QuorumRecord>,
     /// The persisted write grants.
-    pub rights: GrantRecords,
+    pub grants: GrantRecords,
 }
 
 /// The faults of a disk, as counts of active faults.
@@ -54,7 +54,7 @@ pub(crate) struct DiskFaultCounts {
 pub(crate) enum QueuedInput {
     Input(Input),
     /// A frame, with the time at which it reached the host.
-    Parcel {
+    Frame {
         at: u64,
         from: usize,
         link: usize,
@@ -70,7 +70,7 @@ pub struct SimNode {
     /// The configuration in use.
     pub settings: ClusterSettings,
     /// A changed configuration, which takes effect at the next start.
-    pub files: Option<ClusterSettings>,
+    pub next_settings: Option<ClusterSettings>,
     /// The heart process. `None` while the node is off or the process is dead.
     pub core: Option<NodeLogic>,
     /// The node runs Heartbeat, and the oracle does not check it.
@@ -92,11 +92,11 @@ pub struct SimNode {
     /// The previous hands process is stopping services until then, and the next one waits for it.
     pub(crate) releasing_until: Option<u64>,
     /// The messages to send once everything is released, and the time until which they are useful.
-    pub(crate) last_words: (Vec<Message>, u64),
+    pub(crate) final_messages: (Vec<Message>, u64),
     /// When the core wants to be woken, in the world's time.
     pub(crate) wake: u64,
     /// Caches the last wake-up conversion: the core's moment, the clock's frozen time, and the resulting world time.
-    pub(crate) named: (Moment, u64, u64),
+    pub(crate) wake_cache: (Moment, u64, u64),
     /// The end of the current stall or freeze.
     pub(crate) paused_until: Option<u64>,
     /// The time from which the kernel runs without a daemon, and so rejects heartbeats.
@@ -108,7 +108,7 @@ pub struct SimNode {
     /// The number of disk writes in progress.
     pub(crate) pending_writes: u32,
     /// A new generation is waiting for the next hands process to persist it.
-    pub(crate) unkept: bool,
+    pub(crate) generation_unsaved: bool,
     pub(crate) disk_faults: DiskFaultCounts,
     /// The number of active faults that give it a key which no other node has.
     pub(crate) wrong_key: u32,
@@ -120,15 +120,15 @@ pub struct SimNode {
     /// The serial receive buffer of each link.
     pub(crate) streams: Vec<TextStream>,
     /// The senders from which this incarnation has accepted frames.
-    pub(crate) places: KnownSources,
+    pub(crate) known_sources: KnownSources,
     /// For each link, the number of active faults that unplug it.
     pub(crate) pulled: Vec<u32>,
     /// The last moment at which all links were unplugged.
     pub(crate) unplugged_at: Option<u64>,
     /// The node's power, switch ports and probes.
-    pub(crate) view: NodeEnvironment,
+    pub(crate) environment: NodeEnvironment,
     /// For each group, the last result of the leader check that was reported to the core.
-    pub(crate) led: Vec<Option<LeaderState>>,
+    pub(crate) reported_leaders: Vec<Option<LeaderState>>,
     /// The last moment at which the heart process was not running.
     pub(crate) away_at: Option<u64>,
     /// The total stall time of this incarnation.

@@ -17,16 +17,16 @@ impl SimWorld {
         let is_warm = self.is_warm(group);
         let resource = &mut self.nodes[index].resources[group];
         let held = resource.holds && resource.found == GroupCondition::Running && !resource.lied;
-        let aside = is_warm && !resource.holds && resource.warm;
-        if !held && !aside {
+        let warm_standby = is_warm && !resource.holds && resource.warm;
+        if !held && !warm_standby {
             return;
         }
         resource.warm = false;
         if held {
             resource.found = GroupCondition::Partial;
         }
-        resource.downs += 1;
-        resource.down = Some(resource.downs);
+        resource.failure_count += 1;
+        resource.down = Some(resource.failure_count);
         self.trace(|w| format!("{}: the service of group {group} is down", w.nodes[index].name));
         self.schedule_detection(index, group);
     }
@@ -40,8 +40,11 @@ impl SimWorld {
         } else {
             self.duration(1, 20)
         };
-        let hands_life = self.nodes[index].hands_incarnation;
-        self.push(self.now + span, ScheduledEvent::FailureDetected { node: index, hands_life, group, down });
+        let hands_incarnation = self.nodes[index].hands_incarnation;
+        self.push(
+            self.now + span,
+            ScheduledEvent::FailureDetected { node: index, hands_life: hands_incarnation, group, down },
+        );
     }
 
     /// Resumes monitoring after a restart of the hands process.
@@ -62,17 +65,17 @@ impl SimWorld {
     }
 
     pub(crate) fn service_may_fail(&mut self, index: usize, group: usize, _job: JobId) {
-        let manners = self.nodes[index].resources[group].faults;
-        if manners.service_dies + manners.service_hangs > 0 {
+        let faults = self.nodes[index].resources[group].faults;
+        if faults.service_dies + faults.service_hangs > 0 {
             self.service_fails(index, group);
         }
     }
 
-    pub(crate) fn report_service_failure(&mut self, index: usize, hands_life: u64, group: usize, down: u64) {
+    pub(crate) fn report_service_failure(&mut self, index: usize, hands_incarnation: u64, group: usize, down: u64) {
         let node = &self.nodes[index];
         let resource = &node.resources[group];
         if !node.hands_up
-            || node.hands_incarnation != hands_life
+            || node.hands_incarnation != hands_incarnation
             || resource.down != Some(down)
             || resource.job.is_some()
             || resource.found == GroupCondition::Stopped && !self.is_warm(group)
@@ -81,18 +84,21 @@ impl SimWorld {
         }
         let id = node.settings.groups[group].id;
         self.trace(|w| format!("{}: detects that the service of group {group} is down", w.nodes[index].name));
-        self.nodes[index].resources[group].told = Some(down);
+        self.nodes[index].resources[group].reported_failure = Some(down);
         self.input(index, Input::ResourceFailed { group: id, why: "apache2: the process exited".into() });
-        self.push(self.now + REACTION_NS, ScheduledEvent::ReactionDeadline { node: index, hands_life, group, down });
+        self.push(
+            self.now + REACTION_NS,
+            ScheduledEvent::ReactionDeadline { node: index, hands_life: hands_incarnation, group, down },
+        );
     }
 
     /// Checks L11: a service that was reported as failed is restarted or stopped at once.
-    pub(crate) fn check_service(&mut self, index: usize, hands_life: u64, group: usize, down: u64) {
+    pub(crate) fn check_service(&mut self, index: usize, hands_incarnation: u64, group: usize, down: u64) {
         let node = &self.nodes[index];
         let resource = &node.resources[group];
         let excused = self.is_in_maintenance(index)
             || !node.hands_up
-            || node.hands_incarnation != hands_life
+            || node.hands_incarnation != hands_incarnation
             || node.paused_until.is_some()
             || node.legacy;
         // A failed stop leaves the service as it is.

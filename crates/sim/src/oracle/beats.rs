@@ -18,15 +18,15 @@ impl SimWorld {
         if node.legacy || node.core.as_ref().is_none_or(|core| core.newest_beat() != message.sequence) {
             return;
         }
-        let own = node.own_time(self.now);
-        let watch = &mut self.oracle.watches[index];
-        let before = watch.beat_own.replace(own);
-        watch.beat = Some(beat.clone());
+        let own_time = node.own_time(self.now);
+        let observed = &mut self.oracle.observations[index];
+        let before = observed.beat_own.replace(own_time);
+        observed.beat = Some(beat.clone());
         for (other, node) in self.nodes.iter().enumerate() {
-            let heard = beat.acks.iter().find(|hears| hears.node == node.name);
-            heard.map(|hears| watch.named.insert(other, (hears.generation, hears.sequence)));
+            let heard = beat.acks.iter().find(|ack| ack.node == node.name);
+            heard.map(|ack| observed.acknowledged.insert(other, (ack.generation, ack.sequence)));
         }
-        self.check_beat_interval(index, before, own);
+        self.check_beat_interval(index, before, own_time);
         for group in 0..self.plan.groups().len() {
             let id = self.plan.groups()[group].id;
             let Some(claim) = beat.claims.iter().find(|claim| claim.group == id) else { continue };
@@ -36,9 +36,9 @@ impl SimWorld {
             let node = &self.nodes[index];
             if node.resources[group].withheld {
                 // The node knows that the address is gone, and says so by its fitness.
-                self.oracle.watches[index].lapsed.remove(&group);
+                self.oracle.observations[index].lapsed.remove(&group);
             }
-            let lapsed = self.oracle.watches[index].lapsed.contains(&group) && !node.resources[group].holds;
+            let lapsed = self.oracle.observations[index].lapsed.contains(&group) && !node.resources[group].holds;
             if lapsed && claim.state == ClaimState::Running {
                 let what = format!("{} claims to run {} after its address has expired", node.name, claim.group);
                 self.oracle.violate(Invariant::S6, self.now, what);
@@ -50,10 +50,10 @@ impl SimWorld {
 
     /// Checks L9: whatever its agents do, a running node sends a heartbeat every keepalive, at most a quarter of it
     /// late.
-    fn check_beat_interval(&mut self, index: usize, before: Option<u64>, own: u64) {
+    fn check_beat_interval(&mut self, index: usize, before: Option<u64>, own_time: u64) {
         let node = &self.nodes[index];
         let keepalive = nanos(node.settings.timing.keepalive());
-        let Some(gap) = before.map(|before| own.saturating_sub(before)) else { return };
+        let Some(gap) = before.map(|before| own_time.saturating_sub(before)) else { return };
         if gap > keepalive + (keepalive / 4).max(LATE_NS + MS) {
             let what = format!("{} sends no heartbeat for {} ms of its own running time", node.name, gap / MS);
             self.oracle.violate(Invariant::L9, self.now, what);
@@ -62,42 +62,43 @@ impl SimWorld {
 
     /// Records a received message for its link, and checks S13.
     pub(crate) fn check_received(&mut self, to: usize, from: usize, link: usize, message: &Message, arrived: u64) {
-        let own = self.nodes[to].own_time(self.now);
+        let own_time = self.nodes[to].own_time(self.now);
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
         let number = (generation, sequence);
         if let MessageBody::Status { beat: Some(beat), .. } = &message.body {
-            self.note_unstopped(to, from, generation, beat);
+            self.note_failed_stops(to, from, generation, beat);
             for claim in beat.claims.iter().filter(|claim| claim.fitness != Fitness::Fit) {
-                self.oracle.watches[to].barred.insert((from, claim.group), self.now);
+                self.oracle.observations[to].peer_unfit_at.insert((from, claim.group), self.now);
             }
         }
         // A new incarnation is not trusted at its first message, nor at its second while the previous one's still
         // arrive.
-        let doubt = 2 * nanos(self.plan.timing().keepalive());
-        let watch = &self.oracle.watches[to];
+        let trust_delay = 2 * nanos(self.plan.timing().keepalive());
+        let observed = &self.oracle.observations[to];
         // Requests do not establish an incarnation.
-        let opened = self.oracle.heard[to][from].as_ref().is_some_and(|heard| heard.number.0 == generation);
-        let heard_for = if opened { self.oracle.life_heard_for(to, from) } else { None };
-        let speaks = matches!(message.body, MessageBody::Status { .. });
-        let near = watch.heard_before(from, number, if speaks { FAR } else { MISSED_MAX });
-        let followed = near && heard_for.is_some_and(|span| span > doubt);
-        let (newest, last) = watch.links.get(&(from, link)).copied().unwrap_or_default();
+        let established = self.oracle.heard[to][from].as_ref().is_some_and(|heard| heard.number.0 == generation);
+        let heard_for = if established { self.oracle.incarnation_heard_for(to, from) } else { None };
+        let is_heartbeat = matches!(message.body, MessageBody::Status { .. });
+        let near = observed.heard_before(from, number, if is_heartbeat { FAR } else { MISSED_MAX });
+        let followed = near && heard_for.is_some_and(|span| span > trust_delay);
+        let (newest, last) = observed.links.get(&(from, link)).copied().unwrap_or_default();
         // Replays and messages of clones do not prove that the peer is alive.
         let fresh = self.oracle.is_fresh(from, number, arrived);
-        let true_sign = fresh && !self.oracle.doubtful(from);
+        let genuine = fresh && !self.oracle.doubtful(from);
         // Messages of an ended incarnation on a slow link do not prove it either.
-        let over = watch.newest.get(&from).is_some_and(|(life, _)| generation < *life);
-        let new = newest < number && !over;
-        let sign = followed && true_sign && number > self.oracle.doubted[to][from] && new;
-        let watch = &mut self.oracle.watches[to];
+        let superseded =
+            observed.newest.get(&from).is_some_and(|(newest_generation, _)| generation < *newest_generation);
+        let new = newest < number && !superseded;
+        let proves_alive = followed && genuine && number > self.oracle.doubted[to][from] && new;
+        let observed = &mut self.oracle.observations[to];
         // A forged number far ahead must not make the genuine ones after it look old.
-        if new || fresh && !over {
-            watch.brought.insert((from, link), own);
+        if new || fresh && !superseded {
+            observed.delivered_at.insert((from, link), own_time);
         }
-        watch.links.insert((from, link), (newest.max(number), if sign { own } else { last }));
+        observed.links.insert((from, link), (newest.max(number), if proves_alive { own_time } else { last }));
         // A message that waits for a heartbeat does not make its successors trusted.
-        if speaks || near {
-            watch.number(from, number);
+        if is_heartbeat || near {
+            observed.number(from, number);
         }
         // An attacker with the key, or a clone, can send any number.
         let forged = number <= self.oracle.doubted[to][from] || self.oracle.doubtful(from);

@@ -12,12 +12,12 @@ use systole_types::{
 };
 
 /// The longest time for which a group may be claimed as starting or stopping without a job.
-const WORKLESS_NS: u64 = 3 * SECOND;
+const WITHOUT_JOB_MAX_NS: u64 = 3 * SECOND;
 
 /// The claims that a node has sent and received since it booted.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClaimHistory {
-    said: BTreeMap<GroupId, Claim>,
+    sent: BTreeMap<GroupId, Claim>,
     /// The last claim received from each peer.
     heard: BTreeMap<(usize, GroupId), Claim>,
     /// The numbers of the heartbeats that carried those claims.
@@ -32,7 +32,7 @@ pub(crate) struct ClaimHistory {
     /// Its own running time at the end of its last long stall.
     woke_own: Option<u64>,
     /// Since when each group has been claimed as starting or stopping without a job.
-    workless: BTreeMap<GroupId, u64>,
+    without_job_since: BTreeMap<GroupId, u64>,
 }
 
 impl ClaimHistory {
@@ -62,7 +62,7 @@ impl ClaimHistory {
 
     /// Returns the node's own last claim.
     pub(super) fn own_claim(&self, group: GroupId) -> Option<&Claim> {
-        self.said.get(&group)
+        self.sent.get(&group)
     }
 
     /// Returns the last claim received from a peer.
@@ -116,7 +116,7 @@ impl SimWorld {
         }
         for claim in &beat.claims {
             let Some(group) = self.plan.groups().iter().position(|g| g.id == claim.group) else { continue };
-            let before = self.oracle.words[index].said.insert(claim.group, claim.clone());
+            let before = self.oracle.claims[index].sent.insert(claim.group, claim.clone());
             if before.as_ref().map(|b| b.state) != Some(claim.state) {
                 self.check_change(index, group, before.as_ref(), claim);
             }
@@ -126,7 +126,7 @@ impl SimWorld {
 
     /// Is the node completing a group that its previous incarnation left running? Such a start keeps the old epoch.
     fn completes(&self, index: usize, before: Option<&Claim>) -> bool {
-        let leftovers = &self.oracle.watches[index].leftovers;
+        let leftovers = &self.oracle.observations[index].leftovers;
         before.is_some_and(|before| before.state == ClaimState::Stopping && leftovers.contains_key(&before.group))
     }
 
@@ -134,9 +134,9 @@ impl SimWorld {
         let resource = &self.nodes[index].resources[group];
         let name = &self.nodes[index].name;
         let key = claim.group;
-        let heard = self.oracle.words[index].heard.iter().filter(|((_, id), _)| *id == key);
+        let heard = self.oracle.claims[index].heard.iter().filter(|((_, id), _)| *id == key);
         let highest = heard.map(|(_, c)| c.epoch).chain(before.map(|b| b.epoch)).max().unwrap_or(0);
-        let broken = match claim.state {
+        let violation = match claim.state {
             ClaimState::Idle | ClaimState::Want if resource.holds => {
                 Some((Invariant::S7, format!("{name} claims not to hold {key}, but does")))
             }
@@ -159,7 +159,7 @@ impl SimWorld {
             }
             _ => None,
         };
-        if let Some((rule, what)) = broken {
+        if let Some((rule, what)) = violation {
             self.oracle.violate(rule, self.now, what);
         }
     }
@@ -169,18 +169,18 @@ impl SimWorld {
         let node = &self.nodes[index];
         let under_way = matches!(claim.state, ClaimState::Starting | ClaimState::Stopping);
         // A group left by the previous daemon waits for the peers' responses until its addresses expire.
-        let asks = claim.state == ClaimState::Stopping && {
-            let until = self.oracle.watches[index].leftovers.get(&claim.group);
+        let awaits_peers = claim.state == ClaimState::Stopping && {
+            let until = self.oracle.observations[index].leftovers.get(&claim.group);
             until.is_some_and(|until| node.clock.shows(self.now).0 < *until)
         };
-        let excused = asks || self.is_in_maintenance(index);
-        let words = &mut self.oracle.words[index];
+        let excused = awaits_peers || self.is_in_maintenance(index);
+        let history = &mut self.oracle.claims[index];
         if !under_way || excused || !node.hands_up || node.resources[group].job.is_some() {
-            words.workless.remove(&claim.group);
+            history.without_job_since.remove(&claim.group);
             return;
         }
-        let since = *words.workless.entry(claim.group).or_insert(self.now);
-        if self.now - since > WORKLESS_NS {
+        let since = *history.without_job_since.entry(claim.group).or_insert(self.now);
+        if self.now - since > WITHOUT_JOB_MAX_NS {
             let ms = (self.now - since) / MS;
             let what = format!("{} is {:?} {} for {ms} ms, and no job does it", node.name, claim.state, claim.group);
             self.oracle.violate(Invariant::L2, self.now, what);
@@ -200,7 +200,7 @@ impl SimWorld {
             _ if self.nodes[index].legacy => {}
             Event::Stalled { .. } => {
                 let own = self.nodes[index].own_time(self.now);
-                self.oracle.words[index].woke_own = Some(own);
+                self.oracle.claims[index].woke_own = Some(own);
             }
             Event::PeerDead { node, .. } => self.check_death(index, node),
             Event::PeerRestarted { node, .. } => self.note_incarnation(node, index),
@@ -215,8 +215,8 @@ impl SimWorld {
     fn check_death(&mut self, index: usize, peer: &NodeName) {
         let Some(other) = self.nodes.iter().position(|n| n.name == *peer) else { return };
         self.note_death(other, index);
-        let held = self.oracle.words[index].held_by(other);
-        self.oracle.watches[index].had.extend(held.into_iter().map(|group| (group, self.now)));
+        let held = self.oracle.claims[index].held_by(other);
+        self.oracle.observations[index].peer_held_at.extend(held.into_iter().map(|group| (group, self.now)));
         let node = &self.nodes[index];
         let own = node.own_time(self.now);
         // If a peer's numbers have gone backwards, the oracle ignores its messages, and so cannot measure its silence.
@@ -226,7 +226,7 @@ impl SimWorld {
         }
         let needed = self.least_silence(index, other) / 100 * 99;
         let heard = self.oracle.last_heard_own(index, other);
-        let since = heard.into_iter().chain(self.oracle.words[index].woke_own).max();
+        let since = heard.into_iter().chain(self.oracle.claims[index].woke_own).max();
         if let Some(since) = since.filter(|since| own.saturating_sub(*since) < needed) {
             let ms = own.saturating_sub(since) / MS;
             let least = needed / MS;
@@ -244,7 +244,7 @@ impl SimWorld {
     /// Checks the cause for which a node stops a group.
     fn check_release(&mut self, index: usize, event: &Event) {
         let Event::Group { group, change, cause, .. } = event else { return };
-        let releasing = &mut self.oracle.watches[index].releasing;
+        let releasing = &mut self.oracle.observations[index].releasing;
         if *change != GroupChange::Releasing {
             if !matches!(change, GroupChange::LeftFailed | GroupChange::Refused | GroupChange::Unfit) {
                 releasing.remove(group);
@@ -253,7 +253,7 @@ impl SimWorld {
         }
         // A stop that resumes after a restart of the hands process is not a new decision.
         let again = !releasing.insert(*group);
-        if again || self.oracle.words[index].own_claim(*group).is_some_and(|claim| claim.state == ClaimState::Stopping)
+        if again || self.oracle.claims[index].own_claim(*group).is_some_and(|claim| claim.state == ClaimState::Stopping)
         {
             return;
         }
@@ -282,19 +282,19 @@ impl SimWorld {
         let Some(home) = self.nodes.iter().position(|n| n.name == home) else { return };
         let settings = &self.nodes[index].settings;
         // A node that was stalled during the peer's absence cannot know of it, if the peer reuses its generation.
-        let asleep = |cut: u64| self.nodes[index].away_at.is_some_and(|at| at >= cut);
-        if self.answers[home].lost_at.is_some_and(asleep) {
+        let was_stalled = |cut: u64| self.nodes[index].away_at.is_some_and(|at| at >= cut);
+        if self.answers[home].lost_at.is_some_and(was_stalled) {
             return;
         }
-        let there = self.now - self.nodes[home].booted_at;
+        let uptime = self.now - self.nodes[home].booted_at;
         // Both clocks may be wrong by a percent.
         let needed = crate::run::nanos(settings.timing.deadtime()) / 100 * 97;
         let why = if settings.failback == Failback::Off {
             "although auto_failback is off".to_owned()
         } else if self.is_placed_by_hand(index, group, home) {
             "although an operator has sent it there".to_owned()
-        } else if there < needed && !self.nodes[home].legacy {
-            format!("{} ms after it was booted", there / MS)
+        } else if uptime < needed && !self.nodes[home].legacy {
+            format!("{} ms after it was booted", uptime / MS)
         } else {
             return;
         };
@@ -304,18 +304,18 @@ impl SimWorld {
 
     /// Checks S3: the winner of a split brain has the higher epoch, or the same epoch and the better rank.
     fn check_conflict(&mut self, index: usize, id: GroupId) {
-        let words = &self.oracle.words[index];
-        let Some(ours) = words.said.get(&id).map(|claim| claim.epoch) else { return };
+        let history = &self.oracle.claims[index];
+        let Some(ours) = history.sent.get(&id).map(|claim| claim.epoch) else { return };
         let files = &self.nodes[index].settings;
         let settings = files.groups.iter().find(|g| g.id == id);
         // Nodes with different configurations share no order of preference, so their digests decide.
         let rank = |name: &NodeName| settings.and_then(|g| g.rank(name)).unwrap_or(usize::MAX);
         // A changed configuration takes effect at the next start.
-        let digest = self.oracle.watches[index].beat.as_ref().map_or(files.digest, |beat| beat.configuration);
+        let digest = self.oracle.observations[index].beat.as_ref().map_or(files.digest, |beat| beat.configuration);
         let me = (digest, rank(&self.nodes[index].name));
         // Consider the peer's current digest and those in replayed heartbeats.
         let digests =
-            |node: usize| words.digests.iter().filter(move |(who, _)| *who == node).map(|(_, digest)| *digest);
+            |node: usize| history.digests.iter().filter(move |(who, _)| *who == node).map(|(_, digest)| *digest);
         let first = |node: usize| {
             let now = self.nodes[node].settings.digest;
             let rank = rank(&self.nodes[node].name);
@@ -325,7 +325,7 @@ impl SimWorld {
             // Consider received claims, replayed ones, and the peer's current one, which a late frame may have
             // delivered.
             let of = (other, id);
-            let claims = [words.heard.get(&of), words.held.get(&of), self.oracle.words[other].said.get(&id)];
+            let claims = [history.heard.get(&of), history.held.get(&of), self.oracle.claims[other].sent.get(&id)];
             let mut claims = claims.into_iter().flatten().filter(|claim| claim.state.runs());
             claims.any(|c| c.epoch > ours || c.epoch == ours && first(other))
         };

@@ -32,15 +32,15 @@ impl SimWorld {
     }
 
     /// Records an operator's command.
-    pub(crate) fn note_ask(&mut self, index: usize, id: RequestId, ask: &ClusterRequest) {
-        self.note_move(index, id, ask);
-        if matches!(ask, ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss) {
+    pub(crate) fn note_command(&mut self, index: usize, id: RequestId, request: &ClusterRequest) {
+        self.note_move(index, id, request);
+        if matches!(request, ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss) {
             self.excuse_data();
         }
         let node = &self.nodes[index];
         let me = Some(&node.name);
         let groups = node.settings.groups.iter().enumerate();
-        let here: BTreeSet<usize> = match ask {
+        let here: BTreeSet<usize> = match request {
             ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss => groups.map(|(i, _)| i).collect(),
             ClusterRequest::Takeover { which } => {
                 groups.filter(|(_, g)| selects(*which, g.home() == me)).map(|(i, _)| i).collect()
@@ -50,11 +50,11 @@ impl SimWorld {
             }
             _ => return,
         };
-        let watch = &mut self.oracle.watches[index];
-        watch.refused.retain(|group| !here.contains(group));
+        let observed = &mut self.oracle.observations[index];
+        observed.refused.retain(|group| !here.contains(group));
         // An operator may retry a group that has failed on this node.
-        watch.failed.retain(|group, _| !here.contains(group));
-        watch.asked.insert(id.0, here);
+        observed.failed.retain(|group, _| !here.contains(group));
+        observed.asked.insert(id.0, here);
     }
 
     /// Records a node's response to a command.
@@ -68,12 +68,12 @@ impl SimWorld {
         }
         self.note_moved(index, id, answer);
         let resources = &self.nodes[index].resources;
-        let watch = &mut self.oracle.watches[index];
-        let Some(groups) = watch.asked.remove(&id.0) else { return };
-        let waits = |group: &usize| watch.asked.values().any(|groups| groups.contains(group));
+        let observed = &mut self.oracle.observations[index];
+        let Some(groups) = observed.asked.remove(&id.0) else { return };
+        let waits = |group: &usize| observed.asked.values().any(|groups| groups.contains(group));
         if matches!(answer, ClusterResponse::Refused { .. }) {
             let gone: Vec<usize> = groups.into_iter().filter(|g| !waits(g) && !resources[*g].holds).collect();
-            watch.refused.extend(gone);
+            observed.refused.extend(gone);
         }
     }
 
@@ -81,13 +81,13 @@ impl SimWorld {
     /// that nothing of it runs there.
     pub(crate) fn is_vouched_for(&mut self, index: usize, other: usize, group: usize) -> bool {
         let id = self.plan.groups()[group].id;
-        let asked = self.oracle.watches[index].asked.values().any(|groups| groups.contains(&group));
+        let asked = self.oracle.observations[index].asked.values().any(|groups| groups.contains(&group));
         asked && self.oracle.vouches(index, other, id)
     }
 
     /// Checks that a node does not request a handover for a command that it refused.
     pub(super) fn check_handover_request(&mut self, index: usize, group: usize, id: GroupId) {
-        if self.oracle.watches[index].refused.contains(&group) {
+        if self.oracle.observations[index].refused.contains(&group) {
             let what = format!("{} requests {id} although it refused the operator's command", self.nodes[index].name);
             self.oracle.violate(Invariant::S7, self.now, what);
         }

@@ -18,7 +18,12 @@ impl SimWorld {
     pub(crate) fn check_repeats(&mut self, to: usize) {
         let node = &self.nodes[to];
         // A node with a wrong key rejects the frames anyway.
-        if !self.judged || self.oracle.compared >= COMPARED_MAX || !node.runs() || node.legacy || node.wrong_key > 0 {
+        if !self.checks_invariants
+            || self.oracle.compared >= COMPARED_MAX
+            || !node.runs()
+            || node.legacy
+            || node.wrong_key > 0
+        {
             return;
         }
         let frames = self.heard_frames(to);
@@ -39,7 +44,8 @@ impl SimWorld {
             return;
         }
         // Compare claims and work separately, because an early heartbeat may change their relative order.
-        let differs = [(with.words, without.words), (with.work, without.work)].into_iter().find(|(a, b)| a != b);
+        let differs =
+            [(with.claim_changes, without.claim_changes), (with.work, without.work)].into_iter().find(|(a, b)| a != b);
         if let Some((with, without)) = differs {
             let (with, without) = first_difference(&with, &without);
             let name = &self.nodes[to].name;
@@ -56,30 +62,32 @@ impl SimWorld {
             if recorded.from == to || self.links[recorded.link].1 != SimLinkKind::Lan {
                 continue;
             }
-            let Ok(message) = self.reader.read(&recorded.parcel, &self.keys, false) else { continue };
+            let Ok(message) = self.reader.read(&recorded.frame, &self.keys, false) else { continue };
             let Some(number) = message.generation.zip(message.sequence) else { continue };
-            let watch = &self.oracle.watches[to];
+            let observed = &self.oracle.observations[to];
             // If the node knows an incarnation only from replays, it may have distrusted each frame, and differently on
             // each link.
-            let truly = watch.links.get(&(recorded.from, recorded.link)).map(|(_, own)| *own);
-            let lives = |heard: &super::LastReceived| heard.number.0 == number.0 && truly >= Some(heard.life_own);
-            if !self.oracle.heard[to][recorded.from].as_ref().is_some_and(lives) {
+            let confirmed_at = observed.links.get(&(recorded.from, recorded.link)).map(|(_, own)| *own);
+            let is_current = |heard: &super::LastReceived| {
+                heard.number.0 == number.0 && confirmed_at >= Some(heard.incarnation_since)
+            };
+            if !self.oracle.heard[to][recorded.from].as_ref().is_some_and(is_current) {
                 continue;
             }
-            let heard = watch.numbers.get(&recorded.from);
+            let heard = observed.numbers.get(&recorded.from);
             // Skip frames of earlier incarnations, which get a response in case the sender has lost its number. Also
             // skip frames that this link has not delivered yet, which may show that it works.
-            let newest = watch.links.get(&(recorded.from, recorded.link)).map(|(newest, _)| *newest);
+            let newest = observed.links.get(&(recorded.from, recorded.link)).map(|(newest, _)| *newest);
             // A frame that was distrusted on arrival is still new. The node's own heartbeats acknowledge those that it
             // trusted.
-            let believed = watch.named.get(&recorded.from).copied();
+            let acknowledged = observed.acknowledged.get(&recorded.from).copied();
             // A frame is also still new if only a forged or reused number has overtaken it on the link.
             let near =
-                |newest: (Generation, Sequence)| believed.is_some_and(|b| newest.1.0 <= b.1.0.saturating_add(FAR));
+                |newest: (Generation, Sequence)| acknowledged.is_some_and(|b| newest.1.0 <= b.1.0.saturating_add(FAR));
             let newest = newest.filter(|newest| *newest > self.oracle.doubted[to][recorded.from] && near(*newest));
             let present = |up_to: (Generation, Sequence)| up_to.0 == number.0 && number <= up_to;
             if newest.is_some_and(present)
-                && believed.is_some_and(present)
+                && acknowledged.is_some_and(present)
                 && heard.is_some_and(|numbers| numbers.get(number).is_some())
             {
                 frames.push((recorded.link, message));
@@ -95,9 +103,9 @@ impl SimWorld {
         let mut now = node.clock.shows(self.now);
         let end = now + span;
         // Claims that were already sent are not new decisions.
-        let said = self.oracle.watches[to].beat.as_ref();
+        let last_beat = self.oracle.observations[to].beat.as_ref();
         let mut decided = ObservedDecisions {
-            claims: said.map_or_else(Vec::new, |beat| beat.claims.clone()),
+            claims: last_beat.map_or_else(Vec::new, |beat| beat.claims.clone()),
             ..ObservedDecisions::default()
         };
         for (link, message) in frames {
@@ -116,7 +124,7 @@ impl SimWorld {
 #[derive(Default)]
 struct ObservedDecisions {
     /// Each change of the claims.
-    words: Vec<String>,
+    claim_changes: Vec<String>,
     /// Jobs, events and responses, with their times.
     work: Vec<String>,
     claims: Vec<Claim>,
@@ -135,7 +143,7 @@ impl ObservedDecisions {
                     if beat.claims != self.claims =>
                 {
                     self.claims = beat.claims.clone();
-                    self.words.push(format!("the claims {:?}", self.claims));
+                    self.claim_changes.push(format!("the claims {:?}", self.claims));
                 }
                 Output::Send(_) | Output::Report(Event::OldGeneration { .. }) => {}
                 Output::Report(Event::GenerationRaised { .. }) => self.raised = true,

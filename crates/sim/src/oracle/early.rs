@@ -14,7 +14,7 @@ const FLOOR_NS: u64 = 800 * MS;
 const ANSWER_NS: u64 = 500 * MS;
 /// How long a machine is probed after its cable went dead. Its last message may come 5 ms after
 /// that.
-const EXAMINED_NS: u64 = 195 * MS;
+const HOST_PROBE_NS: u64 = 195 * MS;
 const DAY_S: u64 = 24 * 3600;
 
 impl SimWorld {
@@ -24,8 +24,8 @@ impl SimWorld {
             return;
         }
         let Some(worst_ms) = self.plan.worst_gap_ms else { return };
-        self.oracle.watches[index].known_gap_ms = Some(worst_ms);
-        let host_probe_ms = self.oracle.watches[index].probe_gap_ms;
+        self.oracle.observations[index].known_gap_ms = Some(worst_ms);
+        let host_probe_ms = self.oracle.observations[index].probe_gap_ms;
         for other in (0..self.nodes.len()).filter(|other| *other != index) {
             let node = self.nodes[other].name.clone();
             self.input(
@@ -43,23 +43,23 @@ impl SimWorld {
     pub(crate) fn least_silence(&self, index: usize, other: usize) -> u64 {
         let timing = self.nodes[index].settings.timing;
         let keepalive = nanos(timing.keepalive());
-        let dead = nanos(timing.deadtime());
+        let deadtime = nanos(timing.deadtime());
         if timing.fastdead() == FastDead::Off || !self.plan.has_automatic_failover() {
             return self.least_silence_by_history(index, other);
         }
-        let pulses = self.oracle.watches[index].host_probes_since(other, self.oracle.last_heard_own(index, other));
-        let by_machine = pulses.filter_map(|host_probe| match host_probe {
-            HostCheckResult::None { witnessed: true } | HostCheckResult::ArpOnly => Some(EXAMINED_NS),
+        let probes = self.oracle.observations[index].host_probes_since(other, self.oracle.last_heard_own(index, other));
+        let by_machine = probes.filter_map(|host_probe| match host_probe {
+            HostCheckResult::None { witnessed: true } | HostCheckResult::ArpOnly => Some(HOST_PROBE_NS),
             HostCheckResult::None { witnessed: false } => Some(3 * keepalive),
             // The host is up, so its addresses must have expired first.
             HostCheckResult::Beats => timing.address_lifetime_s().map(|seconds| u64::from(seconds) * SECOND),
             HostCheckResult::Unknown => None,
         });
         let by_machine = by_machine.min();
-        let refused = self.oracle.watches[index].unreachable.get(&other);
+        let refused = self.oracle.observations[index].unreachable.get(&other);
         let refused = refused.filter(|at| self.oracle.last_heard_own(index, other).is_none_or(|heard| **at >= heard));
         let is_port_closed = refused.is_some() && timing.fastdead() == FastDead::Auto;
-        let by_port = is_port_closed.then(|| (keepalive + keepalive / 4 + 105 * MS).min(dead));
+        let by_port = is_port_closed.then(|| (keepalive + keepalive / 4 + 105 * MS).min(deadtime));
         [by_machine, by_port].into_iter().flatten().fold(self.least_silence_by_history(index, other), u64::min)
     }
 
@@ -67,31 +67,32 @@ impl SimWorld {
     fn least_silence_by_history(&self, index: usize, other: usize) -> u64 {
         let timing = self.nodes[index].settings.timing;
         let keepalive = nanos(timing.keepalive());
-        let dead = nanos(timing.deadtime());
+        let deadtime = nanos(timing.deadtime());
         if timing.fastdead() != FastDead::Auto || self.nodes.len() != 2 {
-            return dead;
+            return deadtime;
         }
-        let Some(worst) = self.oracle.watches[index].known_gap_ms else { return dead };
-        let asked = keepalive + keepalive / 4 + 5 * MS + ANSWER_NS;
+        let Some(worst) = self.oracle.observations[index].known_gap_ms else { return deadtime };
+        let request_timeout = keepalive + keepalive / 4 + 5 * MS + ANSWER_NS;
         let twice = keepalive + 2 * (worst * MS).saturating_sub(keepalive);
-        let least = FLOOR_NS.max(asked).max(twice).min(dead);
+        let least = FLOOR_NS.max(request_timeout).max(twice).min(deadtime);
         // Two networks may share one switch, so a ping node must have answered too.
-        let witnessed = self.pinged_within(index, dead) && self.had_two_links(index, other);
-        if self.had_lan_and_serial(index, other) || witnessed { least } else { dead }
+        let witnessed = self.pinged_within(index, deadtime) && self.had_two_links(index, other);
+        if self.had_lan_and_serial(index, other) || witnessed { least } else { deadtime }
     }
 
     /// Checks S5: a peer is declared dead before deadtime only if its service addresses do not answer.
     pub(super) fn check_early(&mut self, index: usize, other: usize, silence: u64) {
         let node = &self.nodes[index];
-        let watch = &self.oracle.watches[index];
+        let observed = &self.oracle.observations[index];
         let early = silence < nanos(node.settings.timing.deadtime()) / 100 * 99;
-        let words = self.oracle.trusts_incarnation(index, other).then(|| &self.oracle.words[index]);
-        let held =
-            |id| words.is_some_and(|words| words.peer_claim(other, id).is_some_and(|claim| claim.state.is_held()));
+        let history = self.oracle.trusts_incarnation(index, other).then(|| &self.oracle.claims[index]);
+        let held = |id| {
+            history.is_some_and(|history| history.peer_claim(other, id).is_some_and(|claim| claim.state.is_held()))
+        };
         let mut groups = self.plan.groups().iter().enumerate().filter(|(_, g)| held(g.id));
         // With three nodes, each probes only the groups that it would take over.
-        let enough = self.nodes.len() > 2 && groups.clone().any(|(group, _)| watch.unanswered_arp.contains(&group));
-        let answers = groups.find(|(group, _)| !enough && !watch.unanswered_arp.contains(group));
+        let enough = self.nodes.len() > 2 && groups.clone().any(|(group, _)| observed.unanswered_arp.contains(&group));
+        let answers = groups.find(|(group, _)| !enough && !observed.unanswered_arp.contains(group));
         if let (true, Some((_, group))) = (early, answers) {
             let other = &self.nodes[other].name;
             let what = format!(
@@ -104,25 +105,25 @@ impl SimWorld {
 
     /// Were both a LAN and a serial link working when the peer's last message arrived?
     fn had_lan_and_serial(&self, index: usize, other: usize) -> bool {
-        let brought = &self.oracle.watches[index].brought;
+        let deliveries = &self.oracle.observations[index].delivered_at;
         let newest = |lan: bool| {
             let links = (0..self.links.len()).filter(|link| (self.links[*link].1 == SimLinkKind::Lan) == lan);
-            links.filter_map(|link| brought.get(&(other, link))).max().copied()
+            links.filter_map(|link| deliveries.get(&(other, link))).max().copied()
         };
-        newest(true).zip(newest(false)).is_some_and(|(lan, line)| lan.abs_diff(line) <= self.together())
+        newest(true).zip(newest(false)).is_some_and(|(lan, serial)| lan.abs_diff(serial) <= self.simultaneity_window())
     }
 
     /// Were two links working when the peer's last message arrived?
     fn had_two_links(&self, index: usize, other: usize) -> bool {
-        let brought = &self.oracle.watches[index].brought;
+        let deliveries = &self.oracle.observations[index].delivered_at;
         let mut newest: Vec<u64> =
-            (0..self.links.len()).filter_map(|link| brought.get(&(other, link)).copied()).collect();
+            (0..self.links.len()).filter_map(|link| deliveries.get(&(other, link)).copied()).collect();
         newest.sort_unstable();
-        matches!(newest[..], [.., second, last] if last - second <= self.together())
+        matches!(newest[..], [.., second, last] if last - second <= self.simultaneity_window())
     }
 
     /// Returns the window within which deliveries on different links count as simultaneous.
-    fn together(&self) -> u64 {
+    fn simultaneity_window(&self) -> u64 {
         3 * nanos(self.plan.timing().keepalive()) + SECOND
     }
 }

@@ -17,11 +17,11 @@ const SLACK_NS: u64 = 100 * MS;
 /// The longest round of ARP probes.
 const ROUND_NS: u64 = 600 * MS;
 /// The longest initial inspection by a new hands process.
-const LOOK_NS: u64 = 300 * MS;
+const INSPECTION_NS: u64 = 300 * MS;
 
 /// Returns the longest transit time of a frame, including queueing on a serial link.
 fn transit(world: &SimWorld) -> u64 {
-    let lan = world.links.iter().any(|(_, medium)| *medium == SimLinkKind::Lan);
+    let lan = world.links.iter().any(|(_, link_kind)| *link_kind == SimLinkKind::Lan);
     if lan { 10 * MS } else { SECOND }
 }
 
@@ -39,11 +39,11 @@ pub(crate) fn hand_over(world: &mut SimWorld) -> Result<(), InvariantViolation> 
 /// Shuts this node down cleanly, and checks the handover and its return.
 pub(super) fn leave(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation> {
     step_down(world, node)?;
-    let life = world.nodes[node].incarnation;
+    let incarnation = world.nodes[node].incarnation;
     world.ask(node, ClusterRequest::Shutdown);
     world.run(2 * AGENT_NS + SLACK_NS + 2 * transit(world))?;
     check_served(world, Invariant::L7)?;
-    if world.nodes[node].incarnation == life && world.nodes[node].resources.iter().any(|r| r.holds) {
+    if world.nodes[node].incarnation == incarnation && world.nodes[node].resources.iter().any(|r| r.holds) {
         world.oracle.violate(
             Invariant::L7,
             world.now,
@@ -52,7 +52,7 @@ pub(super) fn leave(world: &mut SimWorld, node: usize) -> Result<(), InvariantVi
     }
     for _ in 0..400 {
         // The counter rises once for the shutdown and once for the boot.
-        if world.nodes[node].incarnation > life + 1 {
+        if world.nodes[node].incarnation > incarnation + 1 {
             return come_back(world, node);
         }
         world.run(100 * MS)?;
@@ -75,15 +75,15 @@ fn step_down(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation
 fn come_back(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation> {
     let before = (world.starts, world.stops);
     let keepalive = nanos(world.plan.timing().keepalive());
-    world.run(3 * keepalive + 200 * MS + LOOK_NS + transit(world))?;
-    world.demand_one_view(&(0..world.nodes.len()).collect::<Vec<_>>(), Invariant::L4);
+    world.run(3 * keepalive + 200 * MS + INSPECTION_NS + transit(world))?;
+    world.check_membership_agrees(&(0..world.nodes.len()).collect::<Vec<_>>(), Invariant::L4);
     world.check_invariants()?;
-    let dead = nanos(world.plan.timing().deadtime());
-    world.run(dead / 50 * 51 + 3 * keepalive + 2 * AGENT_NS + SECOND)?;
+    let deadtime = nanos(world.plan.timing().deadtime());
+    world.run(deadtime / 50 * 51 + 3 * keepalive + 2 * AGENT_NS + SECOND)?;
     let settings = &world.nodes[node].settings;
-    let alike = world.nodes.iter().all(|n| n.settings.digest == settings.digest);
+    let same_configuration = world.nodes.iter().all(|n| n.settings.digest == settings.digest);
     // After a move because of connectivity, failback has a growing delay, which the core's tests measure.
-    if !alike || world.ping_moves + world.cut_off > 0 {
+    if !same_configuration || world.ping_moves + world.cut_off > 0 {
         return world.check_invariants();
     }
     let on = settings.failback != Failback::Off;
@@ -124,7 +124,7 @@ pub(crate) fn lose_one(world: &mut SimWorld) -> Result<(), InvariantViolation> {
         world.run(keepalive)?;
         for recorded in world.recorded.clone().into_iter().filter(|r| r.from == node) {
             if world.links[recorded.link].1 == SimLinkKind::Lan {
-                world.arrive(node, (node + 1) % world.nodes.len(), recorded.link, recorded.parcel);
+                world.arrive(node, (node + 1) % world.nodes.len(), recorded.link, recorded.frame);
             }
         }
     }
@@ -156,11 +156,11 @@ pub(crate) fn lose_some(world: &mut SimWorld) -> Result<(), InvariantViolation> 
         rest.iter().map(|node| world.nodes[*node].resources.iter().map(|r| r.holds).collect()).collect()
     };
     let before = held(world);
-    let home = world.failbacks;
+    let failbacks_before = world.failbacks;
     world.run(2 * nanos(world.plan.timing().deadtime()) + 5 * SECOND)?;
-    world.demand_one_view(&rest, Invariant::L3);
+    world.check_membership_agrees(&rest, Invariant::L3);
     // A group that moved because of ping nodes may fail back at any moment.
-    if held(world) != before && world.failbacks == home {
+    if held(world) != before && world.failbacks == failbacks_before {
         let what = format!("{before:?} became {:?} when nodes {lost:?} were lost", held(world));
         world.oracle.violate(Invariant::L3, world.now, what);
     }

@@ -12,7 +12,7 @@ use systole_types::{
 /// A failed stop is visible within this time.
 const SHOWN_NS: u64 = SECOND;
 /// The shortest retry delay while a peer runs the group or could, with a margin for fast clocks.
-const PAUSE_NS: u64 = 10 * SECOND / 100 * 97;
+const RETRY_DELAY_NS: u64 = 10 * SECOND / 100 * 97;
 
 impl SimWorld {
     /// Checks a job that a core issues.
@@ -21,19 +21,19 @@ impl SimWorld {
         if self.nodes[index].legacy {
             return;
         }
-        let hasty = self.is_retry_too_soon(index, group);
+        let too_soon = self.is_retry_too_soon(index, group);
         let resource = &self.nodes[index].resources[group];
         // The real daemon would restore a manually removed address within a second.
         let name = &self.nodes[index].name;
         let holds = resource.holds || resource.taken_away || resource.withheld;
         // After a stall, the result of a start may still be queued behind other inputs.
         let wakes = self.nodes[index].away_at == Some(self.now);
-        let watch = &mut self.oracle.watches[index];
-        let broken = match job.kind {
-            JobKind::Start if watch.stuck.contains_key(&group) => {
+        let observed = &mut self.oracle.observations[index];
+        let violation = match job.kind {
+            JobKind::Start if observed.stuck.contains_key(&group) => {
                 Some((Invariant::S8, format!("{name} starts {} after failing to stop it", job.group)))
             }
-            JobKind::Start | JobKind::Warm if hasty => {
+            JobKind::Start | JobKind::Warm if too_soon => {
                 let what = format!("{name} retries the failed group {} although a peer can run it", job.group);
                 Some((Invariant::S8, what))
             }
@@ -42,28 +42,28 @@ impl SimWorld {
             }
             _ => None,
         };
-        if matches!(job.kind, JobKind::Start | JobKind::Warm) && !hasty {
+        if matches!(job.kind, JobKind::Start | JobKind::Warm) && !too_soon {
             // The retry was allowed because no peer could run the group. A peer that recovers later does not change
             // that.
-            watch.failed.remove(&group);
+            observed.failed.remove(&group);
         }
         match job.kind {
-            JobKind::Start => drop(watch.lapsed.remove(&group)),
-            JobKind::Stop | JobKind::Yield => drop(watch.stuck.remove(&group)),
+            JobKind::Start => drop(observed.lapsed.remove(&group)),
+            JobKind::Stop | JobKind::Yield => drop(observed.stuck.remove(&group)),
             JobKind::Warm | JobKind::Cool => {
-                watch.warm_jobs.insert(job.id);
-                watch.warm_stuck.remove(&group);
+                observed.warm_jobs.insert(job.id);
+                observed.warm_stuck.remove(&group);
             }
-            JobKind::Announce => drop(watch.sleepers.remove(&group)),
+            JobKind::Announce => drop(observed.taken_from_silent.remove(&group)),
             JobKind::Inspect => {}
         }
         // Ignore the result of any job that this one replaces.
         if job.kind != JobKind::Announce {
-            watch.jobs.retain(|_, of| *of != group);
-            watch.jobs.insert(job.id, group);
+            observed.jobs.retain(|_, of| *of != group);
+            observed.jobs.insert(job.id, group);
         }
         self.check_warm_start(index, group, job);
-        if let Some((rule, what)) = broken {
+        if let Some((rule, what)) = violation {
             self.oracle.violate(rule, self.now, what);
         }
     }
@@ -78,40 +78,40 @@ impl SimWorld {
             );
             self.oracle.violate(Invariant::S8, self.now, what);
         }
-        self.oracle.watches[index].failed.remove(&group);
+        self.oracle.observations[index].failed.remove(&group);
     }
 
     fn is_retry_too_soon(&mut self, index: usize, group: usize) -> bool {
-        let failed_at = self.oracle.watches[index].failed.get(&group).copied();
-        failed_at.is_some_and(|at| self.now - at < PAUSE_NS && self.is_another_better(index, group, at))
+        let failed_at = self.oracle.observations[index].failed.get(&group).copied();
+        failed_at.is_some_and(|at| self.now - at < RETRY_DELAY_NS && self.is_another_better(index, group, at))
     }
 
     /// Has another node served a group, or could it have, ever since it failed on this one?
     fn is_another_better(&mut self, index: usize, group: usize, since: u64) -> bool {
         let id = self.plan.groups()[group].id;
         // A peer that could have started the group all this time, but did not, has a reason unknown to this node.
-        let had = self.oracle.watches[index].had.get(&id).copied().unwrap_or(self.nodes[index].booted_at);
-        let hesitates = self.now.saturating_sub(had) >= PAUSE_NS;
+        let had = self.oracle.observations[index].peer_held_at.get(&id).copied().unwrap_or(self.nodes[index].booted_at);
+        let hesitates = self.now.saturating_sub(had) >= RETRY_DELAY_NS;
         (0..self.nodes.len()).filter(|other| *other != index).any(|other| {
             let node = &self.nodes[other];
             // Ignore claims from before the peer restarted or was declared dead, and those older than deadtime.
-            let lately = node.booted_at.max(self.now.saturating_sub(nanos(node.settings.timing.deadtime())));
-            let dead = self.oracle.watches[index].deaths.get(&other).copied();
-            let heard = self.oracle.last_heard(index, other).is_some_and(|at| at >= lately && Some(at) > dead);
+            let window_start = node.booted_at.max(self.now.saturating_sub(nanos(node.settings.timing.deadtime())));
+            let dead = self.oracle.observations[index].deaths.get(&other).copied();
+            let heard = self.oracle.last_heard(index, other).is_some_and(|at| at >= window_start && Some(at) > dead);
             let present = heard && self.oracle.trusts_incarnation(index, other);
             // The node goes by the peer's last heartbeat, even if that is outdated.
             let newest = self.oracle.latest[index][other].beat.iter().flat_map(|beat| &beat.claims);
-            let said_unfit = newest.filter(|claim| claim.group == id).any(|claim| claim.fitness != Fitness::Fit);
+            let claims_unfit = newest.filter(|claim| claim.group == id).any(|claim| claim.fitness != Fitness::Fit);
             // A retry was justified if the peer was unable to run the group at any time since the failure.
-            let was_unfit = self.oracle.watches[index].barred.get(&(other, id)) >= Some(&since);
+            let was_unfit = self.oracle.observations[index].peer_unfit_at.get(&(other, id)) >= Some(&since);
             let could = !hesitates && !was_unfit && self.could_take(index, other, id) == Some(true);
             // A group that is stuck after a failed stop serves no clients.
-            let stuck = self.oracle.words[other].own_claim(id).is_some_and(|claim| claim.state == ClaimState::Blocked);
-            let able = present && !said_unfit && (node.resources[group].holds && !stuck || could);
-            let whole = node.pulled.iter().all(|causes| *causes == 0);
+            let stuck = self.oracle.claims[other].own_claim(id).is_some_and(|claim| claim.state == ClaimState::Blocked);
+            let able = present && !claims_unfit && (node.resources[group].holds && !stuck || could);
+            let plugged_in = node.pulled.iter().all(|causes| *causes == 0);
             // A flapping link may have been down in the meantime.
             let flapped = (0..self.links.len()).any(|link| self.wire(other, index, link).broken_at >= Some(since));
-            able && whole
+            able && plugged_in
                 && !flapped
                 && !self.impaired_since(other, index, since)
                 && !self.impaired_since(index, other, since)
@@ -127,47 +127,47 @@ impl SimWorld {
             && let Some(group) = self.plan.groups().iter().position(|g| g.id == *group)
         {
             // The group has failed here too, so the other nodes may retry it.
-            self.oracle.watches.iter_mut().for_each(|watch| {
-                watch.failed.remove(&group);
+            self.oracle.observations.iter_mut().for_each(|observed| {
+                observed.failed.remove(&group);
             });
-            self.oracle.watches[index].failures.insert(group, now);
+            self.oracle.observations[index].failures.insert(group, now);
         }
-        let watch = &mut self.oracle.watches[index];
+        let observed = &mut self.oracle.observations[index];
         match input {
-            Input::HandsDown => watch.jobs.clear(),
+            Input::HandsDown => observed.jobs.clear(),
             Input::HandsUp { found } => {
-                watch.failed.clear();
-                watch.jobs.clear();
+                observed.failed.clear();
+                observed.jobs.clear();
                 for (id, _) in found.iter().filter(|(_, c)| *c == GroupCondition::Stopped) {
                     let group = self.plan.groups().iter().position(|g| g.id == *id);
                     if let Some(group) = group {
-                        watch.stuck.remove(&group);
+                        observed.stuck.remove(&group);
                     }
                 }
             }
             Input::JobDone { id, outcome, .. } => {
-                let Some(group) = watch.jobs.remove(id) else { return };
-                let aside = watch.warm_jobs.remove(id);
+                let Some(group) = observed.jobs.remove(id) else { return };
+                let warm_only = observed.warm_jobs.remove(id);
                 match outcome {
-                    JobOutcome::Failed { .. } => drop(watch.failed.insert(group, now)),
-                    JobOutcome::Stuck { .. } if aside => {
-                        watch.failed.insert(group, now);
-                        watch.failures.insert(group, now);
-                        watch.warm_stuck.insert(group);
+                    JobOutcome::Failed { .. } => drop(observed.failed.insert(group, now)),
+                    JobOutcome::Stuck { .. } if warm_only => {
+                        observed.failed.insert(group, now);
+                        observed.failures.insert(group, now);
+                        observed.warm_stuck.insert(group);
                     }
-                    JobOutcome::Stuck { .. } => drop(watch.stuck.insert(group, now)),
-                    JobOutcome::Found(GroupCondition::Stopped) => drop(watch.stuck.remove(&group)),
+                    JobOutcome::Stuck { .. } => drop(observed.stuck.insert(group, now)),
+                    JobOutcome::Found(GroupCondition::Stopped) => drop(observed.stuck.remove(&group)),
                     _ => {}
                 }
             }
-            Input::Requested { ask: ClusterRequest::Cleanup { .. }, .. } => watch.failed.clear(),
+            Input::Requested { ask: ClusterRequest::Cleanup { .. }, .. } => observed.failed.clear(),
             _ => {}
         }
     }
 
     /// Has the node's core learned that the group failed to stop?
     pub(crate) fn is_stuck(&self, index: usize, group: usize) -> bool {
-        self.oracle.watches[index].stuck.contains_key(&group)
+        self.oracle.observations[index].stuck.contains_key(&group)
     }
 
     /// Checks S9: a node reports a failed stop in its heartbeats.
@@ -175,7 +175,7 @@ impl SimWorld {
         let own = self.plan.groups().iter().enumerate();
         let shown = |group: usize, id| {
             let claim = beat.claims.iter().find(|claim| claim.group == id);
-            let since = self.oracle.watches[index].stuck.get(&group);
+            let since = self.oracle.observations[index].stuck.get(&group);
             since.is_none_or(|at| self.now - at <= SHOWN_NS)
                 || claim.is_none_or(|c| matches!(c.state, ClaimState::Blocked | ClaimState::Stopping))
         };

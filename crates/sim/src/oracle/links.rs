@@ -16,11 +16,11 @@ impl SimWorld {
         let link = self.links.iter().position(|(name, _)| name == link);
         let (Some(other), Some(link)) = (other, link) else { return };
         let node = &self.nodes[index];
-        let Some((_, last)) = self.oracle.watches[index].links.get(&(other, link)) else { return };
+        let Some((_, last)) = self.oracle.observations[index].links.get(&(other, link)) else { return };
         let silent = node.own_time(self.now).saturating_sub(*last);
         // Replayed messages of an earlier incarnation that were never delivered delay trust in the current one.
-        let dead = nanos(node.settings.timing.deadtime());
-        if self.oracle.forged_at[index].is_some_and(|at| self.now.saturating_sub(at) <= dead) {
+        let deadtime = nanos(node.settings.timing.deadtime());
+        if self.oracle.forged_at[index].is_some_and(|at| self.now.saturating_sub(at) <= deadtime) {
             return;
         }
         if silent < nanos(node.settings.timing.deadtime()) / 100 * 99 {
@@ -32,7 +32,7 @@ impl SimWorld {
     /// Checks that no group stays on a node without carrier while a peer could take over.
     pub(crate) fn check_carrier(&mut self) {
         if self.nodes.iter().all(|n| n.pulled.iter().all(|causes| *causes == 0)) {
-            return self.oracle.watches.iter_mut().for_each(|watch| watch.no_carrier_since.clear());
+            return self.oracle.observations.iter_mut().for_each(|observed| observed.no_carrier_since.clear());
         }
         for group in 0..self.plan.groups().len() {
             for index in 0..self.nodes.len() {
@@ -46,12 +46,12 @@ impl SimWorld {
                     && self.nodes[index].runs()
                     && !cloned(index)
                     && (0..self.nodes.len()).any(could);
-                let watch = &mut self.oracle.watches[index];
+                let observed = &mut self.oracle.observations[index];
                 if !wanted {
-                    watch.no_carrier_since.remove(&group);
+                    observed.no_carrier_since.remove(&group);
                     continue;
                 }
-                let since = *watch.no_carrier_since.entry(group).or_insert(self.now);
+                let since = *observed.no_carrier_since.entry(group).or_insert(self.now);
                 let allowed = 2 * nanos(self.plan.timing().keepalive()) + 2 * SECOND;
                 if self.now - since > allowed {
                     let ms = (self.now - since) / MS;
@@ -65,8 +65,8 @@ impl SimWorld {
 
     /// Is a peer silent in a cluster of more than two nodes? That blocks all starts, so nothing is handed over.
     pub(super) fn misses_one_of_several(&self, index: usize) -> bool {
-        let dead = nanos(self.plan.timing().deadtime()) / 100 * 97;
-        let silent = |other| self.oracle.last_heard(index, other).is_none_or(|at| self.now - at >= dead);
+        let deadtime = nanos(self.plan.timing().deadtime()) / 100 * 97;
+        let silent = |other| self.oracle.last_heard(index, other).is_none_or(|at| self.now - at >= deadtime);
         self.nodes.len() > 2 && (0..self.nodes.len()).any(|other| other != index && silent(other))
     }
 
@@ -90,26 +90,27 @@ impl SimWorld {
         let id = node.settings.groups[group].id;
         let timeout = nanos(self.plan.timing().keepalive()) * 3 / 2;
         let hears = |to: usize, from: usize| self.oracle.last_heard(to, from).is_some_and(|a| self.now - a < timeout);
-        let beat = self.oracle.watches[other].beat.as_ref().filter(|beat| !beat.leaving);
+        let beat = self.oracle.observations[other].beat.as_ref().filter(|beat| !beat.leaving);
         let claim = beat.and_then(|beat| beat.claims.iter().find(|claim| claim.group == id));
-        let calm = self.conditions == NetworkConditions::default() && self.lossy_at.is_none_or(|at| at < self.now);
-        let whole = node.runs() && node.hands_up && node.pulled.iter().all(|causes| *causes == 0) && !node.legacy;
+        let network_healthy =
+            self.conditions == NetworkConditions::default() && self.lossy_at.is_none_or(|at| at < self.now);
+        let healthy = node.runs() && node.hands_up && node.pulled.iter().all(|causes| *causes == 0) && !node.legacy;
         let fit = claim.is_some_and(|c| c.fitness == Fitness::Fit && !c.state.is_held());
-        calm && whole && fit && hears(other, holder) && hears(holder, other)
+        network_healthy && healthy && fit && hears(other, holder) && hears(holder, other)
     }
 
     /// Checks that each of these nodes reports that it receives the current incarnation of all the others.
-    pub(crate) fn demand_one_view(&mut self, nodes: &[usize], rule: Invariant) {
+    pub(crate) fn check_membership_agrees(&mut self, nodes: &[usize], rule: Invariant) {
         for (one, other) in nodes.iter().flat_map(|one| nodes.iter().map(move |other| (*one, *other))) {
             let name = &self.nodes[one].name;
             let peer = &self.nodes[other].name;
-            let Some(beat) = &self.oracle.watches[one].beat else {
+            let Some(beat) = &self.oracle.observations[one].beat else {
                 return self.oracle.violate(rule, self.now, format!("{name} sends no heartbeats"));
             };
             let Some(generation) = self.nodes[other].core.as_ref().and_then(NodeLogic::generation) else { continue };
             if one != other && !beat.acks.iter().any(|h| h.node == *peer && h.generation == generation) {
-                let said = beat.acks.iter().find(|h| h.node == *peer).map(|h| h.generation.0);
-                let what = format!("{name} reports generation {said:?} of {peer} instead of {}", generation.0);
+                let acknowledged = beat.acks.iter().find(|h| h.node == *peer).map(|h| h.generation.0);
+                let what = format!("{name} reports generation {acknowledged:?} of {peer} instead of {}", generation.0);
                 return self.oracle.violate(rule, self.now, what);
             }
         }

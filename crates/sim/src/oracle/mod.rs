@@ -46,10 +46,10 @@ struct LastReceived {
     number: (Generation, Sequence),
     at: u64,
     /// The receiver's own running time.
-    own: u64,
+    own_time: u64,
     claims: Vec<(GroupId, ClaimState)>,
     /// The receiver's own running time at the first message of this incarnation.
-    life_own: u64,
+    incarnation_since: u64,
 }
 
 /// The newest heartbeat of one node that ever reached another, including replays.
@@ -68,7 +68,7 @@ pub struct InvariantOracle {
     timing: Timing,
     heard: Vec<Vec<Option<LastReceived>>>,
     /// When each node sent each message.
-    said: Vec<SequenceMap<u64>>,
+    sent_at: Vec<SequenceMap<u64>>,
     newest: Vec<(Generation, Sequence)>,
     doubled: Vec<Option<ObservedSplitBrain>>,
     /// The nodes whose disk or wall clock was damaged. They may reuse lower numbers until a peer corrects them.
@@ -89,16 +89,16 @@ pub struct InvariantOracle {
     /// The groups that an operator has moved.
     pub(crate) placed: BTreeMap<usize, manual::ManualPlacement>,
     /// The groups that were handed over to their active node, and whether by a switchover.
-    pub(crate) given: BTreeMap<usize, bool>,
-    pub(crate) words: Vec<claims::ClaimHistory>,
-    pub(crate) watches: Vec<observations::NodeObservations>,
+    pub(crate) handed_over: BTreeMap<usize, bool>,
+    pub(crate) claims: Vec<claims::ClaimHistory>,
+    pub(crate) observations: Vec<observations::NodeObservations>,
     /// The number of status requests that the oracle has made.
     statuses: u64,
     answered: u64,
     /// The number of replay attacks that were compared with an undisturbed core.
     compared: u32,
     /// The cluster has a replica or a fence device.
-    data: bool,
+    guards_data: bool,
     found: Option<InvariantViolation>,
 }
 
@@ -107,7 +107,7 @@ impl InvariantOracle {
         InvariantOracle {
             timing,
             heard: vec![vec![None; nodes]; nodes],
-            said: vec![SequenceMap::default(); nodes],
+            sent_at: vec![SequenceMap::default(); nodes],
             newest: vec![(Generation(0), Sequence(0)); nodes],
             doubled: vec![None; groups],
             forgetful: vec![false; nodes],
@@ -118,19 +118,19 @@ impl InvariantOracle {
             forged_at: vec![None; nodes],
             cloned_at: vec![None; nodes],
             placed: BTreeMap::new(),
-            given: BTreeMap::new(),
-            words: vec![claims::ClaimHistory::default(); nodes],
-            watches: vec![observations::NodeObservations::default(); nodes],
+            handed_over: BTreeMap::new(),
+            claims: vec![claims::ClaimHistory::default(); nodes],
+            observations: vec![observations::NodeObservations::default(); nodes],
             statuses: 0,
             answered: 0,
             compared: 0,
-            data: false,
+            guards_data: false,
             found: None,
         }
     }
 
     pub(crate) fn of(self, plan: &crate::ClusterPlan) -> InvariantOracle {
-        InvariantOracle { data: plan.guards_data(), ..self }
+        InvariantOracle { guards_data: plan.guards_data(), ..self }
     }
 
     /// The first broken rule, if there is one.
@@ -140,12 +140,12 @@ impl InvariantOracle {
 
     /// Records that an address has expired on a stalled node.
     pub(crate) fn note_lapse(&mut self, node: usize, group: usize) {
-        self.watches[node].lapsed.insert(group);
+        self.observations[node].lapsed.insert(group);
     }
 
     /// Notes a broken rule; only the first one counts.
     pub(crate) fn violate(&mut self, invariant: Invariant, at: u64, what: String) {
-        if !(self.data && invariant.ignores_data()) {
+        if !(self.guards_data && invariant.ignores_data()) {
             self.found.get_or_insert(InvariantViolation { invariant, at, what });
         }
     }
@@ -209,8 +209,8 @@ impl InvariantOracle {
             self.doubted[node][other] = self.doubted[node][other].max(number);
         }
         self.latest[node].fill_with(Default::default);
-        self.words[node] = claims::ClaimHistory::default();
-        self.watches[node] = observations::NodeObservations::default();
+        self.claims[node] = claims::ClaimHistory::default();
+        self.observations[node] = observations::NodeObservations::default();
     }
 
     /// Records a sent message, and checks S11. `newest` is the number of the node's newest heartbeat.
@@ -221,7 +221,7 @@ impl InvariantOracle {
             // Once the node has passed its old numbers, they must only grow again.
             self.forgetful[node] = (generation, sequence) <= before || now == self.forgot_at[node];
             self.newest[node] = before.max((generation, sequence));
-            self.said[node].overwrite((generation, sequence), now);
+            self.sent_at[node].overwrite((generation, sequence), now);
             return;
         }
         let is_newest = newest == Some(sequence) && matches!(message.body, MessageBody::Status { .. });
@@ -230,20 +230,21 @@ impl InvariantOracle {
             self.violate(Invariant::S11, now, what);
         }
         self.newest[node] = before.max((generation, sequence));
-        self.said[node].note((generation, sequence), now);
+        self.sent_at[node].note((generation, sequence), now);
     }
 
     /// Does `node` acknowledge the current incarnation of `other`? It does not trust a new one at once, especially
     /// while an older one is being replayed.
     fn trusts_incarnation(&self, node: usize, other: usize) -> bool {
-        let named = self.watches[node].named.get(&other).map(|(life, _)| *life);
-        self.heard[node][other].as_ref().is_some_and(|heard| Some(heard.number.0) == named)
+        let acknowledged =
+            self.observations[node].acknowledged.get(&other).map(|(known_generation, _)| *known_generation);
+        self.heard[node][other].as_ref().is_some_and(|heard| Some(heard.number.0) == acknowledged)
     }
 
     /// Is it certain that the node never sent this number? Numbers older than the history may have been sent.
     fn never_sent(&self, node: usize, number: (Generation, Sequence)) -> bool {
-        let said = &self.said[node];
-        said.get(number).is_none() && said.first().is_none_or(|first| first < number)
+        let sent = &self.sent_at[node];
+        sent.get(number).is_none() && sent.first().is_none_or(|first| first < number)
     }
 
     /// Has the node been cloned, or have its numbers gone backwards?
@@ -253,17 +254,24 @@ impl InvariantOracle {
 
     /// Was the message sent shortly before it arrived?
     fn is_fresh(&self, from: usize, number: (Generation, Sequence), arrived: u64) -> bool {
-        self.said[from].get(number).is_some_and(|at| arrived.checked_sub(*at).is_some_and(|age| age < FRESH_NS))
+        self.sent_at[from].get(number).is_some_and(|at| arrived.checked_sub(*at).is_some_and(|age| age < FRESH_NS))
     }
 
     /// Records a message that reached the host at `arrived`, and is read by the core at `now`.
-    pub(crate) fn heard(&mut self, to: usize, from: usize, message: &Message, (arrived, now): (u64, u64), own: u64) {
+    pub(crate) fn heard(
+        &mut self,
+        to: usize,
+        from: usize,
+        message: &Message,
+        (arrived, now): (u64, u64),
+        own_time: u64,
+    ) {
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
         let number = (generation, sequence);
         if let MessageBody::Status { beat: Some(beat), .. } = &message.body
             && !self.latest[to][from].beat.as_ref().is_some_and(|last| Arc::ptr_eq(last, beat))
         {
-            self.words[to].note_any_beat(from, beat);
+            self.claims[to].note_any_beat(from, beat);
             self.note_latest(to, from, number, beat);
         }
         if self.forgetful[from] {
@@ -271,8 +279,8 @@ impl InvariantOracle {
             self.doubted[to][from] = self.doubted[to][from].max(number);
         }
         if number <= self.doubted[to][from] {
-            self.words[to].doubt(from);
-            self.watches[to].opens(from, message);
+            self.claims[to].doubt(from);
+            self.observations[to].establish_incarnation(from, message);
             // This message supersedes the sender's earlier claims, unless it is even older.
             self.heard[to][from].take_if(|known| known.number < number);
             return;
@@ -281,12 +289,12 @@ impl InvariantOracle {
         let fresh = self.is_fresh(from, number, arrived);
         match &message.body {
             MessageBody::Status { beat: Some(beat), .. } if fresh => {
-                self.words[to].heard(from, number, beat);
-                self.watches[to].note_held_groups(beat, now);
+                self.claims[to].heard(from, number, beat);
+                self.observations[to].note_held_groups(beat, now);
             }
             _ if !fresh => {
-                self.words[to].note_replayed(from, number);
-                self.watches[to].opens(from, message);
+                self.claims[to].note_replayed(from, number);
+                self.observations[to].establish_incarnation(from, message);
             }
             _ => {}
         }
@@ -294,11 +302,11 @@ impl InvariantOracle {
         // An incarnation that is known only from disk has not been received yet.
         let latest = &self.latest[to][from];
         let before = latest.beat.as_ref().map_or(Generation::default(), |_| latest.number.0);
-        let life = known.as_ref().map_or(before, |known| known.number.0);
+        let known_generation = known.as_ref().map_or(before, |known| known.number.0);
         // A shutdown message after too large a gap counts only once a heartbeat has arrived.
         let missed = known.as_ref().map_or(0, |known| sequence.0.saturating_sub(known.number.1.0));
-        let alone = message.body == MessageBody::ShutDone && (life != generation || missed > MISSED_MAX);
-        if !fresh || !self.watches[to].accept_if_newest(from, number, alone) {
+        let alone = message.body == MessageBody::ShutDone && (known_generation != generation || missed > MISSED_MAX);
+        if !fresh || !self.observations[to].accept_if_newest(from, number, alone) {
             return;
         }
         let claims = match &message.body {
@@ -309,8 +317,8 @@ impl InvariantOracle {
         // A number far ahead is treated like a new incarnation, which is not trusted at once.
         let near = |known: &LastReceived| sequence.0.saturating_sub(known.number.1.0) <= FAR;
         let same = known.as_ref().filter(|known| known.number.0 == generation && near(known));
-        let life_own = same.map_or(own, |known| known.life_own);
-        *known = Some(LastReceived { number, at: now, own, claims, life_own });
+        let incarnation_since = same.map_or(own_time, |known| known.incarnation_since);
+        *known = Some(LastReceived { number, at: now, own_time, claims, incarnation_since });
     }
 }
 

@@ -13,7 +13,7 @@ pub(crate) struct NodeObservations {
     /// The newest number delivered from each peer, in any message. Older messages do not prove that the peer is alive.
     pub(super) newest: BTreeMap<usize, (Generation, Sequence)>,
     /// The newest shutdown message of each peer from whose incarnation nothing else has arrived.
-    goodbyes: BTreeMap<usize, (Generation, Sequence)>,
+    shutdown_messages: BTreeMap<usize, (Generation, Sequence)>,
     /// The node's running time at its newest heartbeat.
     pub(super) beat_own: Option<u64>,
     /// The node's newest heartbeat.
@@ -23,17 +23,17 @@ pub(crate) struct NodeObservations {
     /// When each group failed to start. It is not retried for a while, unless an operator asks or no peer can run it.
     pub(super) failed: BTreeMap<usize, u64>,
     /// When each peer last reported that it cannot run a group.
-    pub(super) barred: BTreeMap<(usize, GroupId), u64>,
+    pub(super) peer_unfit_at: BTreeMap<(usize, GroupId), u64>,
     /// When any part of each group last failed.
     pub(super) failures: BTreeMap<usize, u64>,
     /// When a peer last claimed each group, or was declared dead while holding it.
-    pub(super) had: BTreeMap<GroupId, u64>,
+    pub(super) peer_held_at: BTreeMap<GroupId, u64>,
     /// For groups claimed as healthy whose service is dead: since when, and the time of the last status request.
     pub(super) dead: BTreeMap<usize, (u64, u64)>,
     /// Since when the node could have started each group that is down.
     pub(super) idle: BTreeMap<usize, u64>,
     /// The failed stops of each peer.
-    pub(super) unstopped: BTreeMap<usize, ObservedFailedStops>,
+    pub(super) failed_stops: BTreeMap<usize, ObservedFailedStops>,
     /// When each peer was last declared dead.
     pub(super) deaths: BTreeMap<usize, u64>,
     /// The groups that the node has reported as stopping.
@@ -48,7 +48,7 @@ pub(crate) struct NodeObservations {
     /// The newest number from each peer on each link, and the node's running time at its arrival.
     pub(super) links: BTreeMap<(usize, usize), ((Generation, Sequence), u64)>,
     /// The groups that were taken over from a silent peer.
-    pub(super) sleepers: BTreeMap<usize, SilentHolder>,
+    pub(super) taken_from_silent: BTreeMap<usize, SilentHolder>,
     /// Since when a group is served without carrier, although another node could take it.
     pub(super) no_carrier_since: BTreeMap<usize, u64>,
     /// The groups that each pending command requests on this node.
@@ -60,7 +60,7 @@ pub(crate) struct NodeObservations {
     /// The groups that the previous daemon left running, with the expiry of their addresses on the node's clock.
     pub(crate) leftovers: BTreeMap<GroupId, u64>,
     /// The node's running time when each link last delivered anything in a peer's name.
-    pub(super) brought: BTreeMap<(usize, usize), u64>,
+    pub(super) delivered_at: BTreeMap<(usize, usize), u64>,
     /// The longest heartbeat gap of the past week that the core knows of.
     pub(super) known_gap_ms: Option<u64>,
     /// The longest gap in the host probe that the core has persisted.
@@ -70,20 +70,20 @@ pub(crate) struct NodeObservations {
     /// The node's running time when each peer's host last rejected its heartbeats.
     pub(crate) unreachable: BTreeMap<usize, u64>,
     /// When a frame in each peer's name was last rejected. Its sender is alive, and may still hold groups.
-    pub(crate) unread: BTreeMap<usize, u64>,
+    pub(crate) rejected_at: BTreeMap<usize, u64>,
     /// The results of probing each peer's host since its last message or reply, with the node's running time.
     host_probes: BTreeMap<usize, Vec<(u64, HostCheckResult)>>,
     /// Since when each group has been unreachable here while the peer is reachable.
     pub(super) unreached: BTreeMap<usize, u64>,
     /// The groups that an operator moved here although clients do not reach the node.
-    pub(super) sent: BTreeSet<usize>,
+    pub(super) moved_while_unreachable: BTreeSet<usize>,
     /// The last leader check of each group. `unled` records since when a group has stayed although a peer leads.
-    pub(super) led: BTreeMap<GroupId, LeaderState>,
-    pub(super) unled: BTreeMap<usize, u64>,
+    pub(super) leader_checks: BTreeMap<GroupId, LeaderState>,
+    pub(super) on_follower_since: BTreeMap<usize, u64>,
     /// The node's running time at the last reply from each ping node.
     pub(super) pinged: BTreeMap<usize, u64>,
     /// The number of each peer that the node's heartbeats last acknowledged.
-    pub(crate) named: BTreeMap<usize, (Generation, Sequence)>,
+    pub(crate) acknowledged: BTreeMap<usize, (Generation, Sequence)>,
     /// Since when the node has been shutting down with no job left.
     pub(super) leaves_since: Option<u64>,
     /// The numbers received from each peer.
@@ -98,10 +98,10 @@ impl NodeObservations {
         own: u64,
         heard_own: Option<u64>,
     ) {
-        let pulses = self.host_probes.entry(other).or_default();
+        let probes = self.host_probes.entry(other).or_default();
         // A reply cancels all earlier failed probes.
-        pulses.retain(|(at, _)| host_probe != HostCheckResult::Beats && heard_own.is_none_or(|heard| *at > heard));
-        pulses.push((own, host_probe));
+        probes.retain(|(at, _)| host_probe != HostCheckResult::Beats && heard_own.is_none_or(|heard| *at > heard));
+        probes.push((own, host_probe));
     }
 
     /// Returns the results of probing a peer's host since its last message.
@@ -121,8 +121,8 @@ impl NodeObservations {
             return false;
         }
         if alone {
-            let goodbye = self.goodbyes.entry(from).or_default();
-            *goodbye = number.max(*goodbye);
+            let shutdown = self.shutdown_messages.entry(from).or_default();
+            *shutdown = number.max(*shutdown);
             return false;
         }
         self.apply_deferred_shutdown(from, number.0);
@@ -132,25 +132,25 @@ impl NodeObservations {
     }
 
     /// Establishes an incarnation if the message is a heartbeat, of any age.
-    pub(super) fn opens(&mut self, from: usize, message: &Message) {
-        if let (MessageBody::Status { .. }, Some(life)) = (&message.body, message.generation) {
-            self.apply_deferred_shutdown(from, life);
+    pub(super) fn establish_incarnation(&mut self, from: usize, message: &Message) {
+        if let (MessageBody::Status { .. }, Some(generation)) = (&message.body, message.generation) {
+            self.apply_deferred_shutdown(from, generation);
         }
     }
 
     /// Applies a deferred shutdown message of this incarnation.
-    fn apply_deferred_shutdown(&mut self, from: usize, life: Generation) {
-        if let Some(goodbye) = self.goodbyes.get(&from).copied().filter(|goodbye| goodbye.0 == life) {
-            self.goodbyes.remove(&from);
+    fn apply_deferred_shutdown(&mut self, from: usize, generation: Generation) {
+        if let Some(shutdown) = self.shutdown_messages.get(&from).copied().filter(|shutdown| shutdown.0 == generation) {
+            self.shutdown_messages.remove(&from);
             let newest = self.newest.entry(from).or_default();
-            *newest = goodbye.max(*newest);
+            *newest = shutdown.max(*newest);
         }
     }
 
     /// Records the groups that this heartbeat claims to hold.
     pub(super) fn note_held_groups(&mut self, beat: &Beat, now: u64) {
         let held = beat.claims.iter().filter(|claim| claim.state.is_held());
-        self.had.extend(held.map(|claim| (claim.group, now)));
+        self.peer_held_at.extend(held.map(|claim| (claim.group, now)));
     }
 
     pub(super) fn number(&mut self, from: usize, number: (Generation, Sequence)) {

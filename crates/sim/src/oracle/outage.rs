@@ -15,7 +15,7 @@ const TOLERANCE: u64 = 500 * MS;
 pub(crate) fn compare_with_deadtime(world: &mut SimWorld, script: &SimScript) -> Result<(), InvariantViolation> {
     let mut plan = script.plan.clone();
     plan.settings.iter_mut().for_each(|settings| settings.timing = settings.timing.with_fastdead(FastDead::Off));
-    let without = outages(&mut SimWorld::new(plan, script.dice, false), script)?;
+    let without = outages(&mut SimWorld::new(plan, script.seed, false), script)?;
     let with = outages(world, script)?;
     for (group, (with, without)) in with.into_iter().zip(without).enumerate() {
         if with > without + TOLERANCE {
@@ -28,9 +28,9 @@ pub(crate) fn compare_with_deadtime(world: &mut SimWorld, script: &SimScript) ->
 }
 
 fn outages(world: &mut SimWorld, script: &SimScript) -> Result<Vec<u64>, InvariantViolation> {
-    world.chronicle = Some(RunLog::default());
-    world.durations = Some(SeededRandom::new(!script.dice));
+    world.run_log = Some(RunLog::default());
+    world.durations = Some(SeededRandom::new(!script.seed));
     apply_script(world, script)?;
-    let chronicle = world.chronicle.take().unwrap_or_default();
-    Ok((0..world.plan.groups().len()).map(|group| chronicle.figures(group, world.now).outage_ns).collect())
+    let run_log = world.run_log.take().unwrap_or_default();
+    Ok((0..world.plan.groups().len()).map(|group| run_log.figures(group, world.now).outage_ns).collect())
 }

@@ -13,10 +13,10 @@ impl SimWorld {
     /// The rule that a node follows, or would at its next start.
     fn rule_of(&self, index: usize) -> QuorumRule {
         let node = &self.nodes[index];
-        let kept = if node.settings.third.is_some() { node.disk.agreed } else { None };
+        let persisted = if node.settings.third.is_some() { node.disk.quorum_record } else { None };
         node.core
             .as_ref()
-            .map_or_else(|| kept.map_or(QuorumRule::Pair, |agreed| QuorumRule::of(agreed.number)), NodeLogic::rule)
+            .map_or_else(|| persisted.map_or(QuorumRule::Pair, |agreed| QuorumRule::of(agreed.number)), NodeLogic::rule)
     }
 
     /// Has lost state or a forged message made the nodes' view of their agreement wrong?
@@ -48,10 +48,10 @@ impl SimWorld {
         let lately = |at: Option<u64>| at.is_some_and(|at| self.now - at < dead + SECOND);
         let without_daemon = !holder.runs() || lately(holder.away_at);
         let lifetime = self.plan.lifetime_s().map(|seconds| u64::from(seconds) * SECOND);
-        let by_sign = self.oracle.last_heard(index, other).is_some_and(|at| self.now - at < dead / 100 * 98);
-        let kernel_late = by_sign || lifetime.is_none_or(|lifetime| lifetime < nanos(timing.lease()) + SECOND);
+        let detected_early = self.oracle.last_heard(index, other).is_some_and(|at| self.now - at < dead / 100 * 98);
+        let kernel_late = detected_early || lifetime.is_none_or(|lifetime| lifetime < nanos(timing.lease()) + SECOND);
         holder.frozen.is_some()
-            || holder.clock.stood > 0 && without_daemon
+            || holder.clock.frozen_ns > 0 && without_daemon
             || without_daemon && kernel_late
             || holder.core.is_some() && !holder.hands_up
             || holder.maintained.is_some() && without_daemon
@@ -95,12 +95,12 @@ impl SimWorld {
             return;
         }
         let mut others = (0..self.nodes.len()).filter(|other| *other != index);
-        let whole = |world: &mut SimWorld, other: usize| {
+        let reachable = |world: &mut SimWorld, other: usize| {
             let both_ways = !world.impaired_since(index, other, since) && !world.impaired_since(other, index, since);
             // A peer does not vote for a node that it has voted dead, or whose incarnation it does not trust yet.
             both_ways && world.nodes.len() == 2 && world.is_undisturbed(other, since)
         };
-        let by_node = others.any(|other| whole(self, other));
+        let by_node = others.any(|other| reachable(self, other));
         let by_witness = self.rule_of(index) == QuorumRule::Majority
             && self.has_witness_since(index, since.saturating_sub(self.now - since));
         if by_node || by_witness {
@@ -114,8 +114,8 @@ impl SimWorld {
     fn is_undisturbed(&self, index: usize, since: u64) -> bool {
         let node = &self.nodes[index];
         let awake = node.runs() && node.hands_up && node.away_at.is_none_or(|at| at < since);
-        let calm = self.conditions == NetworkConditions::default() && self.conditions_changed_at < since;
-        awake && calm && !self.is_misled() && !self.oracle.doubtful(index)
+        let network_healthy = self.conditions == NetworkConditions::default() && self.conditions_changed_at < since;
+        awake && network_healthy && !self.is_misled() && !self.oracle.doubtful(index)
     }
 
     /// Has the witness been healthy and reachable from this node since then?
@@ -138,11 +138,12 @@ impl SimWorld {
             QuorumRule::Majority if long_dead && self.is_undisturbed(index, since) => {
                 let mut third = (0..self.nodes.len()).filter(|third| ![index, dead].contains(third));
                 // An emptied store counts as a different witness.
-                let witness = self.witness.troubled_at.is_none() && self.has_witness_since(index, since);
+                let witness = self.witness.fault_changed_at.is_none() && self.has_witness_since(index, since);
                 // A node that has just started waits for all peers. A node that has left a peer to run alone does not
                 // vote it dead.
                 let initdead = nanos(self.plan.timing().initdead());
-                let free = |node: usize| self.nodes[node].disk.agreed.is_some_and(|agreed| agreed.spares.is_none());
+                let free =
+                    |node: usize| self.nodes[node].disk.quorum_record.is_some_and(|agreed| agreed.spares.is_none());
                 let votes = |node: usize| {
                     free(node)
                         && self.nodes[node].booted_at + initdead < since

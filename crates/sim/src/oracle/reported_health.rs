@@ -12,9 +12,9 @@ use systole_types::{
 
 /// The longest detection time: an HTTP health check runs every ten seconds, and must time out twice at five seconds
 /// each.
-const NOTICED_NS: u64 = 21 * SECOND;
+const DETECTION_NS: u64 = 21 * SECOND;
 /// The interval between status requests while a service stays dead.
-const AGAIN_NS: u64 = SECOND;
+const STATUS_INTERVAL_NS: u64 = SECOND;
 
 impl SimWorld {
     /// Returns a node's status. A clone of the core is asked, so that nothing changes.
@@ -40,19 +40,19 @@ impl SimWorld {
     /// Checks the status of each node that has had enough time to detect its dead service.
     pub(crate) fn check_reported_health(&mut self, group: usize) {
         for index in 0..self.nodes.len() {
-            let watch = &self.oracle.watches[index];
+            let observed = &self.oracle.observations[index];
             let id = self.nodes[index].settings.groups[group].id;
-            let said = watch.beat.as_ref().and_then(|beat| beat.claims.iter().find(|claim| claim.group == id));
-            if !said.is_some_and(|claim| self.is_dead_despite_claim(index, group, claim)) {
-                self.oracle.watches[index].dead.remove(&group);
+            let own_claim = observed.beat.as_ref().and_then(|beat| beat.claims.iter().find(|claim| claim.group == id));
+            if !own_claim.is_some_and(|claim| self.is_dead_despite_claim(index, group, claim)) {
+                self.oracle.observations[index].dead.remove(&group);
                 continue;
             }
             self.quiet = false;
-            let (since, asked) = *self.oracle.watches[index].dead.entry(group).or_insert((self.now, 0));
-            if self.now - since <= NOTICED_NS || self.now - asked < AGAIN_NS {
+            let (since, asked) = *self.oracle.observations[index].dead.entry(group).or_insert((self.now, 0));
+            if self.now - since <= DETECTION_NS || self.now - asked < STATUS_INTERVAL_NS {
                 continue;
             }
-            self.oracle.watches[index].dead.insert(group, (since, self.now));
+            self.oracle.observations[index].dead.insert(group, (since, self.now));
             let status = self.status_of(index).filter(|status| status.hands);
             if status.and_then(|status| status.groups.into_iter().nth(group)).is_some_and(|group| looks_healthy(&group))
             {
@@ -66,20 +66,20 @@ impl SimWorld {
     }
 
     /// Does the node claim that the group runs or is ready, while its service is detectably dead?
-    fn is_dead_despite_claim(&self, index: usize, group: usize, said: &Claim) -> bool {
+    fn is_dead_despite_claim(&self, index: usize, group: usize, own_claim: &Claim) -> bool {
         let node = &self.nodes[index];
         let resource = &self.nodes[index].resources[group];
-        let looks = node.runs() && node.hands_up && node.frozen.is_none() && !node.legacy;
+        let is_monitoring = node.runs() && node.hands_up && node.frozen.is_none() && !node.legacy;
         // Two cases are exempt: after a faked start the service is reported as unmonitored, and the simulated daemon
         // does not detect a manual stop.
-        let dead = match said.state {
+        let dead = match own_claim.state {
             ClaimState::Running => resource.found != GroupCondition::Running || resource.down.is_some(),
             ClaimState::Idle | ClaimState::Want => {
-                self.is_warm(group) && said.fitness == Fitness::Fit && !resource.is_ready()
+                self.is_warm(group) && own_claim.fitness == Fitness::Fit && !resource.is_ready()
             }
             _ => false,
         };
-        looks && dead && !resource.lied
+        is_monitoring && dead && !resource.lied
     }
 }
 

@@ -13,15 +13,15 @@ impl SimWorld {
     pub(crate) fn check_leaving(&mut self) {
         for index in 0..self.nodes.len() {
             let node = &self.nodes[index];
-            let watch = &self.oracle.watches[index];
-            let leaves = watch.beat.as_ref().is_some_and(|beat| beat.leaving);
+            let observed = &self.oracle.observations[index];
+            let leaves = observed.beat.as_ref().is_some_and(|beat| beat.leaving);
             let idle = node.runs() && node.hands_up && node.resources.iter().all(|resource| resource.job.is_none());
             if node.legacy || !leaves || !idle {
-                self.oracle.watches[index].leaves_since = None;
+                self.oracle.observations[index].leaves_since = None;
                 continue;
             }
             self.quiet = false;
-            let since = *self.oracle.watches[index].leaves_since.get_or_insert(self.now);
+            let since = *self.oracle.observations[index].leaves_since.get_or_insert(self.now);
             if self.now > since + LONGEST_NS {
                 let what =
                     format!("{} is shutting down and has no job left, but does not exit", self.nodes[index].name);
@@ -38,8 +38,8 @@ impl SimWorld {
         }
         self.check_warm_exit(index);
         let node = &self.nodes[index];
-        let watch = &self.oracle.watches[index];
-        let left = (0..node.resources.len()).find(|g| node.resources[*g].holds && !watch.stuck.contains_key(g));
+        let observed = &self.oracle.observations[index];
+        let left = (0..node.resources.len()).find(|g| node.resources[*g].holds && !observed.stuck.contains_key(g));
         if let Some(group) = left {
             let what = format!("{} exits while it holds group {group}", node.name);
             self.oracle.violate(Invariant::S7, self.now, what);

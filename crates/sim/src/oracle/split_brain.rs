@@ -18,7 +18,7 @@ pub(crate) struct ActualHolder {
 pub(super) struct ObservedSplitBrain {
     nodes: (usize, usize),
     since: u64,
-    met: Option<u64>,
+    connected_at: Option<u64>,
 }
 
 impl InvariantOracle {
@@ -31,27 +31,28 @@ impl InvariantOracle {
     /// Records that two nodes hold a group. `apart` means that they may be unable to communicate.
     pub(crate) fn doubled(&mut self, group: usize, one: &ActualHolder, other: &ActualHolder, apart: bool, now: u64) {
         let nodes = (one.node, other.node);
-        let fresh = ObservedSplitBrain { nodes, since: now, met: None };
-        let mut doubled = self.doubled[group].filter(|d| d.nodes == nodes).unwrap_or(fresh);
+        let fresh = ObservedSplitBrain { nodes, since: now, connected_at: None };
+        let mut split_brain = self.doubled[group].filter(|d| d.nodes == nodes).unwrap_or(fresh);
         let cloned = |node: usize| self.is_cloned(node, now);
         if apart || one.excused || other.excused || cloned(nodes.0) || cloned(nodes.1) {
-            doubled = fresh;
+            split_brain = fresh;
         }
         // A new incarnation is trusted only after the previous one has been silent for two keepalives.
-        let doubt = 2 * nanos(self.timing.keepalive());
-        let believed = |to: usize, from: usize| self.life_heard_for(to, from).is_some_and(|span| span > doubt);
+        let trust_delay = 2 * nanos(self.timing.keepalive());
+        let trusted =
+            |to: usize, from: usize| self.incarnation_heard_for(to, from).is_some_and(|span| span > trust_delay);
         let heard = |to: usize, from: usize| {
-            self.last_heard(to, from).is_some_and(|at| at > doubled.since) && believed(to, from)
+            self.last_heard(to, from).is_some_and(|at| at > split_brain.since) && trusted(to, from)
         };
         if heard(nodes.0, nodes.1) && heard(nodes.1, nodes.0) {
-            let met = *doubled.met.get_or_insert(now);
-            if now - met > RESOLUTION_NS {
+            let connected_at = *split_brain.connected_at.get_or_insert(now);
+            if now - connected_at > RESOLUTION_NS {
                 let what =
                     format!("group {group} stays in split brain although both nodes receive each other's heartbeats");
                 self.violate(Invariant::S2, now, what);
             }
         }
-        self.doubled[group] = Some(doubled);
+        self.doubled[group] = Some(split_brain);
     }
 
     /// Records that at most one node holds a group.

@@ -123,7 +123,7 @@ impl ClusterPlan {
         }
         let timing = TIMINGS[random.index(TIMINGS.len())];
         // The fastest heartbeats would saturate a serial link.
-        let serial = links.iter().any(|(_, medium)| *medium != SimLinkKind::Lan);
+        let serial = links.iter().any(|(_, link_kind)| *link_kind != SimLinkKind::Lan);
         let timing = if serial && timing[0] == 200 { TIMINGS[2] } else { timing };
         let clocks = random.chance(300);
         let failback = if random.chance(600) { Failback::On } else { Failback::Off };
@@ -189,7 +189,7 @@ impl ClusterPlan {
 
     pub(crate) fn add_replica(&mut self, group: usize, risk: bool) {
         for group in self.settings.iter_mut().filter_map(|settings| settings.groups.get_mut(group)) {
-            group.replica = Some(ReplicaSettings { id: group.id, risk, reports: false });
+            group.replica = Some(ReplicaSettings { id: group.id, grant_on_timeout: risk, reports: false });
             group.has_data = true;
             group.warm = false;
             group.follows = false;
@@ -208,9 +208,9 @@ impl ClusterPlan {
         }
     }
 
-    pub(crate) fn add_fences(&mut self, dark_boards: bool) {
+    pub(crate) fn add_fences(&mut self, share_power: bool) {
         self.settings.iter_mut().for_each(|settings| settings.fenced.clone_from(&settings.nodes));
-        self.fences_share_power = dark_boards;
+        self.fences_share_power = share_power;
     }
 
     /// Does the cluster have a replica or a fence device?

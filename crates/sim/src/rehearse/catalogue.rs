@@ -43,7 +43,7 @@ pub struct RehearsedIncident {
     /// The class for the protection level.
     pub kind: IncidentKind,
     /// The actions, timed from the start of the incident.
-    pub acts: Vec<TimedAction>,
+    pub actions: Vec<TimedAction>,
     /// The milliseconds after which the incident ends by itself. `None` if it lasts until it is repaired.
     pub lasts_ms: Option<u64>,
 }
@@ -51,7 +51,9 @@ pub struct RehearsedIncident {
 impl RehearsedIncident {
     /// Is it a fault of an agent, which shows only when the group is started or stopped on that node?
     pub fn is_latent(&self) -> bool {
-        self.acts.iter().all(|step| matches!(step.act, SimAction::Fault { trouble: LastingFault::Agent { .. }, .. }))
+        self.actions
+            .iter()
+            .all(|step| matches!(step.action, SimAction::Fault { fault: LastingFault::Agent { .. }, .. }))
     }
 }
 
@@ -84,61 +86,62 @@ impl CatalogueBuilder<'_> {
         self.plan.name(node).as_str()
     }
 
-    fn add(&mut self, kind: IncidentKind, name: String, what: String, acts: Vec<SimAction>, lasts_ms: Option<u64>) {
-        let acts = acts.into_iter().map(|act| TimedAction { at_ms: 0, act }).collect();
-        self.all.push(RehearsedIncident { name, what, kind, acts, lasts_ms });
+    fn add(&mut self, kind: IncidentKind, name: String, what: String, actions: Vec<SimAction>, lasts_ms: Option<u64>) {
+        let actions = actions.into_iter().map(|action| TimedAction { at_ms: 0, action }).collect();
+        self.all.push(RehearsedIncident { name, what, kind, actions, lasts_ms });
     }
 
     /// Adds an incident of one action, named by the script text of that action.
-    fn one(&mut self, kind: IncidentKind, act: SimAction, what: String, lasts_ms: Option<u64>) {
-        let name = self::name(&[TimedAction { at_ms: 0, act: act.clone() }], self.plan);
-        self.add(kind, name, what, vec![act], lasts_ms);
+    fn one(&mut self, kind: IncidentKind, action: SimAction, what: String, lasts_ms: Option<u64>) {
+        let name = self::name(&[TimedAction { at_ms: 0, action: action.clone() }], self.plan);
+        self.add(kind, name, what, vec![action], lasts_ms);
     }
 
     fn add_link_faults(&mut self, link: usize) {
-        let medium = self.plan.links[link].0.0.clone();
+        let link_name = self.plan.links[link].0.0.clone();
         let kind = self.plan.links[link].1;
         let lan = kind == SimLinkKind::Lan;
         let what = if lan {
-            format!("{medium} drops all traffic between the nodes while its link stays up")
+            format!("{link_name} drops all traffic between the nodes while its link stays up")
         } else {
-            format!("the serial cable on {medium} is unplugged")
+            format!("the serial cable on {link_name} is unplugged")
         };
-        self.one(IncidentKind::Path, trouble(LastingFault::Silent { link }), what, None);
+        self.one(IncidentKind::Path, until_repaired(LastingFault::Silent { link }), what, None);
         let nodes = 0..self.plan.count();
         if lan {
-            let acts = nodes.clone().map(|node| trouble(LastingFault::Carrier { node, link })).collect();
-            let what = format!("the switch of {medium} fails and the link goes down on all nodes");
-            self.add(IncidentKind::Path, format!("switch {medium}"), what, acts, None);
+            let actions = nodes.clone().map(|node| until_repaired(LastingFault::Carrier { node, link })).collect();
+            let what = format!("the switch of {link_name} fails and the link goes down on all nodes");
+            self.add(IncidentKind::Path, format!("switch {link_name}"), what, actions, None);
             for node in nodes.clone() {
-                let what = format!("the cable of {medium} is unplugged on {}", self.name(node));
-                self.one(IncidentKind::Path, trouble(LastingFault::Carrier { node, link }), what, None);
+                let what = format!("the cable of {link_name} is unplugged on {}", self.name(node));
+                self.one(IncidentKind::Path, until_repaired(LastingFault::Carrier { node, link }), what, None);
                 let what = format!(
-                    "the switch port of {} on {medium} drops all traffic while its link stays up",
+                    "the switch port of {} on {link_name} drops all traffic while its link stays up",
                     self.name(node)
                 );
-                self.one(IncidentKind::Path, trouble(LastingFault::Port { node, link }), what, None);
+                self.one(IncidentKind::Path, until_repaired(LastingFault::Port { node, link }), what, None);
             }
         }
         for node in nodes {
-            let acts = self.others(node).map(|from| trouble(LastingFault::OneWayOn { from, to: node, link })).collect();
-            let what = format!("{} can send but not receive on {medium}", self.name(node));
-            self.add(IncidentKind::Path, format!("deaf {} on {medium}", self.name(node)), what, acts, None);
+            let actions =
+                self.others(node).map(|from| until_repaired(LastingFault::OneWayOn { from, to: node, link })).collect();
+            let what = format!("{} can send but not receive on {link_name}", self.name(node));
+            self.add(IncidentKind::Path, format!("deaf {} on {link_name}", self.name(node)), what, actions, None);
         }
     }
 
     fn add_node_faults(&mut self, node: usize) {
         let name = self.name(node).to_owned();
-        let dead = u64::try_from(self.plan.timing().deadtime().as_millis()).unwrap_or(u64::MAX / 4);
-        let short = dead / 2;
-        let long = dead + BEYOND_MS;
+        let deadtime_ms = u64::try_from(self.plan.timing().deadtime().as_millis()).unwrap_or(u64::MAX / 4);
+        let short = deadtime_ms / 2;
+        let long = deadtime_ms + BEYOND_MS;
         let other = IncidentKind::Other;
         self.one(other, SimAction::PowerCut { node, back_ms: None }, format!("{name} loses power"), None);
         let what = format!("{name} loses power and boots again");
         self.one(other, SimAction::PowerCut { node, back_ms: Some(REBOOT_MS) }, what, Some(REBOOT_MS));
         for ms in [short, long] {
             let what = format!("the whole node {name} freezes (as during a VM snapshot or migration)");
-            self.one(other, SimAction::Freeze { node, ms, told: false }, what, Some(ms));
+            self.one(other, SimAction::Freeze { node, ms, noticed: false }, what, Some(ms));
         }
         for ms in [short, long] {
             let what = format!("the daemon on {name} hangs while the kernel and the services keep running");
@@ -152,26 +155,27 @@ impl CatalogueBuilder<'_> {
         self.one(other, SimAction::KillBoth { node, back_ms: Some(RESTART_MS) }, what, Some(RESTART_MS));
         let what = format!("both daemon processes on {name} are killed and not restarted");
         self.one(other, SimAction::KillBoth { node, back_ms: None }, what, None);
-        let acts = self.others(node).map(|from| trouble(LastingFault::FilteredTo { from, to: node })).collect();
+        let actions =
+            self.others(node).map(|from| until_repaired(LastingFault::FilteredTo { from, to: node })).collect();
         let what = format!("a firewall drops the heartbeats to {name} on every link, but not ARP or client traffic");
-        self.add(other, format!("deaf {name}"), what, acts, None);
+        self.add(other, format!("deaf {name}"), what, actions, None);
     }
 
     /// Adds a link failure that occurs after the cluster has reacted to the death of both daemon processes.
     fn add_link_fault_without_daemon(&mut self, node: usize, link: usize) {
-        let medium = match &self.plan.links[link] {
-            (medium, SimLinkKind::Lan) => medium.0.clone(),
+        let link_name = match &self.plan.links[link] {
+            (link_name, SimLinkKind::Lan) => link_name.0.clone(),
             _ => return,
         };
-        let dead = u64::try_from(self.plan.timing().deadtime().as_millis()).unwrap_or(u64::MAX / 4);
-        let at_ms = (dead + REACTION_MS).next_multiple_of(1000);
-        let killed = TimedAction { at_ms: 0, act: SimAction::KillBoth { node, back_ms: None } };
-        let silent = TimedAction { at_ms, act: trouble(LastingFault::Silent { link }) };
+        let deadtime_ms = u64::try_from(self.plan.timing().deadtime().as_millis()).unwrap_or(u64::MAX / 4);
+        let at_ms = (deadtime_ms + REACTION_MS).next_multiple_of(1000);
+        let killed = TimedAction { at_ms: 0, action: SimAction::KillBoth { node, back_ms: None } };
+        let silent = TimedAction { at_ms, action: until_repaired(LastingFault::Silent { link }) };
         let words = |step: &TimedAction| self::name(std::slice::from_ref(step), self.plan);
         let name = format!("{} and after {} {}", words(&killed), at_ms / 1000, words(&silent));
-        let what = format!("{medium} drops all traffic after the daemon on {} was killed", self.name(node));
-        let acts = vec![killed, silent];
-        self.all.push(RehearsedIncident { name, what, kind: IncidentKind::LinkWithoutDaemon, acts, lasts_ms: None });
+        let what = format!("{link_name} drops all traffic after the daemon on {} was killed", self.name(node));
+        let actions = vec![killed, silent];
+        self.all.push(RehearsedIncident { name, what, kind: IncidentKind::LinkWithoutDaemon, actions, lasts_ms: None });
     }
 
     /// Adds leader changes for the groups that follow an application's leader.
@@ -195,21 +199,21 @@ impl CatalogueBuilder<'_> {
         for (one, other) in pairs(self.plan.count()).filter(|(one, other)| one < other) {
             let what =
                 format!("{} and {} cannot reach each other, but clients reach both", self.name(one), self.name(other));
-            self.one(IncidentKind::Split, trouble(LastingFault::Pair { one, other }), what, None);
+            self.one(IncidentKind::Split, until_repaired(LastingFault::Pair { one, other }), what, None);
         }
         for node in 0..self.plan.count() {
             let what = format!(
                 "{} cannot reach the other two voters (nodes or witness), but clients still reach it",
                 self.name(node)
             );
-            self.one(IncidentKind::Split, trouble(LastingFault::Alone { node }), what, None);
+            self.one(IncidentKind::Split, until_repaired(LastingFault::Alone { node }), what, None);
         }
-        let acts = (0..self.plan.count()).map(|node| trouble(LastingFault::Alone { node })).collect();
+        let actions = (0..self.plan.count()).map(|node| until_repaired(LastingFault::Alone { node })).collect();
         self.add(
             IncidentKind::Split,
             "all apart".into(),
             "none of the three voters (nodes or witness) can reach another".into(),
-            acts,
+            actions,
             None,
         );
         if *third == ThirdVoter::Node {
@@ -217,7 +221,7 @@ impl CatalogueBuilder<'_> {
         }
         self.one(
             IncidentKind::Other,
-            trouble(LastingFault::Witness(SimWitnessFault::Down)),
+            until_repaired(LastingFault::Witness(SimWitnessFault::Down)),
             format!("{third} is down"),
             None,
         );
@@ -226,7 +230,7 @@ impl CatalogueBuilder<'_> {
             let what = format!("{} cannot reach {third}", self.name(node));
             self.one(
                 IncidentKind::Other,
-                trouble(LastingFault::Witness(SimWitnessFault::CutFrom { node })),
+                until_repaired(LastingFault::Witness(SimWitnessFault::CutFrom { node })),
                 what,
                 None,
             );
@@ -235,7 +239,7 @@ impl CatalogueBuilder<'_> {
 
     /// Adds the faults that affect all links at once.
     fn add_network_faults(&mut self) {
-        self.one(IncidentKind::Other, trouble(LastingFault::Router), "the router stops responding".into(), None);
+        self.one(IncidentKind::Other, until_repaired(LastingFault::Router), "the router stops responding".into(), None);
         // In a pair, filtering either node has the same effect.
         for node in 0..if self.plan.count() == 2 { 1 } else { self.plan.count() } {
             let what = if self.plan.count() == 2 {
@@ -243,14 +247,14 @@ impl CatalogueBuilder<'_> {
             } else {
                 format!("all heartbeats from and to {} are dropped, but clients reach it", self.name(node))
             };
-            self.one(IncidentKind::Other, trouble(LastingFault::Filtered { node }), what, None);
+            self.one(IncidentKind::Other, until_repaired(LastingFault::Filtered { node }), what, None);
         }
         for percent in [20, 30] {
-            let act =
-                SimAction::Fault { trouble: LastingFault::Loss { per_mille: percent * 10 }, ms: Some(PACKET_LOSS_MS) };
+            let action =
+                SimAction::Fault { fault: LastingFault::Loss { per_mille: percent * 10 }, ms: Some(PACKET_LOSS_MS) };
             self.one(
                 IncidentKind::Other,
-                act,
+                action,
                 format!("{percent} % of all packets are lost for a minute"),
                 Some(PACKET_LOSS_MS),
             );
@@ -260,7 +264,7 @@ impl CatalogueBuilder<'_> {
     fn add_agent_faults(&mut self, node: usize, group: usize) {
         let name = self.name(node).to_owned();
         let label = self.plan.groups()[group].label().to_owned();
-        let on = |misdeed| trouble(LastingFault::Agent { misdeed, node, group });
+        let on = |agent_fault| until_repaired(LastingFault::Agent { misdeed: agent_fault, node, group });
         if !self.plan.groups()[group].nodes.contains(self.plan.name(node)) {
             return;
         }
@@ -284,13 +288,13 @@ impl CatalogueBuilder<'_> {
     fn planned(&mut self, node: usize) {
         let name = self.name(node).to_owned();
         if self.owners.contains(&node) {
-            let act = SimAction::Ask { node, ask: ClusterRequest::Standby { which: GroupSelection::All } };
-            self.one(IncidentKind::Planned, act, format!("an operator runs `systole standby` on {name}"), None);
+            let action = SimAction::Ask { node, ask: ClusterRequest::Standby { which: GroupSelection::All } };
+            self.one(IncidentKind::Planned, action, format!("an operator runs `systole standby` on {name}"), None);
         }
-        let act = SimAction::Ask { node, ask: ClusterRequest::Shutdown };
+        let action = SimAction::Ask { node, ask: ClusterRequest::Shutdown };
         self.one(
             IncidentKind::Planned,
-            act,
+            action,
             format!("the daemon on {name} is stopped cleanly and started again"),
             None,
         );
@@ -301,13 +305,13 @@ impl CatalogueBuilder<'_> {
     }
 }
 
-fn trouble(trouble: LastingFault) -> SimAction {
-    SimAction::Fault { trouble, ms: None }
+fn until_repaired(fault: LastingFault) -> SimAction {
+    SimAction::Fault { fault, ms: None }
 }
 
 /// Returns the script text of the actions, without their times.
-pub(crate) fn name(acts: &[TimedAction], plan: &ClusterPlan) -> String {
-    let text = format_actions(acts, plan);
+pub(crate) fn name(actions: &[TimedAction], plan: &ClusterPlan) -> String {
+    let text = format_actions(actions, plan);
     let names = text.lines().filter_map(|line| line.trim_start().split_once(' ')).map(|(_, words)| trim_zeros(words));
     names.collect::<Vec<_>>().join(" and ")
 }

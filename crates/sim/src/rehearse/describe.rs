@@ -4,35 +4,35 @@ use super::trial::{GroupLocation, GroupOutcome};
 use crate::plan::ClusterPlan;
 
 /// Describes an outcome, for example `beta takes over; fails back to alpha`.
-pub fn describe_outcome(plan: &ClusterPlan, course: &GroupOutcome) -> String {
+pub fn describe_outcome(plan: &ClusterPlan, outcome: &GroupOutcome) -> String {
     let name = |node: usize| plan.name(node).as_str();
-    let mut words = match (course.before, course.lasting) {
+    let mut text = match (outcome.before, outcome.lasting) {
         (_, GroupLocation::Doubled(2)) => "active on both nodes until fixed".to_owned(),
         (_, GroupLocation::Doubled(many)) => format!("active on {many} nodes until fixed"),
         (_, GroupLocation::Nowhere) => "down until fixed".to_owned(),
         (GroupLocation::On(before), GroupLocation::On(node)) if node != before => format!("{} takes over", name(node)),
-        (_, GroupLocation::On(node)) if course.moves == 2 && plan.count() == 2 => {
+        (_, GroupLocation::On(node)) if outcome.moves == 2 && plan.count() == 2 => {
             format!("{} takes over; fails back to {}", name(1 - node.min(1)), name(node))
         }
-        (_, GroupLocation::On(node)) if course.moves > 1 => {
-            format!("moves {} times and ends on {}", course.moves, name(node))
+        (_, GroupLocation::On(node)) if outcome.moves > 1 => {
+            format!("moves {} times and ends on {}", outcome.moves, name(node))
         }
-        (_, GroupLocation::On(node)) if course.outage_ms > 0 => format!("{} recovers", name(node)),
+        (_, GroupLocation::On(node)) if outcome.outage_ms > 0 => format!("{} recovers", name(node)),
         (_, GroupLocation::On(node)) => format!("{} stays active", name(node)),
     };
-    match course.after {
-        _ if course.cleanup => words.push_str("; then needs `systole cleanup`"),
-        GroupLocation::Nowhere => words.push_str("; down even after the fault is fixed"),
-        GroupLocation::Doubled(_) => words.push_str("; split brain even after the fault is fixed"),
-        GroupLocation::On(node) => match course.lasting {
+    match outcome.after {
+        _ if outcome.cleanup => text.push_str("; then needs `systole cleanup`"),
+        GroupLocation::Nowhere => text.push_str("; down even after the fault is fixed"),
+        GroupLocation::Doubled(_) => text.push_str("; split brain even after the fault is fixed"),
+        GroupLocation::On(node) => match outcome.lasting {
             GroupLocation::On(lasting) if lasting == node => {}
-            GroupLocation::On(_) if course.before == course.after => {
-                words.push_str(&format!("; fails back to {}", name(node)))
+            GroupLocation::On(_) if outcome.before == outcome.after => {
+                text.push_str(&format!("; fails back to {}", name(node)))
             }
-            _ => words.push_str(&format!("; then runs on {}", name(node))),
+            _ => text.push_str(&format!("; then runs on {}", name(node))),
         },
     }
-    words
+    text
 }
 
 /// Formats milliseconds as `0 s`, `0.05 s`, `9.8 s` or `125 s`.

@@ -36,7 +36,7 @@ pub struct RehearsalCluster {
     world: SimWorld,
     /// The nodes that run at least one group.
     pub owners: Vec<usize>,
-    cast: representatives::GroupRepresentatives,
+    groups: representatives::GroupRepresentatives,
 }
 
 /// One run of a situation.
@@ -46,7 +46,7 @@ pub struct RehearsalTimeline {
     /// the actual state.
     pub lines: Vec<(f64, String, String)>,
     /// The outcome of this very run for each group.
-    pub courses: Vec<GroupOutcome>,
+    pub outcomes: Vec<GroupOutcome>,
 }
 
 /// The cluster fails to start a group even without any fault.
@@ -64,27 +64,27 @@ impl RehearsalCluster {
     /// A group is not running by then.
     pub fn start(plan: ClusterPlan) -> Result<RehearsalCluster, NeverServed> {
         let timing = plan.timing();
-        let cast = representatives::GroupRepresentatives::whole(&plan);
+        let groups = representatives::GroupRepresentatives::whole(&plan);
         let mut world = SimWorld::new(plan, 1, false);
-        world.judged = false;
+        world.checks_invariants = false;
         world.rehearses = true;
         world.in_order = true;
         world.idle.enabled = true;
-        world.chronicle = Some(RunLog::default());
+        world.run_log = Some(RunLog::default());
         (0..world.nodes.len()).for_each(|node| world.act(&SimAction::Boot { node }));
         let settled = 4 * nanos(timing.deadtime()) + 20 * SECOND;
-        world.pass(settled);
-        let stands: Vec<GroupLocation> =
+        world.run_unchecked(settled);
+        let placement: Vec<GroupLocation> =
             (0..world.plan.groups().len()).map(|group| trial::location(&world, group)).collect();
-        for (group, stands) in stands.iter().enumerate() {
-            if !matches!(stands, GroupLocation::On(_)) {
+        for (group, placement) in placement.iter().enumerate() {
+            if !matches!(placement, GroupLocation::On(_)) {
                 return Err(NeverServed { group: world.plan.groups()[group].label().to_owned() });
             }
         }
-        let owns = |node: &usize| stands.contains(&GroupLocation::On(*node));
+        let owns = |node: &usize| placement.contains(&GroupLocation::On(*node));
         let owners = (0..world.nodes.len()).filter(owns).collect();
         world.recorded.clear();
-        Ok(RehearsalCluster { world, owners, cast })
+        Ok(RehearsalCluster { world, owners, groups })
     }
 
     /// Returns the description of the cluster.
@@ -110,40 +110,50 @@ impl RehearsalCluster {
         jobs: usize,
         progress: impl Fn(usize, usize),
     ) -> Vec<IncidentResult> {
-        let courses =
-            parallel_map(incidents.len(), jobs, |n| self.courses(&incidents[n].acts, incidents[n].lasts_ms), progress);
-        let rows = incidents.into_iter().zip(courses);
+        let outcomes = parallel_map(
+            incidents.len(),
+            jobs,
+            |n| self.outcomes(&incidents[n].actions, incidents[n].lasts_ms),
+            progress,
+        );
+        let rows = incidents.into_iter().zip(outcomes);
         rows.map(|(incident, runs)| IncidentResult { incident, runs }).collect()
     }
 
     /// Simulates a user-defined sequence of actions with several random seeds.
-    pub fn situation(&self, name: String, acts: Vec<TimedAction>) -> IncidentResult {
-        let runs = self.courses(&acts, None);
+    pub fn situation(&self, name: String, actions: Vec<TimedAction>) -> IncidentResult {
+        let runs = self.outcomes(&actions, None);
         IncidentResult {
-            incident: RehearsedIncident { what: name.clone(), name, kind: IncidentKind::Other, acts, lasts_ms: None },
+            incident: RehearsedIncident {
+                what: name.clone(),
+                name,
+                kind: IncidentKind::Other,
+                actions,
+                lasts_ms: None,
+            },
             runs,
         }
     }
 
     /// Simulates a sequence of actions once, and records its events.
-    pub fn timeline(&self, acts: &[TimedAction]) -> RehearsalTimeline {
-        let trial::RecordedRun { chronicle, end, courses } = trial::watch(&self.world, acts);
+    pub fn timeline(&self, actions: &[TimedAction]) -> RehearsalTimeline {
+        let trial::RecordedRun { run_log, end, outcomes } = trial::watch(&self.world, actions);
         let begun = self.world.now;
         let words = |step: &TimedAction| catalogue::name(std::slice::from_ref(step), self.plan());
         let story: Vec<StoryLine> =
-            acts.iter().map(|step| StoryLine { at_ms: begun / MS + step.at_ms, words: words(step) }).collect();
-        let lines = timeline_lines(self.plan(), &story, &chronicle, end);
+            actions.iter().map(|step| StoryLine { at_ms: begun / MS + step.at_ms, words: words(step) }).collect();
+        let lines = timeline_lines(self.plan(), &story, &run_log, end);
         let since = |at: u64| at.saturating_sub(begun) as f64 / SECOND as f64;
-        RehearsalTimeline { lines: lines.into_iter().map(|(at, who, what)| (since(at), who, what)).collect(), courses }
+        RehearsalTimeline { lines: lines.into_iter().map(|(at, who, what)| (since(at), who, what)).collect(), outcomes }
     }
 
-    fn play(&self, incident: &RehearsedIncident, die: u64) -> Vec<GroupOutcome> {
-        trial::play(&self.world, &incident.acts, incident.lasts_ms, die)
+    fn play(&self, incident: &RehearsedIncident, seed: u64) -> Vec<GroupOutcome> {
+        trial::play(&self.world, &incident.actions, incident.lasts_ms, seed)
     }
 
-    fn courses(&self, acts: &[TimedAction], lasts_ms: Option<u64>) -> Vec<Vec<GroupOutcome>> {
-        let acts = trial::limit_loss(acts, self.plan().timing().keepalive(), trial::LOSSY_BEATS_ALONE);
-        (1..=trial::RUNS_PER_INCIDENT).map(|die| trial::play(&self.world, &acts, lasts_ms, die)).collect()
+    fn outcomes(&self, actions: &[TimedAction], lasts_ms: Option<u64>) -> Vec<Vec<GroupOutcome>> {
+        let actions = trial::limit_loss(actions, self.plan().timing().keepalive(), trial::LOSSY_BEATS_ALONE);
+        (1..=trial::RUNS_PER_INCIDENT).map(|seed| trial::play(&self.world, &actions, lasts_ms, seed)).collect()
     }
 }
 

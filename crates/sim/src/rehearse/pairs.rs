@@ -17,7 +17,7 @@ pub struct FaultPair {
     /// The milliseconds between the first fault and the second.
     pub gap_ms: u64,
     /// The worst outcome of any group.
-    pub course: GroupOutcome,
+    pub outcome: GroupOutcome,
     /// The index of the group with the worst outcome.
     pub group: usize,
     /// One of the two incidents causes a split brain by itself.
@@ -42,13 +42,13 @@ pub struct PairSummary {
 impl PairSummary {
     /// Counts the pairs by result.
     pub fn of(pairs: &[FaultPair]) -> PairSummary {
-        let two: Vec<&FaultPair> = pairs.iter().filter(|pair| pair.has_split_brain()).collect();
+        let split_brains: Vec<&FaultPair> = pairs.iter().filter(|pair| pair.has_split_brain()).collect();
         PairSummary {
             pairs: pairs.len(),
-            split_brains: two.len(),
-            only_together: two.iter().filter(|pair| !pair.expected).count(),
+            split_brains: split_brains.len(),
+            only_together: split_brains.iter().filter(|pair| !pair.expected).count(),
             down: pairs.iter().filter(|pair| !pair.has_split_brain() && pair.is_down()).count(),
-            needlessly: pairs.iter().filter(|pair| !pair.has_split_brain() && pair.course.idle_machine).count(),
+            needlessly: pairs.iter().filter(|pair| !pair.has_split_brain() && pair.outcome.idle_machine).count(),
         }
     }
 }
@@ -56,26 +56,26 @@ impl PairSummary {
 impl FaultPair {
     /// Did several nodes hold the group for longer than a handover takes?
     pub fn has_split_brain(&self) -> bool {
-        self.course.doubled_ms > SPLIT_BRAIN_MS
+        self.outcome.doubled_ms > SPLIT_BRAIN_MS
     }
 
     /// Is the group down while both faults last?
     pub fn is_down(&self) -> bool {
-        self.course.lasting == trial::GroupLocation::Nowhere
+        self.outcome.lasting == trial::GroupLocation::Nowhere
     }
 }
 
 impl RehearsalCluster {
     /// Simulates every pair of these incidents, and returns the worst first. Skips incidents that already consist of
     /// two faults. `progress` receives the number done and the total.
-    pub fn pairs(&self, rows: &[IncidentResult], jobs: usize, progress: impl Fn(usize, usize)) -> Vec<FaultPair> {
+    pub fn pairs(&self, results: &[IncidentResult], jobs: usize, progress: impl Fn(usize, usize)) -> Vec<FaultPair> {
         let one: Vec<usize> =
-            (0..rows.len()).filter(|n| rows[*n].incident.kind != IncidentKind::LinkWithoutDaemon).collect();
+            (0..results.len()).filter(|n| results[*n].incident.kind != IncidentKind::LinkWithoutDaemon).collect();
         let all: Vec<(usize, usize)> =
             one.iter().enumerate().flat_map(|(n, a)| one[n + 1..].iter().map(|b| (*a, *b))).collect();
-        let worst = |n: usize| all.get(n).and_then(|(a, b)| self.pair(rows, *a, *b));
+        let worst = |n: usize| all.get(n).and_then(|(a, b)| self.pair(results, *a, *b));
         let mut pairs: Vec<FaultPair> = parallel_map(all.len(), jobs, worst, progress).into_iter().flatten().collect();
-        pairs.sort_by_key(|pair| std::cmp::Reverse(pair.course.badness()));
+        pairs.sort_by_key(|pair| std::cmp::Reverse(pair.outcome.badness()));
         pairs
     }
 
@@ -87,21 +87,24 @@ impl RehearsalCluster {
     }
 
     /// Simulates two incidents with each gap and in both orders, and returns the worst result.
-    fn pair(&self, rows: &[IncidentResult], a: usize, b: usize) -> Option<FaultPair> {
+    fn pair(&self, results: &[IncidentResult], a: usize, b: usize) -> Option<FaultPair> {
         let [_, before, after] = self.gaps_ms();
         let orders = [(a, b, 0), (a, b, before), (b, a, before), (a, b, after), (b, a, after)];
-        let expected = rows[a].has_split_brain() || rows[b].has_split_brain();
-        let runs = orders.into_iter().zip(1..).flat_map(|((first, second, gap_ms), die)| {
-            let one = &rows[first].incident;
-            let other = &rows[second].incident;
-            let later = other.acts.iter().map(|step| TimedAction { at_ms: step.at_ms + gap_ms, act: step.act.clone() });
-            let acts: Vec<TimedAction> = one.acts.iter().cloned().chain(later).collect();
-            let acts = trial::limit_loss(&acts, self.plan().timing().keepalive(), trial::LOSSY_BEATS_IN_PAIR);
+        let expected = results[a].has_split_brain() || results[b].has_split_brain();
+        let runs = orders.into_iter().zip(1..).flat_map(|((first, second, gap_ms), seed)| {
+            let one = &results[first].incident;
+            let other = &results[second].incident;
+            let later = other
+                .actions
+                .iter()
+                .map(|step| TimedAction { at_ms: step.at_ms + gap_ms, action: step.action.clone() });
+            let actions: Vec<TimedAction> = one.actions.iter().cloned().chain(later).collect();
+            let actions = trial::limit_loss(&actions, self.plan().timing().keepalive(), trial::LOSSY_BEATS_IN_PAIR);
             let ends = one.lasts_ms.max(other.lasts_ms.map(|ms| ms + gap_ms));
-            let courses = trial::play(&self.world, &acts, ends, die);
-            let of = move |(group, course)| FaultPair { first, second, gap_ms, course, group, expected };
-            courses.into_iter().enumerate().map(of)
+            let outcomes = trial::play(&self.world, &actions, ends, seed);
+            let of = move |(group, outcome)| FaultPair { first, second, gap_ms, outcome, group, expected };
+            outcomes.into_iter().enumerate().map(of)
         });
-        runs.max_by_key(|pair| pair.course.badness())
+        runs.max_by_key(|pair| pair.outcome.badness())
     }
 }

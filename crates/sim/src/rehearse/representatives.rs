@@ -37,15 +37,15 @@ impl RehearsalCluster {
         if plan.groups().len() <= FEW {
             return RehearsalCluster::start(plan);
         }
-        let mut cast = GroupRepresentatives::whole(&plan);
+        let mut mapping = GroupRepresentatives::whole(&plan);
         // Ignore a word such as `eth0`, which matches many groups.
         let of_word = |word: &str| plan.groups().iter().filter(|group| group.key.contains(word)).collect::<Vec<_>>();
         let asked: Vec<&GroupSettings> =
             words.split_whitespace().map(of_word).filter(|groups| groups.len() <= FEW).flatten().collect();
         let mut kinds = BTreeMap::new();
         let mut shown = Vec::new();
-        for (place, group) in plan.groups().iter().enumerate() {
-            let named = asked.contains(&group).then_some(place);
+        for (index, group) in plan.groups().iter().enumerate() {
+            let named = asked.contains(&group).then_some(index);
             let kind = format!(
                 "{named:?} {:?} {:?} {:?}",
                 group.nodes,
@@ -56,28 +56,28 @@ impl RehearsalCluster {
                     group.has_data,
                     group.warm,
                     group.follows,
-                    group.replica.map(|copy| copy.risk)
+                    group.replica.map(|replica| replica.grant_on_timeout)
                 )
             );
-            cast.representative[place] = *kinds.entry(kind).or_insert_with(|| {
+            mapping.representative[index] = *kinds.entry(kind).or_insert_with(|| {
                 shown.push(group.id);
                 shown.len() - 1
             });
         }
         let mut small = plan.clone();
         small.settings.iter_mut().for_each(|settings| settings.groups.retain(|group| shown.contains(&group.id)));
-        Ok(RehearsalCluster { cast, ..RehearsalCluster::start(small)? })
+        Ok(RehearsalCluster { groups: mapping, ..RehearsalCluster::start(small)? })
     }
 
     /// Returns the keys of the groups that a simulated group represents, including its own.
     pub fn keys_of(&self, group: usize) -> impl Iterator<Item = &str> {
-        let all = self.cast.keys.iter().zip(&self.cast.representative);
-        all.filter(move |(_, speaker)| **speaker == group).map(|(key, _)| key.as_str())
+        let all = self.groups.keys.iter().zip(&self.groups.representative);
+        all.filter(move |(_, representative)| **representative == group).map(|(key, _)| key.as_str())
     }
 
     /// Returns the key of each configured group with the index of its representative, in configuration order.
     pub fn representatives(&self) -> impl Iterator<Item = (&str, usize)> {
-        self.cast.keys.iter().map(String::as_str).zip(self.cast.representative.iter().copied())
+        self.groups.keys.iter().map(String::as_str).zip(self.groups.representative.iter().copied())
     }
 
     /// Where a configured group runs while nothing is wrong; `None` for an unknown group.
@@ -87,7 +87,7 @@ impl RehearsalCluster {
 
     /// Returns the display name of a configured group.
     pub fn label_of(&self, key: &str) -> Option<&str> {
-        self.cast.labels.get(key).map(String::as_str)
+        self.groups.labels.get(key).map(String::as_str)
     }
 
     /// Lists the groups that these simulated groups represent, abbreviated if there are many.

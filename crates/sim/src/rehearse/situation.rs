@@ -11,7 +11,7 @@ impl RehearsalCluster {
     pub fn read(&self, words: &str) -> Result<(String, Vec<TimedAction>), ScriptError> {
         let known = self.catalogue();
         let words: Vec<&str> = words.split_whitespace().collect();
-        let mut acts = Vec::new();
+        let mut actions = Vec::new();
         let mut at_ms = 0;
         for part in words.split(|word| *word == "and") {
             let part = match part {
@@ -22,19 +22,19 @@ impl RehearsalCluster {
                 all => all,
             };
             let text = part.join(" ");
-            let found = known.iter().find(|incident| incident.name == text).map(|incident| incident.acts.clone());
+            let found = known.iter().find(|incident| incident.name == text).map(|incident| incident.actions.clone());
             let found = match (found, short(part)) {
-                (Some(acts), _) => acts,
+                (Some(actions), _) => actions,
                 (None, Some(line)) => read(&format!("0 {line}"), self.plan()).map_err(|misread| misread.what)?,
                 (None, None) => read(&format!("0 {text}"), self.plan()).map_err(|misread| misread.what)?,
             };
-            acts.extend(found.into_iter().map(|step| TimedAction { at_ms: at_ms + step.at_ms, ..step }));
+            actions.extend(found.into_iter().map(|step| TimedAction { at_ms: at_ms + step.at_ms, ..step }));
         }
-        if acts.is_empty() {
+        if actions.is_empty() {
             return Err(ScriptError::Empty);
         }
-        acts.sort_by_key(|step| step.at_ms);
-        Ok((words.join(" "), acts))
+        actions.sort_by_key(|step| step.at_ms);
+        Ok((words.join(" "), actions))
     }
 }
 

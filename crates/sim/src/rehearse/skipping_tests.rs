@@ -9,7 +9,7 @@ const SERIAL: &str = "bcast eth0\nserial /dev/ttyS0\nnode alpha beta\n";
 const WITNESS: &str = "bcast eth0\nbcast eth1\nnode alpha beta\n#@ witness pi\n";
 const THREE: &str = "bcast eth0\nbcast eth1\nnode alpha beta gamma\n";
 
-fn stage(layout: &str, keepalive_ms: u64, deadtime_ms: u64) -> RehearsalCluster {
+fn start_cluster(layout: &str, keepalive_ms: u64, deadtime_ms: u64) -> RehearsalCluster {
     let times =
         format!("keepalive {keepalive_ms}ms\nwarntime {deadtime_ms}ms\ndeadtime {deadtime_ms}ms\ninitdead 30\n");
     let ha_cf = format!("{times}auto_failback on\n{layout}");
@@ -17,23 +17,23 @@ fn stage(layout: &str, keepalive_ms: u64, deadtime_ms: u64) -> RehearsalCluster 
 }
 
 /// The catalogue without random frame loss, which is not idle time.
-fn lossless(stage: &RehearsalCluster) -> Vec<RehearsedIncident> {
-    stage.catalogue().into_iter().filter(|incident| !incident.name.starts_with("loss")).collect()
+fn lossless(cluster: &RehearsalCluster) -> Vec<RehearsedIncident> {
+    cluster.catalogue().into_iter().filter(|incident| !incident.name.starts_with("loss")).collect()
 }
 
 /// Plays the actions once. Returns the outcome for each group, and the number of inputs that the cores handled.
 fn run(
-    stage: &RehearsalCluster,
-    acts: &[TimedAction],
+    cluster: &RehearsalCluster,
+    actions: &[TimedAction],
     lasts_ms: Option<u64>,
-    die: u64,
+    seed: u64,
     skips: bool,
 ) -> (Vec<GroupOutcome>, u64) {
-    let mut world = stage.world.clone();
+    let mut world = cluster.world.clone();
     world.idle.enabled = skips;
     world.idle.inputs = 0;
-    let courses = trial::play_on(&mut world, acts, lasts_ms, die);
-    (courses, world.idle.inputs)
+    let outcomes = trial::play_on(&mut world, actions, lasts_ms, seed);
+    (outcomes, world.idle.inputs)
 }
 
 /// Are the verdicts equal, and the figures within `slack_ms` of each other?
@@ -49,8 +49,8 @@ fn agree(one: &GroupOutcome, other: &GroupOutcome, slack_ms: u64) -> bool {
 fn ten_times_the_heartbeat_rate_does_not_even_double_the_cost() {
     for layout in [PAIR, WITNESS, THREE] {
         let [slow, fast] = [50, 5].map(|keepalive_ms| {
-            let stage = stage(layout, keepalive_ms, 5 * keepalive_ms);
-            lossless(&stage).iter().map(|fault| run(&stage, &fault.acts, fault.lasts_ms, 1, true).1).sum::<u64>()
+            let cluster = start_cluster(layout, keepalive_ms, 5 * keepalive_ms);
+            lossless(&cluster).iter().map(|fault| run(&cluster, &fault.actions, fault.lasts_ms, 1, true).1).sum::<u64>()
         });
         assert!(slow > 0 && fast < 2 * slow, "{layout}: {slow} inputs at 50 ms, {fast} at 5 ms");
     }
@@ -58,11 +58,12 @@ fn ten_times_the_heartbeat_rate_does_not_even_double_the_cost() {
 
 #[test]
 fn frame_loss_is_limited_to_the_heartbeats_around_the_last_fault() {
-    let stage = stage(PAIR, 200, 2000);
+    let cluster = start_cluster(PAIR, 200, 2000);
     let limited = |words: &str, keepalive_ms| {
-        let acts = trial::limit_loss(&stage.read(words).unwrap().1, Duration::from_millis(keepalive_ms), 300);
-        acts.iter()
-            .map(|step| (step.at_ms, catalogue::name(std::slice::from_ref(step), stage.plan())))
+        let actions = trial::limit_loss(&cluster.read(words).unwrap().1, Duration::from_millis(keepalive_ms), 300);
+        actions
+            .iter()
+            .map(|step| (step.at_ms, catalogue::name(std::slice::from_ref(step), cluster.plan())))
             .collect::<Vec<_>>()
     };
     let expected = |at_ms, loss: &str| vec![(at_ms, loss.to_owned()), (5000, "kill-hands beta".to_owned())];
@@ -72,10 +73,10 @@ fn frame_loss_is_limited_to_the_heartbeats_around_the_last_fault() {
 }
 
 /// Plays acts with and without skipping, compares the results, and returns the two costs.
-fn compare(stage: &RehearsalCluster, name: &str, acts: &[TimedAction], lasts_ms: Option<u64>) -> [u64; 2] {
-    let [(short, short_cost), (full, full_cost)] = [true, false].map(|skips| run(stage, acts, lasts_ms, 1, skips));
+fn compare(cluster: &RehearsalCluster, name: &str, actions: &[TimedAction], lasts_ms: Option<u64>) -> [u64; 2] {
+    let [(short, short_cost), (full, full_cost)] = [true, false].map(|skips| run(cluster, actions, lasts_ms, 1, skips));
     // After a jump a repeated probe may be at another point of its round.
-    let slack_ms = 1000.min(stage.world.keepalive_ns() / MS * 25);
+    let slack_ms = 1000.min(cluster.world.keepalive_ns() / MS * 25);
     assert!(agree(&short[0], &full[0], slack_ms), "{name}: skipped {short:?}, played in full {full:?}");
     [short_cost, full_cost]
 }
@@ -84,11 +85,11 @@ fn compare(stage: &RehearsalCluster, name: &str, acts: &[TimedAction], lasts_ms:
 fn single_faults_end_alike_with_and_without_skipping() {
     let stages = [(SERIAL, 2000, 10_000, 1), (PAIR, 200, 2000, 1), (WITNESS, 200, 2000, 2), (THREE, 200, 2000, 5)];
     for (layout, keepalive_ms, deadtime_ms, every) in stages.into_iter().chain([(PAIR, 10, 30, 11)]) {
-        let stage = stage(layout, keepalive_ms, deadtime_ms);
+        let cluster = start_cluster(layout, keepalive_ms, deadtime_ms);
         let mut short = 0;
         let mut full = 0;
-        for fault in lossless(&stage).iter().step_by(every) {
-            let costs = compare(&stage, &fault.name, &fault.acts, fault.lasts_ms);
+        for fault in lossless(&cluster).iter().step_by(every) {
+            let costs = compare(&cluster, &fault.name, &fault.actions, fault.lasts_ms);
             short += costs[0];
             full += costs[1];
         }
@@ -99,11 +100,11 @@ fn single_faults_end_alike_with_and_without_skipping() {
 /// A node that thaws distrusts a peer whose sequence numbers are far ahead. Each restart draws another first number.
 #[test]
 fn a_frozen_node_finds_the_same_gap_in_sequence_numbers_with_and_without_skipping() {
-    let stage = stage(SERIAL, 2000, 10_000);
+    let cluster = start_cluster(SERIAL, 2000, 10_000);
     for words in ["kill-heart beta and after 5 freeze alpha for 25", "freeze alpha for 25 and kill-heart beta"] {
-        let acts = stage.read(words).unwrap().1;
-        for die in 1..=trial::RUNS_PER_INCIDENT {
-            let [short, full] = [true, false].map(|skips| run(&stage, &acts, Some(30_000), die, skips).0);
+        let actions = cluster.read(words).unwrap().1;
+        for seed in 1..=trial::RUNS_PER_INCIDENT {
+            let [short, full] = [true, false].map(|skips| run(&cluster, &actions, Some(30_000), seed, skips).0);
             assert!(agree(&short[0], &full[0], 200), "{words}: skipped {short:?}, played in full {full:?}");
         }
     }
@@ -111,7 +112,7 @@ fn a_frozen_node_finds_the_same_gap_in_sequence_numbers_with_and_without_skippin
 
 #[test]
 fn slow_timers_expire_on_time_while_idle_time_is_skipped() {
-    let stage = stage(PAIR, 50, 250);
+    let cluster = start_cluster(PAIR, 50, 250);
     for words in [
         // initdead
         "power-cut beta and kill-heart alpha",
@@ -124,8 +125,8 @@ fn slow_timers_expire_on_time_while_idle_time_is_skipped() {
         // A gap in the sequence numbers, and failback
         "freeze alpha for 40 and after 45 kill-hands beta",
     ] {
-        let words = words.replace("192.0.2.36", &stage.plan().groups()[0].key);
-        let [short, full] = compare(&stage, &words, &stage.read(&words).unwrap().1, None);
+        let words = words.replace("192.0.2.36", &cluster.plan().groups()[0].key);
+        let [short, full] = compare(&cluster, &words, &cluster.read(&words).unwrap().1, None);
         assert!(short < full / 2, "{words}: {short} inputs with skipping, {full} without");
     }
 }

@@ -72,9 +72,9 @@ pub struct IncidentResult {
 
 /// One run with everything that happened in it until the faults were repaired, which was at `end`.
 pub(super) struct RecordedRun {
-    pub(super) chronicle: RunLog,
+    pub(super) run_log: RunLog,
     pub(super) end: u64,
-    pub(super) courses: Vec<GroupOutcome>,
+    pub(super) outcomes: Vec<GroupOutcome>,
 }
 
 impl IncidentResult {
@@ -85,12 +85,12 @@ impl IncidentResult {
 
     /// Returns the worst outcome of a group.
     pub fn worst(&self, group: usize) -> Option<&GroupOutcome> {
-        self.of_group(group).max_by_key(|course| course.badness())
+        self.of_group(group).max_by_key(|outcome| outcome.badness())
     }
 
     /// Returns the longest time for which several nodes held any group.
     pub fn doubled_ms(&self) -> u64 {
-        self.runs.iter().flatten().map(|course| course.doubled_ms).max().unwrap_or(0)
+        self.runs.iter().flatten().map(|outcome| outcome.doubled_ms).max().unwrap_or(0)
     }
 
     /// Did several nodes hold a group for longer than a handover takes?
@@ -100,12 +100,12 @@ impl IncidentResult {
 
     /// Is any group down while the incident lasts?
     pub fn is_down(&self) -> bool {
-        self.runs.iter().flatten().any(|course| course.lasting == GroupLocation::Nowhere)
+        self.runs.iter().flatten().any(|outcome| outcome.lasting == GroupLocation::Nowhere)
     }
 
     /// Median and worst outage of a group, in milliseconds.
     pub fn outage_ms(&self, group: usize) -> (u64, u64) {
-        let mut all: Vec<u64> = self.of_group(group).map(|course| course.outage_ms).collect();
+        let mut all: Vec<u64> = self.of_group(group).map(|outcome| outcome.outage_ms).collect();
         all.sort_unstable();
         (all.get(all.len() / 2).copied().unwrap_or(0), all.last().copied().unwrap_or(0))
     }
@@ -120,97 +120,102 @@ impl GroupOutcome {
     /// Returns a sort key that is greater for a worse outcome: split brain first, then lasting downtime, then the
     /// length of the outage.
     pub fn badness(&self) -> (bool, u64, bool, u64) {
-        let two = self.doubled_ms > SPLIT_BRAIN_MS;
-        (two, if two { self.doubled_ms } else { 0 }, self.lasting == GroupLocation::Nowhere, self.outage_ms)
+        let split_brain = self.doubled_ms > SPLIT_BRAIN_MS;
+        (
+            split_brain,
+            if split_brain { self.doubled_ms } else { 0 },
+            self.lasting == GroupLocation::Nowhere,
+            self.outage_ms,
+        )
     }
 }
 
 /// Shortens each period of frame loss to `beats` heartbeats, keeping the part around the last act.
-pub(super) fn limit_loss(acts: &[TimedAction], keepalive: Duration, beats: u32) -> Vec<TimedAction> {
+pub(super) fn limit_loss(actions: &[TimedAction], keepalive: Duration, beats: u32) -> Vec<TimedAction> {
     let longest = nanos(keepalive.saturating_mul(beats)) / MS;
-    let last = acts.iter().map(|step| step.at_ms).max().unwrap_or(0);
-    let mut acts = acts.to_vec();
-    for TimedAction { at_ms, act } in &mut acts {
-        if let SimAction::Fault { trouble: LastingFault::Loss { .. }, ms: Some(ms) } = act
+    let last = actions.iter().map(|step| step.at_ms).max().unwrap_or(0);
+    let mut actions = actions.to_vec();
+    for TimedAction { at_ms, action } in &mut actions {
+        if let SimAction::Fault { fault: LastingFault::Loss { .. }, ms: Some(ms) } = action
             && *ms > longest
         {
             *at_ms = last.saturating_sub(longest / 2).clamp(*at_ms, *at_ms + *ms - longest);
             *ms = longest;
         }
     }
-    acts.sort_by_key(|step| step.at_ms);
-    acts
+    actions.sort_by_key(|step| step.at_ms);
+    actions
 }
 
 /// Plays actions on a clone of a healthy world, and returns the outcome for each group. The faults end by themselves
 /// after `lasts_ms`.
-pub(crate) fn play(quiet: &SimWorld, acts: &[TimedAction], lasts_ms: Option<u64>, die: u64) -> Vec<GroupOutcome> {
-    play_on(&mut quiet.clone(), acts, lasts_ms, die)
+pub(crate) fn play(healthy: &SimWorld, actions: &[TimedAction], lasts_ms: Option<u64>, seed: u64) -> Vec<GroupOutcome> {
+    play_on(&mut healthy.clone(), actions, lasts_ms, seed)
 }
 
 /// Plays actions like `play`, without cloning the world.
 pub(super) fn play_on(
     world: &mut SimWorld,
-    acts: &[TimedAction],
+    actions: &[TimedAction],
     lasts_ms: Option<u64>,
-    die: u64,
+    seed: u64,
 ) -> Vec<GroupOutcome> {
-    world.random = SeededRandom::new(die);
-    world.durations = Some(SeededRandom::new(!die));
-    world.records = acts.iter().any(|step| uses_recordings(&step.act));
+    world.random = SeededRandom::new(seed);
+    world.durations = Some(SeededRandom::new(!seed));
+    world.records = actions.iter().any(|step| uses_recordings(&step.action));
     let timing = world.plan.timing();
     let beats = u64::try_from(2 * timing.keepalive().as_millis()).unwrap_or(u64::MAX);
     let moment = world.random.span(0, beats);
     // What an object store's failure does depends on the time since its last check.
     let unchecked = world.plan.slow_check_period().map_or(0, nanos);
-    world.pass(moment + unchecked * (die % RUNS_PER_INCIDENT) / RUNS_PER_INCIDENT);
-    let before = inject(world, acts, lasts_ms);
-    repair(world, acts, &before)
+    world.run_unchecked(moment + unchecked * (seed % RUNS_PER_INCIDENT) / RUNS_PER_INCIDENT);
+    let before = inject(world, actions, lasts_ms);
+    repair(world, actions, &before)
 }
 
 /// Plays the acts and waits until the cluster has reacted. Returns where each group ran before.
-fn inject(world: &mut SimWorld, acts: &[TimedAction], lasts_ms: Option<u64>) -> Vec<GroupLocation> {
+fn inject(world: &mut SimWorld, actions: &[TimedAction], lasts_ms: Option<u64>) -> Vec<GroupLocation> {
     let before = (0..world.plan.groups().len()).map(|group| location(world, group)).collect();
     let timing = world.plan.timing();
-    let dead = nanos(timing.deadtime());
-    world.chronicle = Some(RunLog::default());
+    let deadtime = nanos(timing.deadtime());
+    world.run_log = Some(RunLog::default());
     world.log_placement();
     let begun = world.now;
-    for step in acts {
+    for step in actions {
         let due = begun + step.at_ms * MS;
         let left = due.saturating_sub(world.now);
-        world.pass(left);
-        world.act(&step.act);
+        world.run_unchecked(left);
+        world.act(&step.action);
         world.log_placement();
     }
-    let over = lasts_ms.map_or(0, |ms| (begun + ms * MS).saturating_sub(world.now) + dead + 10 * SECOND);
+    let over = lasts_ms.map_or(0, |ms| (begun + ms * MS).saturating_sub(world.now) + deadtime + 10 * SECOND);
     // Two faults may leave a node that boots without its peer, and so waits for initdead.
-    let alone = if acts.len() > 1 { nanos(timing.initdead()) + dead } else { 0 };
-    world.pass(alone + over.max(2 * dead + reaction_ns(acts)));
+    let alone = if actions.len() > 1 { nanos(timing.initdead()) + deadtime } else { 0 };
+    world.run_unchecked(alone + over.max(2 * deadtime + reaction_ns(actions)));
     before
 }
 
 /// Repairs all faults, waits for the recovery, and sums up the run for each group.
-fn repair(world: &mut SimWorld, acts: &[TimedAction], before: &[GroupLocation]) -> Vec<GroupOutcome> {
+fn repair(world: &mut SimWorld, actions: &[TimedAction], before: &[GroupLocation]) -> Vec<GroupOutcome> {
     let groups = before.len();
-    let dead = nanos(world.plan.timing().deadtime());
-    let answered = reaction_ns(acts);
+    let deadtime = nanos(world.plan.timing().deadtime());
+    let answered = reaction_ns(actions);
     let lasting: Vec<(GroupLocation, GroupStatistics)> =
         (0..groups).map(|g| (location(world, g), figures(world, g))).collect();
     let idle = |group: usize| lasting[group].0 == GroupLocation::Nowhere && world.could_be_served(group);
     let idle_machine: Vec<bool> = (0..groups).map(idle).collect();
     world.repair_all();
     world.log_placement();
-    world.pass(3 * dead + answered);
+    world.run_unchecked(3 * deadtime + answered);
     let after: Vec<(GroupLocation, GroupStatistics)> =
         (0..groups).map(|g| (location(world, g), figures(world, g))).collect();
-    let served = |stands: &GroupLocation| matches!(stands, GroupLocation::On(_));
-    let cleanup = after.iter().any(|(stands, _)| !served(stands));
+    let served = |placement: &GroupLocation| matches!(placement, GroupLocation::On(_));
+    let cleanup = after.iter().any(|(placement, _)| !served(placement));
     if cleanup {
         (0..world.nodes.len()).for_each(|node| world.ask(node, ClusterRequest::Cleanup { group: None }));
-        world.pass(2 * dead + answered);
+        world.run_unchecked(2 * deadtime + answered);
     }
-    let course = |group: usize| {
+    let outcome = |group: usize| {
         let (lasting, then) = &lasting[group];
         let (repaired, later) = &after[group];
         GroupOutcome {
@@ -226,24 +231,24 @@ fn repair(world: &mut SimWorld, acts: &[TimedAction], before: &[GroupLocation]) 
             cleanup: !served(repaired) && served(&location(world, group)),
         }
     };
-    (0..groups).map(course).collect()
+    (0..groups).map(outcome).collect()
 }
 
 /// One run that begins at once, in which agents take their usual times.
-pub(super) fn watch(quiet: &SimWorld, acts: &[TimedAction]) -> RecordedRun {
-    let mut world = quiet.clone();
+pub(super) fn watch(healthy: &SimWorld, actions: &[TimedAction]) -> RecordedRun {
+    let mut world = healthy.clone();
     world.random.steady();
     // One run is cheap, and its timeline has to show every log line at its exact time.
     world.idle.enabled = false;
-    let before = inject(&mut world, acts, None);
-    let chronicle = world.chronicle.clone().unwrap_or_default();
+    let before = inject(&mut world, actions, None);
+    let run_log = world.run_log.clone().unwrap_or_default();
     let end = world.now;
-    RecordedRun { chronicle, end, courses: repair(&mut world, acts, &before) }
+    RecordedRun { run_log, end, outcomes: repair(&mut world, actions, &before) }
 }
 
-fn uses_recordings(act: &SimAction) -> bool {
+fn uses_recordings(action: &SimAction) -> bool {
     matches!(
-        act,
+        action,
         SimAction::Replay { .. }
             | SimAction::ReplayUnheard { .. }
             | SimAction::ReplayNewborn { .. }
@@ -253,11 +258,11 @@ fn uses_recordings(act: &SimAction) -> bool {
 }
 
 /// Returns the time that a cluster needs to react to these actions once it has detected them.
-fn reaction_ns(acts: &[TimedAction]) -> u64 {
+fn reaction_ns(actions: &[TimedAction]) -> u64 {
     let slow = |step: &TimedAction| {
-        matches!(step.act, SimAction::Fault { trouble: LastingFault::Agent { .. }, .. } | SimAction::Ask { .. })
+        matches!(step.action, SimAction::Fault { fault: LastingFault::Agent { .. }, .. } | SimAction::Ask { .. })
     };
-    if acts.iter().any(slow) { SLOW_NS } else { MOVED_NS }
+    if actions.iter().any(slow) { SLOW_NS } else { MOVED_NS }
 }
 
 /// Returns where a group currently runs.
@@ -271,5 +276,5 @@ pub(crate) fn location(world: &SimWorld, group: usize) -> GroupLocation {
 }
 
 fn figures(world: &SimWorld, group: usize) -> GroupStatistics {
-    world.chronicle.as_ref().map(|chronicle| chronicle.figures(group, world.now)).unwrap_or_default()
+    world.run_log.as_ref().map(|run_log| run_log.figures(group, world.now)).unwrap_or_default()
 }

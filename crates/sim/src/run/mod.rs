@@ -64,7 +64,7 @@ pub fn run_harmless(seed: u64, traced: bool) -> RunReport {
         }
         world.check_invariants()
     };
-    RunReport { seed, ..play_in(SimWorld::new(boot.plan.clone(), boot.dice, traced), story).0 }
+    RunReport { seed, ..play_in(SimWorld::new(boot.plan.clone(), boot.seed, traced), story).0 }
 }
 
 /// Runs a seed of half-broken parts. After each fault, a cluster that reports no problem must survive the loss of a node.
@@ -77,7 +77,7 @@ pub fn run_ready(seed: u64, traced: bool) -> RunReport {
             ready::demand_readiness(world)
         })
     };
-    RunReport { seed, ..play_in(SimWorld::new(boot.plan.clone(), boot.dice, traced), story).0 }
+    RunReport { seed, ..play_in(SimWorld::new(boot.plan.clone(), boot.seed, traced), story).0 }
 }
 
 /// Runs a seed in which the host probe must not cause a failover from a node that clients reach.
@@ -91,14 +91,14 @@ pub fn run_host_probe(seed: u64, traced: bool) -> RunReport {
         }
         world.check_invariants()
     };
-    RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.dice, traced), story).0 }
+    RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.seed, traced), story).0 }
 }
 
 /// Runs a seed of one interruption twice, with and without fast failure detection.
 pub fn run_interruption(seed: u64, traced: bool) -> RunReport {
     let script = generate_interruption(seed);
     let story = |world: &mut SimWorld| outage::compare_with_deadtime(world, &script);
-    RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.dice, traced), story).0 }
+    RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.seed, traced), story).0 }
 }
 
 /// Runs a seed of a pair with replicas or fence devices. After the repair, every group must run and every replica be in
@@ -125,20 +125,20 @@ pub fn run_data(seed: u64, traced: bool) -> RunReport {
         world.run(5 * SECOND)?;
         world.demand_in_sync()
     };
-    RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.dice, traced), story).0 }
+    RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.seed, traced), story).0 }
 }
 
 /// Runs a script. `traced` enables the trace.
 pub fn play(script: &SimScript, traced: bool) -> RunReport {
-    play_in(SimWorld::new(script.plan.clone(), script.dice, traced), |world| apply_script(world, script)).0
+    play_in(SimWorld::new(script.plan.clone(), script.seed, traced), |world| apply_script(world, script)).0
 }
 
 /// Runs a script and records one node. Returns one recording for each of its incarnations.
 pub fn play_recorded(script: &SimScript, node: usize) -> (RunReport, Vec<Vec<RecordingEntry>>) {
-    let mut world = SimWorld::new(script.plan.clone(), script.dice, false);
-    world.tape = Some(NodeRecorder::new(node));
-    let (report, tape) = play_in(world, |world| apply_script(world, script));
-    (report, tape.map(NodeRecorder::recordings).unwrap_or_default())
+    let mut world = SimWorld::new(script.plan.clone(), script.seed, false);
+    world.recorder = Some(NodeRecorder::new(node));
+    let (report, recorder) = play_in(world, |world| apply_script(world, script));
+    (report, recorder.map(NodeRecorder::recordings).unwrap_or_default())
 }
 
 fn play_in(
@@ -154,7 +154,7 @@ fn play_in(
     let story = world.trace.take().unwrap_or_default();
     let starts = world.starts;
     let totals = world.totals();
-    let tape = world.tape.take();
+    let recorder = world.recorder.take();
     (
         RunReport {
             seed: 0,
@@ -165,7 +165,7 @@ fn play_in(
             starts,
             trace: story,
         },
-        tape,
+        recorder,
     )
 }
 
@@ -186,9 +186,9 @@ pub(crate) fn apply_script(world: &mut SimWorld, script: &SimScript) -> Result<(
     if script.plan.settings.windows(2).any(|pair| pair[0].digest != pair[1].digest) {
         world.injected.count(SimFaultKind::Configuration);
     }
-    for step in &script.acts {
+    for step in &script.actions {
         world.run((step.at_ms * MS).saturating_sub(world.now))?;
-        world.act(&step.act);
+        world.act(&step.action);
         // Pick the node without the random generator, so that a status request changes nothing else.
         world.ask_status((world.starts + world.stops) as usize % world.nodes.len());
         world.check_invariants()?;
@@ -232,17 +232,17 @@ pub(crate) fn converge(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     for node in 0..world.nodes.len() {
         world.ask(node, ClusterRequest::Cleanup { group: None });
     }
-    let dead = nanos(world.plan.timing().deadtime());
-    world.run(3 * dead + 30 * SECOND)?;
+    let deadtime = nanos(world.plan.timing().deadtime());
+    world.run(3 * deadtime + 30 * SECOND)?;
     at_rest(world)?;
     check_served(world, Invariant::L2)?;
-    world.demand_one_view(&(0..world.nodes.len()).collect::<Vec<_>>(), Invariant::S14);
+    world.check_membership_agrees(&(0..world.nodes.len()).collect::<Vec<_>>(), Invariant::S14);
     let before = (world.starts, world.stops);
-    let home = world.failbacks;
-    world.run(2 * dead + 20 * SECOND)?;
+    let failbacks_before = world.failbacks;
+    world.run(2 * deadtime + 20 * SECOND)?;
     at_rest(world)?;
     check_served(world, Invariant::L2)?;
-    let late = if may_fail_back_late(world) { world.failbacks - home } else { 0 };
+    let late = if may_fail_back_late(world) { world.failbacks - failbacks_before } else { 0 };
     if (before.0 + late, before.1 + late) != (world.starts, world.stops) {
         let what =
             format!("(starts, stops) rose from {before:?} to {:?} without any fault", (world.starts, world.stops));

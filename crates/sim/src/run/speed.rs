@@ -25,8 +25,8 @@ pub fn quiet(serial: bool) -> Result<f64, InvariantViolation> {
     let links = vec![(LinkName("eth0".into()), SimLinkKind::Lan), second];
     let timing = timing_of([200, 600, 1000, 5000]);
     let plan = ClusterPlan::uniform(&names, links, timing, Failback::On, &groups_of(&names, 1));
-    let acts = (0..2).map(|node| TimedAction { at_ms: 0, act: SimAction::Boot { node } }).collect();
-    let script = SimScript { plan, dice: 1, acts, ending: ScriptEnding::After { ms: SPAN_MS } };
+    let actions = (0..2).map(|node| TimedAction { at_ms: 0, action: SimAction::Boot { node } }).collect();
+    let script = SimScript { plan, seed: 1, actions, ending: ScriptEnding::After { ms: SPAN_MS } };
     let before = processor_ns();
     let report = play(&script, false);
     let taken = processor_ns().saturating_sub(before);
@@ -35,6 +35,6 @@ pub fn quiet(serial: bool) -> Result<f64, InvariantViolation> {
 
 /// Returns the CPU time of this thread, which other load hardly affects.
 fn processor_ns() -> u64 {
-    let told = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    told.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0)
+    let schedstat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    schedstat.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0)
 }

@@ -14,11 +14,11 @@ pub struct RunTotals {
     /// The total simulated time.
     pub groups_ns: u64,
     /// The time for which several running nodes had the address.
-    pub two_ns: u64,
+    pub split_brain_ns: u64,
     /// The time for which no node had both the address and a running service.
-    pub nobody_ns: u64,
+    pub outage_ns: u64,
     /// The runs in which a group was in split brain for more than half a second in total.
-    pub runs_with_two: u64,
+    pub runs_with_split_brain: u64,
     /// The failovers caused by the host probe.
     pub probe_failovers: u64,
     /// The host-probe failovers from a node that clients reached.
@@ -32,18 +32,18 @@ pub struct RunTotals {
 /// The current state of a group, and its time in split brain so far.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct GroupTally {
-    two: bool,
-    nobody: bool,
-    two_ns: u64,
+    split_brain: bool,
+    down: bool,
+    split_brain_ns: u64,
 }
 
 impl SimWorld {
     /// Counts `span` towards the state that was seen last.
     pub(crate) fn count_time(&mut self, span: u64) {
-        for group in &mut self.standing_now {
+        for group in &mut self.tallies {
             self.totals.groups_ns += span;
-            self.totals.nobody_ns += if group.nobody { span } else { 0 };
-            group.two_ns += if group.two { span } else { 0 };
+            self.totals.outage_ns += if group.down { span } else { 0 };
+            group.split_brain_ns += if group.split_brain { span } else { 0 };
         }
     }
 
@@ -53,18 +53,18 @@ impl SimWorld {
         let first = holders.next();
         let second = holders.next();
         let runs = first.into_iter().chain(second).chain(holders);
-        let nobody = !runs.map(|node| node.resources[group].found).any(|found| found == GroupCondition::Running);
-        if let Some(now) = self.standing_now.get_mut(group) {
-            now.two = second.is_some();
-            now.nobody = nobody;
+        let down = !runs.map(|node| node.resources[group].found).any(|found| found == GroupCondition::Running);
+        if let Some(tally) = self.tallies.get_mut(group) {
+            tally.split_brain = second.is_some();
+            tally.down = down;
         }
     }
 
     /// The sums of the whole run.
     pub(crate) fn totals(&self) -> RunTotals {
-        let two_ns = self.standing_now.iter().map(|group| group.two_ns).sum();
-        let runs_with_two = u64::from(self.standing_now.iter().any(|group| group.two_ns > SPLIT_BRAIN_NS));
-        RunTotals { two_ns, runs_with_two, ..self.totals }
+        let split_brain_ns = self.tallies.iter().map(|group| group.split_brain_ns).sum();
+        let runs_with_split_brain = u64::from(self.tallies.iter().any(|group| group.split_brain_ns > SPLIT_BRAIN_NS));
+        RunTotals { split_brain_ns, runs_with_split_brain, ..self.totals }
     }
 }
 
@@ -72,9 +72,9 @@ impl RunTotals {
     /// Adds the totals of another run.
     pub fn add(&mut self, other: &RunTotals) {
         self.groups_ns += other.groups_ns;
-        self.two_ns += other.two_ns;
-        self.nobody_ns += other.nobody_ns;
-        self.runs_with_two += other.runs_with_two;
+        self.split_brain_ns += other.split_brain_ns;
+        self.outage_ns += other.outage_ns;
+        self.runs_with_split_brain += other.runs_with_split_brain;
         self.probe_failovers += other.probe_failovers;
         self.probe_failovers_reachable += other.probe_failovers_reachable;
         self.probe_failovers_thawing += other.probe_failovers_thawing;
@@ -91,11 +91,11 @@ impl fmt::Display for RunTotals {
             "split brain {:.0} s ({:.3} %), for more than 0.5 s in {} runs; no service {:.0} s ({:.2} %) of \
              {:.0} s; {} failovers by host probe, {} from a node that clients reached, {} from one that had \
              just thawed",
-            seconds(self.two_ns),
-            share(self.two_ns),
-            self.runs_with_two,
-            seconds(self.nobody_ns),
-            share(self.nobody_ns),
+            seconds(self.split_brain_ns),
+            share(self.split_brain_ns),
+            self.runs_with_split_brain,
+            seconds(self.outage_ns),
+            share(self.outage_ns),
             seconds(self.groups_ns),
             self.probe_failovers,
             self.probe_failovers_reachable,

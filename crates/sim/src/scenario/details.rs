@@ -11,7 +11,7 @@ pub(super) const TOPICS: [&str; 6] = ["jobs", "links", "maintenance", "pings", "
 pub(super) fn lines(what: &RunEvent, shown: &[String]) -> Vec<String> {
     let detail = match what {
         RunEvent::Answered { answer: ClusterResponse::Status(seen), .. } => return status(seen),
-        RunEvent::Told { event: told, .. } => event(told),
+        RunEvent::Told { event: reported, .. } => event(reported),
         RunEvent::Ordered { job, .. } => {
             let with = job.with.as_ref().map(|node| format!(", with {node}")).unwrap_or_default();
             let first = if job.addresses_first { ", addresses first" } else { "" };
@@ -67,7 +67,8 @@ fn peer(peer: &NodeStatus) -> String {
     let mut parts = vec![format!("{} is {:?}", peer.name, peer.state)];
     parts.extend((peer.hears_us == Some(false)).then(|| "does not receive our heartbeats".to_owned()));
     // Omit the fields, whose ages depend on timing.
-    parts.extend(peer.problems.iter().filter_map(|named| format!("{named:?}").split(' ').next().map(str::to_owned)));
+    parts
+        .extend(peer.problems.iter().filter_map(|problem| format!("{problem:?}").split(' ').next().map(str::to_owned)));
     parts.extend(peer.silence.iter().map(|it| format!("dead after {} ms ({:?})", it.verdict_ms, it.verdict)));
     parts.join(", ")
 }

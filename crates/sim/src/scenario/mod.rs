@@ -33,11 +33,11 @@ pub struct SimScenario {
 #[derive(Debug, Clone)]
 pub struct ScenarioResult {
     /// The text to compare with `expected.txt`.
-    pub told: String,
+    pub timeline: String,
     /// The first violation, which ended the run.
     pub violation: Option<InvariantViolation>,
     /// The structured log.
-    pub chronicle: RunLog,
+    pub run_log: RunLog,
     /// The world time at the end of the run, in nanoseconds.
     pub end: u64,
 }
@@ -89,22 +89,22 @@ impl SimScenario {
 
     /// Runs the scenario. Agents take fixed times, and no service manager restarts a daemon.
     pub fn play(&self) -> ScenarioResult {
-        let mut world = SimWorld::new(self.plan.clone(), self.story.dice, false);
+        let mut world = SimWorld::new(self.plan.clone(), self.story.seed, false);
         world.random.steady();
         world.restarts = false;
-        world.chronicle = Some(RunLog::default());
-        for old in &self.story.old {
+        world.run_log = Some(RunLog::default());
+        for old in &self.story.legacy_nodes {
             world.nodes[*old].legacy = true;
         }
         for already in &self.story.already {
             already.put(&mut world);
         }
-        let acts = self.story.acts.clone();
-        let script = SimScript { dice: self.story.dice, plan: self.plan.clone(), acts, ending: self.story.ending };
+        let actions = self.story.actions.clone();
+        let script = SimScript { seed: self.story.seed, plan: self.plan.clone(), actions, ending: self.story.ending };
         let violation = apply_script(&mut world, &script).err();
-        let chronicle = world.chronicle.take().unwrap_or_default();
-        let told = timeline::render(self, &chronicle, world.now, violation.as_ref());
-        ScenarioResult { told, violation, chronicle, end: world.now }
+        let run_log = world.run_log.take().unwrap_or_default();
+        let told = timeline::render(self, &run_log, world.now, violation.as_ref());
+        ScenarioResult { timeline: told, violation, run_log, end: world.now }
     }
 }
 

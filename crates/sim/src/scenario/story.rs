@@ -12,15 +12,15 @@ pub struct ScenarioStory {
     /// The comment at the top, which describes the situation and the expected behaviour.
     pub title: String,
     /// `dice 7`: the random seed for packet loss and corruption.
-    pub dice: u64,
+    pub seed: u64,
     /// `old bob`: the nodes that run Heartbeat.
-    pub old: Vec<usize>,
+    pub legacy_nodes: Vec<usize>,
     /// `already ada KEY`: resources that run before the daemon starts.
     pub already: Vec<PrestartedResource>,
     /// `show jobs links`: the optional topics of the timeline.
     pub shown: Vec<String>,
     /// The actions in chronological order.
-    pub acts: Vec<TimedAction>,
+    pub actions: Vec<TimedAction>,
     /// The source text of each action.
     pub lines: Vec<StoryLine>,
     /// `end +30` after the last act, or `end repaired`.
@@ -67,11 +67,11 @@ impl ScenarioStory {
         let title = comments.map(str::trim).collect::<Vec<_>>().join(" ");
         let mut story = ScenarioStory {
             title,
-            dice: 1,
-            old: Vec::new(),
+            seed: 1,
+            legacy_nodes: Vec::new(),
             already: Vec::new(),
             shown: Vec::new(),
-            acts: Vec::new(),
+            actions: Vec::new(),
             lines: Vec::new(),
             ending: ScriptEnding::After { ms: 0 },
             breaks: None,
@@ -97,10 +97,10 @@ impl ScenarioStory {
         if story.title.is_empty() {
             return Err(ScriptLineError { line: 1, what: ScriptError::MissingTitle });
         }
-        story.acts = read_acts(&rest, plan)?;
+        story.actions = read_acts(&rest, plan)?;
         let written = rest.lines().filter_map(|line| line.split_once(char::is_whitespace));
         story.lines = written
-            .zip(&story.acts)
+            .zip(&story.actions)
             .map(|((_, words), step)| StoryLine { at_ms: step.at_ms, words: words.trim().to_owned() })
             .collect();
         Ok(story)
@@ -109,14 +109,14 @@ impl ScenarioStory {
     /// Applies a line that is a setting. Returns false for any other line.
     fn apply_setting(&mut self, words: &[&str], plan: &mut ClusterPlan) -> Result<bool, ScriptError> {
         match *words {
-            ["dice", number] => self.dice = number.parse().map_err(|_| ScriptError::Seed(number.into()))?,
+            ["dice", number] => self.seed = number.parse().map_err(|_| ScriptError::Seed(number.into()))?,
             ["end", "repaired" | "mended"] => self.ending = ScriptEnding::Repaired,
             ["end", span] => self.ending = ScriptEnding::After { ms: end_ms(span)? },
             ["old", node] => {
                 if plan.count() != 2 || plan.settings.iter().any(|s| s.failback == Failback::Legacy) {
                     return Err(ScriptError::LegacyPeerUnsupported);
                 }
-                self.old.push(node_index(node, plan)?);
+                self.legacy_nodes.push(node_index(node, plan)?);
             }
             // These lines were applied when the configuration was read.
             ["ha.cf" | "haresources", ..] => {}

@@ -18,7 +18,7 @@ fn a_story_is_read_with_all_its_words() {
     let text = "# Fear.\n# Must.\ndice 7\nclock bob -0.5%\nalready bob 192.0.2.80/24/eth0\n\n0 boot ada # one\n+2.5 boot \
                 bob\nend +30\n";
     let read = scenario(text).unwrap();
-    assert_eq!((read.story.title.as_str(), read.story.dice), ("Fear. Must.", 7));
+    assert_eq!((read.story.title.as_str(), read.story.seed), ("Fear. Must.", 7));
     assert_eq!(read.plan.clock_errors, [0, -5_000_000]);
     assert_eq!(read.story.already, [PrestartedResource { node: 1, group: 0, address: false }]);
     assert_eq!(read.story.ending, ScriptEnding::After { ms: 30_000 });
@@ -27,7 +27,7 @@ fn a_story_is_read_with_all_its_words() {
 
 #[test]
 fn story_errors_name_their_line() {
-    for (text, said) in [
+    for (text, message) in [
         ("# x\n0 boot ada\n", "line 2: the story needs a last line such as `end +30`"),
         ("0 boot ada\nend +3\n", "line 1: the story must start with a comment that describes it"),
         (
@@ -41,14 +41,14 @@ fn story_errors_name_their_line() {
         ("# x\nalready eve k\nend +3\n", "line 2: unknown group `k`"),
         ("# x\n\ndice 1\n0 boot eve\nend +3\n", "line 4: unknown node `eve`"),
     ] {
-        assert_eq!(scenario(text).unwrap_err(), said);
+        assert_eq!(scenario(text).unwrap_err(), message);
     }
 }
 
 #[test]
 fn power_failure_has_a_short_timeline() {
     let text = "# Fear.\n0 boot ada\n0 boot bob\n20 power-cut ada\nend +20\n";
-    let told = scenario(text).unwrap().play().told;
+    let timeline = scenario(text).unwrap().play().timeline;
     for part in [
         "20.0  *    power-cut ada\n",
         "  =    192.0.2.80: down, no node has the address\n",
@@ -57,18 +57,18 @@ fn power_failure_has_a_short_timeline() {
         "  =    192.0.2.80: runs on bob, after ",
         "\noracle: no invariant broken in 40.0 s\n",
     ] {
-        assert!(told.contains(part), "{part} is not in\n{told}");
+        assert!(timeline.contains(part), "{part} is not in\n{timeline}");
     }
-    assert!(told.lines().count() < 20, "{told}");
+    assert!(timeline.lines().count() < 20, "{timeline}");
 }
 
 #[test]
 fn timeline_is_independent_of_the_seed_without_random_faults() {
-    let told = |dice| {
-        scenario(&format!("# F\ndice {dice}\n0 boot ada\n0 boot bob\n20 ask ada standby all\nend +20\n"))
+    let timeline = |seed| {
+        scenario(&format!("# F\ndice {seed}\n0 boot ada\n0 boot bob\n20 ask ada standby all\nend +20\n"))
             .unwrap()
             .play()
-            .told
+            .timeline
     };
-    assert_eq!(told(1), told(2));
+    assert_eq!(timeline(1), timeline(2));
 }

@@ -16,17 +16,17 @@ use systole_types::{ClusterResponse, Event, GroupSettings, RejectReason};
 /// Renders the contents of expected.txt.
 pub(super) fn render(
     scenario: &SimScenario,
-    chronicle: &RunLog,
+    run_log: &RunLog,
     end: u64,
     violation: Option<&InvariantViolation>,
 ) -> String {
-    let teller = TimelineWriter { shown: &scenario.story.shown, ..TimelineWriter::new(&scenario.plan) };
+    let writer = TimelineWriter { shown: &scenario.story.shown, ..TimelineWriter::new(&scenario.plan) };
     let mut text = String::new();
-    for (at, who, what) in teller.lines(&scenario.story.lines, chronicle, end) {
-        let _ = writeln!(text, "{:>8}  {who:<w$}  {what}", tenths(at), w = teller.width);
+    for (at, who, what) in writer.lines(&scenario.story.lines, run_log, end) {
+        let _ = writeln!(text, "{:>8}  {who:<w$}  {what}", tenths(at), w = writer.width);
     }
     text.push('\n');
-    text.push_str(&teller.table(chronicle, end));
+    text.push_str(&writer.table(run_log, end));
     let _ = match violation {
         None => writeln!(text, "oracle: no invariant broken in {} s", tenths(end)),
         // Omit the details, which refer to groups by index.
@@ -36,8 +36,8 @@ pub(super) fn render(
 }
 
 /// Returns the timeline without the summary table.
-pub(crate) fn lines(plan: &ClusterPlan, story: &[StoryLine], chronicle: &RunLog, end: u64) -> Vec<TimelineEntry> {
-    TimelineWriter::new(plan).lines(story, chronicle, end)
+pub(crate) fn lines(plan: &ClusterPlan, story: &[StoryLine], run_log: &RunLog, end: u64) -> Vec<TimelineEntry> {
+    TimelineWriter::new(plan).lines(story, run_log, end)
 }
 
 /// Formats seconds with one decimal. In scenarios, agents take whole tenths, and everything else takes far less or far
@@ -82,7 +82,7 @@ impl<'a> TimelineWriter<'a> {
         TimelineWriter { plan, groups, width, shown: &[] }
     }
 
-    fn lines(&self, story: &[StoryLine], chronicle: &RunLog, end: u64) -> Vec<TimelineEntry> {
+    fn lines(&self, story: &[StoryLine], run_log: &RunLog, end: u64) -> Vec<TimelineEntry> {
         let mut lines: Vec<TimelineEntry> = Vec::new();
         for line in story {
             let at = line.at_ms * MS;
@@ -99,19 +99,21 @@ impl<'a> TimelineWriter<'a> {
         }
         // A violated invariant may have ended the run early.
         lines.retain(|(at, ..)| *at <= end);
-        let mut truths = vec![GroupTracker::default(); self.groups.len()];
-        for noted in &chronicle.noted {
-            let (who, what) = match &noted.what {
-                RunEvent::Stands { group, standing } => (
+        let mut trackers = vec![GroupTracker::default(); self.groups.len()];
+        for entry in &run_log.noted {
+            let (who, what) = match &entry.what {
+                RunEvent::Stands { group, standing: placement } => (
                     "=".into(),
-                    truths[*group].becomes(noted.at, standing).map(|how| self.describe_state(*group, standing, &how)),
+                    trackers[*group]
+                        .becomes(entry.at, placement)
+                        .map(|how| self.describe_state(*group, placement, &how)),
                 ),
                 RunEvent::Told { node, event } => (self.name(*node), self.event(event)),
                 RunEvent::Answered { node, answer } => (self.name(*node), self.answer(answer)),
                 RunEvent::Ordered { node, .. } => (self.name(*node), None),
             };
-            let more = details::lines(&noted.what, self.shown).into_iter().map(|line| self.short(&line));
-            lines.extend(what.into_iter().chain(more).map(|what| (noted.at, String::clone(&who), what)));
+            let more = details::lines(&entry.what, self.shown).into_iter().map(|line| self.short(&line));
+            lines.extend(what.into_iter().chain(more).map(|what| (entry.at, String::clone(&who), what)));
         }
         // The sort is stable, so an action stays ahead of its effects.
         lines.sort_by_key(|(at, ..)| *at);
@@ -215,16 +217,16 @@ impl<'a> TimelineWriter<'a> {
     fn answer(&self, answer: &ClusterResponse) -> Option<String> {
         Some(match answer {
             ClusterResponse::Status(_) => return None,
-            ClusterResponse::Done { said } => format!("command succeeded: {said}"),
+            ClusterResponse::Done { said: message } => format!("command succeeded: {message}"),
             ClusterResponse::Refused { why } => format!("command refused: {why}"),
         })
     }
 
-    fn table(&self, chronicle: &RunLog, end: u64) -> String {
+    fn table(&self, run_log: &RunLog, end: u64) -> String {
         let head = ["group", "home", "in the end", "first served", "outage", "duplicate address", "moves"];
         let mut rows = vec![head.map(str::to_owned)];
         for (group, name) in self.groups.iter().enumerate() {
-            let figures = chronicle.figures(group, end);
+            let figures = run_log.figures(group, end);
             let home = self.plan.groups().get(group).and_then(|g| g.home()).map(ToString::to_string);
             let last = match (figures.last.servers.as_slice(), figures.last.holders.as_slice()) {
                 ([], []) => "nobody".into(),

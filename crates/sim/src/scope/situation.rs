@@ -94,8 +94,8 @@ impl ScopeSituation {
     ///
     /// # Errors
     /// An invariant was violated during the set-up.
-    pub fn begin(self, told: bool) -> Result<SimWorld, InvariantViolation> {
-        let mut world = self.world(told);
+    pub fn begin(self, traced: bool) -> Result<SimWorld, InvariantViolation> {
+        let mut world = self.world(traced);
         if self.what == ScopeTransition::ColdStart {
             return Ok(world);
         }
@@ -104,19 +104,19 @@ impl ScopeSituation {
             .filter(|node| self.what != ScopeTransition::Join || *node != last)
             .for_each(|node| world.boot(node));
         world.run(nanos(world.plan.timing().initdead()) + 3 * SECOND)?;
-        let dead = nanos(world.plan.timing().deadtime());
+        let deadtime = nanos(world.plan.timing().deadtime());
         match self.what {
             ScopeTransition::Return | ScopeTransition::Failback => {
                 world.act(&SimAction::PowerCut { node: 0, back_ms: None });
-                world.run(2 * dead + SECOND)?;
+                world.run(2 * deadtime + SECOND)?;
                 if self.nodes > 2 {
                     // Without a lease, silence does not free a group here, so hand it over first.
                     world.boot(0);
-                    world.run(3 * dead)?;
+                    world.run(3 * deadtime)?;
                     world.act(&SimAction::Ask { node: 0, ask: ClusterRequest::Standby { which: GroupSelection::All } });
-                    world.run(dead / 2)?;
+                    world.run(deadtime / 2)?;
                     world.act(&SimAction::PowerCut { node: 0, back_ms: None });
-                    world.run(2 * dead)?;
+                    world.run(2 * deadtime)?;
                 }
                 if self.what == ScopeTransition::Failback {
                     world.boot(0);
@@ -132,16 +132,16 @@ impl ScopeSituation {
                 }
             }
             ScopeTransition::Heal => {
-                world.act(&SimAction::Fault { trouble: LastingFault::Alone { node: 0 }, ms: None });
-                world.run(3 * dead)?;
+                world.act(&SimAction::Fault { fault: LastingFault::Alone { node: 0 }, ms: None });
+                world.run(3 * deadtime)?;
             }
             ScopeTransition::Thaw => {
                 world.act(&SimAction::Pause { node: 0, ms: nanos(world.plan.timing().deadtime()) * 3 / MS });
-                world.run(3 * dead - MS)?;
+                world.run(3 * deadtime - MS)?;
             }
             ScopeTransition::StandbyIntoFailure => {
-                let trouble = LastingFault::Agent { misdeed: SimAgentFault::StartFails, node: 1, group: 0 };
-                world.act(&SimAction::Fault { trouble, ms: None });
+                let fault = LastingFault::Agent { misdeed: SimAgentFault::StartFails, node: 1, group: 0 };
+                world.act(&SimAction::Fault { fault, ms: None });
             }
             _ => {}
         }
@@ -168,13 +168,13 @@ impl ScopeSituation {
             ScopeTransition::HandsKilled => world.act(&SimAction::KillHands { node: 0 }),
             ScopeTransition::HeartKilled => world.act(&SimAction::KillHeart { node: 0 }),
             ScopeTransition::Unplug => {
-                let trouble = LastingFault::Carrier { node: 0, link: 0 };
-                world.act(&SimAction::Fault { trouble, ms: None });
+                let fault = LastingFault::Carrier { node: 0, link: 0 };
+                world.act(&SimAction::Fault { fault, ms: None });
             }
         }
     }
 
-    fn world(self, told: bool) -> SimWorld {
+    fn world(self, traced: bool) -> SimWorld {
         let names: Vec<NodeName> =
             ["ada", "bob", "cyd"].iter().take(self.nodes).filter_map(|n| NodeName::new(n).ok()).collect();
         let links = vec![(LinkName("eth0".into()), SimLinkKind::Lan), (LinkName("eth1".into()), SimLinkKind::Lan)];
@@ -182,7 +182,7 @@ impl ScopeSituation {
         SimWorld::new(
             ClusterPlan::uniform(&names, links, timing, self.failback, &groups_of(&names, self.groups)),
             1,
-            told,
+            traced,
         )
     }
 }

@@ -35,6 +35,6 @@ fn situations_are_what_they_are_called() {
 #[test]
 fn a_frame_that_is_lost_does_not_arrive() {
     let situation = ScopeSituation { what: ScopeTransition::Standby, failback: Failback::Off, nodes: 2, groups: 1 };
-    let told = |bits| trace(situation, ScopeCase::Losses(bits)).unwrap();
-    assert_ne!(told(0)[1..], told(0xfff)[1..]);
+    let trace_of = |bits| trace(situation, ScopeCase::Losses(bits)).unwrap();
+    assert_ne!(trace_of(0)[1..], trace_of(0xfff)[1..]);
 }

@@ -18,11 +18,11 @@ pub use text::{ScriptLineError, format_actions, read};
 #[derive(Debug, Clone)]
 pub struct SimScript {
     /// The seed for packet loss, latencies and the durations of agents. It does not affect the actions.
-    pub dice: u64,
+    pub seed: u64,
     /// The cluster.
     pub plan: ClusterPlan,
     /// The actions.
-    pub acts: Vec<TimedAction>,
+    pub actions: Vec<TimedAction>,
     /// The checks after the last action.
     pub ending: ScriptEnding,
 }
@@ -33,7 +33,7 @@ pub struct TimedAction {
     /// Milliseconds since the beginning.
     pub at_ms: u64,
     /// The action.
-    pub act: SimAction,
+    pub action: SimAction,
 }
 
 /// How a run ends.
@@ -73,7 +73,7 @@ pub enum SimAction {
         from: usize,
         to: usize,
         /// Raises the generation instead of the sequence number.
-        life: bool,
+        generation: bool,
     },
     /// An attacker without the key forges shutdown messages, claims and legacy standby requests.
     Keyless { from: usize, to: usize },
@@ -87,9 +87,9 @@ pub enum SimAction {
     PauseAll { ms: u64 },
     /// Freezes the whole node, including its clock and its addresses. With `told` the node notices afterwards, as after
     /// a suspend; a paused VM does not.
-    Freeze { node: usize, ms: u64, told: bool },
+    Freeze { node: usize, ms: u64, noticed: bool },
     /// Damages persistent state, which the daemon notices at its next start.
-    Harm { node: usize, harm: StateDamage },
+    Harm { node: usize, damage: StateDamage },
     /// Cuts the power and reverts disk and clock, as on a read-only image, so that the next incarnation reuses the
     /// generation number. An attacker then replays the responses that the previous incarnation received.
     Revert { node: usize, back_ms: u64 },
@@ -100,7 +100,7 @@ pub enum SimAction {
     /// The operator changes a file of one node and restarts it.
     Reload { node: usize },
     /// Starts a fault that lasts for `ms`, or until everything is repaired.
-    Fault { trouble: LastingFault, ms: Option<u64> },
+    Fault { fault: LastingFault, ms: Option<u64> },
     /// Moves the leader of the application that a group follows to this node.
     Lead { node: usize, group: usize },
     /// Restarts the witness host, or empties the witness store.
@@ -145,18 +145,18 @@ impl SimAction {
             SimAction::SyncFails { .. } => SimFaultKind::SyncFails,
             SimAction::KillBoth { .. } => SimFaultKind::AllKilled,
             SimAction::PauseAll { .. } => SimFaultKind::PauseAll,
-            SimAction::Freeze { told: false, .. } => SimFaultKind::Freeze,
-            SimAction::Freeze { told: true, .. } => SimFaultKind::Suspend,
-            SimAction::Harm { harm: StateDamage::Lost, .. } => SimFaultKind::StateLost,
-            SimAction::Harm { harm: StateDamage::Torn | StateDamage::LogTail, .. } => SimFaultKind::StateTorn,
-            SimAction::Harm { harm: StateDamage::Old, .. } => SimFaultKind::StateOld,
+            SimAction::Freeze { noticed: false, .. } => SimFaultKind::Freeze,
+            SimAction::Freeze { noticed: true, .. } => SimFaultKind::Suspend,
+            SimAction::Harm { damage: StateDamage::Lost, .. } => SimFaultKind::StateLost,
+            SimAction::Harm { damage: StateDamage::Torn | StateDamage::LogTail, .. } => SimFaultKind::StateTorn,
+            SimAction::Harm { damage: StateDamage::Old, .. } => SimFaultKind::StateOld,
             SimAction::Revert { .. } => SimFaultKind::Revert,
             SimAction::StepClock { .. } => SimFaultKind::WallClock,
             SimAction::AskAll { .. } => SimFaultKind::Both,
             SimAction::Reload { .. } => SimFaultKind::Reload,
             SimAction::Lead { .. } => SimFaultKind::Led,
             SimAction::WitnessForgets => SimFaultKind::Witness,
-            SimAction::Fault { trouble, .. } => trouble.fault(),
+            SimAction::Fault { fault, .. } => fault.fault(),
         })
     }
 }

@@ -9,16 +9,16 @@ use crate::random::SeededRandom;
 fn generated_scripts_round_trip_through_text() {
     for seed in 0..200 {
         let script = generate_script(seed);
-        let text = format_actions(&script.acts, &script.plan);
-        assert_eq!(read(&text, &script.plan).unwrap(), script.acts, "{text}");
+        let text = format_actions(&script.actions, &script.plan);
+        assert_eq!(read(&text, &script.plan).unwrap(), script.actions, "{text}");
     }
 }
 
 #[test]
 fn times_may_be_relative_and_comments_are_passed_over() {
     let plan = ClusterPlan::random(&mut SeededRandom::new(1));
-    let acts = read("# a story\n\n1 boot ada\n+0.5 boot bob # the other one\n", &plan).unwrap();
-    assert_eq!(acts.iter().map(|step| step.at_ms).collect::<Vec<_>>(), [1000, 1500]);
+    let actions = read("# a story\n\n1 boot ada\n+0.5 boot bob # the other one\n", &plan).unwrap();
+    assert_eq!(actions.iter().map(|step| step.at_ms).collect::<Vec<_>>(), [1000, 1500]);
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn percentage_is_read_exactly_or_refused() {
 #[test]
 fn invalid_line_is_reported_with_its_number() {
     let plan = ClusterPlan::random(&mut SeededRandom::new(1));
-    for (text, said) in [
+    for (text, message) in [
         ("1 boot zoe", "line 1: unknown node `zoe`"),
         ("1 boot ada\n0 boot bob", "line 2: time 0 is earlier than that of the previous line"),
         ("x boot ada", "line 1: invalid time `x`: expected seconds, such as 2 or 0.25"),
@@ -51,6 +51,6 @@ fn invalid_line_is_reported_with_its_number() {
         ("1 ask ada standby most", "line 1: invalid group selection `most`: expected all, local, foreign or failback"),
         ("1", "line 1: no fault is named"),
     ] {
-        assert_eq!(read(text, &plan).unwrap_err().to_string(), said);
+        assert_eq!(read(text, &plan).unwrap_err().to_string(), message);
     }
 }

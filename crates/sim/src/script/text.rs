@@ -49,10 +49,10 @@ pub struct ScriptLineError {
 }
 
 /// Prints actions in the form that `read` parses.
-pub fn format_actions(acts: &[TimedAction], plan: &ClusterPlan) -> String {
+pub fn format_actions(actions: &[TimedAction], plan: &ClusterPlan) -> String {
     let mut text = String::new();
-    for step in acts {
-        let _ = writeln!(text, "{:>9} {}", seconds(step.at_ms), format_action(&step.act, plan));
+    for step in actions {
+        let _ = writeln!(text, "{:>9} {}", seconds(step.at_ms), format_action(&step.action, plan));
     }
     text
 }
@@ -62,22 +62,22 @@ pub fn format_actions(acts: &[TimedAction], plan: &ClusterPlan) -> String {
 /// # Errors
 /// The first invalid line.
 pub fn read(text: &str, plan: &ClusterPlan) -> Result<Vec<TimedAction>, ScriptLineError> {
-    let mut acts: Vec<TimedAction> = Vec::new();
+    let mut actions: Vec<TimedAction> = Vec::new();
     for (number, line) in text.lines().enumerate() {
         let line = line.split_once('#').map_or(line, |(before, _)| before).trim();
         if line.is_empty() {
             continue;
         }
-        let before = acts.last().map_or(0, |step| step.at_ms);
+        let before = actions.last().map_or(0, |step| step.at_ms);
         let step = read_step(line, before, plan).map_err(|what| ScriptLineError { line: number + 1, what })?;
-        acts.push(step);
+        actions.push(step);
     }
-    Ok(acts)
+    Ok(actions)
 }
 
-fn format_action(act: &SimAction, plan: &ClusterPlan) -> String {
+fn format_action(action: &SimAction, plan: &ClusterPlan) -> String {
     let name = |node: usize| plan.name(node).as_str();
-    match act {
+    match action {
         SimAction::Boot { node } => format!("boot {}", name(*node)),
         SimAction::PowerCut { node, back_ms } => format!("power-cut {}{}", name(*node), lasting(*back_ms)),
         SimAction::KillHeart { node } => format!("kill-heart {}", name(*node)),
@@ -88,37 +88,37 @@ fn format_action(act: &SimAction, plan: &ClusterPlan) -> String {
         SimAction::Replay { to } => format!("replay {}", name(*to)),
         SimAction::ReplayUnheard { to } => format!("replay-unheard {}", name(*to)),
         SimAction::ReplayNewborn { to } => format!("replay-newborn {}", name(*to)),
-        SimAction::Forge { from, to, life } => {
-            format!("forge {} to {} {}", name(*from), name(*to), if *life { "life" } else { "number" })
+        SimAction::Forge { from, to, generation } => {
+            format!("forge {} to {} {}", name(*from), name(*to), if *generation { "life" } else { "number" })
         }
         SimAction::Keyless { from, to } => format!("forge {} to {} keyless", name(*from), name(*to)),
         SimAction::Malformed { to } => format!("malformed {}", name(*to)),
         SimAction::ByHand { node, group } => format!("by-hand {} {}", name(*node), plan.groups()[*group].key),
         SimAction::SyncFails { node } => format!("sync-fails {}", name(*node)),
         SimAction::PauseAll { ms } => format!("pause-all{}", lasting(Some(*ms))),
-        SimAction::Freeze { node, ms, told } => {
-            format!("{} {}{}", if *told { "suspend" } else { "freeze" }, name(*node), lasting(Some(*ms)))
+        SimAction::Freeze { node, ms, noticed } => {
+            format!("{} {}{}", if *noticed { "suspend" } else { "freeze" }, name(*node), lasting(Some(*ms)))
         }
-        SimAction::Harm { node, harm: StateDamage::Lost } => format!("lose-state {}", name(*node)),
-        SimAction::Harm { node, harm: StateDamage::Torn } => format!("tear-state {}", name(*node)),
-        SimAction::Harm { node, harm: StateDamage::LogTail } => format!("lose-log-tail {}", name(*node)),
-        SimAction::Harm { node, harm: StateDamage::Old } => format!("restore-state {}", name(*node)),
+        SimAction::Harm { node, damage: StateDamage::Lost } => format!("lose-state {}", name(*node)),
+        SimAction::Harm { node, damage: StateDamage::Torn } => format!("tear-state {}", name(*node)),
+        SimAction::Harm { node, damage: StateDamage::LogTail } => format!("lose-log-tail {}", name(*node)),
+        SimAction::Harm { node, damage: StateDamage::Old } => format!("restore-state {}", name(*node)),
         SimAction::Revert { node, back_ms } => format!("{REVERT} {}{}", name(*node), lasting(Some(*back_ms))),
         SimAction::StepClock { node, seconds } => format!("step-clock {} {seconds}", name(*node)),
         SimAction::AskAll { ask } => format!("ask-all {}", format_command(ask)),
         SimAction::Reload { node } => format!("reload {}", name(*node)),
-        SimAction::Fault { trouble, ms } => format!("{}{}", format_fault(trouble, plan), lasting(*ms)),
+        SimAction::Fault { fault, ms } => format!("{}{}", format_fault(fault, plan), lasting(*ms)),
         SimAction::Lead { node, group } => format!("lead {} {}", name(*node), plan.groups()[*group].key),
         SimAction::WitnessForgets => "witness-forgets".into(),
         SimAction::Repair => "mend".into(),
     }
 }
 
-fn format_fault(trouble: &LastingFault, plan: &ClusterPlan) -> String {
+fn format_fault(fault: &LastingFault, plan: &ClusterPlan) -> String {
     let name = |node: usize| plan.name(node).as_str();
     let link = |link: usize| plan.links[link].0.0.as_ref();
     let percent = |per_mille: u64| format!("{}.{}%", per_mille / 10, per_mille % 10);
-    match *trouble {
+    match *fault {
         LastingFault::Loss { per_mille } => format!("loss {}", percent(per_mille)),
         LastingFault::Duplicate { per_mille } => format!("duplicate {}", percent(per_mille)),
         LastingFault::Corrupt { per_mille } => format!("corrupt {}", percent(per_mille)),
@@ -138,12 +138,12 @@ fn format_fault(trouble: &LastingFault, plan: &ClusterPlan) -> String {
         LastingFault::Fence { node, fault: SimFenceFault::WrongPlug } => format!("fence-wrong-plug {}", name(node)),
         LastingFault::Witness(SimWitnessFault::CutFrom { node }) => format!("part {} from witness", name(node)),
         LastingFault::Witness(SimWitnessFault::Slow { ms }) => format!("witness-slow {}", seconds(ms)),
-        LastingFault::Witness(ailment) => {
-            WITNESS_FAULTS.iter().filter(|(known, _)| *known == ailment).map(|(_, word)| *word).collect()
+        LastingFault::Witness(witness_fault) => {
+            WITNESS_FAULTS.iter().filter(|(known, _)| *known == witness_fault).map(|(_, word)| *word).collect()
         }
-        LastingFault::Agent { misdeed, node, group } => {
-            let misdeed = AGENT_FAULTS.iter().find(|(known, _)| *known == misdeed).map_or("", |(_, word)| word);
-            format!("{misdeed} {} {}", name(node), plan.groups()[group].key)
+        LastingFault::Agent { misdeed: agent_fault, node, group } => {
+            let agent_fault = AGENT_FAULTS.iter().find(|(known, _)| *known == agent_fault).map_or("", |(_, word)| word);
+            format!("{agent_fault} {} {}", name(node), plan.groups()[group].key)
         }
         LastingFault::Tail { per_mille } => format!("tail {}", percent(per_mille)),
         LastingFault::Reorder { per_mille } => format!("reorder {}", percent(per_mille)),
@@ -218,11 +218,11 @@ fn read_step(line: &str, before: u64, plan: &ClusterPlan) -> Result<TimedAction,
         [rest @ .., "for", span] => (rest, Some(read_ms(span)?)),
         rest => (rest, None),
     };
-    let act = read_act(rest, ms, plan)?;
-    Ok(TimedAction { at_ms, act })
+    let action = read_action(rest, ms, plan)?;
+    Ok(TimedAction { at_ms, action })
 }
 
-fn read_act(words: &[&str], ms: Option<u64>, plan: &ClusterPlan) -> Result<SimAction, ScriptError> {
+fn read_action(words: &[&str], ms: Option<u64>, plan: &ClusterPlan) -> Result<SimAction, ScriptError> {
     let node = |name: &str| node_of(name, plan);
     let duration = || ms.ok_or_else(|| ScriptError::MissingDuration(words.join(" ")));
     Ok(match *words {
@@ -238,8 +238,8 @@ fn read_act(words: &[&str], ms: Option<u64>, plan: &ClusterPlan) -> Result<SimAc
         ["replay", name] => SimAction::Replay { to: node(name)? },
         ["replay-unheard", name] => SimAction::ReplayUnheard { to: node(name)? },
         ["replay-newborn", name] => SimAction::ReplayNewborn { to: node(name)? },
-        ["forge", from, "to", to, "life"] => SimAction::Forge { from: node(from)?, to: node(to)?, life: true },
-        ["forge", from, "to", to, "number"] => SimAction::Forge { from: node(from)?, to: node(to)?, life: false },
+        ["forge", from, "to", to, "life"] => SimAction::Forge { from: node(from)?, to: node(to)?, generation: true },
+        ["forge", from, "to", to, "number"] => SimAction::Forge { from: node(from)?, to: node(to)?, generation: false },
         ["forge", from, "to", to, "keyless"] => SimAction::Keyless { from: node(from)?, to: node(to)? },
         ["malformed", name] => SimAction::Malformed { to: node(name)? },
         ["by-hand", name, key] => SimAction::ByHand { node: node(name)?, group: group_of(key, plan)? },
@@ -247,12 +247,12 @@ fn read_act(words: &[&str], ms: Option<u64>, plan: &ClusterPlan) -> Result<SimAc
         ["pause-all"] => SimAction::PauseAll { ms: duration()? },
         [word @ ("freeze" | "suspend"), name] => {
             let ms = duration()?;
-            SimAction::Freeze { node: node(name)?, ms, told: word == "suspend" }
+            SimAction::Freeze { node: node(name)?, ms, noticed: word == "suspend" }
         }
-        ["lose-state", name] => SimAction::Harm { node: node(name)?, harm: StateDamage::Lost },
-        ["tear-state", name] => SimAction::Harm { node: node(name)?, harm: StateDamage::Torn },
-        ["lose-log-tail", name] => SimAction::Harm { node: node(name)?, harm: StateDamage::LogTail },
-        ["restore-state", name] => SimAction::Harm { node: node(name)?, harm: StateDamage::Old },
+        ["lose-state", name] => SimAction::Harm { node: node(name)?, damage: StateDamage::Lost },
+        ["tear-state", name] => SimAction::Harm { node: node(name)?, damage: StateDamage::Torn },
+        ["lose-log-tail", name] => SimAction::Harm { node: node(name)?, damage: StateDamage::LogTail },
+        ["restore-state", name] => SimAction::Harm { node: node(name)?, damage: StateDamage::Old },
         ["step-clock", name, seconds] => {
             let seconds = seconds.parse().map_err(|_| ScriptError::ClockStep(seconds.into()))?;
             SimAction::StepClock { node: node(name)?, seconds }
@@ -262,7 +262,7 @@ fn read_act(words: &[&str], ms: Option<u64>, plan: &ClusterPlan) -> Result<SimAc
         ["lead", name, key] => SimAction::Lead { node: node(name)?, group: group_of(key, plan)? },
         ["witness-forgets"] => SimAction::WitnessForgets,
         ["mend"] => SimAction::Repair,
-        _ => SimAction::Fault { trouble: read_fault(words, plan)?, ms },
+        _ => SimAction::Fault { fault: read_fault(words, plan)?, ms },
     })
 }
 
@@ -272,38 +272,38 @@ fn read_fault(words: &[&str], plan: &ClusterPlan) -> Result<LastingFault, Script
         let found = plan.links.iter().position(|(l, _)| &*l.0 == name);
         found.ok_or_else(|| ScriptError::UnknownLink(name.into()))
     };
-    if let Some((ailment, _)) = WITNESS_FAULTS.iter().find(|(_, known)| words == [*known]) {
-        return Ok(LastingFault::Witness(*ailment));
+    if let Some((witness_fault, _)) = WITNESS_FAULTS.iter().find(|(_, known)| words == [*known]) {
+        return Ok(LastingFault::Witness(*witness_fault));
     }
     if let [word, name, key] = *words
-        && let Some((misdeed, _)) = AGENT_FAULTS.iter().find(|(_, known)| *known == word)
+        && let Some((agent_fault, _)) = AGENT_FAULTS.iter().find(|(_, known)| *known == word)
     {
-        return Ok(LastingFault::Agent { misdeed: *misdeed, node: node(name)?, group: group_of(key, plan)? });
+        return Ok(LastingFault::Agent { misdeed: *agent_fault, node: node(name)?, group: group_of(key, plan)? });
     }
     Ok(match *words {
-        ["loss", much] => LastingFault::Loss { per_mille: read_per_mille(much)? },
-        ["duplicate", much] => LastingFault::Duplicate { per_mille: read_per_mille(much)? },
-        ["corrupt", much] => LastingFault::Corrupt { per_mille: read_per_mille(much)? },
-        ["noise", much] => LastingFault::Noise { per_mille: read_per_mille(much)? },
+        ["loss", percentage] => LastingFault::Loss { per_mille: read_per_mille(percentage)? },
+        ["duplicate", percentage] => LastingFault::Duplicate { per_mille: read_per_mille(percentage)? },
+        ["corrupt", percentage] => LastingFault::Corrupt { per_mille: read_per_mille(percentage)? },
+        ["noise", percentage] => LastingFault::Noise { per_mille: read_per_mille(percentage)? },
         ["delay", span] => LastingFault::Delay { ms: read_ms(span)? },
         ["silent", name] => LastingFault::Silent { link: link(name)? },
         ["isolate", name] => LastingFault::Alone { node: node(name)? },
         ["filter", name] => LastingFault::Filtered { node: node(name)? },
         ["filter", to, "from", from] => LastingFault::FilteredTo { from: node(from)?, to: node(to)? },
         ["deafen", to, "to", from] => LastingFault::OneWay { from: node(from)?, to: node(to)? },
-        ["deafen", to, "to", from, "on", medium] => {
-            LastingFault::OneWayOn { from: node(from)?, to: node(to)?, link: link(medium)? }
+        ["deafen", to, "to", from, "on", link_name] => {
+            LastingFault::OneWayOn { from: node(from)?, to: node(to)?, link: link(link_name)? }
         }
         ["part", name, "from", "witness"] => LastingFault::Witness(SimWitnessFault::CutFrom { node: node(name)? }),
         ["witness-slow", span] => LastingFault::Witness(SimWitnessFault::Slow { ms: read_ms(span)? }),
         ["part", one, "from", other] => LastingFault::Pair { one: node(one)?, other: node(other)? },
         ["unplug", name, cable] => LastingFault::Carrier { node: node(name)?, link: link(cable)? },
-        ["shut-port", name, medium] => LastingFault::Port { node: node(name)?, link: link(medium)? },
+        ["shut-port", name, link_name] => LastingFault::Port { node: node(name)?, link: link(link_name)? },
         ["router-down"] => LastingFault::Router,
         ["fence-down", name] => LastingFault::Fence { node: node(name)?, fault: SimFenceFault::Down },
         ["fence-wrong-plug", name] => LastingFault::Fence { node: node(name)?, fault: SimFenceFault::WrongPlug },
-        ["tail", much] => LastingFault::Tail { per_mille: read_per_mille(much)? },
-        ["reorder", much] => LastingFault::Reorder { per_mille: read_per_mille(much)? },
+        ["tail", percentage] => LastingFault::Tail { per_mille: read_per_mille(percentage)? },
+        ["reorder", percentage] => LastingFault::Reorder { per_mille: read_per_mille(percentage)? },
         ["bursts", name] => LastingFault::Bursts { link: link(name)? },
         ["flap", name, cable, period] => {
             LastingFault::Flapping { node: node(name)?, link: link(cable)?, ms: read_ms(period)?.max(2) }

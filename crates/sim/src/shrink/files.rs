@@ -14,13 +14,13 @@ pub fn paste(shrunk: &ShrunkScript) -> String {
     let mut text = String::from("as a scenario (add a `boot` line for each daemon that must restart):\n");
     let _ = write!(text, "--- ha.cf\n{}--- haresources\n{}", ha_cf(plan), haresources(plan));
     let _ = writeln!(text, "--- story.txt\n# Describe the fault and the expected behaviour: {}\n", shrunk.violation);
-    let _ = writeln!(text, "dice {}", shrunk.script.dice);
+    let _ = writeln!(text, "dice {}", shrunk.script.seed);
     for (node, error) in plan.clock_errors.iter().enumerate().filter(|(_, error)| error.abs() >= 10_000) {
         let sign = if *error < 0 { '-' } else { '+' };
         let thousandths = error.abs() / 10_000;
         let _ = writeln!(text, "clock {} {sign}{}.{:03}%", plan.name(node), thousandths / 1000, thousandths % 1000);
     }
-    text.push_str(&format_actions(&shrunk.script.acts, plan));
+    text.push_str(&format_actions(&shrunk.script.actions, plan));
     match shrunk.script.ending {
         ScriptEnding::After { ms } => drop(writeln!(text, "end +{}", ms.div_ceil(1000))),
         ScriptEnding::Repaired => text.push_str("end repaired\n"),
@@ -39,8 +39,8 @@ fn ha_cf(plan: &ClusterPlan) -> String {
     ] {
         let _ = writeln!(text, "{word} {}ms", span.as_millis());
     }
-    for (link, medium) in &plan.links {
-        match medium {
+    for (link, link_kind) in &plan.links {
+        match link_kind {
             SimLinkKind::Lan => drop(writeln!(text, "bcast {}", link.0)),
             SimLinkKind::Serial { baud } => drop(writeln!(text, "baud {baud}\nserial {}", link.0)),
         }

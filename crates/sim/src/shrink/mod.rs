@@ -19,7 +19,7 @@ pub struct ShrunkScript {
     /// The violation that it causes.
     pub violation: InvariantViolation,
     /// The number of actions in the original script.
-    pub acts_before: usize,
+    pub actions_before: usize,
     /// The number of simulations that shrinking took.
     pub plays: usize,
 }
@@ -37,19 +37,19 @@ pub(crate) fn shrink_with(
 ) -> Option<ShrunkScript> {
     let violation = play(script)?;
     let invariant = violation.invariant;
-    let acts_before = script.acts.len();
+    let actions_before = script.actions.len();
     let mut shrinker = Shrinker { play, invariant, best: script.clone(), violation, plays: 1 };
     shrinker.cut_the_end();
     loop {
         let before = shrinker.best.clone();
         shrinker.remove();
         shrinker.simplify();
-        if before.acts == shrinker.best.acts || shrinker.plays >= PLAYS_MAX {
+        if before.actions == shrinker.best.actions || shrinker.plays >= PLAYS_MAX {
             break;
         }
     }
     let Shrinker { best, violation, plays, .. } = shrinker;
-    Some(ShrunkScript { script: best, violation, acts_before, plays })
+    Some(ShrunkScript { script: best, violation, actions_before, plays })
 }
 
 /// Returns the trace without routine lines.
@@ -86,8 +86,8 @@ impl Shrinker<'_> {
     fn cut_the_end(&mut self) {
         let broken_ms = self.violation.at / crate::clock::MS;
         let mut script = self.best.clone();
-        script.acts.retain(|step| step.at_ms <= broken_ms);
-        let last = script.acts.last().map_or(0, |step| step.at_ms);
+        script.actions.retain(|step| step.at_ms <= broken_ms);
+        let last = script.actions.last().map_or(0, |step| step.at_ms);
         self.offer(script.clone());
         script.ending = ScriptEnding::After { ms: (broken_ms - last.min(broken_ms)) / 1000 * 1000 + 2000 };
         self.offer(script);
@@ -95,13 +95,13 @@ impl Shrinker<'_> {
 
     /// Delta debugging: halves, quarters, and so on down to single acts.
     fn remove(&mut self) {
-        let mut size = self.best.acts.len().div_ceil(2).max(1);
+        let mut size = self.best.actions.len().div_ceil(2).max(1);
         loop {
             let mut from = 0;
-            while from < self.best.acts.len() {
+            while from < self.best.actions.len() {
                 let mut script = self.best.clone();
-                let to = (from + size).min(script.acts.len());
-                script.acts.drain(from..to);
+                let to = (from + size).min(script.actions.len());
+                script.actions.drain(from..to);
                 if !self.offer(script) {
                     from = to;
                 }
@@ -120,20 +120,20 @@ impl Shrinker<'_> {
             script.plan.clock_errors.fill(0);
             self.offer(script);
         }
-        for place in 0..self.best.acts.len() {
-            for ms in lengths(&self.best.acts[place].act) {
+        for index in 0..self.best.actions.len() {
+            for ms in lengths(&self.best.actions[index].action) {
                 let mut script = self.best.clone();
-                set_length(&mut script.acts[place].act, ms);
+                set_length(&mut script.actions[index].action, ms);
                 if self.offer(script) {
                     break;
                 }
             }
-            self.less_waiting(place);
+            self.less_waiting(index);
             for round in [1000, 100, 10] {
-                let step = &self.best.acts[place];
+                let step = &self.best.actions[index];
                 if !step.at_ms.is_multiple_of(round) {
                     let at_ms = step.at_ms / round * round;
-                    if self.offer(moved(&self.best, place, at_ms)) {
+                    if self.offer(moved(&self.best, index, at_ms)) {
                         break;
                     }
                 }
@@ -142,16 +142,16 @@ impl Shrinker<'_> {
     }
 
     /// Shortens the wait before an action, moving all later actions along.
-    fn less_waiting(&mut self, place: usize) {
-        let before = place.checked_sub(1).and_then(|i| self.best.acts.get(i)).map_or(0, |step| step.at_ms);
+    fn less_waiting(&mut self, index: usize) {
+        let before = index.checked_sub(1).and_then(|i| self.best.actions.get(i)).map_or(0, |step| step.at_ms);
         for share in [0, 2, 4, 8] {
-            let gap = self.best.acts[place].at_ms - before;
+            let gap = self.best.actions[index].at_ms - before;
             let shorter = gap.checked_div(share).map_or(0, |part| gap - part);
             if shorter == gap {
                 return;
             }
             let mut script = self.best.clone();
-            script.acts.iter_mut().skip(place).for_each(|step| step.at_ms -= gap - shorter);
+            script.actions.iter_mut().skip(index).for_each(|step| step.at_ms -= gap - shorter);
             if self.offer(script) {
                 return;
             }
@@ -160,16 +160,16 @@ impl Shrinker<'_> {
 }
 
 /// Moves one action to another time, but not before its predecessor.
-fn moved(script: &SimScript, place: usize, at_ms: u64) -> SimScript {
+fn moved(script: &SimScript, index: usize, at_ms: u64) -> SimScript {
     let mut script = script.clone();
-    let before = place.checked_sub(1).and_then(|i| script.acts.get(i)).map_or(0, |step| step.at_ms);
-    script.acts[place].at_ms = at_ms.max(before);
+    let before = index.checked_sub(1).and_then(|i| script.actions.get(i)).map_or(0, |step| step.at_ms);
+    script.actions[index].at_ms = at_ms.max(before);
     script
 }
 
 /// Returns shorter and rounder durations to try for an action, the shortest first.
-fn lengths(act: &SimAction) -> Vec<u64> {
-    let Some(ms) = act.length_ms() else { return Vec::new() };
+fn lengths(action: &SimAction) -> Vec<u64> {
+    let Some(ms) = action.length_ms() else { return Vec::new() };
     let mut shorter = vec![ms / 8, ms / 4, ms / 2, ms * 3 / 4];
     let round = if ms > 2000 { 1000 } else { 100 };
     shorter.iter_mut().for_each(|ms| *ms = (*ms / round * round).max(round));
@@ -179,8 +179,8 @@ fn lengths(act: &SimAction) -> Vec<u64> {
     shorter
 }
 
-fn set_length(act: &mut SimAction, ms: u64) {
-    if let Some(length) = act.length_mut() {
+fn set_length(action: &mut SimAction, ms: u64) {
+    if let Some(length) = action.length_mut() {
         *length = ms;
     }
 }
@@ -188,9 +188,9 @@ fn set_length(act: &mut SimAction, ms: u64) {
 /// Renders the shrunk script, its trace, and the files of a scenario.
 pub fn render(shrunk: &ShrunkScript) -> String {
     let report = play(&shrunk.script, true);
-    let steps: &[TimedAction] = &shrunk.script.acts;
+    let steps: &[TimedAction] = &shrunk.script.actions;
     let mut text =
-        format!("{} of {} actions are left after {} simulations:\n", steps.len(), shrunk.acts_before, shrunk.plays);
+        format!("{} of {} actions are left after {} simulations:\n", steps.len(), shrunk.actions_before, shrunk.plays);
     text.push_str(&crate::script::format_actions(steps, &shrunk.script.plan));
     text.push_str("\nwhat happens:\n");
     essential(&report).iter().for_each(|line| {

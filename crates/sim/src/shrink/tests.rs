@@ -9,7 +9,7 @@ use crate::world::SimWorld;
 
 /// Runs a script in which every stop fakes its success, which no action can cause.
 fn play_dishonestly(script: &SimScript) -> Option<InvariantViolation> {
-    let mut world = SimWorld::new(script.plan.clone(), script.dice, false);
+    let mut world = SimWorld::new(script.plan.clone(), script.seed, false);
     for node in &mut world.nodes {
         node.resources.iter_mut().for_each(|resource| resource.faults.stop_lies = true);
     }
@@ -24,14 +24,14 @@ fn planted_violation_shrinks_to_a_few_actions() {
         .expect("a seed in which something moves");
     let shrunk = shrink_with(&script, &mut play_dishonestly).expect("it breaks a rule");
     assert_eq!(shrunk.violation.invariant, Invariant::S7);
-    assert!(shrunk.script.acts.len() <= 6, "{} of {}", shrunk.script.acts.len(), script.acts.len());
+    assert!(shrunk.script.actions.len() <= 6, "{} of {}", shrunk.script.actions.len(), script.actions.len());
     assert_eq!(play_dishonestly(&shrunk.script), Some(shrunk.violation));
 }
 
 #[test]
 fn an_honest_script_has_nothing_to_shrink() {
     assert!(
-        shrink(&SimScript { acts: Vec::new(), ending: ScriptEnding::After { ms: 1000 }, ..generate_script(1) })
+        shrink(&SimScript { actions: Vec::new(), ending: ScriptEnding::After { ms: 1000 }, ..generate_script(1) })
             .is_none()
     );
 }
@@ -42,7 +42,7 @@ fn the_files_of_a_shrunk_script_are_those_of_its_cluster() {
         let mut script = generate_script(seed);
         script.ending = ScriptEnding::After { ms: 1000 };
         let violation = InvariantViolation { invariant: Invariant::S1, at: 0, what: "planted".into() };
-        let shrunk = ShrunkScript { acts_before: 1, plays: 1, violation, script: script.clone() };
+        let shrunk = ShrunkScript { actions_before: 1, plays: 1, violation, script: script.clone() };
         let text = paste(&shrunk);
         let (_, rest) = text.split_once("--- ha.cf\n").unwrap();
         let (ha_cf, rest) = rest.split_once("--- haresources\n").unwrap();
@@ -54,9 +54,9 @@ fn the_files_of_a_shrunk_script_are_those_of_its_cluster() {
         assert_eq!(plan.hosts(), script.plan.hosts());
         let story =
             crate::scenario::ScenarioStory::read(story, &mut plan).unwrap_or_else(|why| panic!("{why}\n{story}"));
-        assert_eq!(story.dice, script.dice);
-        assert_eq!(story.acts.len(), script.acts.len());
+        assert_eq!(story.seed, script.seed);
+        assert_eq!(story.actions.len(), script.actions.len());
         // Keys are as the file has them.
-        assert_eq!(read(&crate::script::format_actions(&story.acts, &plan), &plan).unwrap(), story.acts);
+        assert_eq!(read(&crate::script::format_actions(&story.actions, &plan), &plan).unwrap(), story.actions);
     }
 }

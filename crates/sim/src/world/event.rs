@@ -36,7 +36,7 @@ pub(crate) enum ScheduledEvent {
         node: usize,
         life: u64,
     },
-    Ends {
+    FaultEnds {
         trouble: LastingFault,
         era: u64,
     },
@@ -74,11 +74,11 @@ pub(crate) enum ScheduledEvent {
     Replication,
     /// A request to a fence device completes.
     Fence(SimFenceRequest),
-    Turn {
+    FaultPhase {
         id: u64,
     },
     /// An application's leader election ends.
-    Leads {
+    ElectionEnds {
         group: usize,
         to: Option<usize>,
         choice: u64,

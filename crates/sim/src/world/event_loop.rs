@@ -42,7 +42,7 @@ impl SimWorld {
     }
 
     /// Lets `span` nanoseconds pass in a rehearsal, without the oracle.
-    pub(crate) fn pass(&mut self, span: u64) {
+    pub(crate) fn run_unchecked(&mut self, span: u64) {
         let end = self.now + span;
         let mut at_once = 0;
         self.idle.note_change(self.now);
@@ -88,7 +88,7 @@ impl SimWorld {
     pub(crate) fn check_invariants(&mut self) -> Result<(), InvariantViolation> {
         self.resume_host_probes();
         self.log_placement();
-        if !self.judged {
+        if !self.checks_invariants {
             return Ok(());
         }
         self.check_carrier();
@@ -96,7 +96,7 @@ impl SimWorld {
         self.check_led();
         self.check_rules();
         // The durations of split brains and unplugged cables are limited, so they need a check after every event.
-        self.quiet = self.chronicle.is_none() && self.nodes.iter().all(|n| n.pulled.iter().all(|causes| *causes == 0));
+        self.quiet = self.run_log.is_none() && self.nodes.iter().all(|n| n.pulled.iter().all(|causes| *causes == 0));
         self.check_leaving();
         for group in 0..self.plan.groups().len() {
             self.update_tally(group);
@@ -126,8 +126,8 @@ impl SimWorld {
 
     /// Could the node be reading, after a stall, the queued messages of a clone of `other`?
     fn hears_a_clone(&self, index: usize, other: usize) -> bool {
-        let lately = self.now.saturating_sub(2 * nanos(self.plan.timing().deadtime()));
-        self.oracle.cloned_at[other].is_some() && self.nodes[index].away_at.is_some_and(|at| at >= lately)
+        let window_start = self.now.saturating_sub(2 * nanos(self.plan.timing().deadtime()));
+        self.oracle.cloned_at[other].is_some() && self.nodes[index].away_at.is_some_and(|at| at >= window_start)
     }
 
     fn holder(&self, index: usize, group: usize) -> ActualHolder {
@@ -139,8 +139,8 @@ impl SimWorld {
     }
 
     fn process_due_event(&mut self) {
-        if let Some(happening) = self.queue.due(self.now) {
-            self.dispatch(happening);
+        if let Some(event) = self.queue.due(self.now) {
+            self.dispatch(event);
             self.deliver_deferred_inputs();
             return;
         }
@@ -157,61 +157,75 @@ impl SimWorld {
 
     /// Delivers the inputs that arose while a core was being polled.
     fn deliver_deferred_inputs(&mut self) {
-        while let Some((index, hands_life, input)) = self.late.pop() {
-            if self.nodes[index].hands_incarnation == hands_life {
+        while let Some((index, hands_incarnation, input)) = self.deferred_inputs.pop() {
+            if self.nodes[index].hands_incarnation == hands_incarnation {
                 self.input(index, input);
             }
         }
     }
 
-    fn dispatch(&mut self, happening: ScheduledEvent) {
+    fn dispatch(&mut self, event: ScheduledEvent) {
         self.quiet &= matches!(
-            happening,
+            event,
             ScheduledEvent::Arrive { .. } | ScheduledEvent::HostProbe { .. } | ScheduledEvent::Witness { .. }
         );
-        if let Some(until) = self.held_up(&happening) {
-            return self.push(until, happening);
+        if let Some(until) = self.postponed_until(&event) {
+            return self.push(until, event);
         }
-        self.idle.note_happening(&happening, self.now);
-        match happening {
-            ScheduledEvent::Arrive { from, to, link, parcel } => self.arrive(from, to, link, parcel),
-            ScheduledEvent::JobEnds { node, hands_life, group, id } => self.end_job(node, hands_life, group, id),
-            ScheduledEvent::HandsReady { node, life, hands_life } => self.hands_ready(node, life, hands_life),
+        self.idle.note_event(&event, self.now);
+        match event {
+            ScheduledEvent::Arrive { from, to, link, parcel: frame } => self.arrive(from, to, link, frame),
+            ScheduledEvent::JobEnds { node, hands_life: hands_incarnation, group, id } => {
+                self.end_job(node, hands_incarnation, group, id)
+            }
+            ScheduledEvent::HandsReady { node, life: incarnation, hands_life: hands_incarnation } => {
+                self.hands_ready(node, incarnation, hands_incarnation)
+            }
             ScheduledEvent::HostProbe { node, other } => self.step_host_probe(node, other),
             ScheduledEvent::Witness { node, traffic } => self.deliver_witness_traffic(node, *traffic),
             ScheduledEvent::ArpProbe(round) => self.continue_arp_round(round),
-            ScheduledEvent::Examined { node, hands_life, other, answered }
-                if self.nodes[node].hands_incarnation == hands_life =>
+            ScheduledEvent::Examined { node, hands_life: hands_incarnation, other, answered }
+                if self.nodes[node].hands_incarnation == hands_incarnation =>
             {
-                self.end_examination(node, other, answered);
+                self.end_host_check(node, other, answered);
             }
-            ScheduledEvent::NeighbourProbe { node, hands_life, id } => self.probe_neighbours(node, hands_life, id),
-            ScheduledEvent::Released { node, hands_life } => self.released(node, hands_life),
-            ScheduledEvent::Boot { node, life } if self.nodes[node].incarnation == life => self.boot(node),
-            ScheduledEvent::Ends { trouble, era } if self.era == era => self.set_fault(trouble, false),
-            ScheduledEvent::Leads { group, to, choice } => self.finish_election(group, to, choice),
-            ScheduledEvent::LeaderCheck { node, hands_life } => self.run_leader_checks(node, hands_life),
+            ScheduledEvent::NeighbourProbe { node, hands_life: hands_incarnation, id } => {
+                self.probe_neighbours(node, hands_incarnation, id)
+            }
+            ScheduledEvent::Released { node, hands_life: hands_incarnation } => self.released(node, hands_incarnation),
+            ScheduledEvent::Boot { node, life: incarnation } if self.nodes[node].incarnation == incarnation => {
+                self.boot(node)
+            }
+            ScheduledEvent::FaultEnds { trouble: fault, era } if self.repair_count == era => {
+                self.set_fault(fault, false)
+            }
+            ScheduledEvent::ElectionEnds { group, to, choice } => self.finish_election(group, to, choice),
+            ScheduledEvent::LeaderCheck { node, hands_life: hands_incarnation } => {
+                self.run_leader_checks(node, hands_incarnation)
+            }
             ScheduledEvent::Replication => self.replication_round(),
-            ScheduledEvent::Fence(shot) => self.finish_fence(shot),
-            ScheduledEvent::Turn { id } => self.next_fault_phase(id),
-            ScheduledEvent::Pings { node, life } => self.ping(node, life),
-            ScheduledEvent::WriteEnds { node, hands_life, kept } => self.finish_write(node, hands_life, kept),
+            ScheduledEvent::Fence(request) => self.finish_fence(request),
+            ScheduledEvent::FaultPhase { id } => self.next_fault_phase(id),
+            ScheduledEvent::Pings { node, life: incarnation } => self.ping(node, incarnation),
+            ScheduledEvent::WriteEnds { node, hands_life: hands_incarnation, kept: write } => {
+                self.finish_write(node, hands_incarnation, write)
+            }
             ScheduledEvent::Replayed { to } => self.replay(to, false),
             ScheduledEvent::Fails { node, group, job } => self.service_may_fail(node, group, job),
-            ScheduledEvent::FailureDetected { node, hands_life, group, down } => {
-                self.report_service_failure(node, hands_life, group, down)
+            ScheduledEvent::FailureDetected { node, hands_life: hands_incarnation, group, down } => {
+                self.report_service_failure(node, hands_incarnation, group, down)
             }
-            ScheduledEvent::ReactionDeadline { node, hands_life, group, down } => {
-                self.check_service(node, hands_life, group, down)
+            ScheduledEvent::ReactionDeadline { node, hands_life: hands_incarnation, group, down } => {
+                self.check_service(node, hands_incarnation, group, down)
             }
             ScheduledEvent::Expires { node, until } => self.expire(node, until),
-            ScheduledEvent::Boot { .. } | ScheduledEvent::Ends { .. } | ScheduledEvent::Examined { .. } => {}
+            ScheduledEvent::Boot { .. } | ScheduledEvent::FaultEnds { .. } | ScheduledEvent::Examined { .. } => {}
         }
     }
 
     /// Returns when to retry an event of a frozen node's hands process. That is within a second, because a repair may
     /// end the freeze early.
-    pub(crate) fn held_up(&self, happening: &ScheduledEvent) -> Option<u64> {
+    pub(crate) fn postponed_until(&self, event: &ScheduledEvent) -> Option<u64> {
         let (ScheduledEvent::JobEnds { node, .. }
         | ScheduledEvent::HandsReady { node, .. }
         | ScheduledEvent::ArpProbe(ArpRound { node, .. })
@@ -223,7 +237,7 @@ impl SimWorld {
         | ScheduledEvent::Released { node, .. }
         | ScheduledEvent::FailureDetected { node, .. }
         | ScheduledEvent::ReactionDeadline { node, .. }
-        | ScheduledEvent::WriteEnds { node, .. }) = happening
+        | ScheduledEvent::WriteEnds { node, .. }) = event
         else {
             return None;
         };
@@ -240,8 +254,8 @@ impl SimWorld {
         let node = &mut self.nodes[index];
         let mut since = node.away_at.unwrap_or(now);
         node.paused_until = None;
-        if let Some((frozen, told)) = node.frozen {
-            self.thaw(index, frozen, told);
+        if let Some((frozen, noticed)) = node.frozen {
+            self.thaw(index, frozen, noticed);
             // The node's clock did not count the freeze, so any stall begins at its scheduled wake-up.
             since = self.nodes[index].wake;
         }
@@ -269,10 +283,10 @@ impl SimWorld {
         for one in waiting {
             match one {
                 QueuedInput::Input(input) => self.input(index, input),
-                QueuedInput::Parcel { at, from, link, parcel } if from != index => {
-                    self.receive((from, index), link, &parcel, at)
+                QueuedInput::Frame { at, from, link, parcel: frame } if from != index => {
+                    self.receive((from, index), link, &frame, at)
                 }
-                QueuedInput::Parcel { .. } => {}
+                QueuedInput::Frame { .. } => {}
             }
         }
         self.input(index, Input::Tick);
@@ -300,9 +314,9 @@ impl SimWorld {
     /// Did the node lack carrier on all links at some moment in the last deadtime? A serial link reports no carrier.
     fn is_isolated(&self, index: usize) -> bool {
         let node = &self.nodes[index];
-        let lately = self.now.saturating_sub(nanos(node.settings.timing.deadtime()) / 100 * 97);
-        let shown = self.links.iter().all(|(_, medium)| *medium == SimLinkKind::Lan);
-        node.pulled.iter().all(|causes| *causes > 0) || shown && node.unplugged_at.is_some_and(|at| at >= lately)
+        let window_start = self.now.saturating_sub(nanos(node.settings.timing.deadtime()) / 100 * 97);
+        let shown = self.links.iter().all(|(_, link_kind)| *link_kind == SimLinkKind::Lan);
+        node.pulled.iter().all(|causes| *causes > 0) || shown && node.unplugged_at.is_some_and(|at| at >= window_start)
     }
 
     /// Has the node run for less than deadtime? It can then know a silent peer only from replays.
@@ -337,12 +351,12 @@ impl SimWorld {
             // lost power.
             let heard_own = self.oracle.last_heard_own(index, other);
             let none = |host_probe| matches!(host_probe, HostCheckResult::None { .. });
-            let in_vain = self.oracle.watches[index].host_probes_since(other, heard_own).any(none)
+            let probes_unanswered = self.oracle.observations[index].host_probes_since(other, heard_own).any(none)
                 && self.impaired_since(index, other, since);
-            let explained = !isolated && !young && (in_vain || self.impaired_since(other, index, since));
+            let explained = !isolated && !young && (probes_unanswered || self.impaired_since(other, index, since));
             // A node cannot know that it was frozen until it receives a message sent after the freeze.
-            let said = self.oracle.last_heard_said(index, other).map_or(since, |said| said.min(since));
-            if self.nodes[index].thawed_at.is_some_and(|at| at >= said) {
+            let sent_at = self.oracle.last_heard_sent_at(index, other).map_or(since, |sent_at| sent_at.min(since));
+            if self.nodes[index].thawed_at.is_some_and(|at| at >= sent_at) {
                 continue;
             }
             let names = (self.nodes[index].name.clone(), self.nodes[other].name.clone());

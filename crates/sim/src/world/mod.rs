@@ -71,7 +71,7 @@ pub struct SimWorld {
     /// The human-readable trace, if requested.
     pub trace: Option<Vec<TraceLine>>,
     /// The structured log of events, if requested.
-    pub chronicle: Option<RunLog>,
+    pub run_log: Option<RunLog>,
     /// A service manager restarts the daemon when it exits.
     pub restarts: bool,
     /// A healthy LAN delivers the frames from one node to another in order.
@@ -90,13 +90,13 @@ pub struct SimWorld {
     /// The cached length of each shape of message on a serial link.
     pub(crate) lengths: Vec<(MessageShape, usize)>,
     /// The oracle checks the invariants. Otherwise the simulation continues whatever happens.
-    pub judged: bool,
+    pub checks_invariants: bool,
     /// The number of start jobs so far.
     pub starts: u64,
     /// The number of stop jobs so far.
     pub stops: u64,
     pub(crate) totals: RunTotals,
-    pub(crate) standing_now: Vec<GroupTally>,
+    pub(crate) tallies: Vec<GroupTally>,
     /// The main random generator.
     pub random: SeededRandom,
     pub(crate) wires: Vec<LinkDirection>,
@@ -112,9 +112,9 @@ pub struct SimWorld {
     pub(crate) wrong_keys: Arc<KeyRing>,
     pub(crate) reader: DecodeCache,
     /// Counts the repairs of all faults. The scheduled end of a fault from before a repair is ignored.
-    pub(crate) era: u64,
+    pub(crate) repair_count: u64,
     pub(crate) periodic_faults: Vec<PeriodicFault>,
-    pub(crate) rhythms_begun: u64,
+    pub(crate) periodic_faults_started: u64,
     /// The newest message of each node.
     pub(crate) last_sent: Vec<Option<Message>>,
     /// The last moment at which packet loss was indistinguishable from a dead node.
@@ -122,7 +122,7 @@ pub struct SimWorld {
     /// When the network conditions last changed.
     pub(crate) conditions_changed_at: u64,
     /// Inputs that arose while a core was being polled, each with its node and the incarnation of its hands process.
-    pub(crate) late: Vec<(usize, u64, Input)>,
+    pub(crate) deferred_inputs: Vec<(usize, u64, Input)>,
     pub(crate) queue: EventQueue<ScheduledEvent>,
     /// The number of failbacks.
     pub(crate) failbacks: u64,
@@ -133,7 +133,7 @@ pub struct SimWorld {
     /// The leader of each group.
     pub(crate) leaders: Vec<LeaderElection>,
     /// The recording of one of the nodes.
-    pub(crate) tape: Option<NodeRecorder>,
+    pub(crate) recorder: Option<NodeRecorder>,
     /// The number of stops and starts because a node was cut off from its neighbours.
     pub(crate) cut_off: u64,
     /// The number of active faults that keep the router from answering.
@@ -143,7 +143,7 @@ pub struct SimWorld {
     pub(crate) fence_faults: Vec<(usize, SimFenceFault)>,
     /// The replicated data of each group.
     pub(crate) data: Vec<ReplicatedData>,
-    asks: u64,
+    request_count: u64,
 }
 
 impl SimWorld {
@@ -159,7 +159,7 @@ impl SimWorld {
             injected: InjectedCounts::default(),
             oracle,
             trace: told.then(Vec::new),
-            chronicle: None,
+            run_log: None,
             restarts: true,
             in_order: false,
             quiet: false,
@@ -169,7 +169,7 @@ impl SimWorld {
             idle: IdleTracker::default(),
             durations: None,
             lengths: Vec::new(),
-            judged: true,
+            checks_invariants: true,
             starts: 0,
             stops: 0,
             random: SeededRandom::new(dice),
@@ -182,27 +182,27 @@ impl SimWorld {
             keys: Arc::new(network::keys()),
             wrong_keys: Arc::new(network::wrong_keys()),
             reader: DecodeCache::default(),
-            era: 0,
+            repair_count: 0,
             periodic_faults: Vec::new(),
-            rhythms_begun: 0,
+            periodic_faults_started: 0,
             last_sent: vec![None; count],
             lossy_at: None,
             conditions_changed_at: 0,
             totals: RunTotals::default(),
-            standing_now: vec![GroupTally::default(); plan.groups().len()],
-            late: Vec::new(),
+            tallies: vec![GroupTally::default(); plan.groups().len()],
+            deferred_inputs: Vec::new(),
             queue: EventQueue::new(),
             failbacks: 0,
             ping_moves: 0,
             hosts: vec![SimPingNode::default(); plan.hosts().len()],
             leaders: vec![LeaderElection::default(); plan.groups().len()],
-            tape: None,
+            recorder: None,
             cut_off: 0,
             router_down: 0,
             witness: SimWitness::of(&plan),
             fence_faults: Vec::new(),
             data: vec![ReplicatedData::default(); plan.groups().len()],
-            asks: 0,
+            request_count: 0,
             plan,
         };
         world.nodes = (0..count).map(|index| world.new_node(index)).collect();
@@ -223,39 +223,43 @@ impl SimWorld {
             frozen: None,
             thawed_at: None,
             pending_writes: 0,
-            unkept: false,
+            generation_unsaved: false,
             disk_faults: DiskFaultCounts::default(),
             wrong_key: 0,
-            clock: DriftingClock { offset, error: self.plan.clock_errors.get(index).copied().unwrap_or(0), stood: 0 },
+            clock: DriftingClock {
+                offset,
+                error: self.plan.clock_errors.get(index).copied().unwrap_or(0),
+                frozen_ns: 0,
+            },
             resources: vec![SimResource::nothing(); self.plan.groups().len()],
             incarnation: 0,
             hands_up: false,
             hands_incarnation: 0,
             releasing_until: None,
-            last_words: (Vec::new(), 0),
+            final_messages: (Vec::new(), 0),
             wake: 0,
-            named: (Moment(u64::MAX), 0, u64::MAX),
+            wake_cache: (Moment(u64::MAX), 0, u64::MAX),
             paused_until: None,
             refuses_from: None,
             maintained: None,
             renewed_at: 0,
             waiting: Vec::new(),
             streams: Vec::new(),
-            places: KnownSources::default(),
+            known_sources: KnownSources::default(),
             pulled: vec![0; self.links.len()],
             unplugged_at: None,
-            view: NodeEnvironment {
+            environment: NodeEnvironment {
                 live: vec![None; self.links.len()],
-                shut: vec![0; self.links.len()],
+                blocked_ports: vec![0; self.links.len()],
                 host_probes: vec![None; self.plan.count()],
                 ..NodeEnvironment::default()
             },
             away_at: Some(0),
             paused_ns: 0,
             booted_at: 0,
-            led: vec![None; self.plan.groups().len()],
+            reported_leaders: vec![None; self.plan.groups().len()],
             settings,
-            files: None,
+            next_settings: None,
         }
     }
 
@@ -274,8 +278,8 @@ impl SimWorld {
         }
     }
 
-    pub(crate) fn push(&mut self, at: u64, happening: ScheduledEvent) {
-        self.queue.push(at, happening);
+    pub(crate) fn push(&mut self, at: u64, event: ScheduledEvent) {
+        self.queue.push(at, event);
     }
 
     /// Draws the time that an agent, a fence or a service manager takes: nanoseconds between two bounds in milliseconds.
@@ -300,33 +304,36 @@ impl SimWorld {
             node.backup = node.disk.clone();
         }
         node.incarnation += 1;
-        node.settings = node.files.take().unwrap_or_else(|| node.settings.clone());
+        node.settings = node.next_settings.take().unwrap_or_else(|| node.settings.clone());
         let known = kept.peers.iter().map(|(n, (life, number, _))| (n.clone(), *life, *number)).collect();
         let unstopped = kept.peers.iter().map(|(n, (.., groups))| (n.clone(), groups.clone())).collect();
         let uuid = Uuid([kept.identity; 16]);
         // A separate generator, seeded by the node's clock, which never shows the same time twice.
         let drawn = (SeededRandom::new(node.clock.shows(now).0).number() >> 32) as u32;
         let chance = if self.fixed_first_sequence { 0 } else { drawn };
-        let agreed =
-            kept.agreed.unwrap_or(if kept.peers.is_empty() { QuorumRecord::UNKNOWN } else { QuorumRecord::default() });
+        let agreed = kept.quorum_record.unwrap_or(if kept.peers.is_empty() {
+            QuorumRecord::UNKNOWN
+        } else {
+            QuorumRecord::default()
+        });
         let generation = Generation(kept.generation);
-        let rights = kept.rights.clone();
+        let rights = kept.grants.clone();
         let identity = NodeIdentity { uuid, generation, sequence_seed: chance, known, unstopped, agreed, rights };
-        if let Some(tape) = &mut self.tape {
+        if let Some(tape) = &mut self.recorder {
             tape.record_boot(index, &node.settings, &identity, node.clock.shows(now));
         }
         node.core = Some(NodeLogic::new(node.legacy, node.settings.clone(), identity, node.clock.shows(now)));
         node.streams = self.links.iter().map(|_| TextStream::new()).collect();
         node.waiting.clear();
         self.answers[index].begin();
-        node.places = KnownSources::default();
+        node.known_sources = KnownSources::default();
         node.wake = now;
         node.booted_at = now;
         node.paused_ns = 0;
         node.paused_until = None;
         node.away_at = Some(now);
-        node.view.powered = true;
-        node.view.live.fill(None);
+        node.environment.powered = true;
+        node.environment.live.fill(None);
         let generation = kept.generation;
         let pulled = node.pulled.clone();
         self.oracle.booted(index, generation, now, &self.nodes[index].name);
@@ -356,8 +363,8 @@ impl SimWorld {
             return;
         }
         self.trace(|w| format!("{}: the operator asks for {ask:?}", w.nodes[index].name));
-        self.asks += 1;
-        self.note_ask(index, RequestId(self.asks), &ask);
-        self.input(index, Input::Requested { id: RequestId(self.asks), ask });
+        self.request_count += 1;
+        self.note_command(index, RequestId(self.request_count), &ask);
+        self.input(index, Input::Requested { id: RequestId(self.request_count), ask });
     }
 }

@@ -37,7 +37,7 @@ impl SimWorld {
         self.note_work(index, &input);
         let node = &mut self.nodes[index];
         let Some(core) = node.core.as_mut() else { return };
-        if let Some(tape) = &mut self.tape {
+        if let Some(tape) = &mut self.recorder {
             tape.record_input(index, node.clock.shows(self.now), &input);
         }
         core.handle(node.clock.shows(self.now), input);
@@ -51,16 +51,16 @@ impl SimWorld {
             let node = &mut self.nodes[index];
             let Some(core) = node.core.as_mut() else { return };
             let output = core.poll();
-            if let Some(tape) = &mut self.tape {
+            if let Some(tape) = &mut self.recorder {
                 tape.record_output(index, core, &output);
             }
             match output {
                 Output::SleepUntil(at) => {
                     // Convert the wake-up time only if it has changed, which it does not for a duplicate frame.
-                    if (node.named.0, node.named.1) != (at, node.clock.stood) {
-                        node.named = (at, node.clock.stood, node.clock.reaches(at));
+                    if (node.wake_cache.0, node.wake_cache.1) != (at, node.clock.frozen_ns) {
+                        node.wake_cache = (at, node.clock.frozen_ns, node.clock.reaches(at));
                     }
-                    node.wake = node.named.2;
+                    node.wake = node.wake_cache.2;
                     return;
                 }
                 output => self.carry_out(index, output),
@@ -89,24 +89,24 @@ impl SimWorld {
             Output::Run(job) => self.begin_job(index, job),
             Output::Question(NetworkRequest::Probe { group, span_ms }) => self.begin_probe(index, group, span_ms),
             Output::Question(NetworkRequest::CheckHost { node, span_ms }) => {
-                self.begin_examination(index, &node, span_ms)
+                self.begin_host_check(index, &node, span_ms)
             }
             Output::Question(NetworkRequest::LookOutside { interfaces }) => {
                 self.begin_neighbour_probes(index, interfaces)
             }
             Output::Question(NetworkRequest::HostProbe { node, links }) => self.begin_host_probe(index, &node, &links),
             Output::Question(NetworkRequest::Store { create }) => {
-                self.request_store(index, SimStoreOperation::Row(create))
+                self.request_store(index, SimStoreOperation::Lease(create))
             }
             Output::Question(NetworkRequest::Challenge { step }) => {
                 self.request_store(index, SimStoreOperation::Challenge(step))
             }
             Output::Question(NetworkRequest::Grant { copy, number }) => {
-                self.request_store(index, SimStoreOperation::Right(copy, number))
+                self.request_store(index, SimStoreOperation::Grant(copy, number))
             }
             Output::Question(NetworkRequest::Fence { node, shoot }) => self.request_fence(index, &node, shoot),
-            Output::Steer { group, steer } => self.steer(index, group, steer),
-            Output::PersistGrants { records } => self.begin_write(index, PendingWrite::Rights(records)),
+            Output::Steer { group, steer } => self.instruct_replica(index, group, steer),
+            Output::PersistGrants { records } => self.begin_write(index, PendingWrite::Grants(records)),
             Output::Withhold { groups } => self.withhold(index, &groups),
             Output::PersistRule { agreed } => self.begin_write(index, PendingWrite::Rule(agreed)),
             Output::Report(Event::AssertionFailed { rule, what }) => {
@@ -119,7 +119,7 @@ impl SimWorld {
             Output::Answer { id, answer } => self.check_answer(index, id, &answer),
             Output::SleepUntil(_) => {}
             Output::PersistGaps { observed, .. } => {
-                let known = &mut self.oracle.watches[index].probe_gap_ms;
+                let known = &mut self.oracle.observations[index].probe_gap_ms;
                 *known = observed.probe_gap_ms.max(*known);
             }
             Output::PersistMaintenance { pause } => self.persist_maintenance(index, pause),

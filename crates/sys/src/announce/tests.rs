@@ -49,8 +49,10 @@ fn an_advertisement_has_a_good_checksum_and_overrides() {
         assert_eq!(header.destination_addr(), "ff02::1".parse::<Ipv6Addr>().unwrap());
         let Some(TransportSlice::Icmpv6(icmp)) = &packet.transport else { panic!("no ICMPv6") };
         assert!(icmp.is_checksum_valid(header.source(), header.destination()));
-        let Icmpv6Type::NeighborAdvertisement(said) = icmp.icmp_type() else { panic!("{:?}", icmp.icmp_type()) };
-        assert_eq!((said.router, said.solicited, said.r#override), (router, false, true));
+        let Icmpv6Type::NeighborAdvertisement(advertisement) = icmp.icmp_type() else {
+            panic!("{:?}", icmp.icmp_type())
+        };
+        assert_eq!((advertisement.router, advertisement.solicited, advertisement.r#override), (router, false, true));
         let mut payload = ip.octets().to_vec();
         payload.extend([2, 1]);
         payload.extend(MAC);
@@ -58,12 +60,12 @@ fn an_advertisement_has_a_good_checksum_and_overrides() {
     }
 }
 
-/// Repeats `say` until the host's neighbour table maps `address` to `wanted`. An interface ignores IPv6 for a moment
+/// Repeats `announce` until the host's neighbour table maps `address` to `wanted`. An interface ignores IPv6 for a moment
 /// after its link comes up.
-fn learns(machine: &NamespaceHost, address: &'static str, wanted: &str, say: impl Fn()) {
+fn learns(machine: &NamespaceHost, address: &'static str, wanted: &str, announce: impl Fn()) {
     let nothing = std::os::unix::net::UnixStream::pair().unwrap().0;
     wait_for(&nothing, || {
-        say();
+        announce();
         let shown = machine.run(move || {
             let out = std::process::Command::new("ip").args(["neigh", "show", address]).output().unwrap();
             String::from_utf8(out.stdout).unwrap()
@@ -95,12 +97,12 @@ fn both_kinds_of_arp_arrive_and_a_burst_is_not_cut() {
     in_private_network(|| {
         let right = cable();
         ip("link set left address 02:00:00:00:00:07");
-        let ear = right.run(|| {
-            let ear =
+        let listener = right.run(|| {
+            let listener =
                 Socket::new(Domain::PACKET, Type::RAW, Some(Protocol::from(i32::from(ETH_P_ARP.to_be())))).unwrap();
-            rustix::net::sockopt::set_socket_recv_buffer_size_force(&ear, 8 << 20).unwrap();
-            ear.set_nonblocking(true).unwrap();
-            ear
+            rustix::net::sockopt::set_socket_recv_buffer_size_force(&listener, 8 << 20).unwrap();
+            listener.set_nonblocking(true).unwrap();
+            listener
         });
         let announcer = Announcer::open("left").unwrap();
         for n in 0..1000_u32 {
@@ -108,7 +110,8 @@ fn both_kinds_of_arp_arrive_and_a_burst_is_not_cut() {
         }
         let mut buf = [0_u8; 128];
         for n in 0..2000_u32 {
-            let length = wait_for(&ear, || rustix::net::recv(&ear, &mut buf, rustix::net::RecvFlags::empty()).ok()).1;
+            let length =
+                wait_for(&listener, || rustix::net::recv(&listener, &mut buf, rustix::net::RecvFlags::empty()).ok()).1;
             let (operation, _, sender, ..) = etherparse_arp(&buf[..length]);
             assert_eq!(operation, if n % 2 == 0 { ArpOperation::REQUEST } else { ArpOperation::REPLY });
             assert_eq!(sender, Ipv4Addr::from(0x0a09_0000 + n / 2).octets());
@@ -117,7 +120,7 @@ fn both_kinds_of_arp_arrive_and_a_burst_is_not_cut() {
 }
 
 #[test]
-fn an_interface_without_neighbours_is_refused_in_words() {
+fn unusable_interface_gives_a_clear_error() {
     in_private_network(|| {
         let text = Announcer::open("lo").unwrap_err().to_string();
         assert!(text.contains("lo") && text.contains("not an Ethernet interface"), "{text}");

@@ -136,7 +136,7 @@ impl Netlink {
         let mut ended = batch.is_empty();
         while !ended {
             let read = self.socket.read(|message| {
-                if let NetlinkPayload::Ack(result) = message.step {
+                if let NetlinkPayload::Ack(result) = message.payload {
                     let at = message.sequence.wrapping_sub(first) as usize;
                     if let Some(slot) = results.get_mut(at) {
                         *slot = result;

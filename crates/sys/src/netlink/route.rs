@@ -19,8 +19,8 @@ const SCOPE_GLOBAL: u8 = 0;
 const TYPE_LOCAL: u8 = 2;
 /// The routing protocol numbers that identify Systole's routes. They are also the metrics, so that the kernel's own
 /// route takes priority and our two kinds do not collide.
-const OURS: u8 = 115;
-const BRIEF: u8 = 116;
+const PROTOCOL_SYSTOLE: u8 = 115;
+const PROTOCOL_TEMPORARY: u8 = 116;
 
 pub(super) const RTA_DST: u16 = 1;
 pub(super) const RTA_OIF: u16 = 4;
@@ -37,7 +37,7 @@ impl Netlink {
         let body = NetlinkRequest {
             kind: NEW_ROUTE,
             flags: encode::F_EXCLUSIVE | encode::F_CREATE,
-            bytes: local(ip, index, OURS),
+            bytes: local(ip, index, PROTOCOL_SYSTOLE),
         };
         match self.change_one(body) {
             Ok(()) | Err(Errno::EXIST) => Ok(()),
@@ -50,7 +50,11 @@ impl Netlink {
     /// # Errors
     /// Returns the kernel's error. A missing route is not an error.
     pub fn remove_local_route(&mut self, ip: IpAddr, index: u32) -> io::Result<()> {
-        match self.change_one(NetlinkRequest { kind: DELETE_ROUTE, flags: 0, bytes: local(ip, index, OURS) }) {
+        match self.change_one(NetlinkRequest {
+            kind: DELETE_ROUTE,
+            flags: 0,
+            bytes: local(ip, index, PROTOCOL_SYSTOLE),
+        }) {
             Ok(()) | Err(Errno::SRCH | Errno::NODEV) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -71,27 +75,27 @@ impl Netlink {
 /// The kernel adds its own route asynchronously, some milliseconds after confirming the address. A client that
 /// connected in between would have to retry a second later.
 pub(super) fn temporary_local_route(ip: IpAddr, index: u32) -> NetlinkRequest {
-    let mut bytes = local(ip, index, BRIEF);
+    let mut bytes = local(ip, index, PROTOCOL_TEMPORARY);
     encode::attribute(&mut bytes, RTA_EXPIRES, &1_u32.to_ne_bytes());
     // Replace, because an expired route for this address may still exist.
     NetlinkRequest { kind: NEW_ROUTE, flags: encode::F_REPLACE | encode::F_CREATE, bytes }
 }
 
 /// The first bytes of `struct rtmsg` for one of our local routes.
-fn head(ip: IpAddr, whose: u8) -> [u8; 8] {
+fn head(ip: IpAddr, protocol: u8) -> [u8; 8] {
     match ip {
-        IpAddr::V4(_) => [AF_INET, 32, 0, 0, TABLE_LOCAL, whose, SCOPE_HOST, TYPE_LOCAL],
-        IpAddr::V6(_) => [AF_INET6, 128, 0, 0, TABLE_LOCAL, whose, SCOPE_GLOBAL, TYPE_LOCAL],
+        IpAddr::V4(_) => [AF_INET, 32, 0, 0, TABLE_LOCAL, protocol, SCOPE_HOST, TYPE_LOCAL],
+        IpAddr::V6(_) => [AF_INET6, 128, 0, 0, TABLE_LOCAL, protocol, SCOPE_GLOBAL, TYPE_LOCAL],
     }
 }
 
 /// struct rtmsg and its attributes.
-fn local(ip: IpAddr, index: u32, whose: u8) -> Vec<u8> {
-    let mut bytes = head(ip, whose).to_vec();
+fn local(ip: IpAddr, index: u32, protocol: u8) -> Vec<u8> {
+    let mut bytes = head(ip, protocol).to_vec();
     bytes.extend([0; 4]);
     encode::attribute(&mut bytes, RTA_DST, &encode::octets(ip));
     encode::attribute(&mut bytes, RTA_OIF, &index.to_ne_bytes());
-    encode::attribute(&mut bytes, RTA_PRIORITY, &u32::from(whose).to_ne_bytes());
+    encode::attribute(&mut bytes, RTA_PRIORITY, &u32::from(protocol).to_ne_bytes());
     bytes
 }
 
@@ -106,5 +110,5 @@ fn decode(body: &[u8]) -> Option<(IpAddr, u32)> {
         _ => {}
     });
     // Compare only the first eight bytes, because the kernel sets flags in the rest.
-    ip.filter(|ip| header.starts_with(&head(*ip, OURS))).zip(index)
+    ip.filter(|ip| header.starts_with(&head(*ip, PROTOCOL_SYSTOLE))).zip(index)
 }

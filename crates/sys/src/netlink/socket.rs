@@ -38,7 +38,7 @@ pub(super) struct NetlinkRequest {
 pub(super) struct NetlinkMessage<'a> {
     pub sequence: u32,
     pub interrupted: bool,
-    pub step: NetlinkPayload<'a>,
+    pub payload: NetlinkPayload<'a>,
 }
 
 #[derive(Debug)]
@@ -108,10 +108,10 @@ impl NetlinkSocket {
         self.send(&bytes)?;
         let mut result = None;
         while result.is_none() {
-            self.read(|message| match message.step {
-                NetlinkPayload::Ack(said) if message.sequence == ours => result = Some(said),
+            self.read(|message| match message.payload {
+                NetlinkPayload::Ack(outcome) if message.sequence == ours => result = Some(outcome),
                 // The transaction as a whole was refused.
-                NetlinkPayload::Ack(said @ Err(_)) if message.sequence == first => result = Some(said),
+                NetlinkPayload::Ack(outcome @ Err(_)) if message.sequence == first => result = Some(outcome),
                 _ => {}
             })?;
         }
@@ -158,7 +158,7 @@ impl NetlinkSocket {
         while end.is_none() {
             self.read(|message| {
                 interrupted |= message.sequence == ours && message.interrupted;
-                match message.step {
+                match message.payload {
                     NetlinkPayload::Data { kind, body } if (message.sequence, kind) == (ours, of) => {
                         found.extend(decode(body))
                     }
@@ -205,15 +205,15 @@ pub(super) fn messages(mut rest: &[u8], each: &mut impl FnMut(NetlinkMessage<'_>
         let length = word(header, 0) as usize;
         let Some(body) = rest.get(HEADER..length) else { return };
         let kind = half(header, 4);
-        let step = match kind {
+        let payload = match kind {
             NOOP | OVERRUN => None,
             // The end of a dump also carries an error code, which shows whether the dump is complete.
             ERROR | DONE => Some(NetlinkPayload::Ack(error_code(body))),
             kind => Some(NetlinkPayload::Data { kind, body }),
         };
-        if let Some(step) = step {
+        if let Some(payload) = payload {
             let interrupted = half(header, 6) & F_DUMP_INTERRUPTED != 0;
-            each(NetlinkMessage { sequence: word(header, 8), interrupted, step });
+            each(NetlinkMessage { sequence: word(header, 8), interrupted, payload });
         }
         rest = rest.get(length.next_multiple_of(4)..).unwrap_or(&[]);
     }
@@ -275,7 +275,7 @@ mod tests {
             let mut bytes = Vec::new();
             frame(&mut bytes, &NetlinkRequest { kind: DONE, flags: 2, bytes: i32::to_ne_bytes(number).to_vec() }, 0, 7);
             let mut seen = Vec::new();
-            messages(&bytes, &mut |message| match message.step {
+            messages(&bytes, &mut |message| match message.payload {
                 NetlinkPayload::Ack(result) => seen.push(result),
                 NetlinkPayload::Data { .. } => unreachable!("it is the end"),
             });

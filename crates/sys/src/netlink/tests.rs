@@ -316,7 +316,7 @@ fn a_new_ipv6_address_has_a_route_until_the_kernel_has_made_its_own() {
 }
 
 #[test]
-fn tables_are_found_by_name_and_removed() {
+fn tables_are_found_by_prefix_and_removed() {
     in_private_network(|| {
         let nft = |words: &str| {
             let done = std::process::Command::new("nft").arg(words).output().expect("this test needs nftables");

@@ -85,7 +85,7 @@ impl NetlinkWatch {
         while self.ready.is_empty() {
             let ready = &mut self.ready;
             let read = self.socket.read(|message| {
-                if let NetlinkPayload::Data { kind, body } = message.step {
+                if let NetlinkPayload::Data { kind, body } = message.payload {
                     ready.extend(event(kind, body));
                 }
             });
@@ -110,7 +110,7 @@ impl AsFd for NetlinkWatch {
 pub fn events(datagram: &[u8]) -> Vec<KernelEvent> {
     let mut found = Vec::new();
     messages(datagram, &mut |message| {
-        if let NetlinkPayload::Data { kind, body } = message.step {
+        if let NetlinkPayload::Data { kind, body } = message.payload {
             found.extend(event(kind, body));
         }
     });

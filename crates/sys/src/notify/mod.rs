@@ -55,8 +55,8 @@ impl SystemdNotifier {
     }
 
     /// Sends all messages in one datagram. Fails with `WouldBlock` if the manager's queue is full; retry later.
-    pub fn send(&self, notices: &[SystemdMessage<'_>]) -> io::Result<()> {
-        let lines: Vec<String> = notices.iter().map(line).collect();
+    pub fn send(&self, messages: &[SystemdMessage<'_>]) -> io::Result<()> {
+        let lines: Vec<String> = messages.iter().map(line).collect();
         self.socket.send_to_addr(lines.join("\n").as_bytes(), &self.to).map(|_| ())
     }
 
@@ -69,8 +69,8 @@ impl SystemdNotifier {
     }
 }
 
-fn line(notice: &SystemdMessage<'_>) -> String {
-    match notice {
+fn line(message: &SystemdMessage<'_>) -> String {
+    match message {
         SystemdMessage::Ready => "READY=1".to_owned(),
         SystemdMessage::Status(text) => format!("STATUS={}", text.replace(['\n', '\r'], " ")),
         SystemdMessage::Watchdog => "WATCHDOG=1".to_owned(),

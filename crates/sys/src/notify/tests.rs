@@ -10,7 +10,7 @@ fn heard(socket: &UnixDatagram) -> String {
 }
 
 #[test]
-fn says_everything_in_one_datagram_to_an_abstract_socket() {
+fn sends_one_datagram_to_an_abstract_socket() {
     let name = format!("systole-notify-{}", std::process::id());
     let manager = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
     let notifier = SystemdNotifier::to(format!("@{name}").as_bytes()).unwrap();
@@ -19,7 +19,7 @@ fn says_everything_in_one_datagram_to_an_abstract_socket() {
 }
 
 #[test]
-fn says_it_to_a_path() {
+fn notifies_a_socket_path() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notify");
     let manager = UnixDatagram::bind(&path).unwrap();

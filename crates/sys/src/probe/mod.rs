@@ -35,7 +35,7 @@ pub struct ArpObservation {
     /// The hardware address of the sender; never our own.
     pub mac: [u8; 6],
     /// Whether the sender is probing for `ip` in order to take it, rather than already having it.
-    pub asks: bool,
+    pub is_probe: bool,
     /// The address being resolved, if the message is a request.
     pub wants: Option<IpAddr>,
 }
@@ -79,8 +79,12 @@ impl NeighbourSocket {
         let mut wanted = Vec::new();
         self.read(|frame| {
             let is_group_address = frame.first().is_some_and(|byte| byte & 1 == 1);
-            let said = if self.v6 { of_icmp(frame) } else { of_arp(frame) };
-            wanted.extend(said.filter(|said| is_group_address && said.ip == sender).and_then(|said| said.wants));
+            let observation = if self.v6 { of_icmp(frame) } else { of_arp(frame) };
+            wanted.extend(
+                observation
+                    .filter(|observation| is_group_address && observation.ip == sender)
+                    .and_then(|observation| observation.wants),
+            );
         })?;
         Ok(wanted)
     }
@@ -126,17 +130,17 @@ impl NeighbourSocket {
     pub fn receive(&self) -> io::Result<Vec<ArpObservation>> {
         let mut all = Vec::new();
         self.read(|frame| {
-            let said = if self.v6 { of_icmp(frame) } else { of_arp(frame) };
-            all.extend(said.filter(|said| said.mac != self.mac));
+            let observation = if self.v6 { of_icmp(frame) } else { of_arp(frame) };
+            all.extend(observation.filter(|observation| observation.mac != self.mac));
         })?;
         Ok(all)
     }
 
-    fn read(&self, mut look: impl FnMut(&[u8])) -> io::Result<()> {
+    fn read(&self, mut consume: impl FnMut(&[u8])) -> io::Result<()> {
         let mut frame = [0_u8; FRAME];
         for _ in 0..BURST {
             match (&self.socket).read(&mut frame) {
-                Ok(length) => look(frame.get(..length).unwrap_or_default()),
+                Ok(length) => consume(frame.get(..length).unwrap_or_default()),
                 Err(e) if is_full(&e) => break,
                 Err(e) => return Err(e),
             }
@@ -164,21 +168,21 @@ fn of_arp(frame: &[u8]) -> Option<ArpObservation> {
     let mac = *arp.get(8..)?.first_chunk::<6>()?;
     let sender = Ipv4Addr::from(*arp.get(14..)?.first_chunk::<4>()?);
     let target = Ipv4Addr::from(*arp.get(24..)?.first_chunk::<4>()?);
-    let asks = sender.is_unspecified()
+    let is_probe = sender.is_unspecified()
         || *operation == frames::ARP_REQUEST && arp.get(18..)?.starts_with(&frames::TAKEOVER_MARKER);
     // A request for the sender's own address is a gratuitous ARP, not a lookup.
     let wants = (*operation == frames::ARP_REQUEST && sender != target).then_some(target.into());
-    Some(ArpObservation { ip: IpAddr::V4(if asks { target } else { sender }), mac, asks, wants })
+    Some(ArpObservation { ip: IpAddr::V4(if is_probe { target } else { sender }), mac, is_probe, wants })
 }
 
 /// Parses a neighbour discovery frame. An advertisement claims its target. A solicitation claims its source address or,
 /// without one, is a probe for its target.
 fn of_icmp(frame: &[u8]) -> Option<ArpObservation> {
-    let NdpMessage { mac, sender, target, asks } = neighbour(frame)?;
+    let NdpMessage { mac, sender, target, is_solicitation: asks } = neighbour(frame)?;
     let wants = asks.then_some(target.into());
     let asks = asks && sender.is_unspecified();
     let ip = if wants.is_none() || asks { target } else { sender };
-    Some(ArpObservation { ip: ip.into(), mac, asks, wants })
+    Some(ArpObservation { ip: ip.into(), mac, is_probe: asks, wants })
 }
 
 /// A parsed neighbour solicitation or advertisement.
@@ -186,7 +190,7 @@ struct NdpMessage {
     mac: [u8; 6],
     sender: Ipv6Addr,
     target: Ipv6Addr,
-    asks: bool,
+    is_solicitation: bool,
 }
 
 fn neighbour(frame: &[u8]) -> Option<NdpMessage> {
@@ -198,12 +202,12 @@ fn neighbour(frame: &[u8]) -> Option<NdpMessage> {
     }
     let sender = Ipv6Addr::from(*header.get(8..)?.first_chunk::<16>()?);
     let target = Ipv6Addr::from(*icmp.get(8..)?.first_chunk::<16>()?);
-    let asks = match *icmp.first()? {
+    let is_solicitation = match *icmp.first()? {
         frames::NEIGHBOUR_ADVERTISEMENT => false,
         frames::NEIGHBOUR_SOLICITATION => true,
         _ => return None,
     };
-    Some(NdpMessage { mac, sender, target, asks })
+    Some(NdpMessage { mac, sender, target, is_solicitation })
 }
 
 fn is_full(e: &io::Error) -> bool {

@@ -44,9 +44,9 @@ impl NdpProxy {
     pub fn answer(&self, ips: &mut BTreeSet<Ipv6Addr>) -> io::Result<()> {
         let own = self.prober.mac;
         let mut asked = Vec::new();
-        self.prober.read(|frame| match neighbour(frame).filter(|said| said.mac != own) {
-            Some(said) if said.asks => asked.push(said),
-            Some(said) => drop(ips.remove(&said.target)),
+        self.prober.read(|frame| match neighbour(frame).filter(|message| message.mac != own) {
+            Some(message) if message.is_solicitation => asked.push(message),
+            Some(message) => drop(ips.remove(&message.target)),
             None => {}
         })?;
         for question in asked.iter().filter(|question| ips.contains(&question.target)) {

@@ -13,9 +13,9 @@ fn probes_are_encoded_with_and_without_a_source_address() {
     let own = Ipv4Addr::new(10, 9, 0, 1);
     let frame = frames::arp_request(MAC, own, Ipv4Addr::new(10, 9, 0, 50), false);
     let wants = Some(IpAddr::from([10, 9, 0, 50]));
-    assert_eq!(of_arp(&frame), Some(ArpObservation { ip: own.into(), mac: MAC, asks: false, wants }));
+    assert_eq!(of_arp(&frame), Some(ArpObservation { ip: own.into(), mac: MAC, is_probe: false, wants }));
     let frame = frames::arp_request(MAC, own, Ipv4Addr::new(10, 9, 0, 50), true);
-    assert_eq!(of_arp(&frame), Some(ArpObservation { ip: [10, 9, 0, 50].into(), mac: MAC, asks: true, wants }));
+    assert_eq!(of_arp(&frame), Some(ArpObservation { ip: [10, 9, 0, 50].into(), mac: MAC, is_probe: true, wants }));
     let own: Ipv6Addr = "fd09::1".parse().unwrap();
     let frame = frames::solicitation(MAC, own, "fd09::50".parse().unwrap());
     let packet = SlicedPacket::from_ethernet(&frame).unwrap();
@@ -25,7 +25,7 @@ fn probes_are_encoded_with_and_without_a_source_address() {
     assert!(icmp.is_checksum_valid(six.header().source(), six.header().destination()));
     assert_eq!(icmp.payload().get(16..).unwrap(), [&[1, 1][..], &MAC].concat(), "where the answer goes");
     let wants = Some("fd09::50".parse().unwrap());
-    assert_eq!(of_icmp(&frame), Some(ArpObservation { ip: own.into(), mac: MAC, asks: false, wants }));
+    assert_eq!(of_icmp(&frame), Some(ArpObservation { ip: own.into(), mac: MAC, is_probe: false, wants }));
 
     let frame = frames::arp_request(MAC, Ipv4Addr::UNSPECIFIED, Ipv4Addr::new(10, 9, 0, 50), true);
     let packet = SlicedPacket::from_ethernet(&frame).unwrap();
@@ -90,7 +90,7 @@ fn who_has_an_address_answers_and_nobody_else_does() {
                     prober.probe(ip, from).unwrap();
                     let heard = prober.receive().unwrap();
                     assert!(heard.iter().all(|h| h.ip != other), "{heard:?}");
-                    heard.contains(&ArpObservation { ip, mac, asks: false, wants: None }).then_some(())
+                    heard.contains(&ArpObservation { ip, mac, is_probe: false, wants: None }).then_some(())
                 });
             }
         }
@@ -103,7 +103,7 @@ fn who_has_an_address_answers_and_nobody_else_does() {
         assert_eq!(asked, [true, true]);
         for (prober, ip) in probers.iter().zip(["10.9.0.60", "fd09::60"]) {
             let ip = ip.parse().unwrap();
-            let wanted = ArpObservation { ip, mac, asks: true, wants: Some(ip) };
+            let wanted = ArpObservation { ip, mac, is_probe: true, wants: Some(ip) };
             wait_for(&nothing, || prober.receive().unwrap().contains(&wanted).then_some(()));
         }
         assert!(NeighbourSocket::on(&Netlink::open().unwrap().interface("lo").unwrap(), false).is_err());
@@ -125,16 +125,16 @@ fn filter_passes_only_claims_on_the_given_addresses() {
                 IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::from(0x0a0a_0000 + n)),
                 IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::from(0xfd0a << 112 | u128::from(n))),
             };
-            let ear = NeighbourSocket::on(&interface, wanted.is_ipv6()).unwrap();
+            let listener = NeighbourSocket::on(&interface, wanted.is_ipv6()).unwrap();
             for (watched, hears_other) in [(BTreeSet::from([wanted]), false), ((0..400).map(many).collect(), true)] {
-                ear.filter_claims(&watched).unwrap();
-                ear.receive().unwrap();
+                listener.filter_claims(&watched).unwrap();
+                listener.receive().unwrap();
                 // A veth pair delivers frames in order.
                 let mut heard = Vec::new();
-                wait_for(&ear, || {
+                wait_for(&listener, || {
                     announcer.announce(other).unwrap();
                     announcer.announce(wanted).unwrap();
-                    heard.extend(ear.receive().unwrap().into_iter().map(|heard| heard.ip));
+                    heard.extend(listener.receive().unwrap().into_iter().map(|heard| heard.ip));
                     heard.contains(&wanted).then_some(())
                 });
                 assert_eq!(heard.contains(&other), hears_other, "{heard:?}");
@@ -145,20 +145,20 @@ fn filter_passes_only_claims_on_the_given_addresses() {
 
 /// The proxy must stop answering once another host advertises the address.
 #[test]
-fn a_stand_in_answers_for_addresses_that_no_interface_has_any_more() {
+fn proxy_answers_for_removed_addresses() {
     in_private_network(|| {
         let right = cable();
         let [ours, other]: [Ipv6Addr; 2] = ["fd09::7", "fd09::107"].map(|ip| ip.parse().unwrap());
         let interface = Netlink::open().unwrap().interface("left").unwrap();
         let mut ips = BTreeSet::from([ours]);
-        let stand_in = NdpProxy::on(&interface, &ips).unwrap();
+        let proxy = NdpProxy::on(&interface, &ips).unwrap();
         ip("-6 route add local fd09::7 dev left proto 115");
         let served = std::net::TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0)).unwrap();
         let port = served.local_addr().unwrap().port();
         std::thread::scope(|scope| {
             let client = scope.spawn(|| right.run(move || std::net::TcpStream::connect((ours, port)).map(drop)));
             while !client.is_finished() {
-                stand_in.answer(&mut ips).unwrap();
+                proxy.answer(&mut ips).unwrap();
                 std::thread::sleep(std::time::Duration::from_millis(1));
             }
             client.join().unwrap().unwrap();
@@ -170,19 +170,19 @@ fn a_stand_in_answers_for_addresses_that_no_interface_has_any_more() {
         wait_for(&nothing, || {
             prober.probe(other.into(), None).unwrap();
             prober.probe(ours.into(), None).unwrap();
-            stand_in.answer(&mut ips).unwrap();
+            proxy.answer(&mut ips).unwrap();
             let heard = prober.receive().unwrap();
             assert!(heard.iter().all(|heard| heard.ip == ours), "{heard:?}");
             (!heard.is_empty()).then_some(())
         });
         right.run(move || crate::announce::Announcer::open("right").unwrap().announce(ours.into()).unwrap());
         wait_for(&nothing, || {
-            stand_in.answer(&mut ips).unwrap();
+            proxy.answer(&mut ips).unwrap();
             ips.is_empty().then_some(())
         });
         prober.receive().unwrap();
         prober.probe(ours.into(), None).unwrap();
-        stand_in.answer(&mut ips).unwrap();
+        proxy.answer(&mut ips).unwrap();
         assert_eq!(prober.receive().unwrap(), []);
     });
 }

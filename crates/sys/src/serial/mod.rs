@@ -52,10 +52,10 @@ impl SerialLink {
     }
 
     fn begin(path: PathBuf, baud: u32, lock: Option<SerialLock>, again: bool) -> io::Result<SerialLink> {
-        let in_words = |e: io::Error| explain_error(&path, &e);
-        let fd = open(&path, OFlags::RDWR).map_err(in_words)?;
-        configure(&fd, baud).map_err(in_words)?;
-        tcflush(&fd, QueueSelector::IOFlush).map_err(|e| in_words(e.into()))?;
+        let explain = |e: io::Error| explain_error(&path, &e);
+        let fd = open(&path, OFlags::RDWR).map_err(explain)?;
+        configure(&fd, baud).map_err(explain)?;
+        tcflush(&fd, QueueSelector::IOFlush).map_err(|e| explain(e.into()))?;
         let incoming = reader::start(fd.try_clone()?, again)?;
         Ok(SerialLink { fd, incoming, path, baud, lock })
     }
@@ -181,14 +181,14 @@ fn make_raw(line: &mut Termios, baud: u32) -> io::Result<()> {
 }
 
 fn explain_error(path: &Path, e: &io::Error) -> io::Error {
-    let cure = match e.raw_os_error() {
+    let advice = match e.raw_os_error() {
         Some(libc::ENOENT) => "there is no such device; check that the adapter is plugged in",
         Some(libc::EACCES | libc::EPERM) => "run as root or join the group dialout",
         Some(libc::EBUSY) => "another program has exclusive access to it",
         Some(libc::ENOTTY | libc::EIO) => "it is not a serial port, or has no hardware behind it",
         _ => "check it with `stty -F`",
     };
-    io::Error::new(e.kind(), format!("cannot open serial port {}: {e}; {cure}", path.display()))
+    io::Error::new(e.kind(), format!("cannot open serial port {}: {e}; {advice}", path.display()))
 }
 
 #[cfg(test)]

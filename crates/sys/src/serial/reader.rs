@@ -19,10 +19,10 @@ const PORTION: usize = 4096;
 /// A small stack is enough, because the thread only makes system calls.
 const STACK: usize = 64 * 1024;
 /// The interval between attempts to enable carrier monitoring, which limits hang-ups from a loose contact.
-const LOOK_AGAIN: Duration = Duration::from_secs(2);
+const MONITOR_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The carrier polling interval for ports that the kernel may not hang up.
-const ASK: Duration = Duration::from_millis(100);
+const CARRIER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The reader thread's output: the received bytes, and whether the carrier is being monitored.
 #[derive(Debug)]
@@ -36,52 +36,56 @@ struct SerialReader {
     line: OwnedFd,
     to: OwnedFd,
     powered: Arc<AtomicBool>,
-    look_at: Instant,
-    fallen: Option<CarrierPoll>,
-    ask_at: Instant,
+    monitor_at: Instant,
+    carrier_lost: Option<CarrierPoll>,
+    poll_at: Instant,
 }
 
 /// Starts the reader thread, which ends on a hang-up or when the pipe is closed. `again` delays carrier monitoring
 /// after a hang-up.
 pub(super) fn start(line: OwnedFd, again: bool) -> io::Result<SerialInput> {
-    let fallen = power::carrier_poll(&line);
-    start_asking(line, again, fallen)
+    let carrier_lost = power::carrier_poll(&line);
+    start_with_poll(line, again, carrier_lost)
 }
 
 /// Like `start`, with an explicit function for polling the carrier.
-pub(super) fn start_asking(line: OwnedFd, again: bool, fallen: Option<CarrierPoll>) -> io::Result<SerialInput> {
+pub(super) fn start_with_poll(
+    line: OwnedFd,
+    again: bool,
+    carrier_lost: Option<CarrierPoll>,
+) -> io::Result<SerialInput> {
     let (read, write) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
     rustix::fs::fcntl_setfl(&read, OFlags::NONBLOCK)?;
     let powered = Arc::new(AtomicBool::new(!again && power::monitor_carrier(&line, false)));
-    let look_at = Instant::now() + if again { LOOK_AGAIN } else { Duration::ZERO };
-    let ask_at = Instant::now();
-    let mut reader = SerialReader { line, to: write, powered: Arc::clone(&powered), look_at, fallen, ask_at };
+    let monitor_at = Instant::now() + if again { MONITOR_RETRY_INTERVAL } else { Duration::ZERO };
+    let poll_at = Instant::now();
+    let mut reader = SerialReader { line, to: write, powered: Arc::clone(&powered), monitor_at, carrier_lost, poll_at };
     let priority = realtime::fifo_priority();
     std::thread::Builder::new().name("serial".into()).stack_size(STACK).spawn(move || {
         if let Some(priority) = priority {
             // Use the caller's real-time priority. A failure only adds a little latency.
             let _ = realtime::become_fifo(Some(priority));
         }
-        while reader.carry() {}
+        while reader.copy_chunk() {}
     })?;
     Ok(SerialInput { bytes: read, powered })
 }
 
 impl SerialReader {
     /// Copies one chunk from the port to the pipe. Returns false when the thread should end.
-    fn carry(&mut self) -> bool {
-        let asks = if self.powered.load(Ordering::Relaxed) { self.fallen.as_ref() } else { None };
+    fn copy_chunk(&mut self) -> bool {
+        let carrier_poll = if self.powered.load(Ordering::Relaxed) { self.carrier_lost.as_ref() } else { None };
         let mut fds =
             [PollFd::new(&self.line, PollFlags::IN), PollFd::from_borrowed_fd(self.to.as_fd(), PollFlags::empty())];
-        if poll(&mut fds, asks.map(|_| ASK)).is_err() || broken(&fds[1]) {
+        if poll(&mut fds, carrier_poll.map(|_| CARRIER_POLL_INTERVAL)).is_err() || broken(&fds[1]) {
             return false;
         }
         // Poll the carrier even while data arrive: they may only be left over in the adapter's buffer.
-        if let Some(fallen) = asks
-            && Instant::now() >= self.ask_at
+        if let Some(carrier_lost) = carrier_poll
+            && Instant::now() >= self.poll_at
         {
-            self.ask_at = Instant::now() + ASK;
-            if fallen(&self.line) {
+            self.poll_at = Instant::now() + CARRIER_POLL_INTERVAL;
+            if carrier_lost(&self.line) {
                 return false;
             }
         }
@@ -103,8 +107,8 @@ impl SerialReader {
     /// Tries to enable carrier monitoring, since arriving data show that the peer has power. This runs in the reader
     /// thread because some adapters are slow to answer, and before the data are passed on.
     fn check_carrier(&mut self) {
-        if !self.powered.load(Ordering::Relaxed) && Instant::now() >= self.look_at {
-            self.look_at = Instant::now() + LOOK_AGAIN;
+        if !self.powered.load(Ordering::Relaxed) && Instant::now() >= self.monitor_at {
+            self.monitor_at = Instant::now() + MONITOR_RETRY_INTERVAL;
             self.powered.store(power::monitor_carrier(&self.line, true), Ordering::Relaxed);
         }
     }

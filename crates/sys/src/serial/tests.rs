@@ -47,7 +47,7 @@ fn bytes_cross_the_cable_unchanged_both_ways() {
 }
 
 #[test]
-fn settings_are_those_of_the_medium() {
+fn port_is_raw_with_flow_control() {
     let pty = Pty::open().unwrap();
     let link = SerialLink::open_locking::<&str>(&pty.path, 115_200, &[]).unwrap();
     let set = tcgetattr(&link.fd).unwrap();
@@ -126,7 +126,7 @@ fn a_port_that_the_kernel_never_hangs_up_ends_when_its_signal_falls() {
     let up = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(true));
     let signal = std::sync::Arc::clone(&up);
     let fallen: power::CarrierPoll = Box::new(move |_| !signal.load(Ordering::Relaxed));
-    link.incoming = reader::start_asking(link.fd.try_clone().unwrap(), false, Some(fallen)).unwrap();
+    link.incoming = reader::start_with_poll(link.fd.try_clone().unwrap(), false, Some(fallen)).unwrap();
     for word in [&b"here"[..], b"and here"] {
         rustix::io::write(&pty.master, word).unwrap();
         assert_eq!(read(&mut link), word);
@@ -159,7 +159,7 @@ fn dropping_the_link_stops_its_reader_thread() {
 }
 
 #[test]
-fn refusals_are_in_words() {
+fn open_errors_name_the_cause() {
     let open = |path: &str, baud| SerialLink::open_locking::<&str>(Path::new(path), baud, &[]).unwrap_err().to_string();
     let text = open("/dev/ttyNONE", 19200);
     assert!(text.contains("/dev/ttyNONE") && text.contains("no such device"), "{text}");

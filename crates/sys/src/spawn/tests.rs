@@ -42,7 +42,7 @@ fn the_bridge_is_taken_and_null_put_in_its_place() {
 }
 
 #[test]
-fn something_else_than_a_bridge_is_refused_in_words() {
+fn stdin_must_be_a_unix_socket() {
     let null = std::fs::File::open("/dev/null").unwrap();
     let e = take_over(&null, |_| panic!("must not replace anything")).unwrap_err();
     assert!(e.to_string().contains("started by systoled"), "{e}");

@@ -63,8 +63,8 @@ impl DatagramBatch {
         // SAFETY: every pointer in the headers points to something that lives through the call and has the length beside it.
         let got = unsafe { libc::recvmmsg(fd, headers.as_mut_ptr(), DATAGRAMS as _, flags, std::ptr::null_mut()) };
         let count = usize::try_from(got).map_err(|_| io::Error::last_os_error())?;
-        let told = headers.iter().zip(senders).zip(&controls).take(count);
-        for (envelope, ((header, sender), control)) in self.envelopes.iter_mut().zip(told) {
+        let received = headers.iter().zip(senders).zip(&controls).take(count);
+        for (envelope, ((header, sender), control)) in self.envelopes.iter_mut().zip(received) {
             // SAFETY: the kernel has written an address of that length, or none and the length 0 into zeroed storage.
             let from = unsafe { SockAddr::new(sender, header.msg_hdr.msg_namelen) }.as_socket();
             let stamp = control.0.get(..header.msg_hdr.msg_controllen as _).and_then(stamp);

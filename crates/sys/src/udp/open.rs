@@ -54,14 +54,14 @@ fn bound(device: &str, family: SocketAddr) -> io::Result<Socket> {
 }
 
 fn cannot_bind(device: &str, at: SocketAddr, e: &io::Error) -> io::Error {
-    let cure = match e.kind() {
+    let advice = match e.kind() {
         io::ErrorKind::PermissionDenied => "run as root, give the process CAP_NET_BIND_SERVICE, or set udpport",
         io::ErrorKind::AddrInUse => {
             "another program is using this port; stop it, or set a different udpport on all nodes"
         }
         _ => "check the interface's addresses with `ip addr`",
     };
-    io::Error::new(e.kind(), format!("cannot listen on {at} on interface {device}: {e}; {cure}"))
+    io::Error::new(e.kind(), format!("cannot listen on {at} on interface {device}: {e}; {advice}"))
 }
 
 /// Looks up an interface index over netlink. For an unknown name, `if_nametoindex` would block while the kernel tries

@@ -23,16 +23,16 @@ fn waiting(link: &mut UdpLink) -> Vec<(Vec<u8>, DatagramInfo)> {
 }
 
 /// Resends until the datagram arrives, since neighbour resolution and IPv6 take a moment after the link comes up.
-fn heard(from: &UdpLink, at: &mut UdpLink, words: &[u8]) -> DatagramInfo {
+fn heard(from: &UdpLink, at: &mut UdpLink, payload: &[u8]) -> DatagramInfo {
     let fd = at.as_fd().try_clone_to_owned().unwrap();
     let (bytes, got) = wait_for(&fd, || {
-        if let Err(e) = from.send(words) {
+        if let Err(e) = from.send(payload) {
             let waiting = [libc::ENETUNREACH, libc::EADDRNOTAVAIL, libc::EHOSTUNREACH];
             assert!(e.raw_os_error().is_some_and(|n| waiting.contains(&n)), "{e}");
         }
         waiting(at).into_iter().next()
     });
-    assert_eq!(bytes, words);
+    assert_eq!(bytes, payload);
     got
 }
 
@@ -49,8 +49,8 @@ fn broadcast_reaches_the_peer_and_does_not_wake_us() {
         assert_eq!(ours.peer(), IpAddr::from([10, 9, 0, 255]));
         let before = monotonic_ns();
         assert!(ours.send(b"beat").unwrap());
-        let (words, got) = next(&mut theirs);
-        assert_eq!(words, b"beat");
+        let (payload, got) = next(&mut theirs);
+        assert_eq!(payload, b"beat");
         assert_eq!(got.from.ip(), IpAddr::from([10, 9, 0, 1]));
         assert_ne!(got.from.port(), PORT, "the sender has a port of its own");
         assert!(got.at_ns >= before - 1_000_000 && got.at_ns <= monotonic_ns());

@@ -38,8 +38,8 @@ fn is_own(to: SocketAddr) -> bool {
 pub(super) fn take(sender: &Socket) -> bool {
     let mut refused = false;
     for _ in 0..BURST {
-        let said = sender.take_error().ok().flatten();
-        refused |= said.is_some_and(|e| e.raw_os_error() == Some(Errno::CONNREFUSED.raw_os_error()));
+        let socket_error = sender.take_error().ok().flatten();
+        refused |= socket_error.is_some_and(|e| e.raw_os_error() == Some(Errno::CONNREFUSED.raw_os_error()));
         // Dequeue the failed datagram, which makes the next error the pending one.
         if rustix::net::recv(sender, &mut [0_u8; 1], RecvFlags::ERRQUEUE | RecvFlags::DONTWAIT).is_err() {
             break;

@@ -15,31 +15,31 @@ pub fn inspect(device: &Path) -> Option<WatchdogProblem> {
 }
 
 pub(super) fn inspect_in(device: &Path, class: &Path, processes: &Path) -> Option<WatchdogProblem> {
-    let facts = match device.metadata() {
-        Ok(facts) => facts,
+    let metadata = match device.metadata() {
+        Ok(metadata) => metadata,
         Err(error) if error.kind() == ErrorKind::NotFound => return Some(WatchdogProblem::Missing),
         Err(_) => return None,
     };
-    if facts.file_type().is_fifo() {
+    if metadata.file_type().is_fifo() {
         return Some(WatchdogProblem::Pipe);
     }
-    if !facts.file_type().is_char_device() {
+    if !metadata.file_type().is_char_device() {
         return Some(WatchdogProblem::Other);
     }
     // A driver that does not use the kernel's watchdog framework has no sysfs directory.
     let (directory, number) = entries(class).find_map(|directory| {
         let number = number(&directory)?;
-        let first = facts.rdev() == FIRST && directory.ends_with("watchdog0");
-        (number == facts.rdev() || first).then_some((directory, number))
+        let first = metadata.rdev() == FIRST && directory.ends_with("watchdog0");
+        (number == metadata.rdev() || first).then_some((directory, number))
     })?;
-    if let Some(flaw) = holder(processes, &[facts.rdev(), number, FIRST]) {
-        return Some(flaw);
+    if let Some(problem) = holder(processes, &[metadata.rdev(), number, FIRST]) {
+        return Some(problem);
     }
-    let says = |name: &str| fs::read_to_string(directory.join(name)).ok().map(|text| text.trim().to_owned());
-    if says("nowayout").is_some_and(|value| value == "1") {
+    let attribute = |name: &str| fs::read_to_string(directory.join(name)).ok().map(|text| text.trim().to_owned());
+    if attribute("nowayout").is_some_and(|value| value == "1") {
         return Some(WatchdogProblem::NoWayOut);
     }
-    let options = says("options").and_then(|text| u32::from_str_radix(text.trim_start_matches("0x"), 16).ok());
+    let options = attribute("options").and_then(|text| u32::from_str_radix(text.trim_start_matches("0x"), 16).ok());
     options.filter(|options| options & MAGIC_CLOSE == 0).map(|_| WatchdogProblem::NoMagicClose)
 }
 

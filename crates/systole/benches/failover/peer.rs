@@ -35,13 +35,13 @@ pub trait Product: Debug {
     ///
     /// # Errors
     /// Fails if the product refuses.
-    fn leave(&mut self, node: &LabNode) -> Result<()>;
+    fn switch_over(&mut self, node: &LabNode) -> Result<()>;
 
-    /// Undoes any lasting effect of [`Product::leave`], such as standby mode.
+    /// Undoes any lasting effect of [`Product::switch_over`], such as standby mode.
     ///
     /// # Errors
     /// Fails if the product refuses.
-    fn welcome(&mut self, _node: &LabNode) -> Result<()> {
+    fn end_standby(&mut self, _node: &LabNode) -> Result<()> {
         Ok(())
     }
 
@@ -52,7 +52,7 @@ pub trait Product: Debug {
     fn lost_power(&mut self);
 
     /// Returns the end of the product's log, for error messages.
-    fn words(&self, node: &LabNode) -> String;
+    fn log_tail(&self, node: &LabNode) -> String;
 
     /// Returns the size of the product's log in bytes, or 0 if that is not measured.
     fn logged(&self) -> u64 {

@@ -32,30 +32,30 @@ pub struct PlannedCase {
 
 impl PlannedCase {
     /// Returns the number of runs that the results do not have yet.
-    pub fn lacking(&self, results: &ResultsFile) -> u32 {
+    pub fn missing_runs(&self, results: &ResultsFile) -> u32 {
         self.runs.saturating_sub(u32::try_from(results.done(&self.case)).unwrap_or(u32::MAX))
     }
 
     /// Returns the stage of this case. Timed cases run first, then the parallel ones of each profile.
     fn stage(&self) -> (Parallelism, Option<TimerProfile>) {
-        let company = self.company();
+        let company = self.parallelism();
         (company, (company == Parallelism::Others).then_some(self.setup.profile))
     }
 
     /// Returns what may run in parallel with this case.
-    pub fn company(&self) -> Parallelism {
-        self.scenario.company(self.setup.peer)
+    pub fn parallelism(&self) -> Parallelism {
+        self.scenario.parallelism(self.setup.peer)
     }
 
     /// Estimates the duration of the missing runs.
     fn seconds(&self, results: &ResultsFile) -> u64 {
-        u64::from(self.lacking(results)) * self.run_seconds
+        u64::from(self.missing_runs(results)) * self.run_seconds
     }
 
     /// Describes a run for the progress output.
     pub fn title(&self, run: u32) -> String {
         let peer = self.setup.peer.title();
-        let profile = self.setup.profile.word();
+        let profile = self.setup.profile.name();
         format!("{peer}, {profile}: {}, run {run} of {}", self.scenario.title, self.runs)
     }
 }
@@ -67,8 +67,8 @@ impl PlannedCase {
 pub fn plan(options: &FailoverOptions) -> Result<Vec<PlannedCase>> {
     let known = |word: &str| {
         scenario::find(word).is_some()
-            || ProductKind::ALL.iter().any(|peer| peer.word() == word)
-            || TimerProfile::ALL.iter().any(|profile| profile.word() == word)
+            || ProductKind::ALL.iter().any(|peer| peer.name() == word)
+            || TimerProfile::ALL.iter().any(|profile| profile.name() == word)
     };
     if let Some(word) = options.only.iter().find(|word| !known(word)) {
         bail!("unknown product, profile or scenario {word:?}; choose from:\n{}", words());
@@ -77,14 +77,14 @@ pub fn plan(options: &FailoverOptions) -> Result<Vec<PlannedCase>> {
         let named = || options.only.iter().filter(|only| kind.contains(&only.as_str()));
         named().next().is_none() || named().any(|only| only == word)
     };
-    let peers = ProductKind::ALL.map(ProductKind::word);
-    let profiles = TimerProfile::ALL.map(TimerProfile::word);
-    let scenarios: Vec<&str> = scenario::ALL.iter().map(|scenario| scenario.word).collect();
+    let peers = ProductKind::ALL.map(ProductKind::name);
+    let profiles = TimerProfile::ALL.map(TimerProfile::name);
+    let scenarios: Vec<&str> = scenario::ALL.iter().map(|scenario| scenario.name).collect();
     let select = if options.short { short_case } else { whole_case };
     let mut plan = Vec::new();
-    for scenario in scenario::ALL.iter().filter(|scenario| wanted(&scenarios, scenario.word)) {
-        for peer in ProductKind::ALL.into_iter().filter(|peer| wanted(&peers, peer.word())) {
-            for profile in peer.profiles().iter().filter(|profile| wanted(&profiles, profile.word())) {
+    for scenario in scenario::ALL.iter().filter(|scenario| wanted(&scenarios, scenario.name)) {
+        for peer in ProductKind::ALL.into_iter().filter(|peer| wanted(&peers, peer.name())) {
+            for profile in peer.profiles().iter().filter(|profile| wanted(&profiles, profile.name())) {
                 if let Some(planned) = select(scenario, peer, *profile) {
                     plan.push(PlannedCase { runs: options.runs.unwrap_or(planned.runs), ..planned });
                 }
@@ -102,7 +102,7 @@ pub fn plan(options: &FailoverOptions) -> Result<Vec<PlannedCase>> {
 
 /// Returns a case of the short comparison, if it has this one. Every product gets a single Ethernet link.
 fn short_case(scenario: &'static BenchmarkScenario, peer: ProductKind, profile: TimerProfile) -> Option<PlannedCase> {
-    let &(word, runs, run_seconds) = SHORT.iter().find(|(word, ..)| *word == scenario.word)?;
+    let &(word, runs, run_seconds) = SHORT.iter().find(|(word, ..)| *word == scenario.name)?;
     let included = match (profile, peer) {
         (TimerProfile::Default, ProductKind::Systole | ProductKind::Keepalived | ProductKind::Pacemaker) => true,
         (TimerProfile::Fast, ProductKind::SystoleWarm | ProductKind::Keepalived) => {
@@ -131,8 +131,8 @@ fn short_case(scenario: &'static BenchmarkScenario, peer: ProductKind, profile: 
 fn whole_case(scenario: &'static BenchmarkScenario, peer: ProductKind, profile: TimerProfile) -> Option<PlannedCase> {
     let setup = scenario.setup(peer, profile)?;
     let run_seconds = scenario.seconds(&setup);
-    let runs = if scenario.company(peer) == Parallelism::Alone && run_seconds <= 25 { 3 } else { 1 };
-    let case = BenchmarkCase { scenario: scenario.word.to_owned(), profile, peer };
+    let runs = if scenario.parallelism(peer) == Parallelism::Alone && run_seconds <= 25 { 3 } else { 1 };
+    let case = BenchmarkCase { scenario: scenario.name.to_owned(), profile, peer };
     Some(PlannedCase { case, setup, scenario, runs, run_seconds })
 }
 
@@ -175,23 +175,23 @@ pub fn duration(plan: &[PlannedCase], results: &ResultsFile) -> String {
 }
 
 fn minutes(plan: &[PlannedCase], results: &ResultsFile, cores: usize) -> u64 {
-    let seconds = stages(plan, cores).map(|(abreast, stage)| stage_seconds(abreast, stage, results));
+    let seconds = stages(plan, cores).map(|(lab_count, stage)| stage_seconds(lab_count, stage, results));
     seconds.sum::<u64>().div_ceil(60)
 }
 
 /// Estimates a stage's duration, assuming that cases spread evenly over the labs. A single case is never split.
-fn stage_seconds(abreast: usize, stage: &[PlannedCase], results: &ResultsFile) -> u64 {
-    let lacking: Vec<&PlannedCase> = stage.iter().filter(|planned| planned.lacking(results) > 0).collect();
+fn stage_seconds(lab_count: usize, stage: &[PlannedCase], results: &ResultsFile) -> u64 {
+    let lacking: Vec<&PlannedCase> = stage.iter().filter(|planned| planned.missing_runs(results) > 0).collect();
     let setups: BTreeSet<PairSetup> = lacking.iter().map(|planned| planned.setup).collect();
     let all = lacking.iter().map(|planned| planned.seconds(results)).sum::<u64>() + START * setups.len() as u64;
     let longest = lacking.iter().map(|planned| planned.seconds(results) + START).max();
-    all.div_ceil(abreast as u64).max(longest.unwrap_or(0))
+    all.div_ceil(lab_count as u64).max(longest.unwrap_or(0))
 }
 
 fn words() -> String {
-    let peers = ProductKind::ALL.map(ProductKind::word).join(" ");
-    let profiles = TimerProfile::ALL.map(TimerProfile::word).join(" ");
-    let scenarios: Vec<&str> = scenario::ALL.iter().map(|scenario| scenario.word).collect();
+    let peers = ProductKind::ALL.map(ProductKind::name).join(" ");
+    let profiles = TimerProfile::ALL.map(TimerProfile::name).join(" ");
+    let scenarios: Vec<&str> = scenario::ALL.iter().map(|scenario| scenario.name).collect();
     format!("  products: {peers}\n  profiles: {profiles}\n  scenarios: {}", scenarios.join(" "))
 }
 

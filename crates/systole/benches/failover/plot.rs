@@ -54,8 +54,8 @@ pub fn all(results: &ResultsFile) -> Vec<(String, String, String)> {
                 .filter(|(_, entries)| entries.iter().any(|entry| entry.own))
                 .collect();
             if !groups.is_empty() {
-                let title = format!("Profile {}: {}", profile.word(), kind.title);
-                let file = format!("failover-{}-{}.svg", profile.word(), kind.value.trim_end_matches("_s"));
+                let title = format!("Profile {}: {}", profile.name(), kind.title);
+                let file = format!("failover-{}-{}.svg", profile.name(), kind.value.trim_end_matches("_s"));
                 let drawing = draw(&title, kind, &groups);
                 plots.push((file, title, drawing));
             }
@@ -72,9 +72,9 @@ fn entries(
 ) -> Vec<PlotBar> {
     let entry = |peer: ProductKind| {
         let own = if peer.profiles().contains(&profile) { profile } else { TimerProfile::Default };
-        let of = |value: &str| values(results, peer, own, scenario.word, value);
+        let of = |value: &str| values(results, peer, own, scenario.name, value);
         let found = of(kind.value);
-        let name = if own == profile { peer.title().to_owned() } else { format!("{} ({})", peer.title(), own.word()) };
+        let name = if own == profile { peer.title().to_owned() } else { format!("{} ({})", peer.title(), own.name()) };
         let open = kind.value == "outage_s" && !of("open").is_empty();
         let middle = median(&found)?;
         let least = *found.first()?;

@@ -39,7 +39,7 @@ fn tables(results: &ResultsFile) -> String {
     for profile in
         TimerProfile::ALL.into_iter().filter(|profile| results.records.iter().any(|r| r.case.profile == *profile))
     {
-        let _ = write!(text, "\n### Profile {}\n\n", profile.word());
+        let _ = write!(text, "\n### Profile {}\n\n", profile.name());
         text.push_str(&table(profile, results));
     }
     text
@@ -68,9 +68,9 @@ fn preface(results: &ResultsFile) -> String {
 }
 
 /// Formats the host's load average at the start of the runs of this kind.
-fn load(results: &ResultsFile, company: Parallelism) -> String {
+fn load(results: &ResultsFile, parallelism: Parallelism) -> String {
     let of = |record: &&RunRecord| {
-        scenario::find(&record.case.scenario).is_some_and(|found| found.company(record.case.peer) == company)
+        scenario::find(&record.case.scenario).is_some_and(|found| found.parallelism(record.case.peer) == parallelism)
     };
     let mut loads: Vec<f64> = results.records.iter().filter(of).map(|record| record.load).collect();
     loads.sort_by(f64::total_cmp);
@@ -96,7 +96,7 @@ fn table(profile: TimerProfile, results: &ResultsFile) -> String {
     let columns = columns(profile, results);
     let mut text = "| what |".to_owned();
     for (peer, own) in &columns {
-        let more = if *own == profile { String::new() } else { format!(" ({})", own.word()) };
+        let more = if *own == profile { String::new() } else { format!(" ({})", own.name()) };
         let _ = write!(text, " {}{more} |", peer.title());
     }
     let _ = write!(text, "\n| --- |{}\n", " --- |".repeat(columns.len()));
@@ -104,7 +104,7 @@ fn table(profile: TimerProfile, results: &ResultsFile) -> String {
         let cells: Vec<String> = columns.iter().map(|(peer, own)| cell(scenario, *peer, *own, results)).collect();
         // Skip a row that would only repeat the default profile's values.
         if columns.iter().zip(&cells).any(|((_, own), cell)| *own == profile && cell != "-") {
-            let mark = if scenario.company(ProductKind::Systole) == Parallelism::Others { " \u{2225}" } else { "" };
+            let mark = if scenario.parallelism(ProductKind::Systole) == Parallelism::Others { " \u{2225}" } else { "" };
             let _ = writeln!(text, "| {}{mark} | {} |", scenario.title, cells.join(" | "));
         }
     }
@@ -113,7 +113,7 @@ fn table(profile: TimerProfile, results: &ResultsFile) -> String {
 
 /// Formats the results of one case.
 fn cell(scenario: &BenchmarkScenario, peer: ProductKind, profile: TimerProfile, results: &ResultsFile) -> String {
-    let of = |name: &str| values(results, peer, profile, scenario.word, name);
+    let of = |name: &str| values(results, peer, profile, scenario.name, name);
     if let Some(within) = of(UNSTABLE).last() {
         return format!("**not stable** within {} s", number(*within));
     }
@@ -141,7 +141,7 @@ fn cell(scenario: &BenchmarkScenario, peer: ProductKind, profile: TimerProfile, 
         "moves" => {
             add("moves", "moves", true);
             // Under load, Apache's response time depends on the scheduler and on which process started it.
-            if scenario.word != "load" {
+            if scenario.name != "load" {
                 add("outage_s", "longest outage", true);
             }
         }
@@ -195,7 +195,7 @@ fn missing(plan: &[PlannedCase], results: &ResultsFile) -> String {
             let failed = results.records.iter().rfind(|record| record.case == planned.case);
             let error = failed.and_then(|record| record.error.as_deref()?.lines().next());
             let peer = planned.case.peer.title();
-            let profile = planned.case.profile.word();
+            let profile = planned.case.profile.name();
             format!("- {peer}, {profile}: {}: {}\n", planned.scenario.title, error.unwrap_or("not run yet"))
         })
         .collect();

@@ -52,7 +52,7 @@ pub struct ProductNode {
 
 impl Logs for ProductNode {
     fn logs(&self) -> String {
-        format!("--- end of the log on {}\n{}\n", self.node.name(), self.product.words(&self.node))
+        format!("--- end of the log on {}\n{}\n", self.node.name(), self.product.log_tail(&self.node))
     }
 }
 
@@ -66,16 +66,17 @@ impl ProductPair {
         let watched = Some(setup.extra_addresses());
         let wiring = PairOptions { program, copied: true, serial: setup.serial, watched, ..PairOptions::default() };
         // Some products look both names up.
-        let hosts: String = NAMES.iter().zip(NODE_ADDRESSES).map(|(name, card)| format!("{card} {name}\n")).collect();
+        let hosts: String =
+            NAMES.iter().zip(NODE_ADDRESSES).map(|(name, address)| format!("{address} {name}\n")).collect();
         let pair = LabPair::new(stop, &wiring, |node| {
             node.write("/etc/hosts", &format!("127.0.0.1 localhost\n::1 localhost\n{hosts}"), 0o644)?;
             let mut product = peer::product(&setup);
             product.prepare(&node, &setup)?;
             Ok(ProductNode { product, node })
         })?;
-        let mut room = ProductPair { pair, setup };
-        PairSide::BOTH.into_iter().try_for_each(|side| room.start(side))?;
-        Ok(room)
+        let mut fixture = ProductPair { pair, setup };
+        PairSide::BOTH.into_iter().try_for_each(|side| fixture.start(side))?;
+        Ok(fixture)
     }
 
     /// Starts the programs that a node runs at boot.
@@ -115,7 +116,7 @@ impl ProductPair {
     /// Process ids of the product on a machine.
     pub fn pids(&mut self, which: PairSide) -> Result<Vec<u32>> {
         let member = self.pair.at_mut(which);
-        member.node.pids(|seen| member.product.owns(&seen.name, &seen.line))
+        member.node.pids(|seen| member.product.owns(&seen.name, &seen.command_line))
     }
 
     /// Powers all nodes on, restarts the client, and waits until the product is healthy and exactly one node serves
@@ -123,14 +124,14 @@ impl ProductPair {
     ///
     /// # Errors
     /// Fails if interrupted or after a timeout. The error includes the end of both logs.
-    pub fn settled(&mut self, company: Parallelism) -> Result<PairSide> {
+    pub fn settled(&mut self, parallelism: Parallelism) -> Result<PairSide> {
         for which in PairSide::BOTH {
             if !self.pair.at_mut(which).node.is_on() {
                 self.power_on(which)?;
             }
         }
-        let period = if company == Parallelism::Alone { PERIOD } else { PERIOD_BESIDE };
-        self.pair.browse(period)?;
+        let period = if parallelism == Parallelism::Alone { PERIOD } else { PERIOD_BESIDE };
+        self.pair.start_probing(period)?;
         let stop = self.pair.stop().clone();
         let from = Instant::now();
         let mut why = String::new();
@@ -172,7 +173,7 @@ impl ProductPair {
             return Ok(None);
         }
         "the service does not respond steadily".clone_into(why);
-        Ok(self.pair.prober.look(|seen| seen.steady(from, owner.name(), STEADY)).then_some(owner))
+        Ok(self.pair.prober.query(|seen| seen.steady(from, owner.name(), STEADY)).then_some(owner))
     }
 
     /// Stops the client until the next call of `settled`, so that all network traffic is the product's.
@@ -187,7 +188,7 @@ impl ProductPair {
     pub fn steady(&self, from: Instant, who: Option<PairSide>, limit: Duration) -> Result<bool> {
         let stop = self.pair.stop().clone();
         let found = stop.until(limit, || {
-            let steady = self.pair.prober.look(|seen| {
+            let steady = self.pair.prober.query(|seen| {
                 let name = who.map(PairSide::name).or_else(|| seen.newest());
                 name.is_some_and(|name| seen.steady(from, name, STEADY))
             });

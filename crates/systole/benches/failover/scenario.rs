@@ -43,13 +43,13 @@ pub enum Parallelism {
 #[derive(Debug, Clone, Copy)]
 pub struct BenchmarkScenario {
     /// The name on the command line and in the results.
-    pub word: &'static str,
+    pub name: &'static str,
     /// The label in the report.
     pub title: &'static str,
     /// The value that the plot shows.
     pub shown: &'static str,
     pub act: ScenarioAction,
-    company: Parallelism,
+    parallelism: Parallelism,
     needs: ScenarioNeeds,
     /// The estimated duration of one run.
     seconds: u64,
@@ -92,7 +92,7 @@ const PLAIN: ScenarioNeeds = ScenarioNeeds {
 const DAEMON: ScenarioNeeds = ScenarioNeeds { daemon_alone: true, ..PLAIN };
 const ETHERNET: ScenarioNeeds = ScenarioNeeds { no_serial: true, two_media: true, ..DAEMON };
 /// Runs every product without a serial link, which would mask the fault.
-const ONE_MEDIUM: ScenarioNeeds = ScenarioNeeds { no_serial: true, ..DAEMON };
+const ONE_LINK: ScenarioNeeds = ScenarioNeeds { no_serial: true, ..DAEMON };
 const SERIAL: ScenarioNeeds = ScenarioNeeds { two_media: true, ..DAEMON };
 const PING: ScenarioNeeds = ScenarioNeeds { ping: true, from: TimerProfile::Default, ..SERIAL };
 const WEEK: ScenarioNeeds = ScenarioNeeds { quiet_week: true, ..SERIAL };
@@ -119,7 +119,16 @@ const fn timed(
     needs: ScenarioNeeds,
     seconds: u64,
 ) -> BenchmarkScenario {
-    BenchmarkScenario { word, title, shown, act, company: Parallelism::Alone, needs, seconds, tutorial_seconds: 10 }
+    BenchmarkScenario {
+        name: word,
+        title,
+        shown,
+        act,
+        parallelism: Parallelism::Alone,
+        needs,
+        seconds,
+        tutorial_seconds: 10,
+    }
 }
 
 /// Defines a scenario that mostly waits, and runs for all products in parallel.
@@ -129,7 +138,16 @@ const fn watched(
     needs: ScenarioNeeds,
     seconds: u64,
 ) -> BenchmarkScenario {
-    BenchmarkScenario { word, title, shown, act, company: Parallelism::Others, needs, seconds, tutorial_seconds: 10 }
+    BenchmarkScenario {
+        name: word,
+        title,
+        shown,
+        act,
+        parallelism: Parallelism::Others,
+        needs,
+        seconds,
+        tutorial_seconds: 10,
+    }
 }
 
 /// Defines a parallel scenario that counts moves for the time given by `loss::span`.
@@ -176,7 +194,7 @@ pub const ALL: &[BenchmarkScenario] = &[
     watched(
         ("one-way", "all packets except ARP lost from active node to standby, one link", "two_s"),
         loss::one_way,
-        ONE_MEDIUM,
+        ONE_LINK,
         65,
     ),
     timed(("idle", "idle", "cpu_percent"), idle::idle, DAEMON, 32),
@@ -188,24 +206,24 @@ pub const ALL: &[BenchmarkScenario] = &[
     ),
     // These only count moves, but they load every core, so they run alone.
     BenchmarkScenario {
-        company: Parallelism::Alone,
+        parallelism: Parallelism::Alone,
         ..lossy("load-loss", "busy, and 20 % lost on all links", loss::load_and_loss, FAST)
     },
     BenchmarkScenario {
-        company: Parallelism::Alone,
+        parallelism: Parallelism::Alone,
         ..lossy("load", "four busy processes per core", loss::load, BUSY)
     },
 ];
 
 /// Finds a scenario by its command-line name.
 pub fn find(word: &str) -> Option<&'static BenchmarkScenario> {
-    ALL.iter().find(|scenario| scenario.word == word)
+    ALL.iter().find(|scenario| scenario.name == word)
 }
 
 impl BenchmarkScenario {
     /// Returns what may run in parallel while `peer` is measured.
-    pub fn company(&self, peer: ProductKind) -> Parallelism {
-        if self.needs.more_addresses > 0 && peer.runs_scripts() { Parallelism::Scripts } else { self.company }
+    pub fn parallelism(&self, peer: ProductKind) -> Parallelism {
+        if self.needs.more_addresses > 0 && peer.runs_scripts() { Parallelism::Scripts } else { self.parallelism }
     }
 
     /// Estimates the duration of one run, including the wait for a healthy pair.
@@ -241,20 +259,20 @@ impl BenchmarkScenario {
 }
 
 /// Measures outage, failed requests, split brain and moves in an interval. The value names begin with `prefix`.
-fn count(room: &ProductPair, prefix: &str, from: Instant, until: Instant, values: &mut Measurements) -> Result<()> {
-    let gap = room.pair.prober.look(|seen| match prefix {
+fn count(fixture: &ProductPair, prefix: &str, from: Instant, until: Instant, values: &mut Measurements) -> Result<()> {
+    let gap = fixture.pair.prober.query(|seen| match prefix {
         "" => seen.longest_gap(from, until),
         // Do not attribute the fault's own outage to the repair.
         _ => seen.longest_gap_after(from, until),
     });
-    let failed = room.pair.prober.look(|seen| seen.failed(from, until));
+    let failed = fixture.pair.prober.query(|seen| seen.failed(from, until));
     values.insert(format!("{prefix}outage_s"), gap.length.as_secs_f64());
     if gap.after.is_none() && gap.length > Duration::from_millis(250) {
         // The service never recovered, so the measured outage is only a lower bound.
         values.insert(format!("{prefix}open"), 1.0);
     }
     values.insert(format!("{prefix}failed"), failed as f64);
-    values.insert(format!("{prefix}two_s"), room.pair.holders.split_brain_time(from, until)?.as_secs_f64());
-    values.insert(format!("{prefix}moves"), room.pair.holders.gained(from, until)? as f64);
+    values.insert(format!("{prefix}two_s"), fixture.pair.holders.split_brain_time(from, until)?.as_secs_f64());
+    values.insert(format!("{prefix}moves"), fixture.pair.holders.gained(from, until)? as f64);
     Ok(())
 }

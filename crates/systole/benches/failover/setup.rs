@@ -67,7 +67,7 @@ impl ProductKind {
     ];
 
     /// Returns the name on the command line and in the results.
-    pub fn word(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             ProductKind::Systole => "systole",
             ProductKind::SystoleWarm => "systole-warm",
@@ -127,7 +127,7 @@ impl ProductKind {
 impl TimerProfile {
     pub const ALL: [TimerProfile; 3] = [TimerProfile::Tutorial, TimerProfile::Default, TimerProfile::Fast];
 
-    pub fn word(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             TimerProfile::Tutorial => "tutorial",
             TimerProfile::Default => "default",

@@ -42,15 +42,15 @@ pub fn run(
     plan: &[PlannedCase],
     results: &mut ResultsFile,
 ) -> Result<bool> {
-    let all = plan.iter().map(|planned| planned.lacking(results)).sum();
+    let all = plan.iter().map(|planned| planned.missing_runs(results)).sum();
     say(&format!("{all} runs to make, about {}", plan::duration(plan, results)));
     let progress = Mutex::new(PlanProgress { results, waiting: Vec::new(), begun: 0, whole: true });
     let workers = Workers { options, stop, plan, all, progress };
-    for (abreast, stage) in plan::stages(plan, plan::cores()) {
+    for (lab_count, stage) in plan::stages(plan, plan::cores()) {
         let mut progress = workers.progress();
-        progress.waiting = stage.iter().filter(|planned| planned.lacking(progress.results) > 0).collect();
+        progress.waiting = stage.iter().filter(|planned| planned.missing_runs(progress.results) > 0).collect();
         drop(progress);
-        workers.together(abreast)?;
+        workers.together(lab_count)?;
     }
     let whole = workers.progress().whole;
     Ok(whole)
@@ -63,11 +63,11 @@ impl<'a> Workers<'a> {
     }
 
     /// Runs parallel workers until no case is waiting.
-    fn together(&self, abreast: usize) -> Result<()> {
+    fn together(&self, lab_count: usize) -> Result<()> {
         let ends: Vec<Result<()>> = std::thread::scope(|scope| {
             // A worker that fails stops the others too.
             let work = || self.work().inspect_err(|_| self.stop.trigger());
-            let threads: Vec<_> = (0..abreast).map(|_| scope.spawn(work)).collect();
+            let threads: Vec<_> = (0..lab_count).map(|_| scope.spawn(work)).collect();
             threads.into_iter().map(|one| one.join().unwrap_or_else(|_| bail!("a worker thread panicked"))).collect()
         });
         let (interrupted, others): (Vec<_>, Vec<_>) =
@@ -78,16 +78,16 @@ impl<'a> Workers<'a> {
 
     /// Runs cases in one thread, and reuses its lab while the set-up stays the same.
     fn work(&self) -> Result<()> {
-        let mut room: Option<ProductPair> = None;
+        let mut fixture: Option<ProductPair> = None;
         loop {
-            let next = plan::next(&mut self.progress().waiting, room.as_ref().map(|room| room.setup));
+            let next = plan::next(&mut self.progress().waiting, fixture.as_ref().map(|fixture| fixture.setup));
             let Some(planned) = next else { return Ok(()) };
-            if room.as_ref().is_some_and(|room| room.setup != planned.setup) {
-                room = None;
+            if fixture.as_ref().is_some_and(|fixture| fixture.setup != planned.setup) {
+                fixture = None;
             }
-            let lacking = planned.lacking(self.progress().results);
+            let lacking = planned.missing_runs(self.progress().results);
             for _ in 0..lacking {
-                if !self.one(planned, &mut room)? {
+                if !self.one(planned, &mut fixture)? {
                     // Skip to the next case. The next invocation retries this one.
                     break;
                 }
@@ -96,11 +96,11 @@ impl<'a> Workers<'a> {
     }
 
     /// Performs and records one run. Returns false if it failed.
-    fn one(&self, planned: &PlannedCase, room: &mut Option<ProductPair>) -> Result<bool> {
+    fn one(&self, planned: &PlannedCase, fixture: &mut Option<ProductPair>) -> Result<bool> {
         self.stop.check()?;
         let run = self.announce(planned);
         let begun = RunStart::now();
-        let outcome = self.measure(planned, room);
+        let outcome = self.measure(planned, fixture);
         let title = planned.title(run);
         match &outcome {
             Ok(values) => {
@@ -110,7 +110,7 @@ impl<'a> Workers<'a> {
             Err(error) if error.is::<Interrupted>() => return Err(Interrupted.into()),
             Err(error) => {
                 say(&format!("    {title} could not be measured: {error:#}"));
-                *room = None;
+                *fixture = None;
             }
         }
         let record = begun.record(planned, run, outcome);
@@ -131,17 +131,17 @@ impl<'a> Workers<'a> {
         run
     }
 
-    fn measure(&self, planned: &PlannedCase, room: &mut Option<ProductPair>) -> Result<Measurements> {
+    fn measure(&self, planned: &PlannedCase, fixture: &mut Option<ProductPair>) -> Result<Measurements> {
         let form = if self.options.short { ObservationLength::Short } else { ObservationLength::Whole };
-        let room = match room {
-            Some(room) => room,
-            None => room.insert(
+        let fixture = match fixture {
+            Some(fixture) => fixture,
+            None => fixture.insert(
                 ProductPair::new(self.stop, planned.setup, &self.options.program)
                     .context("the pair cannot be set up")?,
             ),
         };
-        let owner = room.settled(planned.company())?;
-        (planned.scenario.act)(room, owner, form)
+        let owner = fixture.settled(planned.parallelism())?;
+        (planned.scenario.act)(fixture, owner, form)
     }
 }
 
@@ -165,8 +165,8 @@ impl RunStart {
             Ok(values) => (values, None),
             Err(error) => {
                 // Instability is a result for another product, but a bug in Systole.
-                let restless = if planned.case.peer.is_ours() { None } else { error.downcast_ref::<UnstablePair>() };
-                let values = restless.map(|restless| (UNSTABLE.to_owned(), restless.within.as_secs_f64()));
+                let unstable = if planned.case.peer.is_ours() { None } else { error.downcast_ref::<UnstablePair>() };
+                let values = unstable.map(|unstable| (UNSTABLE.to_owned(), unstable.within.as_secs_f64()));
                 (values.into_iter().collect(), Some(format!("{error:#}")))
             }
         };

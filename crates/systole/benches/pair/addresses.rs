@@ -55,8 +55,8 @@ fn run(pair: &mut BenchmarkPair, count: u32) -> Result<(f64, f64)> {
     if pair.settled()? == owner {
         bail!("the group did not move");
     }
-    let started_ns = pair.eye.first_start(owner.other().name(), from_ns).context("no claim was seen")?;
-    let announced = pair.eye.announced(started_ns);
+    let started_ns = pair.sniffer.first_start(owner.other().name(), from_ns).context("no claim was seen")?;
+    let announced = pair.sniffer.announced(started_ns);
     let last_ns = announced.last().context("no announcement was seen")?.1;
     let first_ns = first.seen()?.context("no address was seen")?;
     if announced.len() != count as usize {

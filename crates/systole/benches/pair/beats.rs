@@ -65,7 +65,7 @@ pub fn part(
     let done = doing(pair);
     part.reference.push(reference.lateness()?);
     done?;
-    let [alpha, beta] = PairSide::BOTH.map(|side| pair.eye.beats(side.name(), from_ns));
+    let [alpha, beta] = PairSide::BOTH.map(|side| pair.sniffer.beats(side.name(), from_ns));
     let learn = |beats: &[u64]| HeartbeatSchedule::learn(beats, PERIOD_NS).context("no heartbeats were captured");
     let oldest = |beats: &Vec<u64>| learn(beats.get(..LEARNT).unwrap_or(beats));
     let newest = |beats: &Vec<u64>| learn(beats.get(beats.len().saturating_sub(LEARNT)..).unwrap_or_default());

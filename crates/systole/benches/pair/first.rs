@@ -25,12 +25,12 @@ impl FirstAddress {
         let network = File::open(format!("/proc/{pid}/ns/net"))?;
         let ending = Arc::new(AtomicBool::new(false));
         let (ready, watching) = mpsc::channel();
-        let told = Arc::clone(&ending);
+        let stop_flag = Arc::clone(&ending);
         let thread = std::thread::spawn(move || {
             move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;
             let mut watch = NetlinkWatch::open()?;
             ready.send(())?;
-            first(&mut watch, &told)
+            first(&mut watch, &stop_flag)
         });
         // If this fails, the thread has exited with an error, which `seen` returns.
         let _ = watching.recv();

@@ -60,7 +60,7 @@ fn take(pair: &mut BenchmarkPair, owner: PairSide, count: u32) -> Result<f64> {
     let cut_ns = clock::of_instant(pair.at_mut(owner).node.power_cut()?);
     let all = count as usize;
     let last_ns = pair.until("all addresses on the other node", |_| {
-        let announced = pair.eye.announced(cut_ns);
+        let announced = pair.sniffer.announced(cut_ns);
         Ok(if announced.len() >= all { announced.last().map(|(_, at)| *at) } else { None })
     })?;
     let verdict_ns = pair.until("`peer_dead` in the standby's log", |_| {

@@ -101,7 +101,7 @@ fn run(pair: &mut BenchmarkPair, trial: &MoveTrial) -> Result<f64> {
     let owner = pair.settled()?;
     let from = (trial.cause)(pair, owner)?;
     pair.first_page(owner.other().name(), from)?;
-    let taken = pair.prober.look(|seen| seen.moved(from, owner.other().name()));
+    let taken = pair.prober.query(|seen| seen.moved(from, owner.other().name()));
     let outage = taken.context("the move was not seen")?;
     (trial.repair)(pair, owner)?;
     if pair.settled()? == owner {

@@ -40,8 +40,8 @@ fn open_pages(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
     add(figures, "beside 500 event streams", &watched);
     let scrape = "curl -sf -o /dev/null -w '%{time_total}\\n' http://127.0.0.1:6940/metrics";
     let took = (0..SCRAPES).map(|_| {
-        let said = pair.alpha.node.sh(scrape)?.ok("a scrape")?.out;
-        said.trim().parse::<f64>().map(|seconds| seconds * 1000.0).context(said)
+        let output = pair.alpha.node.sh(scrape)?.ok("a scrape")?.out;
+        output.trim().parse::<f64>().map(|seconds| seconds * 1000.0).context(output)
     });
     figures.add(Figure {
         what: "Answer to a scrape of /metrics beside 500 event streams".into(),
@@ -76,10 +76,10 @@ fn takeovers(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
         };
         pair.until("a page with the owner", |_| Ok(shown(&pair, "\"owners\":[\"alpha\"]").then_some(())))?;
         let cut = pair.alpha.node.power_cut()?;
-        let told =
+        let reported =
             pair.until("the takeover on the page", |_| Ok(shown(&pair, "\"owners\":[\"beta\"]").then(Instant::now)))?;
         let served = pair.first_page(PairSide::Beta.name(), cut)?;
-        values.push(told.saturating_duration_since(served).as_secs_f64());
+        values.push(reported.saturating_duration_since(served).as_secs_f64());
     }
     figures.add(Figure {
         what: "Delay until the status page shows a failover".into(),

@@ -17,10 +17,10 @@ pub struct ReferenceThread {
 impl ReferenceThread {
     pub fn start(period_ns: u64) -> ReferenceThread {
         let ending = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&ending);
+        let stop_flag = Arc::clone(&ending);
         let thread = std::thread::spawn(move || {
             realtime::become_fifo(None)?;
-            sleep_to_the_grid(period_ns, &told)
+            sleep_to_the_grid(period_ns, &stop_flag)
         });
         ReferenceThread { thread, ending }
     }

@@ -18,7 +18,7 @@ pub const SECRET: &str = "a-secret-of-the-bench";
 const PERIOD: Duration = Duration::from_millis(5);
 
 pub struct BenchmarkPair {
-    pub eye: PacketSniffer,
+    pub sniffer: PacketSniffer,
     pair: systole_lab::LabPair,
 }
 
@@ -41,26 +41,26 @@ impl BenchmarkPair {
         let program = Some(env!("CARGO_BIN_EXE_systole").as_ref());
         let wiring = PairOptions { program, copied: true, watched: None, ..PairOptions::default() };
         let mut pair = systole_lab::LabPair::new(stop, &wiring, |node| {
-            let media = "udpport 694\nbcast eth0\nserial /dev/ttyS0\nauto_failback off\nnode alpha beta\n";
-            node.write("ha.cf", &format!("{times}{media}"), 0o644)?;
+            let link_config = "udpport 694\nbcast eth0\nserial /dev/ttyS0\nauto_failback off\nnode alpha beta\n";
+            node.write("ha.cf", &format!("{times}{link_config}"), 0o644)?;
             node.write("haresources", haresources, 0o644)?;
             node.write("authkeys", &format!("auth 1\n1 sha1 {SECRET}\n"), 0o600)?;
             Ok(DaemonNode::new(node))
         })?;
         if browser {
-            pair.browse(PERIOD)?;
+            pair.start_probing(PERIOD)?;
         }
         Ok(BenchmarkPair {
-            eye: PacketSniffer::open(pair.client.pid()).context("cannot capture packets on the client")?,
+            sniffer: PacketSniffer::open(pair.client.pid()).context("cannot capture packets on the client")?,
             pair,
         })
     }
 
     /// Creates the pair, starts both daemons, and waits until it is healthy.
     pub fn up(stop: &StopSignal, times: &str, haresources: &str, browser: bool) -> Result<BenchmarkPair> {
-        let mut room = BenchmarkPair::new(stop, times, haresources, browser)?;
-        room.start_both()?;
-        Ok(room)
+        let mut fixture = BenchmarkPair::new(stop, times, haresources, browser)?;
+        fixture.start_both()?;
+        Ok(fixture)
     }
 
     /// Starts both daemons and waits until all is well.
@@ -86,7 +86,7 @@ impl BenchmarkPair {
         })?;
         let from = Instant::now();
         self.until("100 consecutive responses", |pair| {
-            let steady = pair.prober.look(|seen| seen.steady(from, owner.name(), 100));
+            let steady = pair.prober.query(|seen| seen.steady(from, owner.name(), 100));
             Ok((steady || !pair.prober.is_running()).then_some(owner))
         })
     }

@@ -75,8 +75,8 @@ fn run(pair: &mut BenchmarkPair) -> Result<FailoverTimes> {
         Ok(stamps.filter(|at| *at > cut_ns).min())
     })?;
     let started_ns =
-        pair.eye.first_start(taker.name(), cut_ns).context("no heartbeat that claims the group was captured")?;
-    let announced = pair.eye.announced(cut_ns);
+        pair.sniffer.first_start(taker.name(), cut_ns).context("no heartbeat that claims the group was captured")?;
+    let announced = pair.sniffer.announced(cut_ns);
     let announced_ns = announced.iter().find(|(ip, _)| *ip == ADDRESS).context("no announcement was seen")?.1;
     let page_ns = clock::of_instant(page);
 

@@ -14,8 +14,8 @@ const SYSTEMD: &str = "/run/systemd/system";
 /// A daemon's command line and working directory.
 #[derive(Debug, Default)]
 struct DaemonInvocation {
-    words: Vec<String>,
-    from: PathBuf,
+    arguments: Vec<String>,
+    working_dir: PathBuf,
 }
 
 /// Returns the directories of the running daemon or, if none is running, those in its unit.
@@ -43,7 +43,7 @@ impl DaemonInvocation {
     fn to_process(pid: u32) -> DaemonInvocation {
         let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         let words = line.split(|b| *b == 0).map(|word| String::from_utf8_lossy(word).into_owned()).collect();
-        DaemonInvocation { words, from: format!("/proc/{pid}/cwd").into() }
+        DaemonInvocation { arguments: words, working_dir: format!("/proc/{pid}/cwd").into() }
     }
 
     /// Reads the unit's `ExecStart`, including overrides from `systemctl edit`.
@@ -53,33 +53,34 @@ impl DaemonInvocation {
         }
         let shown = Command::new("systemctl").args(["show", UNIT, "--property", "ExecStart"]).output().ok()?;
         let shown = String::from_utf8_lossy(&shown.stdout).into_owned();
-        Some(DaemonInvocation { words: words(&shown)?, from: "/".into() })
+        Some(DaemonInvocation { arguments: words(&shown)?, working_dir: "/".into() })
     }
 
     /// Fills in the directories that the user did not specify.
     fn fill(&self, paths: Paths) -> Paths {
-        let or_told = |path: PathBuf, usual, option| match self.directory(option) {
-            Some(told) if path == Path::new(usual) => told,
+        let or_given = |path: PathBuf, usual, option| match self.directory(option) {
+            Some(given) if path == Path::new(usual) => given,
             _ => path,
         };
         Paths {
             config_dir: paths.config_dir.or_else(|| self.directory("--config-dir")),
-            state_dir: or_told(paths.state_dir, STATE_DIR, "--state-dir"),
-            run_dir: or_told(paths.run_dir, RUN_DIR, "--run-dir"),
+            state_dir: or_given(paths.state_dir, STATE_DIR, "--state-dir"),
+            run_dir: or_given(paths.run_dir, RUN_DIR, "--run-dir"),
         }
     }
 
     fn directory(&self, option: &str) -> Option<PathBuf> {
         let glued = |word: &String| word.strip_prefix(option)?.strip_prefix('=').map(str::to_owned);
-        let at = self.words.iter().position(|word| word == option);
-        let told = at.and_then(|at| self.words.get(at + 1).cloned()).or_else(|| self.words.iter().find_map(glued))?;
-        if told.contains('$') {
+        let at = self.arguments.iter().position(|word| word == option);
+        let given =
+            at.and_then(|at| self.arguments.get(at + 1).cloned()).or_else(|| self.arguments.iter().find_map(glued))?;
+        if given.contains('$') {
             // Only systemd can expand the variable.
             return None;
         }
-        let seen = self.from.join(told);
+        let resolved = self.working_dir.join(given);
         // Resolve `/proc/PID/cwd`, because the path is shown to users. That fails for another user's process.
-        Some(fs::canonicalize(&seen).unwrap_or(seen))
+        Some(fs::canonicalize(&resolved).unwrap_or(resolved))
     }
 }
 
@@ -112,13 +113,13 @@ mod tests {
 
     #[test]
     fn the_words_of_the_unit_name_the_directories_of_the_next_daemon() {
-        let told = |line: &str| {
+        let given = |line: &str| {
             let shown = format!("ExecStart={{ path=/usr/sbin/systoled ; argv[]={line} ; ignore_errors=no ; pid=0 }}\n");
-            DaemonInvocation { words: words(&shown).unwrap(), from: "/".into() }.fill(paths())
+            DaemonInvocation { arguments: words(&shown).unwrap(), working_dir: "/".into() }.fill(paths())
         };
-        let usual = told("/usr/sbin/systoled --log syslog");
+        let usual = given("/usr/sbin/systoled --log syslog");
         assert_eq!((usual.config_dir, usual.state_dir), (None, STATE_DIR.into()));
-        let changed = told("/usr/sbin/systoled --log syslog --config-dir /srv/our ha --run-dir=/run/x");
+        let changed = given("/usr/sbin/systoled --log syslog --config-dir /srv/our ha --run-dir=/run/x");
         assert_eq!((changed.config_dir, changed.run_dir), (Some("/srv/our ha".into()), "/run/x".into()));
         assert_eq!(words("ExecStart=\n"), None, "no unit of that name");
     }
@@ -126,10 +127,10 @@ mod tests {
     #[test]
     fn explicit_directories_override_those_of_the_daemon() {
         let words = ["systoled", "--config-dir", "srv/ha", "--state-dir", "/srv/state"].map(str::to_owned);
-        let told = DaemonInvocation { words: words.into(), from: "/".into() };
-        assert_eq!(told.fill(paths()).config_dir, Some("/srv/ha".into()), "as seen from where it was started");
+        let given = DaemonInvocation { arguments: words.into(), working_dir: "/".into() };
+        assert_eq!(given.fill(paths()).config_dir, Some("/srv/ha".into()), "as seen from where it was started");
         let named = Paths { config_dir: Some("/etc/mine".into()), state_dir: "/mine".into(), ..paths() };
-        let filled = told.fill(named);
+        let filled = given.fill(named);
         assert_eq!((filled.config_dir, filled.state_dir), (Some("/etc/mine".into()), "/mine".into()));
     }
 }

@@ -8,7 +8,7 @@ use systole_config::{Diagnostic, WitnessedCluster};
 use systole_host::machine::host_facts;
 use systole_host::paths::Paths;
 
-const MORE: &str = "witness.d";
+const PAIRS_DIRECTORY: &str = "witness.d";
 
 /// A directory and its new configuration, or `None` if that was removed.
 pub type PairConfigChange = (PathBuf, Option<Result<WitnessedCluster, Vec<Diagnostic>>>);
@@ -26,9 +26,9 @@ pub struct PairConfigs {
 /// Returns true if the configuration makes this host a witness.
 pub fn is_witness_host(paths: &Paths) -> bool {
     if paths.missing_configuration().is_some() {
-        return paths.config().join(MORE).is_dir();
+        return paths.config().join(PAIRS_DIRECTORY).is_dir();
     }
-    WitnessedCluster::names_this_host(&host_facts::sources(paths), &host_facts::named_in(&paths.config()))
+    WitnessedCluster::names_this_host(&host_facts::sources(paths), &host_facts::host_name_facts(&paths.config()))
 }
 
 impl PairConfigs {
@@ -39,8 +39,11 @@ impl PairConfigs {
 
     /// Returns the configurations that changed since the last call. The first call returns all.
     pub fn changes(&mut self) -> Vec<PairConfigChange> {
-        let more =
-            std::fs::read_dir(self.directory.join(MORE)).into_iter().flatten().flatten().map(|entry| entry.path());
+        let more = std::fs::read_dir(self.directory.join(PAIRS_DIRECTORY))
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path());
         let stamped = more.chain([self.directory.clone()]).map(|directory| (stamp(&directory), directory));
         let now: BTreeMap<_, _> =
             stamped.filter(|(stamp, _)| *stamp != [None; 2]).map(|(stamp, at)| (at, stamp)).collect();

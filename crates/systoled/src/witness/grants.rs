@@ -10,7 +10,7 @@ use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess,
 use systole_types::{GroupId, Message, NodeName};
 
 /// The rate limit for logging write failures.
-const COMPLAINTS: (usize, Duration) = (1, Duration::from_secs(600));
+const LOG_LIMIT: (usize, Duration) = (1, Duration::from_secs(600));
 
 /// How often the disk is checked for room, while a pair has replicas.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -19,7 +19,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 pub struct GrantFile {
     store: StateStore<DiskDirectory>,
     name: String,
-    complaints: SlidingWindow,
+    logged_errors: SlidingWindow,
     /// When the disk was last checked for room.
     checked: Option<Instant>,
 }
@@ -39,7 +39,7 @@ impl GrantFile {
         if let FileContent::Bytes(bytes) = store.read(&name) {
             witness.grants = grants::parse(&bytes);
         }
-        GrantFile { store, name, complaints: SlidingWindow::default(), checked: None }
+        GrantFile { store, name, logged_errors: SlidingWindow::default(), checked: None }
     }
 
     /// Persists any grant that the message causes, before it is answered. The write blocks all pairs, but is needed
@@ -49,12 +49,12 @@ impl GrantFile {
             witness.disk_failed = self.store.has_room().is_err();
             self.checked = Some(Instant::now());
         }
-        let Some(book) = witness.next_grants(message, || new_session_id() as u32) else { return };
-        let written = self.store.replace(&self.name, grants::text(&book).as_bytes());
+        let Some(updated) = witness.next_grants(message, || new_session_id() as u32) else { return };
+        let written = self.store.replace(&self.name, grants::text(&updated).as_bytes());
         witness.disk_failed = written.is_err();
         match written {
-            Ok(()) => witness.grants = Some(book),
-            Err(error) if self.complaints.admit(Instant::now(), COMPLAINTS) => eprintln!(
+            Ok(()) => witness.grants = Some(updated),
+            Err(error) if self.logged_errors.admit(Instant::now(), LOG_LIMIT) => eprintln!(
                 "systoled: cannot write {} in the state directory ({error}), so this witness cannot allow {} to \
                  run without its replica",
                 self.name, message.from

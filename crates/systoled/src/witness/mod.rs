@@ -54,13 +54,13 @@ async fn serve(paths: &Paths) -> anyhow::Result<()> {
     let _lock = systole_host::machine::running::lock(&paths.run_dir)?;
     let control = socket::bind(&paths.control(), socket::READERS).await?;
     let pairs = Rc::new(RefCell::new(ServedPairs::new(&paths.state_dir)));
-    let mut duties = PairConfigs::below(paths.config());
+    let mut pair_configs = PairConfigs::below(paths.config());
     let mut ports = BTreeSet::new();
-    pairs.borrow_mut().change(duties.changes());
+    pairs.borrow_mut().change(pair_configs.changes());
     open(&pairs, &mut ports)?;
     spawn_local(serve_control(control, Rc::clone(&pairs)));
     spawn_local(notify_systemd());
-    spawn_local(reload_periodically(duties, pairs, ports));
+    spawn_local(reload_periodically(pair_configs, pairs, ports));
     tokio::select! {
         _ = terminated.recv() => {}
         _ = interrupted.recv() => {}
@@ -70,11 +70,11 @@ async fn serve(paths: &Paths) -> anyhow::Result<()> {
 }
 
 /// Reloads changed configuration on a blocking thread, because the disk may be slow.
-async fn reload_periodically(mut duties: PairConfigs, pairs: SharedPairs, mut ports: BTreeSet<u16>) {
+async fn reload_periodically(mut pair_configs: PairConfigs, pairs: SharedPairs, mut ports: BTreeSet<u16>) {
     loop {
         sleep(POLL_INTERVAL).await;
-        let Ok((changes, read)) = spawn_blocking(move || (duties.changes(), duties)).await else { return };
-        duties = read;
+        let Ok((changes, read)) = spawn_blocking(move || (pair_configs.changes(), pair_configs)).await else { return };
+        pair_configs = read;
         if !changes.is_empty() {
             pairs.borrow_mut().change(changes);
             open(&pairs, &mut ports).unwrap_or_else(|why| eprintln!("systoled: {why:#}"));
@@ -118,11 +118,11 @@ async fn serve_control(control: UnixListener, pairs: SharedPairs) {
     let answer = async |stream: UnixStream| {
         let mut stream = BufReader::new(stream);
         lines::next(&mut stream, &mut Vec::new(), REQUEST_MAX).await?;
-        let told = ControlResponse {
+        let response = ControlResponse {
             witnessing: Some(pairs.borrow().status()),
             ..ControlResponse::from_reply(refused(NO_NODE.to_owned()))
         };
-        stream.write_all(&[serde_json::to_vec(&told)?, b"\n".into()].concat()).await
+        stream.write_all(&[serde_json::to_vec(&response)?, b"\n".into()].concat()).await
     };
     loop {
         match control.accept().await {

@@ -20,20 +20,20 @@ use systole_wire::{MessageStamp, WireSession};
 
 /// After trying all pairs' keys on a frame in vain, frames from unknown senders are dropped for this multiple of the
 /// time that took. A flood then uses at most a tenth of the CPU, and known nodes are still served.
-const REST: u32 = 9;
+const BACKOFF_FACTOR: u32 = 9;
 /// The rate limit for logging frames that match no pair.
-const COMPLAINTS: (usize, Duration) = (1, Duration::from_secs(60));
+const LOG_LIMIT: (usize, Duration) = (1, Duration::from_secs(60));
 
 /// All pairs that this witness serves.
 #[derive(Default)]
 pub struct ServedPairs {
     state_dir: PathBuf,
     pairs: BTreeMap<Rc<Path>, ServedPair>,
-    troubles: BTreeMap<Rc<Path>, String>,
+    errors: BTreeMap<Rc<Path>, String>,
     /// Caches the pair for each source address.
     senders: BTreeMap<SocketAddr, Rc<Path>>,
-    rests_until: Option<Instant>,
-    complaints: SlidingWindow,
+    backoff_until: Option<Instant>,
+    logged_errors: SlidingWindow,
 }
 
 /// Why the witness cannot serve a cluster.
@@ -48,10 +48,10 @@ enum PairError {
 }
 
 struct ServedPair {
-    duty: WitnessedCluster,
+    cluster: WitnessedCluster,
     session: WireSession,
     witness: WitnessVoter,
-    book: GrantFile,
+    grant_file: GrantFile,
 }
 
 impl ServedPairs {
@@ -64,47 +64,49 @@ impl ServedPairs {
     pub fn change(&mut self, changes: Vec<PairConfigChange>) {
         for (directory, read) in changes {
             let directory: Rc<Path> = directory.into();
-            self.troubles.remove(&directory);
+            self.errors.remove(&directory);
             let Some(read) = read else {
                 self.pairs.remove(&directory);
                 continue;
             };
-            let first = |found: Vec<systole_config::Diagnostic>| found.into_iter().next().map(|first| first.message);
-            let taken = read
-                .map_err(|found| PairError::Configuration(first(found).unwrap_or_default()))
-                .and_then(|duty| self.take(&directory, duty));
-            if let Err(why) = taken {
+            let first = |diagnostics: Vec<systole_config::Diagnostic>| {
+                diagnostics.into_iter().next().map(|first| first.message)
+            };
+            let applied = read
+                .map_err(|diagnostics| PairError::Configuration(first(diagnostics).unwrap_or_default()))
+                .and_then(|cluster| self.configure_pair(&directory, cluster));
+            if let Err(why) = applied {
                 eprintln!("systoled: {}: {why}; for details, run: systole check", directory.display());
-                self.troubles.insert(directory, why.to_string());
+                self.errors.insert(directory, why.to_string());
             }
         }
     }
 
-    fn take(&mut self, directory: &Rc<Path>, duty: WitnessedCluster) -> Result<(), PairError> {
-        let keys = wire_keys(&duty.authkeys)?;
+    fn configure_pair(&mut self, directory: &Rc<Path>, cluster: WitnessedCluster) -> Result<(), PairError> {
+        let keys = wire_keys(&cluster.authkeys)?;
         if let Some((twin, _)) =
-            self.pairs.iter().find(|(other, pair)| *other != directory && pair.duty.conflicts_with(&duty))
+            self.pairs.iter().find(|(other, pair)| *other != directory && pair.cluster.conflicts_with(&cluster))
         {
             return Err(PairError::SharedKey(twin.to_path_buf()));
         }
         match self.pairs.get_mut(directory) {
             // The members are unchanged, so keep the current vote.
-            Some(pair) if (&pair.duty.name, &pair.duty.nodes) == (&duty.name, &duty.nodes) => {
+            Some(pair) if (&pair.cluster.name, &pair.cluster.nodes) == (&cluster.name, &cluster.nodes) => {
                 pair.session.use_keys(keys);
-                pair.duty = duty;
+                pair.cluster = cluster;
             }
             _ => {
-                let [one, other] = &duty.nodes;
+                let [one, other] = &cluster.nodes;
                 eprintln!(
                     "systoled: answering {one} and {other} as their witness {}, on UDP port {}",
-                    duty.name, duty.port
+                    cluster.name, cluster.port
                 );
-                let life = Generation(wall_ms() / 1000);
+                let generation = Generation(wall_ms() / 1000);
                 let now = Moment(monotonic_ns());
-                let mut witness = WitnessVoter::new(duty.name.clone(), duty.nodes.clone(), life, now);
-                let book = GrantFile::open(&self.state_dir, directory, &duty.nodes, &mut witness);
-                let session = WireSession::new(keys, &duty.name, &duty.nodes, new_session_id());
-                self.pairs.insert(Rc::clone(directory), ServedPair { duty, session, witness, book });
+                let mut witness = WitnessVoter::new(cluster.name.clone(), cluster.nodes.clone(), generation, now);
+                let grant_file = GrantFile::open(&self.state_dir, directory, &cluster.nodes, &mut witness);
+                let session = WireSession::new(keys, &cluster.name, &cluster.nodes, new_session_id());
+                self.pairs.insert(Rc::clone(directory), ServedPair { cluster, session, witness, grant_file });
             }
         }
         Ok(())
@@ -112,7 +114,7 @@ impl ServedPairs {
 
     /// Returns the UDP ports of all pairs.
     pub fn ports(&self) -> BTreeSet<u16> {
-        self.pairs.values().map(|pair| pair.duty.port).collect()
+        self.pairs.values().map(|pair| pair.cluster.port).collect()
     }
 
     /// Handles a datagram and returns the response, if any.
@@ -123,7 +125,7 @@ impl ServedPairs {
             return pair.answer(&message?);
         }
         let begun = Instant::now();
-        if self.rests_until.is_some_and(|until| begun < until) {
+        if self.backoff_until.is_some_and(|until| begun < until) {
             return None;
         }
         // Bound the cache, because a node gets a new source port at each restart.
@@ -139,8 +141,8 @@ impl ServedPairs {
                 return pair.answer(&message);
             }
         }
-        self.rests_until = Some(Instant::now() + begun.elapsed() * REST);
-        if !authentic && self.complaints.admit(begun, COMPLAINTS) {
+        self.backoff_until = Some(Instant::now() + begun.elapsed() * BACKOFF_FACTOR);
+        if !authentic && self.logged_errors.admit(begun, LOG_LIMIT) {
             eprintln!(
                 "systoled: heartbeats from {} match no cluster configured on this witness: copy that cluster's \
                  ha.cf and authkeys here",
@@ -156,12 +158,12 @@ impl ServedPairs {
             let pair = self.pairs.get(directory);
             WitnessedPairStatus {
                 directory: directory.to_path_buf(),
-                name: pair.map(|pair| pair.duty.name.clone()),
+                name: pair.map(|pair| pair.cluster.name.clone()),
                 nodes: pair.map(|pair| pair.witness.status(Moment(monotonic_ns()))).unwrap_or_default(),
-                trouble: self.troubles.get(directory).cloned(),
+                trouble: self.errors.get(directory).cloned(),
             }
         };
-        self.pairs.keys().chain(self.troubles.keys()).collect::<BTreeSet<_>>().into_iter().map(of).collect()
+        self.pairs.keys().chain(self.errors.keys()).collect::<BTreeSet<_>>().into_iter().map(of).collect()
     }
 }
 
@@ -171,8 +173,8 @@ struct Foreign;
 impl ServedPair {
     /// Decodes a frame. Returns `Ok(None)` for an abbreviated heartbeat whose full form has not been received.
     fn read(&mut self, bytes: &[u8]) -> Result<Option<Message>, Foreign> {
-        let message = self.session.read_datagram(bytes).map_err(|_| Foreign)?.map(|heard| heard.message);
-        if message.as_ref().is_some_and(|message| !self.duty.nodes.contains(&message.from)) {
+        let message = self.session.read_datagram(bytes).map_err(|_| Foreign)?.map(|received| received.message);
+        if message.as_ref().is_some_and(|message| !self.cluster.nodes.contains(&message.from)) {
             Err(Foreign)
         } else {
             Ok(message)
@@ -180,7 +182,7 @@ impl ServedPair {
     }
 
     fn answer(&mut self, message: &Message) -> Option<Vec<u8>> {
-        self.book.write_for(message, &mut self.witness);
+        self.grant_file.write_for(message, &mut self.witness);
         let before = self.witness.excluded().cloned();
         let answer = self.witness.receive(Moment(monotonic_ns()), message)?;
         match (before, self.witness.excluded()) {

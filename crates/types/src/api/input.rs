@@ -55,7 +55,11 @@ pub enum Input {
     GrantsWritten { records: Vec<(GroupId, GrantRecord)> },
     /// The observed state of a group's replica has changed.
     #[serde(rename = "Sighted")]
-    ReplicaObserved { group: GroupId, sight: ReplicaObservation },
+    ReplicaObserved {
+        group: GroupId,
+        #[serde(rename = "sight")]
+        observation: ReplicaObservation,
+    },
     /// A resource has failed; `why` names it. The hands process stops monitoring the group until it is started again.
     ///
     /// On a standby, this means that a warm service has failed, or that a stray resource keeps reappearing.

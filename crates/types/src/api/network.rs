@@ -154,7 +154,8 @@ impl fmt::Display for StoreFault {
 pub struct NewStoreEntry {
     pub number: u64,
     /// Whether the entry excludes the peer from the quorum.
-    pub out: bool,
+    #[serde(rename = "out")]
+    pub excludes_peer: bool,
 }
 
 /// The origin of the latest entry in the witness store.
@@ -203,10 +204,10 @@ pub enum ArpProbeResult {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ArpProbeProgress<'a> {
     /// Probing is disabled, or the group has no address that Systole manages.
-    Unasked,
+    Disabled,
     /// No round of probes has given a usable result yet.
-    Asking,
-    Said(&'a ArpProbeResult),
+    Pending,
+    Finished(&'a ArpProbeResult),
 }
 
 /// The result of a host check. A kernel answers for its own addresses even if the daemon is dead.

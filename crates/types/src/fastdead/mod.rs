@@ -94,22 +94,22 @@ impl Timing {
         if observed.for_s < LEARNING_PERIOD_S {
             return None;
         }
-        let asked = self.suspicion_timeout() + answer.max(PROBE_PAUSE * self.probes(loss));
+        let probing_time = self.suspicion_timeout() + answer.max(PROBE_PAUSE * self.probes(loss));
         // A gap can be one keepalive plus a stall. Tolerate twice the longest stall observed.
         let worst = Duration::from_millis(observed.worst_ms);
         let twice = self.keepalive() + worst.saturating_sub(self.keepalive()) * 2;
-        let early = floor.max(asked).max(twice);
+        let early = floor.max(probing_time).max(twice);
         (early < self.deadtime()).then_some(early)
     }
 
     /// How many consecutive requests must go unanswered for packet loss to be the cause less than once per century.
     pub fn probes(&self, loss: f64) -> u32 {
-        let come = (1.0 - loss.clamp(0.0, 1.0)) * (1.0 - loss.clamp(0.0, 1.0));
+        let round_trip_success = (1.0 - loss.clamp(0.0, 1.0)) * (1.0 - loss.clamp(0.0, 1.0));
         let wanted = self.keepalive().as_secs_f64() / CENTURY_S;
         let mut chance = 1.0;
         for count in 1..PROBES_MAX {
             // Multiply instead of using logarithms, so that every platform computes the same result.
-            chance *= 1.0 - come;
+            chance *= 1.0 - round_trip_success;
             if chance <= wanted && count >= PROBES_MIN {
                 return count;
             }

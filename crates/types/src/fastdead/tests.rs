@@ -27,7 +27,7 @@ fn timeout_is_the_minimum_unless_keepalive_is_long() {
 }
 
 #[test]
-fn an_answer_that_takes_half_a_second_comes_before_the_verdict() {
+fn timeout_allows_half_a_second_for_a_reply() {
     for keepalive in [200, 400, 1000, 2000] {
         let timing = timing(keepalive, 10_000);
         let early = timing.adaptive_timeout(worst(keepalive), 0.0).unwrap();

@@ -65,7 +65,8 @@ pub struct Beat {
     pub vote: Option<Vote>,
     /// The replication state of each group that has a replica. Version 6.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub copies: Vec<GrantAnnouncement>,
+    #[serde(rename = "copies")]
+    pub grants: Vec<GrantAnnouncement>,
     /// The reports of the replica scripts. They travel in a separate field, which older versions ignore.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<ReplicaReport>,

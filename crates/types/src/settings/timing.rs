@@ -174,7 +174,7 @@ impl From<Timing> for RawTiming {
 
 #[cfg(test)]
 #[test]
-fn an_address_is_gone_before_the_verdict_where_two_beats_leave_the_time() {
+fn address_expires_before_deadtime_if_keepalive_allows() {
     let ms = Duration::from_millis;
     let lifetime = |keepalive, deadtime| {
         Timing::new(ms(keepalive), ms(deadtime), ms(deadtime), ms(deadtime)).ok()?.address_lifetime_s()

@@ -24,7 +24,7 @@ impl<T: PartialEq> RepeatFilter<T> {
     /// Returns whether `what` should be reported, and if so records it as reported.
     pub fn should_report(&mut self, what: T, now: Moment) -> bool {
         self.0.retain(|(_, at)| now.since(*at) < REPEAT_AFTER);
-        let known = self.0.iter().any(|(told, _)| *told == what);
+        let known = self.0.iter().any(|(reported, _)| *reported == what);
         if !known && self.0.len() < TRACKED_MAX {
             self.0.push((what, now));
         }

@@ -9,13 +9,13 @@ use systole_types::grant::{GrantAnnouncement, GrantArbiter, GrantRequest, GrantT
 use systole_types::message::beat::BEAT_VERSION;
 use systole_types::vote::NodeIndex;
 
-const ASKING: [(GrantRequest, &str); 4] = [
+const REQUESTS: [(GrantRequest, &str); 4] = [
     (GrantRequest::Nobody, "n"),
     (GrantRequest::AsStandby, "t"),
     (GrantRequest::AsPrimary, "w"),
     (GrantRequest::Arbiter, "a"),
 ];
-const RIGHTS: [(WriteGrant, &str); 5] = [
+const GRANTS: [(WriteGrant, &str); 5] = [
     (WriteGrant::Of(NodeIndex(0)), "a0"),
     (WriteGrant::Of(NodeIndex(1)), "a1"),
     (WriteGrant::Both(GrantArbiter::Nobody), "n"),
@@ -23,31 +23,31 @@ const RIGHTS: [(WriteGrant, &str); 5] = [
     (WriteGrant::Both(GrantArbiter::Silence), "s"),
 ];
 
-pub(super) fn push(out: &mut String, word: &GrantAnnouncement) {
+pub(super) fn push(out: &mut String, announcement: &GrantAnnouncement) {
     out.push_str(" c=");
-    push_digits(out, word.replica.0.into(), 8);
+    push_digits(out, announcement.replica.0.into(), 8);
     out.push('/');
-    push_hex(out, word.term.number);
-    if let WriteGrant::Both(GrantArbiter::Witness(mark)) = word.term.grant {
+    push_hex(out, announcement.term.number);
+    if let WriteGrant::Both(GrantArbiter::Witness(identity)) = announcement.term.grant {
         out.push_str("/w");
-        push_digits(out, mark.into(), 8);
+        push_digits(out, identity.into(), 8);
     } else {
-        out.extend(["/", letter(&RIGHTS, word.term.grant)]);
+        out.extend(["/", letter(&GRANTS, announcement.term.grant)]);
     }
-    out.extend(["/", letter(&ASKING, word.asks), if word.in_sync { "/1" } else { "/0" }]);
+    out.extend(["/", letter(&REQUESTS, announcement.request), if announcement.in_sync { "/1" } else { "/0" }]);
 }
 
 pub(super) fn parse(value: &str, version: u16) -> Option<GrantAnnouncement> {
-    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
-    let copy = GroupId(eight_digits(parts.next()?)?);
+    let mut parts = SplitParts { rest: Some(value), separator: b'/' };
+    let replica = GroupId(eight_digits(parts.next()?)?);
     let number = hex(parts.next()?)?;
-    let right = parts.next()?;
-    let right = match right.strip_prefix('w') {
-        Some(mark) => WriteGrant::Both(GrantArbiter::Witness(eight_digits(mark)?)),
-        None => of_letter(&RIGHTS, right)?,
+    let grant = parts.next()?;
+    let grant = match grant.strip_prefix('w') {
+        Some(identity) => WriteGrant::Both(GrantArbiter::Witness(eight_digits(identity)?)),
+        None => of_letter(&GRANTS, grant)?,
     };
-    let asks = of_letter(&ASKING, parts.next()?)?;
-    let complete = flag(parts.next()?)?;
-    let word = GrantAnnouncement { replica: copy, term: GrantTerm { number, grant: right }, asks, in_sync: complete };
-    (version > BEAT_VERSION || parts.next().is_none()).then_some(word)
+    let request = of_letter(&REQUESTS, parts.next()?)?;
+    let in_sync = flag(parts.next()?)?;
+    let announcement = GrantAnnouncement { replica, term: GrantTerm { number, grant }, request, in_sync };
+    (version > BEAT_VERSION || parts.next().is_none()).then_some(announcement)
 }

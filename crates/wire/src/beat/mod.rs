@@ -39,9 +39,9 @@ use systole_types::{
 };
 
 /// The maximum number of `h=` items.
-pub const HEARS_MAX: usize = 32;
+pub const ACKS_MAX: usize = 32;
 /// The maximum number of neighbours in `o=`.
-pub const SEEN_MAX: usize = 32;
+pub const NEIGHBOURS_MAX: usize = 32;
 /// The maximum number of `g=` items.
 pub const CLAIMS_MAX: usize = 1024;
 
@@ -56,7 +56,7 @@ const STATES: [(ClaimState, &str); 6] = [
 const FITNESSES: [(Fitness, &str); 4] =
     [(Fitness::Fit, "f"), (Fitness::NoCarrier, "c"), (Fitness::Failed, "x"), (Fitness::Unable, "u")];
 
-/// Encodes a heartbeat. The caller must have checked [`HEARS_MAX`] and [`CLAIMS_MAX`].
+/// Encodes a heartbeat. The caller must have checked [`ACKS_MAX`] and [`CLAIMS_MAX`].
 pub(crate) fn encode(beat: &Beat) -> String {
     let parts = beat.acks.len().saturating_add(beat.claims.len());
     let mut out = String::with_capacity(parts.saturating_mul(32).saturating_add(32));
@@ -93,13 +93,13 @@ pub(crate) fn encode(beat: &Beat) -> String {
             out.push(if seen.answers { '+' } else { '-' });
         }
     }
-    if let Some(pause) = &beat.maintenance {
-        push_maintenance(&mut out, pause);
+    if let Some(maintenance) = &beat.maintenance {
+        push_maintenance(&mut out, maintenance);
     }
     if let Some(vote) = &beat.vote {
         vote::push(&mut out, vote, beat.version);
     }
-    beat.copies.iter().for_each(|word| grant::push(&mut out, word));
+    beat.grants.iter().for_each(|item| grant::push(&mut out, item));
     for ack in &beat.acks {
         out.extend([" h=", ack.node.as_str(), "/"]);
         push_hex(&mut out, ack.generation.0);
@@ -134,14 +134,14 @@ pub(crate) fn push_free_text(out: &mut String, text: &str) {
     }
 }
 
-fn push_maintenance(out: &mut String, pause: &MaintenanceRecord) {
+fn push_maintenance(out: &mut String, maintenance: &MaintenanceRecord) {
     out.push_str(" m=");
-    for number in [pause.number, pause.left_ms.into(), pause.echo_ms.into()] {
+    for number in [maintenance.number, maintenance.left_ms.into(), maintenance.echo_ms.into()] {
         push_hex(out, number);
         out.push('/');
     }
-    push_free_text(out, &pause.why);
-    for group in &pause.groups {
+    push_free_text(out, &maintenance.why);
+    for group in &maintenance.groups {
         out.push('/');
         push_digits(out, u64::from(group.0), 8);
     }
@@ -188,21 +188,21 @@ fn cut(text: &str, mark: u8) -> (&str, Option<&str>) {
 /// An iterator over the parts between separators. It yields at least one, which may be empty.
 struct SplitParts<'a> {
     rest: Option<&'a str>,
-    mark: u8,
+    separator: u8,
 }
 
 impl<'a> Iterator for SplitParts<'a> {
     type Item = &'a str;
 
     fn next(&mut self) -> Option<&'a str> {
-        let (part, rest) = cut(self.rest?, self.mark);
+        let (part, rest) = cut(self.rest?, self.separator);
         self.rest = rest;
         Some(part)
     }
 }
 
 fn parse(text: &str) -> Option<Beat> {
-    let mut words = SplitParts { rest: Some(text), mark: b' ' };
+    let mut words = SplitParts { rest: Some(text), separator: b' ' };
     let version = decimal(words.next()?)?;
     let mut digest = None;
     let mut stalled = None;
@@ -212,36 +212,36 @@ fn parse(text: &str) -> Option<Beat> {
     let mut back_within_ms = None;
     let mut reachability = None;
     let mut maintenance = None;
-    let mut hears = Vec::new();
+    let mut acks = Vec::new();
     let mut claims = Vec::new();
     let mut waits = Vec::new();
-    let mut copies = Vec::new();
-    for word in words {
-        let (name, Some(value)) = cut(word, b'=') else { return None };
+    let mut grants = Vec::new();
+    for item in words {
+        let (name, Some(value)) = cut(item, b'=') else { return None };
         match name {
             "d" => once(&mut digest, eight_digits(value)?)?,
             "s" => once(&mut stalled, u32::try_from(hex(value)?).ok()?)?,
             "l" => once(&mut leaving, flag(value)?)?,
             "p" if version >= BEAT_WITH_PINGS => once(&mut pings, u16::try_from(hex(value)?).ok()?)?,
             "b" if version >= BEAT_WITH_RESTART => once(&mut back_within_ms, u32::try_from(hex(value)?).ok()?)?,
-            "w" if version >= BEAT_WITH_RESTART && waits.len() < HEARS_MAX => waits.push(parse_waits(value, version)?),
+            "w" if version >= BEAT_WITH_RESTART && waits.len() < ACKS_MAX => waits.push(parse_waits(value, version)?),
             "o" if version >= BEAT_WITH_NEIGHBOURS => once(&mut reachability, parse_reachability(value, version)?)?,
             "m" if version >= BEAT_WITH_NEIGHBOURS => once(&mut maintenance, parse_maintenance(value, version)?)?,
             "v" if version >= BEAT_WITH_VOTE => once(&mut vote, vote::parse(value, version)?)?,
-            "c" if version >= BEAT_WITH_REPLICAS && copies.len() < CLAIMS_MAX => {
-                copies.push(grant::parse(value, version)?)
+            "c" if version >= BEAT_WITH_REPLICAS && grants.len() < CLAIMS_MAX => {
+                grants.push(grant::parse(value, version)?)
             }
-            "h" if hears.len() < HEARS_MAX => hears.push(parse_hears(value, version)?),
+            "h" if acks.len() < ACKS_MAX => acks.push(parse_ack(value, version)?),
             "g" if claims.len() < CLAIMS_MAX => claims.push(parse_claim(value, version)?),
             "h" | "g" | "w" | "c" => return None,
             _ if version > BEAT_VERSION && is_word(name) => {}
             _ => return None,
         }
     }
-    let nodes = hears.iter().map(|h: &PeerAck| &h.node);
+    let nodes = acks.iter().map(|h: &PeerAck| &h.node);
     let awaited = waits.iter().map(|w: &RestartWait| &w.node);
     let groups = claims.iter().map(|c: &Claim| &c.group);
-    let replicas = copies.iter().map(|word| word.replica);
+    let replicas = grants.iter().map(|item| item.replica);
     if !(all_different(nodes) && all_different(awaited) && all_different(groups) && all_different(replicas)) {
         return None;
     }
@@ -258,15 +258,15 @@ fn parse(text: &str) -> Option<Beat> {
         neighbours: reachability,
         maintenance,
         vote,
-        copies,
+        grants,
         replicas: Vec::new(),
-        acks: hears,
+        acks,
         claims,
     })
 }
 
-fn parse_hears(value: &str, version: u16) -> Option<PeerAck> {
-    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
+fn parse_ack(value: &str, version: u16) -> Option<PeerAck> {
+    let mut parts = SplitParts { rest: Some(value), separator: b'/' };
     let node = node(parts.next()?)?;
     let generation = Generation(hex(parts.next()?)?);
     let sequence = Sequence(hex(parts.next()?)?);
@@ -274,20 +274,24 @@ fn parse_hears(value: &str, version: u16) -> Option<PeerAck> {
 }
 
 fn parse_waits(value: &str, version: u16) -> Option<RestartWait> {
-    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
+    let mut parts = SplitParts { rest: Some(value), separator: b'/' };
     let node = node(parts.next()?)?;
     let for_ms = u32::try_from(hex(parts.next()?)?).ok()?;
     (version > BEAT_VERSION || parts.next().is_none()).then_some(RestartWait { node, for_ms })
 }
 
 fn parse_reachability(value: &str, version: u16) -> Option<NeighbourReport> {
-    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
+    let mut parts = SplitParts { rest: Some(value), separator: b'/' };
     let misses = flag(parts.next()?)?;
     let mut seen = Vec::new();
     for part in parts {
         match part.split_at_checked(8)? {
-            (id, "+") if seen.len() < SEEN_MAX => seen.push(NeighbourResult { id: eight_digits(id)?, answers: true }),
-            (id, "-") if seen.len() < SEEN_MAX => seen.push(NeighbourResult { id: eight_digits(id)?, answers: false }),
+            (id, "+") if seen.len() < NEIGHBOURS_MAX => {
+                seen.push(NeighbourResult { id: eight_digits(id)?, answers: true })
+            }
+            (id, "-") if seen.len() < NEIGHBOURS_MAX => {
+                seen.push(NeighbourResult { id: eight_digits(id)?, answers: false })
+            }
             _ if version > BEAT_VERSION => {}
             _ => return None,
         }
@@ -296,7 +300,7 @@ fn parse_reachability(value: &str, version: u16) -> Option<NeighbourReport> {
 }
 
 fn parse_maintenance(value: &str, version: u16) -> Option<MaintenanceRecord> {
-    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
+    let mut parts = SplitParts { rest: Some(value), separator: b'/' };
     let number = hex(parts.next()?)?;
     let mut span = || u32::try_from(hex(parts.next()?)?).ok();
     let left_ms = span()?;
@@ -335,7 +339,7 @@ fn free_text_within(spelled: &str, max_bytes: usize) -> Option<String> {
 }
 
 fn parse_claim(value: &str, version: u16) -> Option<Claim> {
-    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
+    let mut parts = SplitParts { rest: Some(value), separator: b'/' };
     let group = GroupId(eight_digits(parts.next()?)?);
     let state = of_letter(&STATES, parts.next()?)?;
     let epoch = hex(parts.next()?)?;

@@ -29,7 +29,7 @@ fn encode_one(report: &ReplicaReport) -> String {
     let flags = [(report.primary, PRIMARY), (report.data.is_some(), ANSWERED), (origin, ORIGIN), (follower, FOLLOWER)];
     let flags = flags.iter().filter(|(set, _)| *set).fold(0, |bits, (_, bit)| bits | bit);
     let mut out = String::new();
-    push_digits(&mut out, report.copy.0.into(), 8);
+    push_digits(&mut out, report.replica.0.into(), 8);
     out.push('/');
     for number in [Some(flags), identity.map(u64::from), position.map(|at| at.timeline), position.map(|at| at.offset)] {
         if let Some(number) = number {
@@ -49,9 +49,9 @@ pub(crate) fn decode(text: &str) -> Vec<ReplicaReport> {
     text.split(' ').take(CLAIMS_MAX).filter_map(decode_one).collect()
 }
 
-fn decode_one(word: &str) -> Option<ReplicaReport> {
-    let mut parts = word.split('/');
-    let copy = GroupId(eight_digits(parts.next()?)?);
+fn decode_one(item: &str) -> Option<ReplicaReport> {
+    let mut parts = item.split('/');
+    let replica = GroupId(eight_digits(parts.next()?)?);
     let flags = hex(parts.next()?)?;
     let identity = hex(parts.next()?).and_then(|number| u32::try_from(number).ok());
     let position =
@@ -68,7 +68,7 @@ fn decode_one(word: &str) -> Option<ReplicaReport> {
         origin: flags & ORIGIN != 0,
         follower: flags & FOLLOWER != 0,
     });
-    Some(ReplicaReport { copy, primary: flags & PRIMARY != 0, data, detail })
+    Some(ReplicaReport { replica, primary: flags & PRIMARY != 0, data, detail })
 }
 
 #[cfg(test)]
@@ -77,9 +77,9 @@ mod tests {
 
     #[test]
     fn reports_round_trip_and_later_additions_are_ignored() {
-        let silent = ReplicaReport { copy: GroupId(1), primary: false, data: None, detail: None };
+        let silent = ReplicaReport { replica: GroupId(1), primary: false, data: None, detail: None };
         let full = ReplicaReport {
-            copy: GroupId(2),
+            replica: GroupId(2),
             primary: true,
             data: Some(DataState {
                 identity: Some(10),

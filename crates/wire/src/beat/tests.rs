@@ -42,10 +42,10 @@ fn a_later_version_is_understood_as_far_as_it_goes() {
     assert_eq!((beat.version, beat.acks.len(), beat.claims.len()), (8, 1, 1));
     assert_eq!(beat.claims[0].to, None);
     // In a known version, the same unknown items are an error.
-    for word in ["q=anything", "h=beta/1/2/new", "g=a1b2c3d4/r/5/f//new", "g=a1b2c3d4/r/5/f/beta/new", "zz="] {
-        decode(&format!("8 d=0a2b3c4d {word}")).unwrap();
+    for item in ["q=anything", "h=beta/1/2/new", "g=a1b2c3d4/r/5/f//new", "g=a1b2c3d4/r/5/f/beta/new", "zz="] {
+        decode(&format!("8 d=0a2b3c4d {item}")).unwrap();
         for version in [1, 2, 3, 4] {
-            assert_eq!(decode(&format!("{version} d=0a2b3c4d {word}")), Err(DecodeError::BadBeat), "{word}");
+            assert_eq!(decode(&format!("{version} d=0a2b3c4d {item}")), Err(DecodeError::BadBeat), "{item}");
         }
     }
 }
@@ -173,11 +173,11 @@ fn anything_malformed_is_refused() {
 
 #[test]
 fn numbers_of_words_are_bounded() {
-    let hears = |n: usize| (0..n).map(|i| format!(" h=n{i}/1/1")).collect::<String>();
+    let acks = |n: usize| (0..n).map(|i| format!(" h=n{i}/1/1")).collect::<String>();
     let claims = |n: usize| (0..n).map(|i| format!(" g={i:08x}/i/0/f")).collect::<String>();
-    decode(&format!("1 d=00000000{}{}", hears(HEARS_MAX), claims(CLAIMS_MAX))).unwrap();
+    decode(&format!("1 d=00000000{}{}", acks(ACKS_MAX), claims(CLAIMS_MAX))).unwrap();
     for version in [1, 2, 3, 4] {
-        assert_eq!(decode(&format!("{version} d=00000000{}", hears(HEARS_MAX + 1))), Err(DecodeError::BadBeat));
+        assert_eq!(decode(&format!("{version} d=00000000{}", acks(ACKS_MAX + 1))), Err(DecodeError::BadBeat));
         assert_eq!(decode(&format!("{version} d=00000000{}", claims(CLAIMS_MAX + 1))), Err(DecodeError::BadBeat));
     }
 }

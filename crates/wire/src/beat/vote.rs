@@ -31,9 +31,9 @@ pub(super) fn push(out: &mut String, vote: &Vote, version: u16) {
         }
     };
     out.push_str(" v=");
-    push_digits(out, vote.third.into(), 8);
+    push_digits(out, vote.quorum_digest.into(), 8);
     part(out, Some(vote.number));
-    part(out, Some(u64::from(vote.reaches) | u64::from(vote.asks) << 1 | u64::from(vote.missed) << 2));
+    part(out, Some(u64::from(vote.reaches_witness) | u64::from(vote.wants_reply) << 1 | u64::from(vote.missed) << 2));
     let extensions = [(vote.extended, EXTENDED), (vote.isolated, ISOLATED), (vote.disk_failed, DISK_FAILED)];
     part(out, Some(extensions.iter().filter(|(set, _)| *set).fold(vote.misses, |bits, (_, bit)| bits | bit).into()));
     out.push('/');
@@ -41,8 +41,8 @@ pub(super) fn push(out: &mut String, vote: &Vote, version: u16) {
         out.push_str(letter(&CAUSES, cause));
         push_hex(out, against.0.into());
     }
-    part(out, vote.excluded.map(|seat| seat.0.into()));
-    part(out, vote.spares.map(|seat| seat.0.into()));
+    part(out, vote.excluded.map(|index| index.0.into()));
+    part(out, vote.spares.map(|index| index.0.into()));
     part(out, Some(vote.withdrawal_ms.into()));
     part(out, vote.store.map(|newest| newest.identity.into()));
     part(out, vote.store.map(|newest| newest.number));
@@ -55,22 +55,22 @@ pub(super) fn push(out: &mut String, vote: &Vote, version: u16) {
 }
 
 pub(super) fn parse(value: &str, version: u16) -> Option<Vote> {
-    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
-    let third = eight_digits(parts.next()?)?;
+    let mut parts = SplitParts { rest: Some(value), separator: b'/' };
+    let quorum_digest = eight_digits(parts.next()?)?;
     let number = hex(parts.next()?)?;
     let flags = hex(parts.next()?).filter(|flags| *flags < 8 || version > BEAT_VERSION)?;
     let bits: u8 = small(parts.next()?)?;
     let extensions = if bits == u8::MAX { 0 } else { bits & (EXTENDED | ISOLATED | DISK_FAILED) };
-    let motion = optional(parts.next()?, |text| {
-        let (cause, seat) = text.split_at_checked(1)?;
-        Some(ExclusionRequest { against: NodeIndex(small(seat)?), cause: of_letter(&CAUSES, cause)? })
+    let exclusion_request = optional(parts.next()?, |text| {
+        let (cause, index) = text.split_at_checked(1)?;
+        Some(ExclusionRequest { against: NodeIndex(small(index)?), cause: of_letter(&CAUSES, cause)? })
     })
     .ok()?;
-    let mut seat = || Some(optional(parts.next()?, small).ok()?.map(NodeIndex));
-    let out = seat()?;
-    let spares = seat()?;
-    let backs_ms = small(parts.next()?)?;
-    let folder = pair(&mut parts, small, hex).ok()?.map(|(mark, number)| StoreHead { identity: mark, number });
+    let mut index = || Some(optional(parts.next()?, small).ok()?.map(NodeIndex));
+    let excluded = index()?;
+    let spares = index()?;
+    let withdrawal_ms = small(parts.next()?)?;
+    let store_head = pair(&mut parts, small, hex).ok()?.map(|(identity, number)| StoreHead { identity, number });
     let mut challenge = None;
     let mut response = None;
     if version >= BEAT_WITH_CHALLENGE && parts.rest.is_some() {
@@ -78,20 +78,20 @@ pub(super) fn parse(value: &str, version: u16) -> Option<Vote> {
         response =
             pair(&mut parts, small, super::flag).ok()?.map(|(value, passed)| ChallengeResponse { value, passed });
     }
-    let [reaches, asks, missed] = [1, 2, 4].map(|flag| flags & flag != 0);
+    let [reaches_witness, wants_reply, missed] = [1, 2, 4].map(|flag| flags & flag != 0);
     let [extended, isolated, disk_failed] = [EXTENDED, ISOLATED, DISK_FAILED].map(|bit| extensions & bit != 0);
     let vote = Vote {
-        third,
+        quorum_digest,
         number,
-        reaches,
-        asks,
+        reaches_witness,
+        wants_reply,
         misses: bits & !extensions,
         missed,
-        exclusion_request: motion,
-        excluded: out,
+        exclusion_request,
+        excluded,
         spares,
-        withdrawal_ms: backs_ms,
-        store: folder,
+        withdrawal_ms,
+        store: store_head,
         extended,
         isolated,
         disk_failed,

@@ -110,11 +110,11 @@ fn our_beat(claims: u32) -> (Message, MessageStamp) {
     let node = |name: &str| NodeName::new(name).unwrap();
     let claim =
         |i: u32| Claim { group: GroupId(i), state: ClaimState::Running, epoch: 5, fitness: Fitness::Fit, to: None };
-    let hears = PeerAck { node: node("dracofeu"), generation: Generation(0x6b03_2a58), sequence: Sequence(0x1f) };
+    let ack = PeerAck { node: node("dracofeu"), generation: Generation(0x6b03_2a58), sequence: Sequence(0x1f) };
     let beat = Beat {
         version: 1,
         configuration: 0x1a2b_3c4d,
-        acks: vec![hears],
+        acks: vec![ack],
         claims: (0..claims).map(claim).collect(),
         ..Beat::default()
     };

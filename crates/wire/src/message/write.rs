@@ -236,7 +236,7 @@ impl FrameWriter {
     }
 
     fn beat(&mut self, beat: &Beat) -> Result<(), EncodeError> {
-        if beat.acks.len() > beat::HEARS_MAX || beat.claims.len() > beat::CLAIMS_MAX {
+        if beat.acks.len() > beat::ACKS_MAX || beat.claims.len() > beat::CLAIMS_MAX {
             return Err(EncodeError::TooMany);
         }
         self.put("sy", &beat::encode(beat))?;

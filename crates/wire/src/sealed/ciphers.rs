@@ -21,17 +21,17 @@ impl CipherCache {
         &mut self,
         keys: &KeyRing,
         key: u8,
-        SealedHeader { sender, session: life, .. }: SealedHeader,
+        SealedHeader { sender, session, .. }: SealedHeader,
         work: impl FnOnce(&ChaCha20Poly1305) -> Option<T>,
     ) -> Result<T, DecodeError> {
-        if let Some((_, cipher)) = self.0.iter().find(|(origin, _)| *origin == (key, sender, life)) {
+        if let Some((_, cipher)) = self.0.iter().find(|(origin, _)| *origin == (key, sender, session)) {
             return work(cipher).ok_or(DecodeError::WrongDigest(key));
         }
-        let [_, _, _, _, origin @ ..] = ((u128::from(sender) << 64) | u128::from(life)).to_be_bytes();
+        let [_, _, _, _, origin @ ..] = ((u128::from(sender) << 64) | u128::from(session)).to_be_bytes();
         let cipher = ChaCha20Poly1305::new((&*keys.derive(key, &origin)?).into());
         let done = work(&cipher).ok_or(DecodeError::WrongDigest(key))?;
         self.0.truncate(KEPT.saturating_sub(1));
-        self.0.insert(0, ((key, sender, life), cipher));
+        self.0.insert(0, ((key, sender, session), cipher));
         Ok(done)
     }
 }

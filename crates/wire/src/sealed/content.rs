@@ -22,22 +22,25 @@ const NUMBER_MAX: u32 = 10;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum SealedContent {
     /// A full message. `echoes` has the session ID of each peer that the heartbeat acknowledges, in the same order.
-    Whole { word: u64, echoes: Vec<u64>, frame: Frame },
+    Whole { template_number: u64, echoes: Vec<u64>, frame: Frame },
     /// A heartbeat that repeats a known template with new sequence numbers.
-    Short { word: u64, sequence: Sequence, heard: Vec<Sequence> },
+    Short { template_number: u64, sequence: Sequence, acknowledged: Vec<Sequence> },
 }
 
 impl SealedContent {
     pub(crate) fn bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(32);
         match self {
-            SealedContent::Whole { word, echoes, frame } => {
-                [word << 1, echoes.len() as u64].iter().chain(echoes).for_each(|number| put(&mut out, *number));
+            SealedContent::Whole { template_number, echoes, frame } => {
+                [template_number << 1, echoes.len() as u64]
+                    .iter()
+                    .chain(echoes)
+                    .for_each(|number| put(&mut out, *number));
                 put_fields(&mut out, frame);
             }
-            SealedContent::Short { word, sequence, heard } => {
-                put(&mut out, (word << 1) | 1);
-                [sequence].into_iter().chain(heard).for_each(|number| put(&mut out, number.0));
+            SealedContent::Short { template_number, sequence, acknowledged } => {
+                put(&mut out, (template_number << 1) | 1);
+                [sequence].into_iter().chain(acknowledged).for_each(|number| put(&mut out, number.0));
             }
         }
         out
@@ -46,14 +49,18 @@ impl SealedContent {
     pub(super) fn read(mut bytes: &[u8]) -> Result<SealedContent, DecodeError> {
         let first = take(&mut bytes)?;
         let second = take(&mut bytes)?;
-        let word = first >> 1;
+        let template_number = first >> 1;
         if first & 1 == 0 {
             // An excessive count is harmless: reading fails at the end of the input.
             let echoes = (0..second).map(|_| take(&mut bytes)).collect::<Result<_, _>>()?;
-            return Ok(SealedContent::Whole { word, echoes, frame: parse_fields(bytes)? });
+            return Ok(SealedContent::Whole { template_number, echoes, frame: parse_fields(bytes)? });
         }
-        let heard = std::iter::from_fn(|| (!bytes.is_empty()).then(|| take(&mut bytes).map(Sequence)));
-        Ok(SealedContent::Short { word, sequence: Sequence(second), heard: heard.collect::<Result<_, _>>()? })
+        let acknowledged = std::iter::from_fn(|| (!bytes.is_empty()).then(|| take(&mut bytes).map(Sequence)));
+        Ok(SealedContent::Short {
+            template_number,
+            sequence: Sequence(second),
+            acknowledged: acknowledged.collect::<Result<_, _>>()?,
+        })
     }
 
     pub(super) fn into_fields(self) -> Result<Frame, DecodeError> {

@@ -61,11 +61,11 @@ impl SealedHeader {
     fn read(bytes: &[u8]) -> Option<(u8, SealedHeader)> {
         let (first, rest) = bytes.split_first()?;
         let (sender, rest) = rest.split_first_chunk()?;
-        let (life, rest) = rest.split_first_chunk()?;
+        let (session, rest) = rest.split_first_chunk()?;
         let number = rest.first_chunk::<5>()?.iter().fold(0, |number, byte| (number << 8) | u64::from(*byte));
         Some((
             first & 0x0f,
-            SealedHeader { sender: u32::from_be_bytes(*sender), session: u64::from_be_bytes(*life), number },
+            SealedHeader { sender: u32::from_be_bytes(*sender), session: u64::from_be_bytes(*session), number },
         ))
     }
 

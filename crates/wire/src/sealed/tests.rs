@@ -17,7 +17,7 @@ fn keys(secret: &str) -> KeyRing {
 fn whole() -> SealedContent {
     let mut frame = Frame::new();
     frame.push("src", FieldValue::Text(b"alpha")).unwrap();
-    SealedContent::Whole { word: 1, echoes: vec![u64::MAX], frame }
+    SealedContent::Whole { template_number: 1, echoes: vec![u64::MAX], frame }
 }
 
 fn sealed(header: SealedHeader) -> Vec<u8> {
@@ -108,7 +108,7 @@ proptest! {
 
     #[test]
     fn short_beats_come_back(word in 0..NUMBERS, sequence: u64, heard: Vec<u64>) {
-        let short = SealedContent::Short { word, sequence: Sequence(sequence), heard: heard.into_iter().map(Sequence).collect() };
+        let short = SealedContent::Short { template_number: word, sequence: Sequence(sequence), acknowledged: heard.into_iter().map(Sequence).collect() };
         prop_assert_eq!(SealedContent::read(&short.bytes()), Ok(short));
     }
 

@@ -67,12 +67,12 @@ pub struct WireSession {
 
 impl WireSession {
     /// Starts a session. Its ID must be random, because the encryption keys are derived from it.
-    pub fn new(keys: KeyRing, me: &NodeName, nodes: &[NodeName], life: u64) -> WireSession {
+    pub fn new(keys: KeyRing, me: &NodeName, nodes: &[NodeName], session_id: u64) -> WireSession {
         let peers = nodes.iter().filter(|node| *node != me).map(PeerSessions::new).collect();
-        let header = SealedHeader { sender: sealed::sender(me), session: life, number: 0 };
+        let header = SealedHeader { sender: sealed::sender(me), session: session_id, number: 0 };
         let ciphers = CipherCache::default();
-        let said = SentNumbers::default();
-        WireSession { keys, ciphers, me: me.clone(), header, sent: said, template: None, template_number: 0, peers }
+        let sent = SentNumbers::default();
+        WireSession { keys, ciphers, me: me.clone(), header, sent, template: None, template_number: 0, peers }
     }
 
     /// Resumes a dead heart process's session in order to send its final messages. Each process gets its own range of
@@ -85,8 +85,8 @@ impl WireSession {
 
     /// Switches to a new random session ID, and so to new encryption keys. A process restored from a memory snapshot
     /// would otherwise reuse its nonces.
-    pub fn renew_id(&mut self, life: u64) {
-        self.header = SealedHeader { session: life, number: 0, ..self.header };
+    pub fn renew_id(&mut self, session_id: u64) {
+        self.header = SealedHeader { session: session_id, number: 0, ..self.header };
         self.template = None;
         self.template_number = 0;
         self.peers.iter_mut().for_each(|peer| peer.confirmed = None);
@@ -155,7 +155,7 @@ impl WireSession {
         if sealed::is_sealed(bytes) {
             self.receive_encrypted(bytes)
         } else {
-            heard(decode_datagram(bytes, &self.keys)?).map(Some)
+            decode_received(decode_datagram(bytes, &self.keys)?).map(Some)
         }
     }
 
@@ -163,12 +163,12 @@ impl WireSession {
     pub fn read_line(&mut self, stream: &mut TextStream) -> Option<Result<Option<ReceivedMessage>, DecodeError>> {
         stream.next_by(|body| match sealed::of_line(body) {
             Some(bytes) => self.receive_encrypted(&bytes),
-            None => heard(text::decode_body(body, &self.keys)?).map(Some),
+            None => decode_received(text::decode_body(body, &self.keys)?).map(Some),
         })
     }
 }
 
-fn heard(frame: Verified<Frame>) -> Result<ReceivedMessage, DecodeError> {
+fn decode_received(frame: Verified<Frame>) -> Result<ReceivedMessage, DecodeError> {
     let remarks = remarks::read(&frame);
     Ok(ReceivedMessage { message: message::decode(frame)?.into_inner().0, remarks, steady: false })
 }

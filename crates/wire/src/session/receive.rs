@@ -2,8 +2,8 @@
 //!
 //! As with the plaintext formats, the core decides whether a message is new and which incarnation is current.
 
-use super::send::{hears, hears_mut, numbered};
-use super::{ReceivedMessage, WireSession, heard};
+use super::send::{acks_of, acks_of_mut, numbered};
+use super::{ReceivedMessage, WireSession, decode_received};
 use crate::reject::DecodeError;
 use crate::sealed::content::{NO_TEMPLATE, SealedContent};
 use crate::sealed::{self, SealedHeader};
@@ -41,39 +41,39 @@ impl PeerSessions {
 
     /// The ID of the session that sent the acknowledged message. The core picks that message, so a replay cannot make
     /// us echo an old session.
-    pub(super) fn session_of(&self, hears: &PeerAck) -> Option<u64> {
-        if self.name != hears.node {
+    pub(super) fn session_of(&self, ack: &PeerAck) -> Option<u64> {
+        if self.name != ack.node {
             return None;
         }
-        let said = |life: &&RemoteSession| {
-            life.newest.is_some_and(|(generation, newest)| generation == hears.generation && newest >= hears.sequence)
+        let has_sent = |session: &&RemoteSession| {
+            session.newest.is_some_and(|(generation, newest)| generation == ack.generation && newest >= ack.sequence)
         };
-        let lives = self.sessions.iter().filter(said);
-        lives.min_by_key(|life| life.newest).map(|life| life.id)
+        let sessions = self.sessions.iter().filter(has_sent);
+        sessions.min_by_key(|session| session.newest).map(|session| session.id)
     }
 
     /// Finds or adds a session. The oldest is evicted, so replays never displace the current one.
-    fn session_mut(&mut self, drawn: u64) -> Option<&mut RemoteSession> {
-        if self.sessions.iter().all(|life| life.id != drawn) {
-            self.sessions.sort_by_key(|life| std::cmp::Reverse(life.newest));
+    fn session_mut(&mut self, session_id: u64) -> Option<&mut RemoteSession> {
+        if self.sessions.iter().all(|session| session.id != session_id) {
+            self.sessions.sort_by_key(|session| std::cmp::Reverse(session.newest));
             self.sessions.truncate(SESSIONS_MAX.saturating_sub(1));
-            self.sessions.push(RemoteSession { id: drawn, ..RemoteSession::default() });
+            self.sessions.push(RemoteSession { id: session_id, ..RemoteSession::default() });
         }
-        self.sessions.iter_mut().find(|life| life.id == drawn)
+        self.sessions.iter_mut().find(|session| session.id == session_id)
     }
 
     /// Expands a short heartbeat from its template.
-    fn repeated(
+    fn expand_short(
         &self,
         header: SealedHeader,
-        word: u64,
+        template_number: u64,
         sequence: Sequence,
         heard: &[Sequence],
     ) -> Option<ReceivedMessage> {
-        let life = self.sessions.iter().find(|life| life.id == header.session)?;
-        let (_, beat) = life.template.as_ref().filter(|(known, _)| *known == word)?;
-        let steady = header.number.abs_diff(life.frame) <= 1;
-        (hears(beat)?.len() == heard.len()).then(|| ReceivedMessage {
+        let session = self.sessions.iter().find(|session| session.id == header.session)?;
+        let (_, beat) = session.template.as_ref().filter(|(known, _)| *known == template_number)?;
+        let steady = header.number.abs_diff(session.frame) <= 1;
+        (acks_of(beat)?.len() == heard.len()).then(|| ReceivedMessage {
             message: numbered(beat, sequence, heard.iter().copied()),
             remarks: None,
             steady,
@@ -86,64 +86,65 @@ impl WireSession {
         let opened = sealed::open(&mut self.ciphers, bytes, &self.keys)?;
         let proof = opened.proof();
         let (header, content) = opened.into_inner();
-        let (heard, word, echoed) = match content {
-            SealedContent::Short { word, sequence, heard } => {
-                let repeated = self.peers.iter().find_map(|peer| peer.repeated(header, word, sequence, &heard));
+        let (heard, template_number, echoed) = match content {
+            SealedContent::Short { template_number, sequence, acknowledged: heard } => {
+                let repeated =
+                    self.peers.iter().find_map(|peer| peer.expand_short(header, template_number, sequence, &heard));
                 let Some(repeated) = repeated else { return Ok(None) };
                 (repeated, NO_TEMPLATE, false)
             }
-            SealedContent::Whole { word, echoes, frame } => {
-                let heard = heard(Verified::new(frame, proof))?;
+            SealedContent::Whole { template_number, echoes, frame } => {
+                let heard = decode_received(Verified::new(frame, proof))?;
                 if sealed::sender(&heard.message.from) != header.sender {
                     return Err(DecodeError::BadValue("src"));
                 }
-                let mut echoes = hears(&heard.message).unwrap_or_default().iter().zip(echoes);
-                let echoed = echoes.any(|(hears, echo)| hears.node == self.me && echo == self.header.session);
-                (heard, word, echoed)
+                let mut echoes = acks_of(&heard.message).unwrap_or_default().iter().zip(echoes);
+                let echoed = echoes.any(|(ack, echo)| ack.node == self.me && echo == self.header.session);
+                (heard, template_number, echoed)
             }
         };
-        Ok(self.filter_replays(header, heard, word, echoed))
+        Ok(self.filter_replays(header, heard, template_number, echoed))
     }
 
     /// Records an authentic frame, and removes whatever in it is not proven to be fresh.
     fn filter_replays(
         &mut self,
         header: SealedHeader,
-        mut heard: ReceivedMessage,
-        word: u64,
+        mut received: ReceivedMessage,
+        template_number: u64,
         echoed: bool,
     ) -> Option<ReceivedMessage> {
-        let message = &mut heard.message;
+        let message = &mut received.message;
         let seals = self.seals();
         // Pass on messages from unknown senders: the core reports unknown and cloned nodes.
-        let Some(peer) = self.peers.iter_mut().find(|peer| peer.name == message.from) else { return Some(heard) };
-        let life = peer.session_mut(header.session)?;
-        let latest = header.number >= life.frame;
-        life.frame = life.frame.max(header.number);
-        life.newest = life.newest.max(message.generation.zip(message.sequence));
-        if word > life.template.as_ref().map_or(NO_TEMPLATE, |(known, _)| *known) {
-            life.template = Some((word, message.clone()));
+        let Some(peer) = self.peers.iter_mut().find(|peer| peer.name == message.from) else { return Some(received) };
+        let session = peer.session_mut(header.session)?;
+        let latest = header.number >= session.frame;
+        session.frame = session.frame.max(header.number);
+        session.newest = session.newest.max(message.generation.zip(message.sequence));
+        if template_number > session.template.as_ref().map_or(NO_TEMPLATE, |(known, _)| *known) {
+            session.template = Some((template_number, message.clone()));
         }
         if echoed {
-            life.fresh_from = Some(life.fresh_from.map_or(header.number, |from| from.min(header.number)));
+            session.fresh_from = Some(session.fresh_from.map_or(header.number, |from| from.min(header.number)));
         }
         // While this node does not encrypt, peers have no session ID to echo.
-        let fresh = !seals || life.fresh_from.is_some_and(|from| header.number >= from);
+        let fresh = !seals || session.fresh_from.is_some_and(|from| header.number >= from);
         if message.sequence.is_none() {
             // The core cannot detect duplicates of unsequenced messages, so drop them here.
-            let new = fresh && header.number > life.unnumbered;
-            life.unnumbered = life.unnumbered.max(header.number);
-            return new.then_some(heard);
+            let new = fresh && header.number > session.unnumbered;
+            session.unnumbered = session.unnumbered.max(header.number);
+            return new.then_some(received);
         }
         if !fresh {
             // The peer may have restarted and lost our template.
             peer.confirmed = None;
-            let unproven = |hears: &&mut PeerAck| hears.node == self.me && self.sent.needs_echo(hears);
-            hears_mut(message).iter_mut().filter(unproven).for_each(|hears| hears.sequence = Sequence(0));
-        } else if latest && let Some(named) = hears(message) {
-            let ours = named.iter().find(|hears| hears.node == self.me && self.sent.needs_echo(hears));
-            peer.confirmed = ours.map(|hears| (hears.generation, hears.sequence));
+            let unproven = |ack: &&mut PeerAck| ack.node == self.me && self.sent.needs_echo(ack);
+            acks_of_mut(message).iter_mut().filter(unproven).for_each(|ack| ack.sequence = Sequence(0));
+        } else if latest && let Some(acks) = acks_of(message) {
+            let ours = acks.iter().find(|ack| ack.node == self.me && self.sent.needs_echo(ack));
+            peer.confirmed = ours.map(|ack| (ack.generation, ack.sequence));
         }
-        Some(heard)
+        Some(received)
     }
 }

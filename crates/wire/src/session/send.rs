@@ -17,23 +17,23 @@ type SentNumber = (Generation, Sequence);
 pub(super) struct SentNumbers {
     newest: Option<SentNumber>,
     /// The latest message sent in plaintext. It carried no session ID, so its acknowledgement needs no echo.
-    open: Option<SentNumber>,
+    newest_plaintext: Option<SentNumber>,
 }
 
 impl SentNumbers {
     pub(super) fn note(&mut self, message: &Message, sealed: bool) {
         self.newest = self.newest.max(message.generation.zip(message.sequence));
         if !sealed {
-            self.open = self.newest;
+            self.newest_plaintext = self.newest;
         }
     }
 
     /// Whether this acknowledges one of our encrypted messages, and so is valid only with an echo.
-    pub(super) fn needs_echo(&self, hears: &PeerAck) -> bool {
-        let named = Some((hears.generation, hears.sequence));
-        self.newest.is_some_and(|(generation, _)| generation == hears.generation)
-            && self.open < named
-            && named <= self.newest
+    pub(super) fn needs_echo(&self, ack: &PeerAck) -> bool {
+        let acks = Some((ack.generation, ack.sequence));
+        self.newest.is_some_and(|(generation, _)| generation == ack.generation)
+            && self.newest_plaintext < acks
+            && acks <= self.newest
     }
 }
 
@@ -48,12 +48,12 @@ pub(super) struct BeatTemplate {
 }
 
 /// The acknowledgements in a heartbeat. `None` for any other message.
-pub(super) fn hears(message: &Message) -> Option<&[PeerAck]> {
+pub(super) fn acks_of(message: &Message) -> Option<&[PeerAck]> {
     let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return None };
     Some(&beat.acks)
 }
 
-pub(super) fn hears_mut(message: &mut Message) -> &mut [PeerAck] {
+pub(super) fn acks_of_mut(message: &mut Message) -> &mut [PeerAck] {
     let MessageBody::Status { beat: Some(beat), .. } = &mut message.body else { return &mut [] };
     &mut Arc::make_mut(beat).acks
 }
@@ -61,7 +61,7 @@ pub(super) fn hears_mut(message: &mut Message) -> &mut [PeerAck] {
 /// Copies a heartbeat with new sequence numbers.
 pub(super) fn numbered(beat: &Message, sequence: Sequence, heard: impl Iterator<Item = Sequence>) -> Message {
     let mut beat = Message { sequence: Some(sequence), ..beat.clone() };
-    hears_mut(&mut beat).iter_mut().zip(heard).for_each(|(hears, number)| hears.sequence = number);
+    acks_of_mut(&mut beat).iter_mut().zip(heard).for_each(|(ack, number)| ack.sequence = number);
     beat
 }
 
@@ -74,24 +74,30 @@ impl WireSession {
         bare: bool,
         frame: impl FnOnce() -> Result<Frame, EncodeError>,
     ) -> Result<SealedContent, EncodeError> {
-        let named = hears(message);
-        let echo = |hears: &PeerAck| self.peers.iter().find_map(|peer| peer.session_of(hears)).unwrap_or_default();
-        let echoes: Vec<u64> = named.unwrap_or_default().iter().map(echo).collect();
+        let acks = acks_of(message);
+        let echo = |ack: &PeerAck| self.peers.iter().find_map(|peer| peer.session_of(ack)).unwrap_or_default();
+        let echoes: Vec<u64> = acks.unwrap_or_default().iter().map(echo).collect();
         let newest = message.generation.zip(message.sequence).filter(|number| Some(*number) == self.sent.newest);
-        let (Some(named), Some(number @ (_, sequence))) = (named, newest) else {
-            return Ok(SealedContent::Whole { word: NO_TEMPLATE, echoes, frame: frame()? });
+        let (Some(acks), Some(number @ (_, sequence))) = (acks, newest) else {
+            return Ok(SealedContent::Whole { template_number: NO_TEMPLATE, echoes, frame: frame()? });
         };
         let beat = numbered(message, Sequence(0), std::iter::repeat(Sequence(0)));
         match &self.template {
-            Some(word) if word.beat != beat || word.echoes != echoes => self.begin_template(number, beat, &echoes),
-            Some(word) if bare && self.all_have(word, number) => {
-                let heard = named.iter().map(|hears| hears.sequence).collect();
-                return Ok(SealedContent::Short { word: self.template_number, sequence, heard });
+            Some(template) if template.beat != beat || template.echoes != echoes => {
+                self.begin_template(number, beat, &echoes)
+            }
+            Some(template) if bare && self.all_have(template, number) => {
+                let heard = acks.iter().map(|ack| ack.sequence).collect();
+                return Ok(SealedContent::Short {
+                    template_number: self.template_number,
+                    sequence,
+                    acknowledged: heard,
+                });
             }
             Some(_) => {}
             None => self.begin_template(number, beat, &echoes),
         }
-        Ok(SealedContent::Whole { word: self.template_number, echoes, frame: frame()? })
+        Ok(SealedContent::Whole { template_number: self.template_number, echoes, frame: frame()? })
     }
 
     fn begin_template(&mut self, first: SentNumber, beat: Message, echoes: &[u64]) {
@@ -99,8 +105,8 @@ impl WireSession {
         self.template = Some(BeatTemplate { first, beat, echoes: echoes.to_vec() });
     }
 
-    fn all_have(&self, word: &BeatTemplate, (generation, sequence): SentNumber) -> bool {
+    fn all_have(&self, template: &BeatTemplate, (generation, sequence): SentNumber) -> bool {
         let lately = (generation, Sequence(sequence.0.saturating_sub(UNCONFIRMED_MAX)));
-        self.peers.iter().all(|peer| peer.confirmed >= Some(word.first.max(lately)))
+        self.peers.iter().all(|peer| peer.confirmed >= Some(template.first.max(lately)))
     }
 }

@@ -2,7 +2,7 @@
 //! replays.
 #![allow(clippy::unwrap_used)]
 
-use super::send::hears;
+use super::send::acks_of;
 use super::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -20,11 +20,11 @@ struct SessionNode {
     last: Message,
     heard: Option<PeerAck>,
     /// A stand-in for the content of a heartbeat.
-    says: u32,
+    content: u32,
 }
 
 impl SessionNode {
-    fn start(name: &str, generation: u64, life: u64) -> SessionNode {
+    fn start(name: &str, generation: u64, session_id: u64) -> SessionNode {
         let [me, nodes @ ..] = [name, "alpha", "beta"].map(|name| NodeName::new(name).unwrap());
         let generation = Some(Generation(generation));
         let sequence = Some(Sequence(1 << 29));
@@ -37,7 +37,7 @@ impl SessionNode {
             sequence,
             body: MessageBody::ReqNodes,
         };
-        SessionNode { session: WireSession::new(keys(1), &me, &nodes, life), last, heard: None, says: 0 }
+        SessionNode { session: WireSession::new(keys(1), &me, &nodes, session_id), last, heard: None, content: 0 }
     }
 
     fn write(&mut self, message: &Message) -> EncodedMessage {
@@ -47,7 +47,7 @@ impl SessionNode {
     fn beat(&mut self) -> EncodedMessage {
         let beat = Beat {
             version: 1,
-            configuration: self.says,
+            configuration: self.content,
             acks: self.heard.iter().cloned().collect(),
             ..Beat::default()
         };
@@ -96,7 +96,7 @@ fn pair() -> (SessionNode, SessionNode) {
 }
 
 fn confirms(beat: Option<Message>) -> Option<Sequence> {
-    Some(hears(&beat?)?.first()?.sequence)
+    Some(acks_of(&beat?)?.first()?.sequence)
 }
 
 #[test]
@@ -111,9 +111,9 @@ fn unchanged_heartbeat_is_short_on_network_and_serial_links() {
 }
 
 #[test]
-fn a_change_is_said_whole_until_it_is_confirmed() {
+fn a_change_is_sent_in_full_until_it_is_acknowledged() {
     let (mut alpha, mut beta) = pair();
-    alpha.says = 7;
+    alpha.content = 7;
     for _ in 0..3 {
         assert!(!alpha.beat().steady, "an unacknowledged change must be sent in full");
         alpha.hear(&beta.beat());
@@ -136,7 +136,7 @@ fn restarted_or_silent_peer_gets_full_heartbeats() {
 #[test]
 fn replay_acknowledges_nothing_after_sequence_numbers_repeat() {
     let (mut alpha, mut beta) = pair();
-    alpha.says = 7;
+    alpha.content = 7;
     let recording = [alpha.beat(), alpha.unsequenced()];
     let named = confirms(beta.hear(&recording[0]));
     // Restart beta with the same generation and sequence numbers, as after a rollback of its disk and clock.
@@ -152,7 +152,8 @@ fn replay_acknowledges_nothing_after_sequence_numbers_repeat() {
 
 #[test]
 fn replays_of_old_sessions_do_not_disturb_a_pair() {
-    let recordings: Vec<EncodedMessage> = (1..20).map(|life| SessionNode::start("alpha", life, life).beat()).collect();
+    let recordings: Vec<EncodedMessage> =
+        (1..20).map(|session_id| SessionNode::start("alpha", session_id, session_id).beat()).collect();
     let mut alpha = SessionNode::start("alpha", 20, 0xa1);
     let mut beta = SessionNode::start("beta", 1, 0xb1);
     for _ in 0..5 {
@@ -181,7 +182,7 @@ fn a_frame_cannot_be_turned_around_or_bear_another_name() {
 #[test]
 fn final_messages_are_fresh_and_reuse_no_nonce() {
     let (alpha, mut beta) = pair();
-    let said = [7, 8].map(|process| {
+    let sent = [7, 8].map(|process| {
         let mut hands = SessionNode::start("alpha", 1, alpha.session.id());
         hands.session = hands.session.for_final_messages(process);
         hands.last = alpha.last.clone();
@@ -190,7 +191,7 @@ fn final_messages_are_fresh_and_reuse_no_nonce() {
         assert_eq!(beta.hear(&written).as_ref(), Some(&hands.last));
         sealed::open(&mut CipherCache::default(), &written.datagram, &keys(1)).unwrap().get().0.number
     });
-    assert!(said[0] > FINAL_FRAMES_START && said[1] > said[0] + 100, "{said:?}");
+    assert!(sent[0] > FINAL_FRAMES_START && sent[1] > sent[0] + 100, "{sent:?}");
 }
 
 #[test]
@@ -221,17 +222,17 @@ proptest! {
     #[test]
     fn under_loss_and_delay_every_newest_beat_that_arrives_is_read(turns: Vec<(bool, u8, bool, prop::sample::Index)>) {
         let mut nodes: [SessionNode; 2] = pair().into();
-        let mut said: [Vec<(EncodedMessage, Message)>; 2] = Default::default();
+        let mut sent: [Vec<(EncodedMessage, Message)>; 2] = Default::default();
         for (first, news, arrives, late) in turns {
             let from = usize::from(first);
             let to = usize::from(!first);
-            nodes[from].says += u32::from(news < 32);
+            nodes[from].content += u32::from(news < 32);
             let written = nodes[from].beat();
             if arrives {
                 prop_assert_eq!(nodes[to].hear(&written), Some(nodes[from].last.clone()));
             }
-            said[from].push((written, nodes[from].last.clone()));
-            let (written, message) = late.get(&said[from]);
+            sent[from].push((written, nodes[from].last.clone()));
+            let (written, message) = late.get(&sent[from]);
             prop_assert!(nodes[to].hear(written).is_none_or(|heard| heard == *message));
         }
     }

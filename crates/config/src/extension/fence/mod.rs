@@ -39,7 +39,7 @@ const NEED_UNFENCING: [&str; 2] = ["fence_scsi", "fence_mpath"];
 /// A syntactically valid fence line, not yet checked against the node list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FenceLine {
-    pub whom: FenceTargets,
+    pub targets: FenceTargets,
     pub device: FenceDevice,
     /// The span of the device type. Diagnostics never show the text after it.
     pub kind: Range<usize>,
@@ -56,7 +56,7 @@ pub(crate) enum FenceTargets {
 
 /// Parses a `#@ fence` line. Reports an error and returns `None` if it is invalid.
 pub(super) fn ha_cf(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     word: &SourceWord,
     values: &[SettingToken],
     found: &mut Vec<Diagnostic>,
@@ -66,22 +66,23 @@ pub(super) fn ha_cf(
         [SettingToken { word: node, .. }, SettingToken { word: kind, .. }, options @ ..]
             if !node.text.contains('=') && !kind.text.contains(['=', ':', '@']) =>
         {
-            for doubt in options::punctuation_warnings(options) {
-                let warning = page.at_masked(Severity::Warning, "literal-punctuation", &kind.span, doubt);
+            for message in options::punctuation_warnings(options) {
+                let warning = source.at_masked(Severity::Warning, "literal-punctuation", &kind.span, message);
                 found.push(
                     warning.note("separate options with spaces; if the value is correct, put it in straight quotes"),
                 );
             }
-            let said = |device| FenceLine { whom: FenceTargets::Node(node.clone()), device, kind: kind.span.clone() };
-            device(&kind.text, options).map(said).map_err(|why| (kind, why))
+            let fence_line =
+                |device| FenceLine { targets: FenceTargets::Node(node.clone()), device, kind: kind.span.clone() };
+            device(&kind.text, options).map(fence_line).map_err(|why| (kind, why))
         }
         _ => Err((word, FenceSyntaxError::NoNodeOrType)),
     };
-    let fault = |(at, why): (&SourceWord, FenceSyntaxError)| {
+    let report = |(at, why): (&SourceWord, FenceSyntaxError)| {
         let message = format!("invalid fence device: {why}");
-        found.push(page.at_masked(Severity::Error, CODE, &at.span, message).note(FORMS));
+        found.push(source.at_masked(Severity::Error, CODE, &at.span, message).note(FORMS));
     };
-    read.map_err(fault).ok()
+    read.map_err(report).ok()
 }
 
 fn device(kind: &str, options: &[SettingToken]) -> Result<FenceDevice, FenceSyntaxError> {
@@ -97,14 +98,14 @@ fn device(kind: &str, options: &[SettingToken]) -> Result<FenceDevice, FenceSynt
     let period = |time: String| duration::parse(&time).ok().filter(|time| PERIODS.contains(time));
     let every = options.take_text("every")?.map(|time| period(time).ok_or(FenceSyntaxError::Interval)).transpose()?;
     if !is_agent {
-        let way = FenceMethod::Http(http::read(options)?.into());
-        return Ok(FenceDevice { method: way, deadline: deadline.unwrap_or(HTTP_TIMEOUT), every });
+        let method = FenceMethod::Http(http::read(options)?.into());
+        return Ok(FenceDevice { method, deadline: deadline.unwrap_or(HTTP_TIMEOUT), every });
     }
     if options.0.iter().any(|(name, _)| name == "action" || name == "option") {
         return Err(FenceSyntaxError::Action);
     }
-    let way = FenceMethod::Agent { program, options: options.0 };
-    let device = FenceDevice { method: way, deadline: deadline.unwrap_or(AGENT_TIMEOUT), every };
+    let method = FenceMethod::Agent { program, options: options.0 };
+    let device = FenceDevice { method, deadline: deadline.unwrap_or(AGENT_TIMEOUT), every };
     if NEED_UNFENCING.contains(&device.kind()) {
         return Err(FenceSyntaxError::NeedsUnfencing);
     }
@@ -114,12 +115,12 @@ fn device(kind: &str, options: &[SettingToken]) -> Result<FenceDevice, FenceSynt
 /// Parses `stonith TYPE FILE` or `stonith_host HOST TYPE PARAMETERS`. Commas are part of the parameters, so only
 /// whitespace separates words.
 pub(crate) fn stonith(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     word: &SourceWord,
     last: &SourceWord,
     found: &mut Vec<Diagnostic>,
 ) -> Option<FenceLine> {
-    let rest = page.text.get(word.span.end..last.span.end).unwrap_or_default();
+    let rest = source.text.get(word.span.end..last.span.end).unwrap_or_default();
     let rest = words(rest, word.span.end, blank);
     let is_kind = |kind: &SourceWord| {
         let plain = |part: &str| part.starts_with(|c: char| c.is_ascii_alphanumeric());
@@ -131,28 +132,28 @@ pub(crate) fn stonith(
         }
         ("stonith", _) => Err("expected: stonith TYPE /PATH/TO/PARAMETER-FILE"),
         (_, [host, kind, parameters @ ..]) if is_kind(kind) => {
-            let whom = if host.text == "*" { FenceTargets::All } else { FenceTargets::OthersOf(host.clone()) };
+            let targets = if host.text == "*" { FenceTargets::All } else { FenceTargets::OthersOf(host.clone()) };
             let parameters: Vec<&str> = parameters.iter().map(|word| word.text.as_str()).collect();
-            Ok((whom, kind, SecretValue::Text(parameters.join(" "))))
+            Ok((targets, kind, SecretValue::Text(parameters.join(" "))))
         }
         _ => Err("expected: stonith_host HOST TYPE PARAMETERS (HOST may be `*` for all nodes)"),
     };
-    let fault = |form: &str| {
-        let diagnostic = page.at_masked(Severity::Error, CODE, &word.span, "invalid fence device");
+    let report = |form: &str| {
+        let diagnostic = source.at_masked(Severity::Error, CODE, &word.span, "invalid fence device");
         found.push(diagnostic.note(form).note("`stonith -L` lists the types, `stonith -t TYPE -n` their parameters"));
     };
-    let (whom, kind, parameters) = read.map_err(fault).ok()?;
+    let (targets, kind, parameters) = read.map_err(report).ok()?;
     let device = FenceDevice {
         method: FenceMethod::Stonith { kind: kind.text.clone(), parameters },
         deadline: AGENT_TIMEOUT,
         every: None,
     };
-    Some(FenceLine { whom, device, kind: kind.span.clone() })
+    Some(FenceLine { targets, device, kind: kind.span.clone() })
 }
 
 /// Detects the second half of a wrapped fence line. It may be the password, so it must not be quoted as an unknown
 /// directive.
-pub(crate) fn tail(page: SourceText<'_>, before: SourceLine<'_>, line: SourceLine<'_>) -> Option<Diagnostic> {
+pub(crate) fn tail(source: SourceText<'_>, before: SourceLine<'_>, line: SourceLine<'_>) -> Option<Diagnostic> {
     let above = before.extension().map_or(before.code().bytes, |(_, rest)| rest);
     hide::safe_prefix_len(&String::from_utf8_lossy(above))?;
     let extension = ExtensionLine::of(line);
@@ -167,7 +168,8 @@ pub(crate) fn tail(page: SourceText<'_>, before: SourceLine<'_>, line: SourceLin
     }
     let message = "cannot parse this line; it looks like a continuation of the fence line above";
     Some(
-        page.at_masked(Severity::Error, CODE, &(line.start..line.start), message)
+        source
+            .at_masked(Severity::Error, CODE, &(line.start..line.start), message)
             .label("a fence device must be defined on one line"),
     )
 }

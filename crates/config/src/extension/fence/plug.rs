@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 /// Name prefixes of agents and plugins for a BMC, which controls a single machine. Other agents may select the machine
 /// by node name if no outlet is given.
-const BOARDS: [&str; 11] = [
+const BMC_AGENTS: [&str; 11] = [
     "fence_ipmilan",
     "fence_redfish",
     "fence_ilo",
@@ -24,7 +24,7 @@ const INCIDENTAL: [&str; 8] = ["username", "login", "delay", "timeout", "wait", 
 impl FenceDevice {
     /// Returns whether the device is the node's BMC, which loses power together with the node.
     pub fn is_bmc(&self) -> bool {
-        BOARDS.iter().any(|board| self.kind().starts_with(board))
+        BMC_AGENTS.iter().any(|prefix| self.kind().starts_with(prefix))
     }
 
     /// Returns whether both devices control or query the same machine. Values in files may differ between nodes, so

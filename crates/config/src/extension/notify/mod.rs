@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The maximum number of recipients on one line.
-const RECEIVERS: usize = 16;
+const RECIPIENTS_MAX: usize = 16;
 
 /// A recipient of notifications.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,39 +32,39 @@ impl fmt::Display for NotifyTarget {
 
 /// Parses the recipients of one line. Reports errors and returns `None` if any recipient is invalid.
 pub(super) fn ha_cf(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     word: &SourceWord,
     values: &[SettingToken],
     users: &[String],
     found: &mut Vec<Diagnostic>,
 ) -> Option<Vec<NotifyTarget>> {
     let example = "for example: #@ notify ops@example.org https://chat.example.org/hook";
-    if values.is_empty() || values.len() > RECEIVERS {
-        let message = format!("`#@ notify` needs 1 to {RECEIVERS} recipients");
-        found.push(page.at_masked(Severity::Error, "missing-value", &word.span, message).note(example));
+    if values.is_empty() || values.len() > RECIPIENTS_MAX {
+        let message = format!("`#@ notify` needs 1 to {RECIPIENTS_MAX} recipients");
+        found.push(source.at_masked(Severity::Error, "missing-value", &word.span, message).note(example));
         return None;
     }
     let mut all = Vec::new();
     let values: Vec<RecipientText> = values.iter().flat_map(items_of).collect();
     for (number, value) in (1..).zip(&values) {
         // Any recipient may contain a secret, so hide them all and identify the invalid one by its position.
-        let tell = |severity, message: String| {
-            page.at_masked(severity, "bad-value", &word.span, message).label(format!("recipient {number}"))
+        let report = |severity, message: String| {
+            source.at_masked(severity, "bad-value", &word.span, message).label(format!("recipient {number}"))
         };
         if value.has_doubtful_comma {
             let warning =
-                tell(Severity::Warning, "the text after the comma is treated as part of the webhook URL".to_owned());
+                report(Severity::Warning, "the text after the comma is treated as part of the webhook URL".to_owned());
             found.push(
                 warning.note("add a space after the comma; if the comma belongs to the URL, put the URL in quotes"),
             );
         }
-        match receiver(&value.text) {
-            Ok(receiver) => {
-                found.extend(delivery_warning(&receiver, users).map(|why| tell(Severity::Warning, why)));
-                all.push(receiver);
+        match parse_recipient(&value.text) {
+            Ok(recipient) => {
+                found.extend(delivery_warning(&recipient, users).map(|why| report(Severity::Warning, why)));
+                all.push(recipient);
             }
             Err(why) => {
-                found.push(tell(Severity::Error, format!("invalid recipient in `#@ notify`: {why}")).note(example))
+                found.push(report(Severity::Error, format!("invalid recipient in `#@ notify`: {why}")).note(example))
             }
         }
     }
@@ -88,7 +88,7 @@ fn items_of(token: &SettingToken) -> Vec<RecipientText> {
 fn split_at_commas(text: &str, is_quoted: bool) -> Vec<RecipientText> {
     let mut all: Vec<RecipientText> = Vec::new();
     for piece in text.split(',') {
-        let is_address = piece.contains(['@', ':']) && receiver(piece).is_ok();
+        let is_address = piece.contains(['@', ':']) && parse_recipient(piece).is_ok();
         let url = all.last().and_then(|last| last.text.split_once("://")).map(|(_, url)| url);
         let in_path = url.is_some_and(|url| url.contains('/') && !url.contains('?'));
         let separates = url.is_none() || in_path && is_address && !is_quoted;
@@ -103,7 +103,7 @@ fn split_at_commas(text: &str, is_quoted: bool) -> Vec<RecipientText> {
     all
 }
 
-fn receiver(word: &str) -> Result<NotifyTarget, &'static str> {
+fn parse_recipient(word: &str) -> Result<NotifyTarget, &'static str> {
     let Some((scheme, rest)) = word.split_once(':') else { return mail(word) };
     let hook = |url| Webhook::parse(url).ok_or("expected a webhook URL such as https://HOST/PATH");
     if let Some((name, url)) = word.split_once(['=', '+', ':'])
@@ -126,8 +126,8 @@ fn receiver(word: &str) -> Result<NotifyTarget, &'static str> {
 
 /// Returns why notifications are unlikely to reach this recipient. This is only a warning, because released versions
 /// accept such lines.
-fn delivery_warning(receiver: &NotifyTarget, users: &[String]) -> Option<String> {
-    match receiver {
+fn delivery_warning(recipient: &NotifyTarget, users: &[String]) -> Option<String> {
+    match recipient {
         NotifyTarget::Hook(hook) => {
             Some(format!("{hook} will reject every notification: the URL must have the form {}", hook.incomplete()?))
         }
@@ -168,12 +168,12 @@ mod tests {
             ("https://chat.example.org/services/T0/secret", "https://chat.example.org"),
             ("HTTP://me:pass@10.0.0.1:8080?key=secret", "HTTP://10.0.0.1:8080"),
         ] {
-            assert_eq!(receiver(word).map(|receiver| receiver.to_string()), Ok(shown.to_owned()), "{word}");
+            assert_eq!(parse_recipient(word).map(|recipient| recipient.to_string()), Ok(shown.to_owned()), "{word}");
         }
         for word in
             ["", "@example.org", "a@", "a@b@c", "ftp://x/y", "https://", "https:///path", "https://x/\"y", "a/b"]
         {
-            assert!(receiver(word).is_err(), "{word}: {:?}", receiver(word));
+            assert!(parse_recipient(word).is_err(), "{word}: {:?}", parse_recipient(word));
         }
     }
 
@@ -198,13 +198,13 @@ mod tests {
             ("ntfy:https://push.example.org/x", Ntfy),
             ("json=https://ntfy.sh/x", Json),
         ] {
-            let read = receiver(word);
+            let read = parse_recipient(word);
             let right = |hook: &Webhook| hook.format == format && word.ends_with(&hook.url());
             assert!(matches!(&read, Ok(NotifyTarget::Hook(hook)) if right(hook)), "{word}: {read:?}");
             assert_eq!(read.map(|read| delivery_warning(&read, &[])), Ok(None));
         }
-        assert_eq!(receiver("slack+ops@example.org"), Ok(NotifyTarget::Mail("slack+ops@example.org".into())));
-        let unknown = receiver("slak=https://x/y").err().unwrap_or_default();
+        assert_eq!(parse_recipient("slack+ops@example.org"), Ok(NotifyTarget::Mail("slack+ops@example.org".into())));
+        let unknown = parse_recipient("slak=https://x/y").err().unwrap_or_default();
         assert!(WebhookFormat::ALL.iter().all(|(name, _)| unknown.contains(name)), "{unknown}");
     }
 
@@ -213,18 +213,21 @@ mod tests {
         for word in
             ["https://api.telegram.org/botsecret/sendMessage", "gotify=https://x/secret", "https://ntfy.sh/", "ntfy"]
         {
-            let said = receiver(word).ok().and_then(|read| delivery_warning(&read, &[]));
-            assert!(said.is_some_and(|said| !said.contains("secret")), "{word}");
+            let warning = parse_recipient(word).ok().and_then(|read| delivery_warning(&read, &[]));
+            assert!(warning.is_some_and(|warning| !warning.contains("secret")), "{word}");
         }
     }
 
     #[test]
     fn no_diagnostic_shows_a_hook() {
         let text = b"#@ notify https://x/secret gotify=https://x/secret ftp://x/secret";
-        let page = SourceText { file: crate::diagnostic::FileKind::HaCf, path: "ha.cf".as_ref(), text };
+        let source = SourceText { file: crate::diagnostic::FileKind::HaCf, path: "ha.cf".as_ref(), text };
         let line = crate::syntax::words::lines(text).find_map(crate::syntax::tokens::ExtensionLine::of);
         let mut found = Vec::new();
-        assert_eq!(line.map(|line| ha_cf(page, &line.tokens[0].word, &line.tokens[1..], &[], &mut found)), Some(None));
+        assert_eq!(
+            line.map(|line| ha_cf(source, &line.tokens[0].word, &line.tokens[1..], &[], &mut found)),
+            Some(None)
+        );
         assert!(found.len() == 2 && !format!("{found:?}").contains("secret"), "{found:?}");
     }
 }

@@ -28,7 +28,7 @@ pub struct EtcdConfig {
 }
 
 /// Strips the `etcd:` prefix, or returns `None` if it is absent.
-pub(super) fn place(word: &str) -> Option<&str> {
+pub(super) fn strip_prefix(word: &str) -> Option<&str> {
     word.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("etcd")).map(|(_, place)| place)
 }
 

@@ -74,14 +74,14 @@ impl WitnessConfig {
     pub(crate) fn voter(&self, deadtime: Duration) -> ThirdVoter {
         match self {
             WitnessConfig::Machine { name, .. } => ThirdVoter::Daemon(name.clone()),
-            WitnessConfig::Store(folder) => {
+            WitnessConfig::Store(location) => {
                 let every = deadtime.max(STORE_EVERY);
-                let (look_every, challenge_every) = match folder {
+                let (poll_every, challenge_every) = match location {
                     StoreLocation::Dir { .. } | StoreLocation::Ssh { .. } => (every, every),
                     StoreLocation::S3 { .. } => (BUCKET_EVERY, BUCKET_EVERY),
                     StoreLocation::Etcd(_) => (every, every.max(ETCD_CHALLENGE_EVERY)),
                 };
-                ThirdVoter::Store { name: folder.to_string(), look_every, challenge_every }
+                ThirdVoter::Store { name: location.to_string(), look_every: poll_every, challenge_every }
             }
         }
     }
@@ -89,14 +89,14 @@ impl WitnessConfig {
 
 /// Parses a `#@ witness` line. Reports an error and returns `None` if it is invalid.
 pub(super) fn ha_cf(
-    page: SourceText<'_>,
+    source: SourceText<'_>,
     word: &SourceWord,
     values: &[SourceWord],
     found: &mut Vec<Diagnostic>,
 ) -> Option<Spanned<WitnessConfig>> {
     let read = match values {
         [] => Err((word, "missing-value", "missing value")),
-        [first, options @ ..] if let Some(place) = etcd::place(&first.text) => {
+        [first, options @ ..] if let Some(place) = etcd::strip_prefix(&first.text) => {
             let etcd = EtcdConfig::parse(place).map_err(|why| (first, "bad-value", why));
             let with =
                 |etcd: EtcdConfig, option| EtcdConfig::with(etcd, option).map_err(|why| (option, "bad-value", why));
@@ -114,19 +114,20 @@ pub(super) fn ha_cf(
     if let (Ok(witness), Some(last)) = (&read, values.last())
         && let Some(message) = likely_mistake(witness, &last.text)
     {
-        found.push(page.at(Severity::Warning, "doubtful-witness", &last.span, message).note(FORMS));
+        found.push(source.at(Severity::Warning, "doubtful-witness", &last.span, message).note(FORMS));
     }
-    let fault = |(at, code, why): (&SourceWord, &'static str, &str)| {
+    let report = |(at, code, why): (&SourceWord, &'static str, &str)| {
         // The text before the host may contain a password.
         let place = if at.text.contains('@') && at.text.matches(':').count() > 1 {
             SourceText::at_masked
         } else {
             SourceText::at
         };
-        found
-            .push(place(&page, Severity::Error, code, &at.span, "invalid `#@ witness` setting").label(why).note(FORMS));
+        found.push(
+            place(&source, Severity::Error, code, &at.span, "invalid `#@ witness` setting").label(why).note(FORMS),
+        );
     };
-    read.map_err(fault)
+    read.map_err(report)
         .ok()
         .map(|value| Spanned { value, span: word.span.start..values.last().unwrap_or(word).span.end })
 }
@@ -200,36 +201,36 @@ fn ssh(text: &str) -> Result<StoreLocation, &'static str> {
     let end = text.find(']').map_or(0, |at| at + 1);
     let (host, rest) = text.split_at(text[end..].find([':', '/']).map_or(text.len(), |at| end + at));
     let port = rest.strip_prefix(':').and_then(|rest| rest.split_once('/')).and_then(|(port, _)| port.parse().ok());
-    let folder = match (rest.strip_prefix(':'), rest.find('/')) {
+    let location = match (rest.strip_prefix(':'), rest.find('/')) {
         (Some(scp), _) if port.is_none() => scp,
         (_, Some(at)) if url => &rest[at..],
         (_, Some(at)) => &rest[at + 1..],
         (_, None) => "",
     };
-    let folder = folder.strip_prefix("/~/").or_else(|| folder.strip_prefix("~/")).unwrap_or(folder);
+    let location = location.strip_prefix("/~/").or_else(|| location.strip_prefix("~/")).unwrap_or(location);
     let (host, _) = host_and_port(host)?;
     let login = user.map_or_else(|| host.clone(), |user| format!("{user}@{host}"));
-    Ok(StoreLocation::Ssh { login, port, path: path(folder)? })
+    Ok(StoreLocation::Ssh { login, port, path: path(location)? })
 }
 
 fn s3(text: &str, second: Option<&str>) -> Result<StoreLocation, &'static str> {
     let (scheme, rest) = text.split_once("://").unwrap_or_default();
     let scheme = scheme.to_ascii_lowercase();
-    let (place, rest) = match scheme.as_str() {
+    let (authority, rest) = match scheme.as_str() {
         "https" | "http" => rest.split_once('/').unwrap_or_default(),
         _ => ("", ""),
     };
-    if place.contains('@') {
+    if authority.contains('@') {
         return Err("do not put S3 credentials in ha.cf: `systole witness setup` prompts for them");
     }
     let rest = path(rest).map_err(|_| "expected s3:https://HOST/BUCKET/PREFIX, with the bucket after the host")?;
-    host_and_port(place)?;
+    host_and_port(authority)?;
     let (bucket, prefix) =
         rest.split_once('/').map_or((&*rest, String::new()), |(bucket, prefix)| (bucket, format!("{prefix}/")));
     let region = second.map(|word| word.strip_prefix("region=").filter(|region| is_plain(region)).map(str::to_owned));
     let region = region.map(|region| region.ok_or("the only option of an S3 witness is `region=NAME`")).transpose()?;
     Ok(StoreLocation::S3 {
-        server: format!("{scheme}://{}", place.to_ascii_lowercase()),
+        server: format!("{scheme}://{}", authority.to_ascii_lowercase()),
         bucket: bucket.to_owned(),
         prefix,
         region,
@@ -300,7 +301,7 @@ fn each_spelling_is_read_as_it_was_meant_or_refused_with_the_cause() {
         let mut words = line.split(' ');
         let read = match parse(words.next().unwrap_or_default(), words.next()) {
             Ok(WitnessConfig::Machine { name, host, port }) => format!("{name} {host} {port:?}"),
-            Ok(WitnessConfig::Store(folder)) => folder.to_string(),
+            Ok(WitnessConfig::Store(location)) => location.to_string(),
             Err(why) => why.chars().take(expected.len()).collect(),
         };
         assert_eq!(read, expected, "{line}");

@@ -15,40 +15,40 @@ const FOREIGN: [(&[u8], &str); 5] = [
 
 /// Returns the file as UTF-8 with ASCII spaces. Reports an error and returns `None` if it is not text.
 pub(crate) fn plain(file: &SourceFile, kind: FileKind, found: &mut Vec<Diagnostic>) -> Option<SourceFile> {
-    let mut tell = |severity, code, message: String| {
+    let mut report = |severity, code, message: String| {
         found.push(Diagnostic::of_file(severity, code, kind, &file.path, message));
     };
     let name = file.path.display();
     let mut text = match decoded(&file.text, kind) {
         Ok(text) => text,
         Err(what) => {
-            tell(Severity::Error, "no-text", format!("{name} {what}: save it as plain text in UTF-8"));
+            report(Severity::Error, "no-text", format!("{name} {what}: save it as plain text in UTF-8"));
             return None;
         }
     };
     if utf16(&file.text).is_some() {
         let message =
             format!("{name} is saved as UTF-16, which Systole can read but Heartbeat cannot; save it as UTF-8");
-        tell(Severity::Warning, ENCODING_CODES[0], message);
+        report(Severity::Warning, ENCODING_CODES[0], message);
     }
     match normalise_line_endings(&mut text, kind) {
         LoneCarriageReturns::None => {}
         LoneCarriageReturns::Lines => {
             let message = format!("{name} has CR line endings, which Heartbeat would read as one long line");
-            tell(Severity::Warning, ENCODING_CODES[1], message);
+            report(Severity::Warning, ENCODING_CODES[1], message);
         }
         LoneCarriageReturns::InComment(line) => {
             let message = format!(
                 "line {line} of {name} has a carriage return inside a comment; the text after it is also \
                  treated as a comment"
             );
-            tell(Severity::Warning, "carriage-return-in-remark", message);
+            report(Severity::Warning, "carriage-return-in-remark", message);
         }
     }
     // Leave authkeys alone: Heartbeat uses a secret byte for byte, and so must Systole.
     if kind != FileKind::Authkeys && strip_colours(&mut text) {
         let message = format!("{name} contains terminal colour codes, which Heartbeat cannot parse");
-        tell(Severity::Warning, ENCODING_CODES[2], message);
+        report(Severity::Warning, ENCODING_CODES[2], message);
     }
     if let Some(spaced) = normalise_spaces(&text, kind) {
         text = spaced;
@@ -165,24 +165,24 @@ fn normalise_line_endings(text: &mut [u8], kind: FileKind) -> LoneCarriageReturn
     let feeds = text.iter().filter(|byte| **byte == b'\n').count();
     let mut found = LoneCarriageReturns::None;
     let mut line = 1;
-    let mut remark = false;
+    let mut comment = false;
     for at in 0..text.len() {
         match (text[at], text.get(at + 1), text.get(at + 2)) {
             (b'\n', ..) => {
                 line += 1;
-                remark = false;
+                comment = false;
             }
-            (b'#', ..) => remark = true,
+            (b'#', ..) => comment = true,
             // Some file transfers produce `CR CR LF`. Treat the first CR as a space.
             (b'\r', Some(b'\r'), Some(b'\n')) => text[at] = b' ',
             (b'\r', Some(b'\n'), _) => {}
             (b'\r', next, _) => {
-                let stays = feeds > alone && (remark || kind == FileKind::Authkeys || next.is_none());
+                let stays = feeds > alone && (comment || kind == FileKind::Authkeys || next.is_none());
                 if !stays {
                     text[at] = b'\n';
                     found = LoneCarriageReturns::Lines;
-                    remark = false;
-                } else if remark && next.is_some() && matches!(found, LoneCarriageReturns::None) {
+                    comment = false;
+                } else if comment && next.is_some() && matches!(found, LoneCarriageReturns::None) {
                     found = LoneCarriageReturns::InComment(line);
                 }
             }
@@ -226,7 +226,7 @@ fn normalise_spaces(text: &[u8], kind: FileKind) -> Option<Zeroizing<Vec<u8>>> {
         let hash = line.iter().position(|byte| *byte == b'#').unwrap_or(line.len());
         let is_key = kind == FileKind::Authkeys && line[..hash].iter().any(u8::is_ascii_graphic);
         let is_extension = line[hash..].starts_with(b"#@") && !is_key;
-        let (code, remark) = line.split_at(if is_extension { line.len() } else { hash });
+        let (code, comment) = line.split_at(if is_extension { line.len() } else { hash });
         let mut rest = code;
         let mut word = out.len();
         let mut words = 0;
@@ -253,7 +253,7 @@ fn normalise_spaces(text: &[u8], kind: FileKind) -> Option<Zeroizing<Vec<u8>>> {
                 word = out.len();
             }
         }
-        out.extend_from_slice(remark);
+        out.extend_from_slice(comment);
     }
     Some(out).filter(|out| out[..] != *text)
 }

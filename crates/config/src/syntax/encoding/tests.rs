@@ -19,16 +19,16 @@ fn every_encoding_gives_the_same_text() {
     let text = "# d\u{e9}clar\u{e9}\nnode alpha beta\n";
     for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
         for mark in [true, false] {
-            let (read, said) = read(&utf16(text, mark, bytes), FileKind::HaCf);
-            assert_eq!((read.as_str(), &said[..]), (text, &["saved-as-utf-16"][..]), "{mark}");
+            let (read, codes) = read(&utf16(text, mark, bytes), FileKind::HaCf);
+            assert_eq!((read.as_str(), &codes[..]), (text, &["saved-as-utf-16"][..]), "{mark}");
         }
     }
-    for (bytes, said) in [
+    for (bytes, codes) in [
         (format!("\u{feff}{text}").into_bytes(), &[][..]),
         (text.replace('\n', "\r").into_bytes(), &["carriage-return-alone"]),
         (format!("\u{1b}[32m{}\u{1b}[0m", text.replace(' ', " \u{1b}[1;4m")).into_bytes(), &["colour-codes"]),
     ] {
-        assert_eq!(read(&bytes, FileKind::HaCf), (text.to_owned(), said.to_vec()));
+        assert_eq!(read(&bytes, FileKind::HaCf), (text.to_owned(), codes.to_vec()));
     }
     // Incomplete escape sequences and secrets are left unchanged.
     assert_eq!(read(b"a \x1b[ b\x1b", FileKind::HaCf).0, "a \x1b[ b\x1b");
@@ -39,8 +39,8 @@ fn every_encoding_gives_the_same_text() {
 
 /// A single stray byte must not change how the rest of the file is read.
 #[test]
-fn a_stray_byte_in_a_remark_or_a_key_stays_there() {
-    for (written, kind, text, said) in [
+fn stray_byte_in_a_comment_or_key_is_preserved() {
+    for (written, kind, text, codes) in [
         ("# a\rb\nnode a\n", FileKind::HaCf, "# a\rb\nnode a\n", &["carriage-return-in-remark"][..]),
         (
             "# a\rnode b\rbcast c\rdeadtime 5\n",
@@ -54,7 +54,7 @@ fn a_stray_byte_in_a_remark_or_a_key_stays_there() {
         ("auth 1\n1 sha1 k\re\0y\n", FileKind::Authkeys, "auth 1\n1 sha1 k\re\0y\n", &[]),
         ("auth 1\r\n1 sha1 key\r", FileKind::Authkeys, "auth 1\r\n1 sha1 key\r", &[]),
     ] {
-        assert_eq!(read(written.as_bytes(), kind), (text.to_owned(), said.to_vec()), "{written:?}");
+        assert_eq!(read(written.as_bytes(), kind), (text.to_owned(), codes.to_vec()), "{written:?}");
     }
 }
 
@@ -66,7 +66,7 @@ fn non_text_files_get_a_single_error() {
 }
 
 #[test]
-fn blanks_of_web_pages_separate_words_and_remarks_stay() {
+fn unicode_spaces_are_normalised_except_in_comments() {
     for (written, plain) in [
         ("node\u{a0}alpha\u{3000}beta\u{200b} # d\u{e9}j\u{a0}a\n", "node alpha beta # d\u{e9}j\u{a0}a\n"),
         ("a MailTo::root::H\u{a0}A b\u{a0}c", "a MailTo::root::H\u{a0}A b c"),

@@ -112,8 +112,9 @@ pub fn printable(bytes: &[u8]) -> String {
     for chunk in bytes.utf8_chunks() {
         for letter in chunk.valid().chars() {
             // Bidirectional control characters could make a line display misleadingly.
-            let turns = matches!(letter, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-            if (letter.is_control() && !matches!(letter, '\n' | '\t')) || turns {
+            let is_bidi_control =
+                matches!(letter, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+            if (letter.is_control() && !matches!(letter, '\n' | '\t')) || is_bidi_control {
                 text.extend(std::iter::repeat_n('?', letter.len_utf8()));
             } else {
                 text.push(letter);

@@ -12,16 +12,16 @@ use systole_types::{Failback, NodeName};
 const OLD_DIGEST: u32 = 2_853_437_154;
 
 /// The diagnostics of lines put in front of a good file.
-fn said(lines: &str) -> Vec<String> {
-    let reading = read(&with_ha_cf(&format!("{lines}\n{GOOD_HA_CF}")), &nico());
-    let has_error = reading.diagnostics.iter().any(|d| d.severity == Severity::Error);
-    assert_eq!(reading.configuration.is_none(), has_error, "{lines}");
-    reading.diagnostics.iter().map(brief).collect()
+fn diagnostics_for(lines: &str) -> Vec<String> {
+    let parsed = read(&with_ha_cf(&format!("{lines}\n{GOOD_HA_CF}")), &nico());
+    let has_error = parsed.diagnostics.iter().any(|d| d.severity == Severity::Error);
+    assert_eq!(parsed.configuration.is_none(), has_error, "{lines}");
+    parsed.diagnostics.iter().map(brief).collect()
 }
 
 fn configuration(text: &str) -> Configuration {
-    let reading = read(&with_ha_cf(text), &nico());
-    reading.configuration.unwrap_or_else(|| panic!("{:#?}", reading.diagnostics))
+    let parsed = read(&with_ha_cf(text), &nico());
+    parsed.configuration.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics))
 }
 
 #[test]
@@ -30,21 +30,21 @@ fn every_example_of_the_table_is_read_as_the_table_says() {
         let name = directive.example.split(' ').next().unwrap_or_default();
         let without: String = GOOD_HA_CF.lines().filter(|l| !l.starts_with(name)).map(|l| format!("{l}\n")).collect();
         let rest = if name == "deadtime" { "" } else { "\n" };
-        let reading = read(&with_ha_cf(&format!("{}{rest}\n{without}", directive.example)), &nico());
-        let codes: Vec<&str> = reading.diagnostics.iter().map(|d| d.code).filter(|c| *c != "own-address").collect();
+        let parsed = read(&with_ha_cf(&format!("{}{rest}\n{without}", directive.example)), &nico());
+        let codes: Vec<&str> = parsed.diagnostics.iter().map(|d| d.code).filter(|c| *c != "own-address").collect();
         let expected: &[&str] = match directive.effect {
-            DirectiveSupport::Needless(_) => &["no-effect"],
+            DirectiveSupport::Ignored(_) => &["no-effect"],
             DirectiveSupport::Missing(_) => &["not-supported"],
             DirectiveSupport::Works(_) | DirectiveSupport::Refused(_) => &[],
         };
         // Except for `node alpha beta`, every example must be valid on any host.
         assert_eq!(codes, expected, "{}", directive.example);
-        assert!(reading.configuration.is_some(), "{}", directive.example);
+        assert!(parsed.configuration.is_some(), "{}", directive.example);
     }
 }
 
 #[test]
-fn faults_and_their_places() {
+fn errors_are_reported_at_their_positions() {
     for (lines, expected) in [
         ("KeepAlive 2", &["error unknown-directive ha.cf:1:1"][..]),
         ("keepalvie 2", &["error unknown-directive ha.cf:1:1"]),
@@ -180,7 +180,7 @@ fn faults_and_their_places() {
         ("debug 0\ndebug 1", &["warning given-twice ha.cf:2:1"]),
         ("debug \u{7}", &["error unprintable ha.cf:1:7"]),
     ] {
-        assert_eq!(said(lines), expected, "{lines}");
+        assert_eq!(diagnostics_for(lines), expected, "{lines}");
     }
 }
 
@@ -191,7 +191,7 @@ fn invalid_values_are_reported_even_if_overridden() {
         ("deadtime 0,5", "warning several-values ha.cf:1:10"),
         ("auto_failback maybe", "error bad-value ha.cf:1:15"),
     ] {
-        assert!(said(lines).contains(&code.to_owned()), "{lines}: {:?}", said(lines));
+        assert!(diagnostics_for(lines).contains(&code.to_owned()), "{lines}: {:?}", diagnostics_for(lines));
     }
 }
 
@@ -258,18 +258,18 @@ fn the_digest_holds_the_names_of_ping_nodes_and_is_the_old_one_without_them() {
 #[test]
 fn too_many_hosts_are_refused() {
     let hosts: Vec<String> = (1..=65).map(|n| format!("192.168.2.{n}")).collect();
-    assert_eq!(said(&format!("ping {}", hosts[..64].join(" "))), [""; 0]);
-    assert_eq!(said(&format!("ping {}", hosts.join(" "))), ["error too-many-pings ha.cf:1:829"]);
+    assert_eq!(diagnostics_for(&format!("ping {}", hosts[..64].join(" "))), [""; 0]);
+    assert_eq!(diagnostics_for(&format!("ping {}", hosts.join(" "))), ["error too-many-pings ha.cf:1:829"]);
 }
 
 #[test]
 fn passwords_of_stonith_lines_are_not_shown() {
-    let reading = read(&with_ha_cf(&format!("stonith_host * apc host user hunter2\n{GOOD_HA_CF}")), &nico());
-    assert!(!format!("{:?}", reading.diagnostics).contains("hunter2"));
+    let parsed = read(&with_ha_cf(&format!("stonith_host * apc host user hunter2\n{GOOD_HA_CF}")), &nico());
+    assert!(!format!("{:?}", parsed.diagnostics).contains("hunter2"));
 }
 
 #[test]
-fn a_good_file_means_what_it_says() {
+fn valid_file_yields_the_configured_values() {
     let text = "udpport 695\nbaud 9600\nkeepalive 500ms\ndeadtime 3s\nbcast eth0\nserial /dev/ttyS0\nmcast eth0 225.0.0.1 694 1 0\n\
                 mcast6 eth0 ff02::5 694 1 1\nucast eth0 beta.example\nucast6 eth0 fd00::2\nauto_failback off\nlogfile /var/log/a\n\
                 debugfile /var/log/b\nlogfacility none\ndebug 3\nwatchdog /dev/watchdog\nrealtime no\nrtprio 7\nenv A=b, C=d\nnode NICO dracofeu\n";
@@ -334,8 +334,8 @@ fn missing_directives_are_reported() {
         ("bcast eth0\nnode nico\n", "one-node"),
         ("ucast eth0 192.168.1.10\nnode nico dracofeu\n", "no-medium"),
     ] {
-        let reading = read(&with_ha_cf(text), &nico());
-        assert!(reading.diagnostics.iter().any(|d| d.code == code), "{text}: {:?}", reading.diagnostics);
+        let parsed = read(&with_ha_cf(text), &nico());
+        assert!(parsed.diagnostics.iter().any(|d| d.code == code), "{text}: {:?}", parsed.diagnostics);
     }
 }
 
@@ -356,25 +356,25 @@ fn own_names_match_short_and_full() {
         let found = read(&sources, &machine(uname)).configuration.map(|c| c.core.me.to_string());
         assert_eq!(found.as_deref(), me, "{uname} {nodes}");
     }
-    let mut around = machine("other");
-    around.nodeinfo = Some("nico.test.local".into());
-    assert!(read(&with_ha_cf(GOOD_HA_CF), &around).configuration.is_some());
+    let mut facts = machine("other");
+    facts.nodeinfo = Some("nico.test.local".into());
+    assert!(read(&with_ha_cf(GOOD_HA_CF), &facts).configuration.is_some());
 }
 
 #[test]
 fn a_file_of_nothing_but_faults_ends_early() {
     let text = "x\n".repeat(100_000);
-    let reading = read(&with_ha_cf(&text), &nico());
-    assert!(reading.diagnostics.iter().any(|d| d.code == "too-many-errors"));
-    assert!(reading.diagnostics.len() < 210);
+    let parsed = read(&with_ha_cf(&text), &nico());
+    assert!(parsed.diagnostics.iter().any(|d| d.code == "too-many-errors"));
+    assert!(parsed.diagnostics.len() < 210);
 }
 
 #[test]
-fn links_on_which_no_beat_can_pass_are_known() {
-    let idle = |media: &str| {
-        let text = format!("{media}\nauto_failback on\nnode nico dracofeu\n");
-        let around = nico();
-        around.unusable_links(&configuration(&text).links).iter().map(|link| link.0.to_string()).collect::<Vec<_>>()
+fn unusable_links_are_detected() {
+    let idle = |link_configs: &str| {
+        let text = format!("{link_configs}\nauto_failback on\nnode nico dracofeu\n");
+        let facts = nico();
+        facts.unusable_links(&configuration(&text).links).iter().map(|link| link.0.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(idle("bcast eth0\nucast eth1 192.168.1.2\nserial /dev/ttyS0"), ["eth1"]);
     assert_eq!(idle("bcast eth0\nbcast eth1\nucast eth1 192.168.1.2"), [""; 0], "the broadcast on it works");

@@ -34,8 +34,8 @@ fn profile_supplies_unset_timeouts() {
     // An explicit directive overrides the profile, and `check` notes this.
     let text = format!("#@ profile default\nkeepalive 400ms\n{without}");
     assert_eq!(ms(configuration(&text).core.timing.keepalive()), 400);
-    let told: Vec<_> = read(&with_ha_cf(&text), &nico()).diagnostics.iter().map(brief).collect();
-    assert_eq!(told, ["note profile-overridden ha.cf:2:11"]);
+    let reported: Vec<_> = read(&with_ha_cf(&text), &nico()).diagnostics.iter().map(brief).collect();
+    assert_eq!(reported, ["note profile-overridden ha.cf:2:11"]);
 }
 
 #[test]
@@ -55,8 +55,8 @@ fn the_fast_profile_is_refused_on_one_link_and_without_real_time() {
     ] {
         let text = format!("#@ {lines}\nnode nico.test.local dracofeu\nauto_failback on\n");
         let found = read(&with_ha_cf(&text), &nico()).diagnostics;
-        let told: Vec<_> = found.iter().map(brief).filter(|d| !d.starts_with("note")).collect();
-        assert_eq!(told, expected, "{lines}");
+        let reported: Vec<_> = found.iter().map(brief).filter(|d| !d.starts_with("note")).collect();
+        assert_eq!(reported, expected, "{lines}");
     }
 }
 
@@ -72,12 +72,12 @@ fn a_serial_line_that_keeps_up_with_one_group_may_not_with_hundreds() {
 }
 
 #[test]
-fn a_deadtime_below_a_silence_that_was_survived_is_warned_of() {
+fn deadtime_below_an_observed_gap_gets_a_warning() {
     let mut machine = nico();
-    machine.silences = [("dracofeu".to_owned(), silence(14, None))].into();
-    let told = |text: &str| read(&with_ha_cf(text), &machine).diagnostics.iter().map(brief).collect::<Vec<_>>();
-    assert_eq!(told(GOOD_HA_CF), ["warning deadtime-below-silences ha.cf:2:10"]);
-    machine.silences = [("stranger".to_owned(), silence(14, None))].into();
+    machine.longest_gaps = [("dracofeu".to_owned(), silence(14, None))].into();
+    let reported = |text: &str| read(&with_ha_cf(text), &machine).diagnostics.iter().map(brief).collect::<Vec<_>>();
+    assert_eq!(reported(GOOD_HA_CF), ["warning deadtime-below-silences ha.cf:2:10"]);
+    machine.longest_gaps = [("stranger".to_owned(), silence(14, None))].into();
     assert_eq!(read(&with_ha_cf(GOOD_HA_CF), &machine).diagnostics.len(), 0);
 }
 
@@ -85,7 +85,7 @@ fn a_deadtime_below_a_silence_that_was_survived_is_warned_of() {
 fn the_interval_of_an_earlier_keepalive_is_no_lateness() {
     let warnings = |length_s| {
         let mut machine = nico();
-        machine.silences = [("dracofeu".to_owned(), silence(length_s, Some(14)))].into();
+        machine.longest_gaps = [("dracofeu".to_owned(), silence(length_s, Some(14)))].into();
         read(&with_ha_cf(GOOD_HA_CF), &machine).diagnostics.len()
     };
     assert_eq!([14, 21, 22].map(warnings), [0, 0, 1]);

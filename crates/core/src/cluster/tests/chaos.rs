@@ -12,12 +12,12 @@ fn inject_fault(world: &mut TestCluster) {
     let names: Vec<String> = world.nodes.keys().map(|n| n.as_str().to_owned()).collect();
     let text = &*names[world.random() as usize % names.len()];
     let up = world.nodes[&name(text)].core.is_some();
-    let word = WORDS[(world.random() % 4) as usize];
+    let selection = WORDS[(world.random() % 4) as usize];
     match world.random() % 10 {
         0 if up => world.power_cut(text),
         1 if up => drop(world.ask(text, ClusterRequest::Shutdown)),
-        2 if up => drop(world.ask(text, ClusterRequest::Standby { which: word })),
-        3 if up => drop(world.ask(text, ClusterRequest::Takeover { which: word })),
+        2 if up => drop(world.ask(text, ClusterRequest::Standby { which: selection })),
+        3 if up => drop(world.ask(text, ClusterRequest::Takeover { which: selection })),
         4 if up => drop(world.ask(text, ClusterRequest::Cleanup { group: None })),
         5 if up => drop(world.ask(text, ClusterRequest::Move { group: KEY.into(), node: name("a") })),
         6 => {

@@ -22,14 +22,14 @@ fn failover_records_its_detection_timeline() {
     let cut = world.now;
     world.power_cut("a");
     world.until(secs(11), "b serves", |w| w.serves("b"));
-    let told = decision(&world, "b");
-    let silence = told.silence.unwrap();
-    let wire = told.arp_probe.unwrap();
+    let timeline = decision(&world, "b");
+    let silence = timeline.silence.unwrap();
+    let arp = timeline.arp_probe.unwrap();
     let heard = silence.last_heard.unwrap();
-    let in_order = [heard, silence.questioned.unwrap(), wire.0, wire.1, silence.verdict, told.at];
-    assert!(in_order.is_sorted(), "{told:?}");
-    assert!(cut.since(heard) <= secs(2) && told.at.since(heard) == secs(10), "{told:?}");
-    assert_eq!((told.from, told.asked, told.letting_go), (Some(name("a")), None, None));
+    let in_order = [heard, silence.questioned.unwrap(), arp.0, arp.1, silence.verdict, timeline.at];
+    assert!(in_order.is_sorted(), "{timeline:?}");
+    assert!(cut.since(heard) <= secs(2) && timeline.at.since(heard) == secs(10), "{timeline:?}");
+    assert_eq!((timeline.from, timeline.asked, timeline.letting_go), (Some(name("a")), None, None));
     assert_eq!(silence.limit, Some(TimeoutReason::Learning));
 }
 

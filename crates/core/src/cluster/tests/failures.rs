@@ -5,9 +5,9 @@ use systole_types::{ClaimState, Event, Input};
 
 /// Kills node a and sends its crash notice, of which the first `ahead` messages are lost.
 fn crash_with_notice(world: &mut TestCluster, ahead: usize) {
-    let words = world.core("a").crash_notice();
+    let messages = world.core("a").crash_notice();
     world.power_cut("a");
-    for message in words.iter().skip(ahead) {
+    for message in messages.iter().skip(ahead) {
         world.send(&name("a"), message);
     }
 }

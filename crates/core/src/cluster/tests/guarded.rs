@@ -46,7 +46,7 @@ fn guard_blocks_a_reused_sequence_number() {
     core.handle(now, Input::Tick);
     let outputs: Vec<Output> =
         std::iter::from_fn(|| Some(core.poll()).filter(|o| !matches!(o, Output::SleepUntil(_)))).collect();
-    let told = |o: &Output| matches!(o, Output::Report(Event::AssertionFailed { rule: Assertion::S11, .. }));
-    assert_eq!(outputs.iter().filter(|o| told(o)).count(), 1);
+    let reported = |o: &Output| matches!(o, Output::Report(Event::AssertionFailed { rule: Assertion::S11, .. }));
+    assert_eq!(outputs.iter().filter(|o| reported(o)).count(), 1);
     assert!(!outputs.iter().any(|o| matches!(o, Output::Send(_))), "{outputs:?}");
 }

@@ -13,7 +13,7 @@ const HANDLER: RequestId = RequestId(7);
 fn holder() -> (Cluster, Input, Moment) {
     let world = TestCluster::settled(&["a", "b"]);
     let mut core = world.core("a").clone();
-    let settings = ReplicaSettings { id: GroupId(1), risk: false, reports: false };
+    let settings = ReplicaSettings { id: GroupId(1), grant_on_timeout: false, reports: false };
     core.groups[0].replica = Some(LocalReplica::new(settings, NodeIndex(0), &GrantRecords::default(), world.now));
     let ask = ClusterRequest::Outdate { group: core.groups[0].settings.key.clone() };
     (core, Input::Requested { id: HANDLER, ask }, world.now)

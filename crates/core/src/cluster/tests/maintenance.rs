@@ -15,16 +15,16 @@ fn on(world: &mut TestCluster, node: &str, for_s: u64) {
     let id = world.ask(node, maintain(for_s));
     world.run(secs(1));
     match world.answer(node, id) {
-        Some(ClusterResponse::Done { said }) => assert!(said.contains("NOT taken over"), "{said}"),
+        Some(ClusterResponse::Done { said: message }) => assert!(message.contains("NOT taken over"), "{message}"),
         other => panic!("not confirmed: {other:?}"),
     }
 }
 
-fn refused(world: &mut TestCluster, node: &str, ask: ClusterRequest, word: &str) {
+fn refused(world: &mut TestCluster, node: &str, ask: ClusterRequest, expected: &str) {
     let id: RequestId = world.ask(node, ask);
     world.run(secs(3));
     match world.answer(node, id) {
-        Some(ClusterResponse::Refused { why }) => assert!(why.contains(word), "{why}"),
+        Some(ClusterResponse::Refused { why }) => assert!(why.contains(expected), "{why}"),
         other => panic!("not refused: {other:?}"),
     }
 }
@@ -74,8 +74,8 @@ fn cancelled_inspection_after_maintenance_is_repeated() {
     on(&mut world, "b", 300);
     fails(&mut world, "a");
     world.ask("a", ClusterRequest::EndMaintenance);
-    let look = world.node("a").job.take().unwrap();
-    world.input("a", Input::JobDone { id: look, group: GroupId::of_key(KEY), outcome: JobOutcome::Cancelled });
+    let inspection = world.node("a").job.take().unwrap();
+    world.input("a", Input::JobDone { id: inspection, group: GroupId::of_key(KEY), outcome: JobOutcome::Cancelled });
     world.until(secs(11), "a serves again", |w| w.serves("a"));
 }
 
@@ -125,14 +125,14 @@ fn a_node_that_knows_of_no_maintenance_is_taken_over_after_a_refused_one() {
 
 #[test]
 fn peer_that_missed_the_early_end_may_keep_its_address() {
-    for (probe, wire, waits) in [
+    for (probe, arp, waits) in [
         (ArpProbeMode::Off, ArpProbeResult::Silent, true),
         (ArpProbeMode::On, ArpProbeResult::Silent, false),
         (ArpProbeMode::On, ArpProbeResult::Useless { why: "none".into() }, true),
     ] {
         let mut world = TestCluster::settled(&["a", "b"]);
         world.probe = probe;
-        world.arp_result = Some(wire);
+        world.arp_result = Some(arp);
         world.power_cut("b");
         world.boot("b");
         world.run(secs(70));

@@ -74,21 +74,21 @@ fn partitioned_nodes_recover_from_forged_numbers() {
 #[test]
 fn reused_generation_is_accepted_after_a_shutdown() {
     // The new sequence numbers are below the earlier ones in the first case, and above them in the second.
-    for (chance, life) in [(0, 102), (1 << 20, 101)] {
+    for (seed, generation) in [(0, 102), (1 << 20, 101)] {
         let mut world = TestCluster::settled(&["a", "b"]);
         world.ask("b", ClusterRequest::Shutdown);
         world.run(secs(20));
         // The node's disk was restored from a backup.
         let b = world.node("b");
         b.generation -= 1;
-        b.chance = chance;
+        b.chance = seed;
         world.boot("b");
         let back = |e: &Event| matches!(e, Event::PeerRestarted { .. } | Event::PeerReturned { .. });
         world.until(secs(10), "a hears it", |w| w.count_events("a", back) == 1);
         world.run(secs(20));
         assert!(world.serves("a"));
         let b = world.core("b");
-        assert_eq!((b.generation(), b.peers[&name("a")].incarnation.proof.given), (Generation(life), true));
+        assert_eq!((b.generation(), b.peers[&name("a")].incarnation.proof.given), (Generation(generation), true));
     }
 }
 
@@ -141,7 +141,7 @@ fn release_is_ignored_while_a_newer_incarnation_is_pending() {
     world.input("b", Input::HandsDown);
     world.run(millis(2));
     let mut newer = forged(&world, "b", "a", 0, Some((ClaimState::Running, 99)));
-    newer.generation = newer.generation.map(|life| Generation(life.0 + 1));
+    newer.generation = newer.generation.map(|generation| Generation(generation.0 + 1));
     hears(&mut world, "b", newer);
     world.input("b", Input::HandsUp { found: vec![(GroupId::of_key(KEY), GroupCondition::Stopped)] });
     assert_eq!(world.here("b"), ClaimState::Want);
@@ -156,10 +156,10 @@ fn release_is_ignored_if_the_peer_misses_our_heartbeats() {
         let mut world = TestCluster::settled(&["a", "b"]);
         world.partition("a", "b", true);
         world.run(secs(if hears_us { 1 } else { 9 }));
-        let mut word = forged(&world, "b", "a", 1, Some((ClaimState::Idle, 9)));
-        let MessageBody::Status { beat: Some(beat), .. } = &mut word.body else { panic!("no beat") };
+        let mut message = forged(&world, "b", "a", 1, Some((ClaimState::Idle, 9)));
+        let MessageBody::Status { beat: Some(beat), .. } = &mut message.body else { panic!("no beat") };
         std::sync::Arc::make_mut(beat).claims[0].to = Some(name("b"));
-        hears(&mut world, "b", word);
+        hears(&mut world, "b", message);
         assert_eq!(world.here("b").is_held(), hears_us);
     }
 }
@@ -175,9 +175,9 @@ fn liveness_request_is_not_acknowledged_as_a_heartbeat() {
     question.body = MessageBody::ReqNodes;
     hears(&mut world, "b", question);
     assert_eq!(named(&world), before);
-    let mut wish = forged(&world, "b", "a", 0, None);
-    wish.sequence = Some(Sequence(before.0 + 1));
-    hears(&mut world, "b", wish);
+    let mut want = forged(&world, "b", "a", 0, None);
+    want.sequence = Some(Sequence(before.0 + 1));
+    hears(&mut world, "b", want);
     assert_eq!(named(&world), Sequence(before.0 + 1));
 }
 

@@ -22,7 +22,7 @@ fn a_peer_that_was_just_fenced_fails_a_check_until_the_limit_is_reset() {
     world.boot("b");
     world.run(secs(5));
     let mut core = world.core("a").clone();
-    core.peers.get_mut(&name("b")).unwrap().fencing.shot = Some(core.clock.now);
+    core.peers.get_mut(&name("b")).unwrap().fencing.fenced_at = Some(core.clock.now);
     assert_eq!(
         crate::peer::fence_limit_checks(core.context()).map(|check| check.result).collect::<Vec<_>>(),
         [SafeguardHealth::Failed]

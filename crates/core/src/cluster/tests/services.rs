@@ -31,12 +31,12 @@ fn dies_as_long_as_it_runs_on(world: &mut TestCluster, node: &str) {
 }
 
 fn whys(world: &TestCluster, node: &str, wanted: GroupChange) -> Vec<(Moment, String)> {
-    let told = world.nodes[&name(node)].events.iter();
+    let reported = world.nodes[&name(node)].events.iter();
     let of = |(at, event): &(Moment, Event)| match event {
         Event::Group { change, why, .. } if *change == wanted => Some((*at, why.clone())),
         _ => None,
     };
-    told.filter_map(of).collect()
+    reported.filter_map(of).collect()
 }
 
 #[test]

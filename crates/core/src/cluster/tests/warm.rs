@@ -137,5 +137,5 @@ fn failed_warm_service_is_not_ready_after_an_immediate_retry() {
         drop(group.fail_on_standby(WHY, systole_types::Moment::from_ms(10_000 + failure)));
     }
     drop(group.try_again("nobody else can run it"));
-    assert!(group.lacks_warmth());
+    assert!(group.lacks_warm_services());
 }

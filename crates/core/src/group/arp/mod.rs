@@ -58,23 +58,23 @@ impl Cluster {
     /// Returns the result of the group's ARP probes, if it is still valid.
     pub(crate) fn arp_result(&self, index: usize) -> ArpProbeProgress<'_> {
         let Some(group) = self.groups.get(index).filter(|g| self.network.arp_probe_mode(g) != ArpProbeMode::Off) else {
-            return ArpProbeProgress::Unasked;
+            return ArpProbeProgress::Disabled;
         };
         match &group.arp.answer {
             // An old "no reply" is not valid: a host may have taken the address since.
             Some((at, ArpProbeResult::Silent)) if self.clock.now.since(*at) > probe_schedule(self).span => {
-                ArpProbeProgress::Asking
+                ArpProbeProgress::Pending
             }
-            Some((_, wire)) => ArpProbeProgress::Said(wire),
-            None if group.settings.probe == ArpProbeMode::Warn => ArpProbeProgress::Unasked,
-            None => ArpProbeProgress::Asking,
+            Some((_, arp)) => ArpProbeProgress::Finished(arp),
+            None if group.settings.probe == ArpProbeMode::Warn => ArpProbeProgress::Disabled,
+            None => ArpProbeProgress::Pending,
         }
     }
 
     /// Returns whether a reply to an ARP probe prevents this node from taking the group.
     pub(crate) fn is_blocked_by_arp_reply(&self, index: usize) -> bool {
         let heeds = self.groups.get(index).is_some_and(|g| g.settings.probe == ArpProbeMode::On);
-        heeds && matches!(self.arp_result(index), ArpProbeProgress::Said(ArpProbeResult::Answered { .. }))
+        heeds && matches!(self.arp_result(index), ArpProbeProgress::Finished(ArpProbeResult::Answered { .. }))
     }
 
     /// Starts the rounds of ARP probes that are due.
@@ -93,7 +93,7 @@ impl Cluster {
             }
             group.arp.since = group.arp.since.or(Some(now));
             if self.clock.due(group.arp.next_at(rounds.span, now)) {
-                group.arp.asked = Some(now);
+                group.arp.round_started = Some(now);
                 self.outbox.push(Output::Question(NetworkRequest::Probe {
                     group: group.settings.id,
                     span_ms: ms(rounds.span),
@@ -103,34 +103,34 @@ impl Cluster {
     }
 
     /// Handles the result of a round of ARP probes.
-    pub(crate) fn on_arp_result(&mut self, group: GroupId, wire: ArpProbeResult) {
+    pub(crate) fn on_arp_result(&mut self, group: GroupId, arp: ArpProbeResult) {
         let now = self.clock.now;
         let Some(index) = self.index_of(group) else { return };
         let group = &mut self.groups[index];
-        if group.arp.asked.take().is_none() || std::mem::take(&mut group.arp.void) {
+        if group.arp.round_started.take().is_none() || std::mem::take(&mut group.arp.outdated) {
             return;
         }
         let held = group.claim_state().runs();
         let was_there = matches!(group.arp.answer, Some((_, ArpProbeResult::Answered { .. })));
-        let falls = wire == ArpProbeResult::Silent && was_there && !held && !group.arp.fell_silent;
+        let falls = arp == ArpProbeResult::Silent && was_there && !held && !group.arp.fell_silent;
         group.arp.fell_silent = falls;
         if falls {
             return;
         }
-        let news = wire != ArpProbeResult::Silent && group.arp.told.as_ref() != Some(&wire);
+        let news = arp != ArpProbeResult::Silent && group.arp.reported.as_ref() != Some(&arp);
         // A reply that blocks the takeover needs no event of its own: the refusal reports it.
         let news = news
-            && (held || group.settings.probe == ArpProbeMode::Warn || matches!(wire, ArpProbeResult::Useless { .. }));
+            && (held || group.settings.probe == ArpProbeMode::Warn || matches!(arp, ArpProbeResult::Useless { .. }));
         let id = group.settings.id;
         let key = group.settings.key.clone();
         if held {
             group.arp.forget();
         } else {
-            group.arp.answer = Some((now, wire.clone()));
+            group.arp.answer = Some((now, arp.clone()));
         }
         if news {
-            group.arp.told = Some(wire.clone());
-            self.emit(Event::ArpProbe { group: id, key, wire, held });
+            group.arp.reported = Some(arp.clone());
+            self.emit(Event::ArpProbe { group: id, key, wire: arp, held });
         }
     }
 }
@@ -185,12 +185,12 @@ fn suspected_since(cluster: &Cluster, index: usize, rounds: ProbeSchedule) -> Op
         return None;
     }
     // Without an open link this node cannot start the group, and its probes would look like an active node to its peer.
-    if cluster.network.links.values().all(|medium| !medium.open) {
+    if cluster.network.links.values().all(|local_link| !local_link.open) {
         return None;
     }
     let is_open = |peer: &Peer| {
         peer.lacks_group(group.settings.id)
-            || !cluster.quorum.judges_silence(cluster.context()) && peer.is_declared_off(group)
+            || !cluster.quorum.may_fail_over(cluster.context()) && peer.is_declared_off(group)
     };
     if group.claim_state() == ClaimState::Want && cluster.peers.values().any(is_open) {
         return Some(cluster.clock.now);
@@ -200,8 +200,8 @@ fn suspected_since(cluster: &Cluster, index: usize, rounds: ProbeSchedule) -> Op
 
 fn suspects(cluster: &Cluster, peer: &Peer, group: &ManagedGroup, rounds: ProbeSchedule) -> Option<Moment> {
     let timing = cluster.settings.timing;
-    let wishes = |other: &Peer| other.claim(group.settings.id).is_some_and(|claim| claim.state == ClaimState::Want);
-    let goes_first = |other: &Peer| wishes(other) && placement::has_priority(&group.settings, cluster, other);
+    let wants = |other: &Peer| other.claim(group.settings.id).is_some_and(|claim| claim.state == ClaimState::Want);
+    let goes_first = |other: &Peer| wants(other) && placement::has_priority(&group.settings, cluster, other);
     let doubted = || !peer.is_shutdown_recent(cluster.context());
     match (peer.presence, dead_timeout(peer, timing)) {
         (PeerPresence::Left, _) if group.claim_state() == ClaimState::Want && doubted() => Some(cluster.clock.now),

@@ -19,23 +19,26 @@ const OVERRUN_TIMEOUT: Duration = Duration::from_secs(5);
 #[serde(default)]
 pub(crate) struct ArpProbeState {
     /// The start time of the running round.
-    pub(crate) asked: Option<Moment>,
+    #[serde(rename = "asked")]
+    pub(crate) round_started: Option<Moment>,
     /// The running round is out of date, and its result will be ignored. It must still finish, so that a flapping link
     /// never causes overlapping rounds.
-    pub(crate) void: bool,
+    #[serde(rename = "void")]
+    pub(crate) outdated: bool,
     pub(crate) answer: Option<(Moment, ArpProbeResult)>,
     /// A host has just stopped answering. One more round follows immediately, because a briefly slow network looks the
     /// same.
     pub(crate) fell_silent: bool,
     /// The time at which probing began.
     pub(crate) since: Option<Moment>,
-    pub(crate) told: Option<ArpProbeResult>,
+    #[serde(rename = "told")]
+    pub(crate) reported: Option<ArpProbeResult>,
 }
 
 impl ArpProbeState {
     /// Returns when the next round is due. `span` is the duration of a round.
     pub(crate) fn next_at(&self, span: Duration, now: Moment) -> Moment {
-        if let Some(asked) = self.asked {
+        if let Some(asked) = self.round_started {
             return asked + span + OVERRUN_TIMEOUT;
         }
         match &self.answer {
@@ -56,12 +59,16 @@ impl ArpProbeState {
 
     /// Discards all results, including that of the running round.
     pub(crate) fn forget(&mut self) {
-        *self = ArpProbeState { asked: self.asked, void: self.asked.is_some(), ..ArpProbeState::default() };
+        *self = ArpProbeState {
+            round_started: self.round_started,
+            outdated: self.round_started.is_some(),
+            ..ArpProbeState::default()
+        };
     }
 
     /// Abandons the running round, because the hands process has exited.
     pub(crate) fn lose_round(&mut self) {
-        self.asked = None;
-        self.void = false;
+        self.round_started = None;
+        self.outdated = false;
     }
 }

@@ -95,8 +95,8 @@ impl Cluster {
         }
         let now = self.clock.now;
         let deadtime = self.deadtime();
-        let more = placement::better_connected_peer(&self.groups[index], self)
-            .map_or(0, |(_, reach_comparison)| reach_comparison.more());
+        let more =
+            placement::better_connected_peer(&self.groups[index], self).map_or(0, |(_, comparison)| comparison.more());
         self.groups[index].reach.note(more, deadtime, now);
     }
 
@@ -104,9 +104,9 @@ impl Cluster {
     /// loss of all neighbours.
     pub(crate) fn accept_reach(&mut self, index: usize) {
         let ahead = placement::better_connected_peer(&self.groups[index], self)
-            .filter(|(_, reach_comparison)| reach_comparison.of == OutsideHostKind::Pings);
-        if let Some((_, reach_comparison)) = ahead {
-            self.groups[index].reach.accept(reach_comparison.more());
+            .filter(|(_, comparison)| comparison.of == OutsideHostKind::Pings);
+        if let Some((_, comparison)) = ahead {
+            self.groups[index].reach.accept(comparison.more());
         }
     }
 
@@ -116,11 +116,11 @@ impl Cluster {
     pub(super) fn note_reach_of(&mut self, index: usize, proof: &SafeToTake) -> bool {
         let now = self.clock.now;
         let deadtime = self.deadtime();
-        let Some(giver) = proof.releaser().and_then(|node| self.peers.get(node)) else { return false };
-        let Some(ReachComparison { ours, theirs, of }) = self.compare_reach(giver, &self.groups[index]) else {
+        let Some(releaser) = proof.releaser().and_then(|node| self.peers.get(node)) else { return false };
+        let Some(ReachComparison { ours, theirs, of }) = self.compare_reach(releaser, &self.groups[index]) else {
             return false;
         };
-        let is_home = self.groups[index].settings.home() == Some(&giver.name);
+        let is_home = self.groups[index].settings.home() == Some(&releaser.name);
         let reach = &mut self.groups[index].reach;
         match ours.cmp(&theirs) {
             Ordering::Greater if proof.is_for_reach() => reach.note_move(deadtime, now),

@@ -15,7 +15,7 @@ pub(crate) const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 /// A failure that comes this long after the start of the previous attempt resets the retry delay.
 const STREAK_WINDOW: Duration = Duration::from_secs(30);
 /// The shortest ban of this node while a peer runs the group. Normally the ban lasts for the retry window.
-const BAR_MIN: Duration = Duration::from_secs(10);
+const BAN_MIN: Duration = Duration::from_secs(10);
 
 /// The failure history of one group on this node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -26,11 +26,13 @@ pub(crate) struct FailureHistory {
     /// The times of the failures within the retry window, oldest first. The number of allowed restarts bounds its
     /// length.
     recent: VecDeque<Moment>,
-    given_up: Option<GroupBan>,
+    #[serde(rename = "given_up")]
+    ban: Option<GroupBan>,
     /// The group has not run for a full window since its last ban, so the next failure bans it without a restart.
     on_trial: bool,
     /// The number of attempts that failed in quick succession. `begun` is the start of the last one.
-    row: u32,
+    #[serde(rename = "row")]
+    streak: u32,
     begun: Option<Moment>,
 }
 
@@ -54,7 +56,7 @@ impl FailureHistory {
     /// and whether a local restart is still allowed.
     pub(crate) fn note(&mut self, retries: &RetryLimit, begun: Moment, now: Moment) -> (u32, bool) {
         let follows = self.begun.is_some_and(|before| now.since(before) < STREAK_WINDOW);
-        self.row = if follows { self.row.saturating_add(1) } else { 1 };
+        self.streak = if follows { self.streak.saturating_add(1) } else { 1 };
         self.begun = Some(begun);
         self.recent.retain(|at| now.since(*at) < retries.within);
         self.recent.push_back(now);
@@ -71,38 +73,43 @@ impl FailureHistory {
     pub(crate) fn give_up(&mut self, retries: &RetryLimit, why: &str, now: Moment) {
         let unserved_since = self.failed.take().and_then(|before| before.unserved_since);
         self.failed = Some(CurrentFailure { why: why.to_owned(), unserved_since });
-        let times = match self.given_up {
+        let times = match self.ban {
             // This was an early retry, made because no peer ran the group. It does not lengthen the ban.
-            Some(before) if now.since(before.at) < barred(retries, before.times) => before.times,
-            Some(before) if now.since(before.at) < barred(retries, before.times) * 2 => before.times.saturating_add(1),
+            Some(before) if now.since(before.at) < ban_duration(retries, before.times) => before.times,
+            Some(before) if now.since(before.at) < ban_duration(retries, before.times) * 2 => {
+                before.times.saturating_add(1)
+            }
             _ => 1,
         };
-        self.given_up = Some(GroupBan { at: now, times });
+        self.ban = Some(GroupBan { at: now, times });
         self.on_trial = true;
     }
 
     /// Returns the end of the ban, which applies while a peer runs the group.
-    pub(crate) fn barred_until(&self, retries: &RetryLimit) -> Option<Moment> {
-        self.given_up.map(|g| g.at + barred(retries, g.times))
+    pub(crate) fn banned_until(&self, retries: &RetryLimit) -> Option<Moment> {
+        self.ban.map(|g| g.at + ban_duration(retries, g.times))
     }
 
     /// Returns the time of the next retry while no node runs the group. The delay counts from the start of the last
     /// attempt, so a slow failure needs no extra wait.
     pub(crate) fn next_try(&self) -> Moment {
-        let pause =
-            if self.row > 1 { backoff_delay(RETRY_DELAY, self.row - 1).min(RETRY_DELAY_MAX) } else { Duration::ZERO };
+        let pause = if self.streak > 1 {
+            backoff_delay(RETRY_DELAY, self.streak - 1).min(RETRY_DELAY_MAX)
+        } else {
+            Duration::ZERO
+        };
         self.begun.map_or(Moment::default(), |begun| begun + pause)
     }
 
     /// Returns the start of the latest ban.
     pub(crate) fn given_up_at(&self) -> Option<Moment> {
-        self.given_up.map(|g| g.at)
+        self.ban.map(|g| g.at)
     }
 }
 
 /// Returns the duration of the ban after `times` consecutive bans.
-fn barred(retries: &RetryLimit, times: u32) -> Duration {
-    backoff_delay(retries.within.max(BAR_MIN), times)
+fn ban_duration(retries: &RetryLimit, times: u32) -> Duration {
+    backoff_delay(retries.within.max(BAN_MIN), times)
 }
 
 #[cfg(test)]
@@ -169,20 +176,20 @@ mod tests {
     #[test]
     fn ban_doubles_while_a_peer_runs_the_group() {
         let mut failures = FailureHistory::default();
-        assert_eq!(failures.barred_until(&RETRIES), None);
+        assert_eq!(failures.banned_until(&RETRIES), None);
         let mut now = at(1000);
         for wanted in [600, 1200, 2400, 4800, 9600, 19_200, 38_400, 38_400] {
             failures.give_up(&RETRIES, "it ended", now);
             // A failed early retry does not lengthen the ban.
             now = now + Duration::from_secs(1);
             failures.give_up(&RETRIES, "it ended", now);
-            let next = failures.barred_until(&RETRIES).unwrap();
+            let next = failures.banned_until(&RETRIES).unwrap();
             assert_eq!(next.since(now), Duration::from_secs(wanted));
             now = next;
         }
         // After twice the ban's duration without a failure, the backoff resets.
         let quiet = now + Duration::from_secs(600 * 128);
         failures.give_up(&RETRIES, "it ended", quiet);
-        assert_eq!(failures.barred_until(&RETRIES).unwrap().since(quiet), Duration::from_secs(600));
+        assert_eq!(failures.banned_until(&RETRIES).unwrap().since(quiet), Duration::from_secs(600));
     }
 }

@@ -45,7 +45,7 @@ impl Cluster {
             return;
         }
         if group.claim_state() == ClaimState::Stopping && group.settings.warm {
-            self.groups[index].lose_warmth(self.clock.now);
+            self.groups[index].on_warm_service_failed(self.clock.now);
         }
         if self.groups[index].claim_state() != ClaimState::Running {
             return;
@@ -142,7 +142,7 @@ impl Cluster {
 pub(crate) fn retry_at(cx: RuleContext<'_>, index: usize) -> Option<Moment> {
     let group = &cx.groups[index];
     let Some(unserved_since) = group.failures.failed.as_ref()?.unserved_since else {
-        return group.failures.barred_until(&group.settings.retries);
+        return group.failures.banned_until(&group.settings.retries);
     };
     let id = group.settings.id;
     // A peer whose newest message is not yet accepted may be running the group.
@@ -153,7 +153,7 @@ pub(crate) fn retry_at(cx: RuleContext<'_>, index: usize) -> Option<Moment> {
     let others_first = if cx.peers.values().any(may_take) {
         // Leave the group to the healthy peer. Retry here only if that peer does not start it in time.
         unserved_since + RETRY_DELAY_MAX
-    } else if group.settings.replica.is_some_and(|copy| copy.reports) && cx.peers.values().any(is_unable) {
+    } else if group.settings.replica.is_some_and(|replica| replica.reports) && cx.peers.values().any(is_unable) {
         unserved_since + REPLICA_REPORTS_WITHIN
     } else if had_it_last && cx.peers.values().any(failed_too) {
         // The group failed here last, so the peer gets the next attempt.
@@ -176,7 +176,7 @@ pub(crate) fn explain_state(cx: RuleContext<'_>, index: usize) -> String {
     let lacks = missing_interface.or_else(|| group.awaits_lead());
     let why = lacks.as_ref().or(group.explanation.refusal.as_ref()).unwrap_or(&group.explanation.why).clone();
     // Mention a failed warm start even though the group runs: the same cause will affect the standbys.
-    let why = match &group.warm.alone {
+    let why = match &group.warm.start_error {
         Some(alone) if group.claim_state() == ClaimState::Running => {
             format!("{why}; its warm services failed to start on this node without the service address: {alone}")
         }

@@ -48,7 +48,7 @@ pub(crate) enum StartBlocker {
     /// The peer is silent here, but the witness or third node still sees it.
     HeardBy { silent: NodeName, voter: String },
     /// The peer's heartbeats arrive, but it does not receive ours, and no vote replaces its consent.
-    Deaf { node: NodeName },
+    OneWayLink { node: NodeName },
     /// The peer is silent and the third voter gives no vote, so this node may be the isolated one.
     NoVote { silent: NodeName, voter: String },
     /// The silent peer was the last of three nodes, and so may run groups without a lease.
@@ -60,7 +60,7 @@ pub(crate) enum StartBlocker {
     /// The silent peer has not been fenced. `why` is `None` while fencing is in progress.
     Unfenced { silent: NodeName, why: Option<String> },
     /// The peer's heartbeats are rejected, so it may be running the group.
-    Unread { node: NodeName, why: RejectReason },
+    Rejected { node: NodeName, why: RejectReason },
     /// ARP probes for the service addresses are in progress.
     AwaitingArpProbe,
     /// The peer may run the group under another name: a host answers for the address, or no probe is possible and the
@@ -145,7 +145,7 @@ impl fmt::Display for StartBlocker {
                      the nodes; {FORCE} {silent}"
                 )
             }
-            StartBlocker::Deaf { node } => {
+            StartBlocker::OneWayLink { node } => {
                 write!(
                     f,
                     "{node} does not receive this node's heartbeats, so it cannot agree to a takeover; {FORCE} \
@@ -172,7 +172,7 @@ impl fmt::Display for StartBlocker {
             StartBlocker::NoWriteGrant { why } => f.write_str(why.as_deref().unwrap_or("waiting for the write grant")),
             StartBlocker::Unfenced { why: Some(why), .. } => f.write_str(why),
             StartBlocker::Unfenced { silent, .. } => write!(f, "{silent} is being fenced"),
-            StartBlocker::Unread { node, why } => f.write_str(&rejected_peer(node, *why)),
+            StartBlocker::Rejected { node, why } => f.write_str(&rejected_peer(node, *why)),
             StartBlocker::AwaitingArpProbe => f.write_str("probing whether another host has the service address"),
             StartBlocker::OtherName { node, answers } => f.write_str(&other_name(node, answers.as_ref())),
             StartBlocker::AddressAlive { silent, unread: why, address, by, serves } => {

@@ -29,21 +29,21 @@ impl fmt::Display for StartEvidence {
             StartEvidence::Released { by, because: ReleaseReason::NoCarrier } => {
                 write!(f, "released by {by}, which has no carrier on the interface of the service address")
             }
-            StartEvidence::Released { by, because: ReleaseReason::Unreached } => {
+            StartEvidence::Released { by, because: ReleaseReason::FewerPings } => {
                 write!(f, "released by {by}, which reaches fewer ping nodes")
             }
             StartEvidence::Released { by, because: ReleaseReason::CutOff } => {
                 write!(f, "released by {by}, which reaches no neighbour on the service network")
             }
-            StartEvidence::Released { by, because: ReleaseReason::Led } => {
+            StartEvidence::Released { by, because: ReleaseReason::NotLeader } => {
                 write!(f, "released by {by}, which is no longer the leader")
             }
             StartEvidence::Released { by, because: ReleaseReason::Failed } => write!(f, "it failed on {by}"),
-            StartEvidence::TwoNodeRule { silent, wire } => {
+            StartEvidence::TwoNodeRule { silent, arp } => {
                 write!(f, "{silent} is silent on all links")?;
-                match wire {
+                match arp {
                     ArpEvidence::Nothing => Ok(()),
-                    ArpEvidence::Unheeded => {
+                    ArpEvidence::Ignored => {
                         f.write_str("; the service address still answers, which `#@ probe warn` ignores")
                     }
                     ArpEvidence::Silent => f.write_str(", and no host answers for the service address"),
@@ -52,10 +52,10 @@ impl fmt::Display for StartEvidence {
             StartEvidence::PowerCut { dead, cable } => {
                 write!(f, "{dead} has lost power: the signal on {cable} dropped, and it answers no probe")
             }
-            StartEvidence::Unread { node, why } => {
+            StartEvidence::Rejected { node, why } => {
                 write!(f, "{node} {}, and no host answers for the service address", describe_rejection(*why))
             }
-            StartEvidence::Vouched { node, why } => {
+            StartEvidence::Forced { node, why } => {
                 write!(f, "{node} {}, and an operator requested the takeover", describe_rejection(*why))
             }
         }

@@ -28,7 +28,7 @@ use systole_types::vote::QuorumRule;
 #[derive(Debug)]
 pub(crate) struct SafeToTake {
     group: GroupId,
-    ground: StartEvidence,
+    evidence: StartEvidence,
     /// The witness or node whose vote confirms that the silent peer is down.
     confirmed_by: Option<String>,
 }
@@ -47,14 +47,14 @@ pub(crate) enum StartEvidence {
     /// A peer reports that it runs no group and reaches no other voter, so a vote replaces its consent.
     Isolated { node: NodeName },
     /// The peer is silent on all links, and this node is not the isolated one.
-    TwoNodeRule { silent: NodeName, wire: ArpEvidence },
+    TwoNodeRule { silent: NodeName, arp: ArpEvidence },
     /// A direct cable to the peer has lost its signal, and the peer answers no probe.
     PowerCut { dead: NodeName, cable: LinkName },
     /// The peer's heartbeats are rejected, and no host answers for the service addresses.
-    Unread { node: NodeName, why: RejectReason },
+    Rejected { node: NodeName, why: RejectReason },
     /// The peer's heartbeats are rejected and no probe shows the addresses to be free, but an operator has ordered the
     /// takeover.
-    Vouched { node: NodeName, why: RejectReason },
+    Forced { node: NodeName, why: RejectReason },
 }
 
 /// The result of the ARP probes for the addresses of a silent peer.
@@ -63,7 +63,7 @@ pub(crate) enum ArpEvidence {
     /// No probe was sent, or the result is inconclusive.
     Nothing,
     /// A host answers, but the configuration says to take over anyway.
-    Unheeded,
+    Ignored,
     /// No host answers for the addresses.
     Silent,
 }
@@ -75,14 +75,14 @@ pub(crate) enum ReleaseReason {
     Leaving,
     NoCarrier,
     Failed,
-    Unreached,
+    FewerPings,
     CutOff,
-    Led,
+    NotLeader,
 }
 
 impl ReleaseReason {
     fn is_planned(self) -> bool {
-        matches!(self, ReleaseReason::Planned | ReleaseReason::Leaving | ReleaseReason::Unreached)
+        matches!(self, ReleaseReason::Planned | ReleaseReason::Leaving | ReleaseReason::FewerPings)
     }
 }
 
@@ -90,18 +90,18 @@ impl ReleaseReason {
 struct SafetyCheck<'a> {
     cluster: &'a Cluster,
     group: &'a ManagedGroup,
-    wire: ArpProbeProgress<'a>,
+    arp: ArpProbeProgress<'a>,
     /// The result of the negotiation for this group, if the peer is a live legacy Heartbeat.
-    agreed: Option<Result<StartEvidence, StartBlocker>>,
+    legacy_consent: Option<Result<StartEvidence, StartBlocker>>,
     /// The sequence number of our first heartbeat with the current claim. Every peer must have acknowledged it.
-    said: Option<Sequence>,
+    announced_in: Option<Sequence>,
 }
 
 impl<'a> SafetyCheck<'a> {
-    fn of(cluster: &'a Cluster, index: usize, said: Option<Sequence>) -> SafetyCheck<'a> {
-        let wire = cluster.arp_result(index);
+    fn of(cluster: &'a Cluster, index: usize, announced_in: Option<Sequence>) -> SafetyCheck<'a> {
+        let arp = cluster.arp_result(index);
         let agreed = legacy::check_legacy_consent(cluster, index);
-        SafetyCheck { cluster, group: &cluster.groups[index], wire, agreed, said }
+        SafetyCheck { cluster, group: &cluster.groups[index], arp, legacy_consent: agreed, announced_in }
     }
 }
 
@@ -112,27 +112,27 @@ impl<'a> SafetyCheck<'a> {
 pub(crate) fn examine(cluster: &Cluster, index: usize) -> Result<SafeToTake, StartBlocker> {
     let safe = examine_nodes(cluster, index)?;
     // Check the write grant and fencing last, so that neither is requested for a start that is blocked anyway.
-    match (&safe.ground, cluster.groups[index].replica.is_some()) {
+    match (&safe.evidence, cluster.groups[index].replica.is_some()) {
         (_, true) => replica::check_write_grant(cluster, index)?,
         (StartEvidence::TwoNodeRule { silent, .. } | StartEvidence::PowerCut { dead: silent, .. }, _) => {
             peer::is_fenced(cluster, silent)?
         }
-        (StartEvidence::Unread { node, .. }, _) => peer::is_fenced(cluster, node)?,
+        (StartEvidence::Rejected { node, .. }, _) => peer::is_fenced(cluster, node)?,
         _ => {}
     }
     Ok(safe)
 }
 
 fn examine_nodes(cluster: &Cluster, index: usize) -> Result<SafeToTake, StartBlocker> {
-    let case = SafetyCheck::of(cluster, index, cluster.groups[index].want_sequence());
-    if let Some(ground) = case.released_past_a_silent_node() {
-        return case.leased(ground, None);
+    let check = SafetyCheck::of(cluster, index, cluster.groups[index].want_sequence());
+    if let Some(evidence) = check.released_past_a_silent_node() {
+        return check.leased(evidence, None);
     }
-    let mut ground = StartEvidence::Free;
+    let mut evidence = StartEvidence::Free;
     for peer in cluster.peers.values().filter(|peer| !cluster.quorum.is_newcomer(cluster.context(), peer)) {
-        ground = ground.max(case.examine(peer)?);
+        evidence = evidence.max(check.examine(peer)?);
     }
-    case.conclude(ground)
+    check.conclude(evidence)
 }
 
 /// Checks whether this node may keep a group that the previous daemon left running.
@@ -144,49 +144,53 @@ fn examine_nodes(cluster: &Cluster, index: usize) -> Result<SafeToTake, StartBlo
 /// # Errors
 /// Returns the first obstacle found. Peers are checked in the order of their names.
 pub(crate) fn examine_leftover(cluster: &Cluster, index: usize, waited: bool) -> Result<SafeToTake, StartBlocker> {
-    let case = SafetyCheck::of(cluster, index, cluster.groups[index].leftover().and_then(|leftover| leftover.said));
-    let id = case.group.settings.id;
-    let mut ground = StartEvidence::Free;
+    let check =
+        SafetyCheck::of(cluster, index, cluster.groups[index].leftover().and_then(|leftover| leftover.announced_in));
+    let id = check.group.settings.id;
+    let mut evidence = StartEvidence::Free;
     for peer in cluster.peers.values().filter(|peer| !cluster.quorum.is_newcomer(cluster.context(), peer)) {
         let unheard = || peer.name.clone();
-        let found = match (peer.presence, case.wire) {
+        let found = match (peer.presence, check.arp) {
             (PeerPresence::NeverHeard, _) if !waited || peer.is_blocked(id) => {
                 return Err(StartBlocker::NotYetHeard { node: unheard() });
             }
-            (PeerPresence::NeverHeard, ArpProbeProgress::Said(ArpProbeResult::Silent)) => {
+            (PeerPresence::NeverHeard, ArpProbeProgress::Finished(ArpProbeResult::Silent)) => {
                 StartEvidence::NeverGone { unheard: unheard() }
             }
-            (PeerPresence::NeverHeard, ArpProbeProgress::Said(ArpProbeResult::Answered { address, by, serves })) => {
+            (
+                PeerPresence::NeverHeard,
+                ArpProbeProgress::Finished(ArpProbeResult::Answered { address, by, serves }),
+            ) => {
                 let address = address.clone();
                 let by = by.clone();
                 let serves = *serves;
                 return Err(StartBlocker::AddressAlive { silent: unheard(), unread: None, address, by, serves });
             }
             (PeerPresence::NeverHeard, _) => return Err(StartBlocker::NotYetHeard { node: unheard() }),
-            _ => match case.examine(peer)? {
+            _ => match check.examine(peer)? {
                 // The peer's release belongs to an earlier start, so do not report it as the reason.
                 StartEvidence::Released { .. } => StartEvidence::Free,
                 found => found,
             },
         };
-        ground = ground.max(found);
+        evidence = evidence.max(found);
     }
-    case.conclude(ground)
+    check.conclude(evidence)
 }
 
 impl SafetyCheck<'_> {
     /// Adds the requirements of a quorum, if one is in force: a vote against each missing peer, and a lease.
-    fn conclude(&self, ground: StartEvidence) -> Result<SafeToTake, StartBlocker> {
+    fn conclude(&self, evidence: StartEvidence) -> Result<SafeToTake, StartBlocker> {
         let cluster = self.cluster;
-        let mut seconded = None;
+        let mut confirmed_by = None;
         for peer in cluster.peers.values().filter(|peer| cluster.quorum.gone_since(cluster.context(), peer).is_some()) {
-            seconded = cluster.quorum.vote_on(cluster.context(), peer)?;
+            confirmed_by = cluster.quorum.vote_on(cluster.context(), peer)?;
         }
-        self.leased(ground, seconded)
+        self.leased(evidence, confirmed_by)
     }
 
-    fn leased(&self, ground: StartEvidence, seconded: Option<String>) -> Result<SafeToTake, StartBlocker> {
-        let safe = SafeToTake { group: self.group.settings.id, ground, confirmed_by: seconded };
+    fn leased(&self, evidence: StartEvidence, confirmed_by: Option<String>) -> Result<SafeToTake, StartBlocker> {
+        let safe = SafeToTake { group: self.group.settings.id, evidence, confirmed_by };
         if self.cluster.quorum.may_start(self.cluster.context()) { Ok(safe) } else { Err(StartBlocker::AwaitingVote) }
     }
 
@@ -196,14 +200,15 @@ impl SafetyCheck<'_> {
         let cluster = self.cluster;
         let mut peers = self.cluster.peers.values();
         let silent = peers.clone().find(|peer| matches!(peer.presence, PeerPresence::Dead(_)))?;
-        let giver = peers.find(|peer| peer.is_alive())?;
+        let releaser = peers.find(|peer| peer.is_alive())?;
         if cluster.rule() != QuorumRule::Majority {
             return None;
         }
-        let ground = self.examine(giver).ok().filter(|ground| matches!(ground, StartEvidence::Released { .. }))?;
+        let evidence =
+            self.examine(releaser).ok().filter(|evidence| matches!(evidence, StartEvidence::Released { .. }))?;
         let is_safe =
-            quorum::misses_too(cluster.context(), giver, silent) && !silent.is_blocked(self.group.settings.id);
-        is_safe.then_some(ground)
+            quorum::misses_too(cluster.context(), releaser, silent) && !silent.is_blocked(self.group.settings.id);
+        is_safe.then_some(evidence)
     }
 
     fn examine(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
@@ -227,7 +232,7 @@ impl SafetyCheck<'_> {
             return Err(StartBlocker::NotHeardSinceStall { of: name() });
         }
         let left = peer.presence == PeerPresence::Left;
-        let several = !cluster.quorum.judges_silence(cluster.context()) && !peer.is_declared_off(self.group);
+        let several = !cluster.quorum.may_fail_over(cluster.context()) && !peer.is_declared_off(self.group);
         // In a pair, trust only a recent shutdown notice: the peer may since have restarted unnoticed and taken the
         // group.
         if left && (!cluster.settings.is_pair() || peer.is_shutdown_recent(cluster.context())) {
@@ -238,8 +243,8 @@ impl SafetyCheck<'_> {
         }
         // Silence proves nothing unless one of our links has been up for a full deadtime: the peer may have returned
         // while this node was cut off. A host probe that shows the peer to be down makes that wait unnecessary.
-        let tells = peer.is_shown_down(&cluster.network);
-        let long = if tells { Duration::ZERO } else { cluster.deadtime() };
+        let is_down = peer.is_shown_down(&cluster.network);
+        let long = if is_down { Duration::ZERO } else { cluster.deadtime() };
         if !cluster.network.connected_since.is_some_and(|since| cluster.clock.due(since + long)) {
             return Err(StartBlocker::Isolated { silent: name() });
         }
@@ -252,14 +257,14 @@ impl SafetyCheck<'_> {
             .silence
             .reaches(whole)
             .max(cluster.network.awaited_since + cluster.context().max_heartbeat_gap());
-        if !tells && !cluster.clock.due(waits) {
+        if !is_down && !cluster.clock.due(waits) {
             return Err(StartBlocker::JustReconnected { silent: name() });
         }
-        let ground = self.check_arp_probe(peer)?;
+        let evidence = self.check_arp_probe(peer)?;
         Ok(if left && peer.rejection(cluster.context()).is_none() {
             StartEvidence::Left { node: name() }
         } else {
-            ground
+            evidence
         })
     }
 
@@ -272,53 +277,55 @@ impl SafetyCheck<'_> {
     fn check_arp_probe(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
         let silent = peer.name.clone();
         let unread = peer.rejection(self.cluster.context());
-        let wire = match self.wire {
+        let arp = match self.arp {
             // A node without quorum sends no probe, so the missing vote is what it waits for.
-            ArpProbeProgress::Asking if self.cluster.quorum.lacks_quorum(self.cluster.context()) => {
+            ArpProbeProgress::Pending if self.cluster.quorum.lacks_quorum(self.cluster.context()) => {
                 return Err(self
                     .cluster
                     .quorum
                     .vote_refused(self.cluster.context())
                     .unwrap_or(StartBlocker::AwaitingArpProbe));
             }
-            ArpProbeProgress::Asking => return Err(StartBlocker::AwaitingArpProbe),
-            ArpProbeProgress::Said(ArpProbeResult::Answered { address, by, serves }) if self.obeys_arp_probe() => {
+            ArpProbeProgress::Pending => return Err(StartBlocker::AwaitingArpProbe),
+            ArpProbeProgress::Finished(ArpProbeResult::Answered { address, by, serves }) if self.obeys_arp_probe() => {
                 let address = address.clone();
                 let by = by.clone();
                 let serves = *serves;
                 return Err(StartBlocker::AddressAlive { silent, unread, address, by, serves });
             }
-            ArpProbeProgress::Said(ArpProbeResult::Answered { .. }) => ArpEvidence::Unheeded,
-            ArpProbeProgress::Said(ArpProbeResult::Silent) => ArpEvidence::Silent,
-            ArpProbeProgress::Said(ArpProbeResult::Useless { .. }) | ArpProbeProgress::Unasked => ArpEvidence::Nothing,
+            ArpProbeProgress::Finished(ArpProbeResult::Answered { .. }) => ArpEvidence::Ignored,
+            ArpProbeProgress::Finished(ArpProbeResult::Silent) => ArpEvidence::Silent,
+            ArpProbeProgress::Finished(ArpProbeResult::Useless { .. }) | ArpProbeProgress::Disabled => {
+                ArpEvidence::Nothing
+            }
         };
         let down = peer.is_shown_down(&self.cluster.network);
         let lost_power = down && peer.is_dead_by(TimeoutReason::Powerless);
         let cut = if lost_power { peer.links.carrier_loss.as_ref() } else { None };
         if cut.is_none() && !self.group.is_ordered_here() {
-            self.check_maintenance_addresses(peer, wire)?;
+            self.check_maintenance_addresses(peer, arp)?;
         }
         match unread {
             None if down && self.waits_for_silence(peer) => Err(StartBlocker::DataNeedsDeadtime { silent }),
             None => Ok(match cut {
                 Some(cut) => StartEvidence::PowerCut { dead: silent, cable: cut.link.clone() },
-                None => StartEvidence::TwoNodeRule { silent, wire },
+                None => StartEvidence::TwoNodeRule { silent, arp },
             }),
-            Some(why) if wire == ArpEvidence::Silent => Ok(StartEvidence::Unread { node: silent, why }),
-            Some(why) if self.group.is_ordered_here() => Ok(StartEvidence::Vouched { node: silent, why }),
-            Some(why) => Err(StartBlocker::Unread { node: silent, why }),
+            Some(why) if arp == ArpEvidence::Silent => Ok(StartEvidence::Rejected { node: silent, why }),
+            Some(why) if self.group.is_ordered_here() => Ok(StartEvidence::Forced { node: silent, why }),
+            Some(why) => Err(StartBlocker::Rejected { node: silent, why }),
         }
     }
 
     /// Checks that maintenance does not keep the addresses up on a silent peer. They last until the end time that the
     /// peer last knew, even without its daemon.
-    fn check_maintenance_addresses(&self, peer: &Peer, wire: ArpEvidence) -> Result<(), StartBlocker> {
+    fn check_maintenance_addresses(&self, peer: &Peer, arp: ArpEvidence) -> Result<(), StartBlocker> {
         let cluster = self.cluster;
         let silent = || peer.name.clone();
         // If the peer followed the current maintenance record, that record's end applies instead of an earlier
         // record's.
         let knew = cluster.maintenance.is_current_on(peer);
-        let known = self.group.others.stays;
+        let known = self.group.others.addresses_kept_until;
         let stays = if knew { known.min(cluster.maintenance.until()) } else { known };
         // A peer that shut down cleanly has removed its addresses.
         let left = peer.presence == PeerPresence::Left;
@@ -328,7 +335,7 @@ impl SafetyCheck<'_> {
         if cluster.clock.due(stays) {
             return Err(StartBlocker::JustMaintained { silent: silent() });
         }
-        if knew || wire == ArpEvidence::Silent { Ok(()) } else { Err(StartBlocker::MayHaveStayed { silent: silent() }) }
+        if knew || arp == ArpEvidence::Silent { Ok(()) } else { Err(StartBlocker::MayHaveStayed { silent: silent() }) }
     }
 
     /// Returns whether a group with data must still wait for deadtime. Two writers would corrupt a disk, so fast
@@ -345,7 +352,7 @@ impl SafetyCheck<'_> {
         let name = || peer.name.clone();
         let id = self.group.settings.id;
         if peer.incarnation.beat.is_none() {
-            return match (peer.incarnation.protocol, &self.agreed) {
+            return match (peer.incarnation.protocol, &self.legacy_consent) {
                 (PeerProtocol::Heartbeat, Some(agreed)) => agreed.clone(),
                 (PeerProtocol::Heartbeat, None) => Err(StartBlocker::LegacyPeer { node: name() }),
                 _ => Err(StartBlocker::NotConfirmed { by: name() }),
@@ -372,7 +379,7 @@ impl SafetyCheck<'_> {
         let hears_us = !peer.incarnation.lags;
         let proven = hears_us && peer.incarnation.proof.given;
         if let Some(claim) = claim.filter(|c| proven && c.state == ClaimState::Idle && c.to.as_ref() == me)
-            && self.group.epochs.given.is_none_or(|given| claim.epoch > given)
+            && self.group.epochs.released.is_none_or(|given| claim.epoch > given)
         {
             // The peer may have taken the group back during our stall, and the heartbeat that reported this may be
             // lost.
@@ -383,8 +390,8 @@ impl SafetyCheck<'_> {
             return Ok(StartEvidence::Released { by: name(), because });
         }
         // An acknowledgement from before a stall is not enough: the peer forgets our `Want` when it declares us dead.
-        let said = self.said.map(|at| woke_at.map_or(at, |woke| at.max(woke)));
-        match hears_us && said.is_some_and(|at| peer.has_acknowledged(cluster.context(), at)) {
+        let announced_in = self.announced_in.map(|at| woke_at.map_or(at, |woke| at.max(woke)));
+        match hears_us && announced_in.is_some_and(|at| peer.has_acknowledged(cluster.context(), at)) {
             false => Err(StartBlocker::NotConfirmed { by: name() }),
             true if peer.lacks_group(id) => self.examine_other_names(peer),
             true => Ok(StartEvidence::Free),
@@ -395,18 +402,20 @@ impl SafetyCheck<'_> {
     fn examine_other_names(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
         let other = |answers| Err(StartBlocker::OtherName { node: peer.name.clone(), answers });
         let unknown = |held| self.cluster.index_of(held).is_none();
-        match self.wire {
-            ArpProbeProgress::Asking => Err(StartBlocker::AwaitingArpProbe),
-            ArpProbeProgress::Said(ArpProbeResult::Answered { address, by, .. }) if self.obeys_arp_probe() => {
+        match self.arp {
+            ArpProbeProgress::Pending => Err(StartBlocker::AwaitingArpProbe),
+            ArpProbeProgress::Finished(ArpProbeResult::Answered { address, by, .. }) if self.obeys_arp_probe() => {
                 other(Some((address.clone(), by.clone())))
             }
-            ArpProbeProgress::Said(ArpProbeResult::Silent | ArpProbeResult::Answered { .. }) => Ok(StartEvidence::Free),
-            ArpProbeProgress::Said(ArpProbeResult::Useless { .. }) | ArpProbeProgress::Unasked
+            ArpProbeProgress::Finished(ArpProbeResult::Silent | ArpProbeResult::Answered { .. }) => {
+                Ok(StartEvidence::Free)
+            }
+            ArpProbeProgress::Finished(ArpProbeResult::Useless { .. }) | ArpProbeProgress::Disabled
                 if !self.group.is_ordered_here() && peer.holds_any(unknown) =>
             {
                 other(None)
             }
-            ArpProbeProgress::Said(ArpProbeResult::Useless { .. }) | ArpProbeProgress::Unasked => {
+            ArpProbeProgress::Finished(ArpProbeResult::Useless { .. }) | ArpProbeProgress::Disabled => {
                 Ok(StartEvidence::Free)
             }
         }
@@ -432,17 +441,16 @@ impl Peer {
 }
 
 fn release_reason(peer: &Peer, fitness: Fitness, group: &ManagedGroup, cluster: &Cluster) -> ReleaseReason {
-    let behind =
-        cluster.compare_reach(peer, group).filter(|reach_comparison| reach_comparison.ours > reach_comparison.theirs);
+    let behind = cluster.compare_reach(peer, group).filter(|comparison| comparison.ours > comparison.theirs);
     match fitness {
         _ if peer.is_leaving() => ReleaseReason::Leaving,
         Fitness::NoCarrier => ReleaseReason::NoCarrier,
         Fitness::Failed => ReleaseReason::Failed,
-        Fitness::Unable if group.settings.follows => ReleaseReason::Led,
+        Fitness::Unable if group.settings.follows => ReleaseReason::NotLeader,
         Fitness::Unable => ReleaseReason::Planned,
         Fitness::Fit => match behind {
             None => ReleaseReason::Planned,
-            Some(ReachComparison { of: OutsideHostKind::Pings, .. }) => ReleaseReason::Unreached,
+            Some(ReachComparison { of: OutsideHostKind::Pings, .. }) => ReleaseReason::FewerPings,
             Some(_) => ReleaseReason::CutOff,
         },
     }

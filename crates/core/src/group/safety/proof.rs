@@ -7,29 +7,32 @@ use systole_types::names::{GroupId, NodeName};
 impl SafeToTake {
     /// Returns the peer that released the group to this node, if a release is the evidence.
     pub(crate) fn releaser(&self) -> Option<&NodeName> {
-        match &self.ground {
+        match &self.evidence {
             StartEvidence::Released { by, .. } => Some(by),
             _ => None,
         }
     }
     /// Returns the peer that released the group in a switchover, while the group was healthy there.
     pub(crate) fn switchover_source(&self) -> Option<&NodeName> {
-        let sound = matches!(self.ground, StartEvidence::Released { because, .. } if because.is_planned());
+        let sound = matches!(self.evidence, StartEvidence::Released { because, .. } if because.is_planned());
         if sound { self.releaser() } else { None }
     }
     /// Returns whether the releasing peer has no fault, which implies that the move was requested.
     pub(crate) fn is_requested(&self) -> bool {
-        matches!(self.ground, StartEvidence::Released { because: ReleaseReason::Planned, .. })
+        matches!(self.evidence, StartEvidence::Released { because: ReleaseReason::Planned, .. })
     }
     /// Returns whether the peer released the group because this node reaches more outside hosts.
     pub(crate) fn is_for_reach(&self) -> bool {
-        matches!(self.ground, StartEvidence::Released { because: ReleaseReason::Unreached | ReleaseReason::CutOff, .. })
+        matches!(
+            self.evidence,
+            StartEvidence::Released { because: ReleaseReason::FewerPings | ReleaseReason::CutOff, .. }
+        )
     }
     pub(crate) fn group(&self) -> GroupId {
         self.group
     }
     pub(crate) fn cause(&self) -> StartCause {
-        match self.ground {
+        match self.evidence {
             StartEvidence::Free | StartEvidence::NeverGone { .. } => StartCause::Unclaimed,
             StartEvidence::Left { .. } => StartCause::PeerLeft,
             StartEvidence::Released { because, .. } => match because {
@@ -37,29 +40,29 @@ impl SafeToTake {
                 ReleaseReason::Leaving => StartCause::PeerShuttingDown,
                 ReleaseReason::NoCarrier => StartCause::PeerNoCarrier,
                 ReleaseReason::Failed => StartCause::FailedOnPeer,
-                ReleaseReason::Unreached => StartCause::PeerFewerPings,
+                ReleaseReason::FewerPings => StartCause::PeerFewerPings,
                 ReleaseReason::CutOff => StartCause::PeerCutOff,
-                ReleaseReason::Led => StartCause::PeerNotLeader,
+                ReleaseReason::NotLeader => StartCause::PeerNotLeader,
             },
             StartEvidence::Isolated { .. } => StartCause::PeerIsolated,
             StartEvidence::TwoNodeRule { .. } => StartCause::PeerSilent,
             StartEvidence::PowerCut { .. } => StartCause::PowerFailure,
-            StartEvidence::Unread { .. } => StartCause::PeerRejected,
-            StartEvidence::Vouched { .. } => StartCause::Forced,
+            StartEvidence::Rejected { .. } => StartCause::PeerRejected,
+            StartEvidence::Forced { .. } => StartCause::Forced,
         }
     }
     /// Returns the reason for the start, as a message.
     pub(crate) fn why(&self) -> String {
         self.confirmed_by
             .as_ref()
-            .map_or_else(|| self.ground.to_string(), |voter| format!("{}; confirmed by {voter}", self.ground))
+            .map_or_else(|| self.evidence.to_string(), |voter| format!("{}; confirmed by {voter}", self.evidence))
     }
     /// Returns the peer that the evidence is about.
     pub(crate) fn from(&self) -> Option<&NodeName> {
-        match &self.ground {
+        match &self.evidence {
             StartEvidence::Free => None,
             StartEvidence::Left { node } | StartEvidence::Isolated { node } => Some(node),
-            StartEvidence::Unread { node, .. } | StartEvidence::Vouched { node, .. } => Some(node),
+            StartEvidence::Rejected { node, .. } | StartEvidence::Forced { node, .. } => Some(node),
             StartEvidence::Released { by, .. } => Some(by),
             StartEvidence::NeverGone { unheard } => Some(unheard),
             StartEvidence::TwoNodeRule { silent, .. } | StartEvidence::PowerCut { dead: silent, .. } => Some(silent),
@@ -67,7 +70,7 @@ impl SafeToTake {
     }
     /// Returns the silent peer, if the start is a failover from it.
     pub(crate) fn silent(&self) -> Option<&NodeName> {
-        match &self.ground {
+        match &self.evidence {
             StartEvidence::TwoNodeRule { silent, .. } | StartEvidence::PowerCut { dead: silent, .. } => Some(silent),
             _ => None,
         }

@@ -16,7 +16,7 @@ impl ManagedGroup {
     }
 
     /// Returns whether this node cannot take the group because its warm services are not running.
-    pub(crate) fn lacks_warmth(&self) -> bool {
+    pub(crate) fn lacks_warm_services(&self) -> bool {
         self.settings.warm
             && !matches!(self.state, GroupState::Held(_) | GroupState::Found(_))
             && self.warm.state != WarmState::Warm
@@ -35,7 +35,7 @@ impl ManagedGroup {
     }
 
     /// Records that a warm service failed while the group was stopping. It is restarted after the stop.
-    pub(super) fn lose_warmth(&mut self, now: Moment) {
+    pub(super) fn on_warm_service_failed(&mut self, now: Moment) {
         if self.warm.state == WarmState::Warm {
             self.failures.note(&self.settings.retries, self.warm.since.unwrap_or(now), now);
             self.warm.state = WarmState::Unknown;
@@ -86,7 +86,7 @@ impl ManagedGroup {
     /// Updates the state of the warm services after any job. Returns a step only for `Warm` and `Cool` jobs.
     pub(super) fn warm_job_done(&mut self, kind: JobKind, outcome: &JobOutcome, now: Moment) -> Option<GroupStep> {
         if kind == JobKind::Warm {
-            self.warm.alone = if let JobOutcome::Failed { why } = outcome { Some(why.clone()) } else { None };
+            self.warm.start_error = if let JobOutcome::Failed { why } = outcome { Some(why.clone()) } else { None };
         }
         self.warm.state = match (kind, outcome) {
             (JobKind::Warm | JobKind::Start, JobOutcome::Done) => {

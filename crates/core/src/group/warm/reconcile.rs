@@ -36,7 +36,7 @@ impl Cluster {
     /// deadlock if no peer runs the group, or if an operator orders it here.
     pub(crate) fn is_started_whole(&self, index: usize) -> bool {
         let group = &self.groups[index];
-        let failed_alone = group.warm.alone.is_some() && group.warm.state == WarmState::Cold;
+        let failed_alone = group.warm.start_error.is_some() && group.warm.state == WarmState::Cold;
         failed_alone && !self.incarnation.is_leaving() && (group.is_ordered_here() || !self.is_served_elsewhere(index))
     }
 }

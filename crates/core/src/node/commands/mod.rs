@@ -21,16 +21,16 @@ use systole_types::time::Moment;
 const PENDING_MAX: usize = 64;
 
 impl Cluster {
-    pub(crate) fn on_request(&mut self, id: RequestId, ask: ClusterRequest) {
-        if let Some(refused) = refuses_to_move(self, &ask) {
+    pub(crate) fn on_request(&mut self, id: RequestId, request: ClusterRequest) {
+        if let Some(refused) = refuses_to_move(self, &request) {
             return self.outbox.push(Output::Answer { id, answer: refused });
         }
-        let answer = match ask {
+        let answer = match request {
             ClusterRequest::Status => Some(ClusterResponse::Status(Box::new(report::status(self)))),
             ClusterRequest::Shutdown => {
                 if !self.incarnation.is_leaving() {
                     self.incarnation.stage = LifecycleStage::Leaving;
-                    self.incarnation.leaves_since = self.clock.now;
+                    self.incarnation.shutdown_requested_at = self.clock.now;
                     self.emit(Event::ShutdownBegun);
                 }
                 Some(ClusterResponse::Done { said: "shutting down; the groups are released first".into() })
@@ -47,8 +47,8 @@ impl Cluster {
                 }
             }
             ClusterRequest::Takeover { which } => self.take_over(id, which),
-            ClusterRequest::TakeoverNow => self.take_over_now(id, GrantOverride::Off),
-            ClusterRequest::AcceptLoss => self.take_over_now(id, GrantOverride::Loss),
+            ClusterRequest::TakeoverNow => self.take_over_now(id, GrantOverride::PeerIsOff),
+            ClusterRequest::AcceptLoss => self.take_over_now(id, GrantOverride::AcceptLoss),
             ClusterRequest::Outdate { group } => self.on_outdate_request(id, &group),
             ClusterRequest::Move { group, node } => order_move(self, id, &group, node),
         };
@@ -57,8 +57,8 @@ impl Cluster {
         }
     }
 
-    fn take_over_now(&mut self, id: RequestId, leave: GrantOverride) -> Option<ClusterResponse> {
-        self.set_grant_override(Some(leave));
+    fn take_over_now(&mut self, id: RequestId, grant_override: GrantOverride) -> Option<ClusterResponse> {
+        self.set_grant_override(Some(grant_override));
         let answer = self.take_over(id, GroupSelection::All);
         // Mark peers as powered off only if the command was accepted, so that a refused command has no later effect.
         if answer.is_none() {
@@ -274,11 +274,11 @@ fn move_single_legacy_group(
 ) -> Option<ClusterResponse> {
     let ours = legacy::is_ours(cluster.context(), index);
     let count = (0..cluster.groups.len()).filter(|i| legacy::is_ours(cluster.context(), *i) == ours).count();
-    let (which, word) = if ours { (GroupSelection::Local, "local") } else { (GroupSelection::Foreign, "foreign") };
+    let (which, selection) = if ours { (GroupSelection::Local, "local") } else { (GroupSelection::Foreign, "foreign") };
     if count > 1 {
         let why = format!(
-            "a legacy Heartbeat peer can only move all {count} {word} groups together: run `systole standby \
-             {word}` or `systole takeover {word}`"
+            "a legacy Heartbeat peer can only move all {count} {selection} groups together: run `systole standby \
+             {selection}` or `systole takeover {selection}`"
         );
         return Some(ClusterResponse::Refused { why });
     }
@@ -316,7 +316,7 @@ fn wait_for(cluster: &mut Cluster, id: RequestId, wanted: MoveDirection, groups:
     let groups = groups.iter().map(|i| (*i, cluster.groups[*i].epochs.known)).collect();
     cluster.requests.pending.push(PendingMove {
         id,
-        wanted,
+        direction: wanted,
         groups,
         deadline: cluster.clock.now + MOVE_TIMEOUT,
         worked_on: Moment::default(),

@@ -45,7 +45,8 @@ pub(crate) struct LocalIncarnation {
     pub(crate) stage: LifecycleStage,
     /// The time at which the shutdown was requested.
     #[serde(default)]
-    pub(crate) leaves_since: Moment,
+    #[serde(rename = "leaves_since")]
+    pub(crate) shutdown_requested_at: Moment,
     pub(crate) hands: HandsState,
 }
 
@@ -75,14 +76,14 @@ pub(crate) struct HandsState {
 impl LocalIncarnation {
     pub(crate) fn starting(identity: NodeIdentity, now: Moment) -> LocalIncarnation {
         let state = NodeState::Up;
-        let course = LifecycleStage::Running;
+        let stage = LifecycleStage::Running;
         LocalIncarnation {
             identity,
             started: now,
             state,
             generation_raised: false,
-            stage: course,
-            leaves_since: now,
+            stage,
+            shutdown_requested_at: now,
             hands: HandsState::default(),
         }
     }

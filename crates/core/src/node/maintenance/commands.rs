@@ -69,12 +69,12 @@ pub(crate) fn begin(
                 return Some(ClusterResponse::Refused { why });
             }
             let before = cluster.maintenance.clone();
-            let living = cluster.peers.values().filter(|p| p.is_alive()).map(|p| p.name.clone()).collect();
+            let live_peers = cluster.peers.values().filter(|p| p.is_alive()).map(|p| p.name.clone()).collect();
             let left_ms = ms32(span);
             cluster.publish_maintenance(left_ms, groups, why, NotifyingNode::Later);
             let number = cluster.maintenance.number;
             cluster.requests.maintenance =
-                Some(PendingMaintenance { id, number, asked: cluster.clock.now, living, before });
+                Some(PendingMaintenance { id, number, requested_at: cluster.clock.now, live_peers, before });
             None
         }
     }
@@ -138,22 +138,24 @@ impl Cluster {
     }
 
     /// Creates and applies a new maintenance record.
-    fn publish_maintenance(&mut self, left_ms: u32, groups: Vec<GroupId>, why: String, teller: NotifyingNode) {
+    fn publish_maintenance(&mut self, left_ms: u32, groups: Vec<GroupId>, why: String, notifier: NotifyingNode) {
         let mut names: Vec<&NodeName> = self.settings.nodes.iter().collect();
         names.sort_unstable();
         let place = names.iter().position(|name| **name == self.settings.me).unwrap_or_default() as u64 % PLACES;
         // A restarted daemon has forgotten old record numbers, but its peers have not. Using the generation keeps new
         // numbers higher.
-        let life = self.incarnation.identity.generation.0.min(NUMBER_MAX / PLACES - 1);
-        let number = (((self.maintenance.number / PLACES).max(life) + 1) * PLACES + place).min(NUMBER_MAX);
-        let echo_ms = ms32(self.maintenance.echo.since(self.clock.now));
-        self.apply_maintenance(MaintenanceRecord { number, left_ms, echo_ms, groups, why }, teller);
+        let generation = self.incarnation.identity.generation.0.min(NUMBER_MAX / PLACES - 1);
+        let number = (((self.maintenance.number / PLACES).max(generation) + 1) * PLACES + place).min(NUMBER_MAX);
+        let echo_ms = ms32(self.maintenance.repeat_until.since(self.clock.now));
+        self.apply_maintenance(MaintenanceRecord { number, left_ms, echo_ms, groups, why }, notifier);
     }
 
     /// Answers a maintenance request once all peers have confirmed. Restores the previous state on a timeout, or if a
     /// group begins to move.
     pub(crate) fn reconcile_maintenance_request(&mut self) {
-        let Some(PendingMaintenance { id, number, asked, living, before }) = self.requests.maintenance.clone() else {
+        let Some(PendingMaintenance { id, number, requested_at: asked, live_peers, before }) =
+            self.requests.maintenance.clone()
+        else {
             return;
         };
         if self.maintenance.number != number {
@@ -161,7 +163,7 @@ impl Cluster {
             let why = format!("another command changed the maintenance at the same time; see `{ShowStatus}`");
             return self.outbox.push(Output::Answer { id, answer: ClusterResponse::Refused { why } });
         }
-        let asked_ones = || self.peers.values().filter(|p| p.is_alive() || living.contains(&p.name));
+        let asked_ones = || self.peers.values().filter(|p| p.is_alive() || live_peers.contains(&p.name));
         let missing = asked_ones()
             .find(|peer| !peer.is_alive() || !peer.incarnation.proof.given || !self.maintenance.is_followed_by(peer));
         let late = || {
@@ -243,7 +245,7 @@ fn maintenance_blocker(cluster: &Cluster, groups: &[GroupId], before: &Maintenan
     let named = |group: &ManagedGroup| groups.is_empty() || groups.contains(&group.settings.id);
     let concerned = |group: &&ManagedGroup| named(group) && !before.covers(group.settings.id);
     // A `Want` claim whose start is blocked for good does not count as a move in progress.
-    let vain = |index| matches!(safety::examine(cluster, index), Err(doubt) if !doubt.is_transient());
+    let vain = |index| matches!(safety::examine(cluster, index), Err(blocker) if !blocker.is_transient());
     for (index, group) in cluster.groups.iter().enumerate().filter(|(_, group)| concerned(group)) {
         let id = group.settings.id;
         let label = group.settings.label();
@@ -260,8 +262,8 @@ fn maintenance_blocker(cluster: &Cluster, groups: &[GroupId], before: &Maintenan
 }
 
 /// Returns a refusal if the request would move a group that is under maintenance.
-pub(crate) fn refuses_to_move(cluster: &Cluster, ask: &ClusterRequest) -> Option<ClusterResponse> {
-    let which = match ask {
+pub(crate) fn refuses_to_move(cluster: &Cluster, request: &ClusterRequest) -> Option<ClusterResponse> {
+    let which = match request {
         ClusterRequest::Standby { which } | ClusterRequest::Takeover { which } => {
             commands::matching(cluster, *which, |_, _| true)
         }

@@ -35,37 +35,37 @@ impl Cluster {
     pub(crate) fn receive_maintenance(&mut self, from: &NodeName, number: Sequence) {
         let Some(peer) = self.peers.get(from).filter(|peer| peer.incarnation.proof.given) else { return };
         if peer.incarnation.beat_number == number
-            && let Some(pause) = peer.incarnation.beat.as_ref().and_then(|beat| beat.maintenance.clone())
+            && let Some(record) = peer.incarnation.beat.as_ref().and_then(|beat| beat.maintenance.clone())
         {
-            self.merge_maintenance(pause);
+            self.merge_maintenance(record);
         }
     }
 
     /// Merges a maintenance record from a peer or from disk into the local state.
-    pub(crate) fn merge_maintenance(&mut self, pause: MaintenanceRecord) {
+    pub(crate) fn merge_maintenance(&mut self, record: MaintenanceRecord) {
         let now = self.clock.now;
         let ours = &mut self.maintenance;
-        if pause.number == ours.number {
-            let theirs = now + Duration::from_millis(pause.left_ms.into());
+        if record.number == ours.number {
+            let theirs = now + Duration::from_millis(record.left_ms.into());
             if ours.is_on() && theirs + DRIFT < ours.until {
                 ours.until = theirs;
             } else if !ours.is_on() && now + DRIFT < theirs {
                 // The peer's clock has gone back. Repeat to it that this maintenance is over.
-                ours.echo = ours.echo.max(theirs);
+                ours.repeat_until = ours.repeat_until.max(theirs);
                 self.sender.send_now();
             }
             return;
         }
-        let is_later = pause.number > ours.number || ours.echo <= now;
-        if is_later && pause.number <= NUMBER_MAX && pause.left_ms.max(pause.echo_ms) > 0 {
-            self.apply_maintenance(pause, NotifyingNode::Another);
+        let is_later = record.number > ours.number || ours.repeat_until <= now;
+        if is_later && record.number <= NUMBER_MAX && record.left_ms.max(record.echo_ms) > 0 {
+            self.apply_maintenance(record, NotifyingNode::Another);
         }
     }
 
-    pub(super) fn apply_maintenance(&mut self, pause: MaintenanceRecord, teller: NotifyingNode) {
+    pub(super) fn apply_maintenance(&mut self, record: MaintenanceRecord, notifier: NotifyingNode) {
         let now = self.clock.now;
         let at = |left_ms: u32| now + Duration::from_millis(left_ms.into()).min(LONGEST);
-        let MaintenanceRecord { number, left_ms, echo_ms, groups, why } = pause;
+        let MaintenanceRecord { number, left_ms, echo_ms, groups, why } = record;
         let before = self.maintenance.clone();
         let stage = match at(left_ms).since(now) {
             Duration::ZERO => MaintenanceStage::Over,
@@ -74,17 +74,26 @@ impl Cluster {
         };
         let until = at(left_ms);
         let echo = at(left_ms.max(echo_ms));
-        self.maintenance = MaintenanceState { number, since: now, until, echo, groups, why, stage, known: false };
+        self.maintenance = MaintenanceState {
+            number,
+            since: now,
+            until,
+            repeat_until: echo,
+            groups,
+            why,
+            stage,
+            end_confirmed: false,
+        };
         self.sender.send_now();
         let step = if self.maintenance.is_on() { MaintenanceStep::Begun } else { MaintenanceStep::Ended };
-        if teller != NotifyingNode::Later && (self.maintenance.is_on() || before.is_on()) {
-            self.emit_maintenance_event(step, teller == NotifyingNode::Another);
+        if notifier != NotifyingNode::Later && (self.maintenance.is_on() || before.is_on()) {
+            self.emit_maintenance_event(step, notifier == NotifyingNode::Another);
         }
         for group in &mut self.groups {
             // Peers may keep the addresses up under either the previous record or this one, so use the later end.
             let named = self.maintenance.groups.is_empty() || self.maintenance.groups.contains(&group.settings.id);
             let stays = if named { echo } else { Moment::default() };
-            group.others.stays = group.others.stays.max(stays);
+            group.others.addresses_kept_until = group.others.addresses_kept_until.max(stays);
         }
         self.outbox.push(Output::PersistMaintenance { pause: self.maintenance.to_record(now) });
         self.inspect_after_maintenance(&before);
@@ -156,7 +165,7 @@ impl MaintenanceState {
     /// Returns the maintenance record for our heartbeat, or `None` once neither it nor an earlier one can be in force
     /// anywhere.
     pub(crate) fn announcement(&self, clock: &CoreClock) -> Option<MaintenanceRecord> {
-        (self.echo > clock.now).then(|| self.to_record(clock.now))
+        (self.repeat_until > clock.now).then(|| self.to_record(clock.now))
     }
 
     /// Returns whether maintenance keeps the group's addresses up without renewal. They expire shortly before it ends.
@@ -169,11 +178,11 @@ impl MaintenanceState {
     /// Clears the persisted record once every peer has confirmed that maintenance is over.
     fn forget_if_confirmed(&mut self, clock: &CoreClock, peers: &Peers, outbox: &mut OutputQueue) {
         let knows = |peer: &Peer| peer.is_alive() && peer.incarnation.proof.given && self.is_current_on(peer);
-        let echoes = self.echo > clock.now && !self.known;
+        let echoes = self.repeat_until > clock.now && !self.end_confirmed;
         if echoes && peers.values().all(knows) {
-            self.known = true;
-            let pause = MaintenanceRecord { echo_ms: 0, ..self.to_record(clock.now) };
-            outbox.push(Output::PersistMaintenance { pause });
+            self.end_confirmed = true;
+            let record = MaintenanceRecord { echo_ms: 0, ..self.to_record(clock.now) };
+            outbox.push(Output::PersistMaintenance { pause: record });
         }
     }
 
@@ -186,8 +195,8 @@ impl MaintenanceState {
     /// Returns the state of the maintenance for `status`, or `None` if it is off.
     pub(crate) fn status(&self, cx: RuleContext<'_>) -> Option<MaintenanceStatus> {
         let maintenance = Some(self).filter(|maintenance| maintenance.is_on())?;
-        let heeds = |peer: &Peer| peer.incarnation.proof.given && self.is_followed_by(peer);
-        let unaware = cx.peers.values().filter(|peer| peer.is_alive() && !heeds(peer));
+        let follows = |peer: &Peer| peer.incarnation.proof.given && self.is_followed_by(peer);
+        let unaware = cx.peers.values().filter(|peer| peer.is_alive() && !follows(peer));
         Some(MaintenanceStatus {
             left_ms: ms(maintenance.until.since(cx.clock.now)),
             groups: self.group_keys(cx),
@@ -205,15 +214,15 @@ impl MaintenanceState {
     /// That holds if it follows the current record, or has since sent a heartbeat without maintenance, as older
     /// versions and legacy peers do.
     pub(crate) fn is_current_on(&self, peer: &Peer) -> bool {
-        let said = peer.incarnation.beat.as_ref().and_then(|beat| beat.maintenance.as_ref());
+        let record = peer.incarnation.beat.as_ref().and_then(|beat| beat.maintenance.as_ref());
         let spoke_since = peer.heard.last > Some(self.since);
-        self.is_followed_by(peer) || spoke_since && said.is_none_or(|pause| pause.left_ms == 0)
+        self.is_followed_by(peer) || spoke_since && record.is_none_or(|record| record.left_ms == 0)
     }
 
     /// Returns whether the peer's last heartbeat repeats our maintenance record. A legacy peer's never does.
     pub(crate) fn is_followed_by(&self, peer: &Peer) -> bool {
-        let said = peer.incarnation.beat.as_ref().and_then(|beat| beat.maintenance.as_ref());
-        said.is_some_and(|pause| pause.number == self.number)
+        let record = peer.incarnation.beat.as_ref().and_then(|beat| beat.maintenance.as_ref());
+        record.is_some_and(|record| record.number == self.number)
     }
 }
 

@@ -33,14 +33,16 @@ pub(crate) struct MaintenanceState {
     until: Moment,
     /// Until this time, a node that missed this record may follow an earlier one. So it is repeated in heartbeats, and
     /// earlier records are ignored.
-    echo: Moment,
+    #[serde(rename = "echo")]
+    repeat_until: Moment,
     /// The groups under maintenance. Empty means all groups.
     groups: Vec<GroupId>,
     why: String,
     stage: MaintenanceStage,
     /// Every peer has confirmed that the maintenance is over.
     #[serde(default)]
-    known: bool,
+    #[serde(rename = "known")]
+    end_confirmed: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,7 +80,7 @@ impl MaintenanceState {
         MaintenanceRecord {
             number: self.number,
             left_ms,
-            echo_ms: left(self.echo),
+            echo_ms: left(self.repeat_until),
             groups: self.groups.clone(),
             why: self.why.clone(),
         }

@@ -25,7 +25,7 @@ const WINDOW: Duration = Duration::from_millis(250);
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum RetransmitResponse {
     /// Send this message again, unchanged.
-    Say(Box<Message>),
+    Resend(Box<Message>),
     /// The message is no longer buffered. The string is the reason as the legacy protocol spells it.
     Gone(Sequence, &'static str),
 }
@@ -34,16 +34,19 @@ pub(crate) enum RetransmitResponse {
 struct BufferedMessage {
     number: u64,
     message: Message,
-    said_again: Option<Moment>,
+    #[serde(rename = "said_again")]
+    resent_at: Option<Moment>,
 }
 
 /// The most recent messages of this incarnation, oldest first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct RetransmitBuffer {
-    kept: VecDeque<BufferedMessage>,
+    #[serde(rename = "kept")]
+    messages: VecDeque<BufferedMessage>,
     weight: usize,
     window: Moment,
-    given: u32,
+    #[serde(rename = "given")]
+    responses: u32,
 }
 
 impl RetransmitBuffer {
@@ -51,40 +54,40 @@ impl RetransmitBuffer {
     pub(crate) fn keep(&mut self, message: &Message) {
         let Some(number) = message.sequence else { return };
         self.weight += weight(message);
-        self.kept.push_back(BufferedMessage { number: number.0, message: message.clone(), said_again: None });
-        while self.kept.len() > KEPT_MAX || (self.weight > WEIGHT_MAX && self.kept.len() > 1) {
-            let Some(oldest) = self.kept.pop_front() else { return };
+        self.messages.push_back(BufferedMessage { number: number.0, message: message.clone(), resent_at: None });
+        while self.messages.len() > KEPT_MAX || (self.weight > WEIGHT_MAX && self.messages.len() > 1) {
+            let Some(oldest) = self.messages.pop_front() else { return };
             self.weight = self.weight.saturating_sub(weight(&oldest.message));
         }
     }
 
     /// Empties the buffer, when no peer needs it or a new incarnation begins.
     pub(crate) fn clear(&mut self) {
-        self.kept.clear();
+        self.messages.clear();
         self.weight = 0;
     }
 
-    /// Returns the responses to a retransmission request. `said` is the first and last sequence number of this
+    /// Returns the responses to a retransmission request. `sent` is the first and last sequence number of this
     /// incarnation.
     pub(crate) fn retransmit(
         &mut self,
         from: Sequence,
         to: Sequence,
-        said: (Sequence, Sequence),
+        sent: (Sequence, Sequence),
         now: Moment,
     ) -> Vec<RetransmitResponse> {
         if now.since(self.window) >= WINDOW {
             self.window = now;
-            self.given = 0;
+            self.responses = 0;
         }
-        let to = to.0.min(said.1.0).min(from.0.saturating_add(PER_REQUEST - 1));
+        let to = to.0.min(sent.1.0).min(from.0.saturating_add(PER_REQUEST - 1));
         let mut answers = Vec::new();
         for number in from.0..=to {
-            if self.given >= PER_WINDOW {
+            if self.responses >= PER_WINDOW {
                 break;
             }
-            if let Some(answer) = self.retransmit_one(number, said.0, now) {
-                self.given += 1;
+            if let Some(answer) = self.retransmit_one(number, sent.0, now) {
+                self.responses += 1;
                 answers.push(answer);
             }
         }
@@ -92,13 +95,13 @@ impl RetransmitBuffer {
     }
 
     fn retransmit_one(&mut self, number: u64, first: Sequence, now: Moment) -> Option<RetransmitResponse> {
-        let oldest = self.kept.front().map(|k| k.number);
-        let found = self.kept.binary_search_by_key(&number, |k| k.number).ok();
-        match found.and_then(|index| self.kept.get_mut(index)) {
-            Some(kept) if kept.said_again.is_some_and(|at| now.since(at) < RETRANSMIT_INTERVAL) => None,
+        let oldest = self.messages.front().map(|k| k.number);
+        let found = self.messages.binary_search_by_key(&number, |k| k.number).ok();
+        match found.and_then(|index| self.messages.get_mut(index)) {
+            Some(kept) if kept.resent_at.is_some_and(|at| now.since(at) < RETRANSMIT_INTERVAL) => None,
             Some(kept) => {
-                kept.said_again = Some(now);
-                Some(RetransmitResponse::Say(Box::new(kept.message.clone())))
+                kept.resent_at = Some(now);
+                Some(RetransmitResponse::Resend(Box::new(kept.message.clone())))
             }
             None if number < first.0 || oldest.is_none_or(|oldest| number < oldest) => {
                 Some(RetransmitResponse::Gone(Sequence(number), "seqno too low"))

@@ -34,11 +34,11 @@ fn ask(history: &mut RetransmitBuffer, from: u64, to: u64, ms: u64) -> Vec<Retra
 }
 
 fn numbers(answers: &[RetransmitResponse]) -> Vec<u64> {
-    let said = |a: &RetransmitResponse| match a {
-        RetransmitResponse::Say(m) => m.sequence.map(|s| s.0),
+    let sent = |a: &RetransmitResponse| match a {
+        RetransmitResponse::Resend(m) => m.sequence.map(|s| s.0),
         RetransmitResponse::Gone(..) => None,
     };
-    answers.iter().filter_map(said).collect()
+    answers.iter().filter_map(sent).collect()
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn retransmission_is_unchanged_and_rate_limited() {
     let mut history = history(1..=1000);
     assert_eq!(
         ask(&mut history, 900, 900, 0),
-        [RetransmitResponse::Say(Box::new(message(900, MessageBody::Starting)))]
+        [RetransmitResponse::Resend(Box::new(message(900, MessageBody::Starting)))]
     );
     assert_eq!(ask(&mut history, 900, 900, 239), []);
     assert_eq!(numbers(&ask(&mut history, 900, 900, 240)), [900]);

@@ -23,7 +23,7 @@ pub(super) struct UptimeTracker {
     run: Option<GroupRun>,
     /// The node that was starting the group at the last update.
     starter: Option<NodeName>,
-    relapses: ShortRuns,
+    short_runs: ShortRuns,
     changed: bool,
 }
 
@@ -81,8 +81,8 @@ impl UptimeTracker {
             return false;
         }
         let started = self.starter.take().as_ref() == Some(node);
-        let loops = self.relapses.count >= LOOP && self.relapses.on.contains(node) && self.is_on(None);
-        let trial_ends = loops.then(|| now + self.relapses.longest + MARGIN);
+        let loops = self.short_runs.count >= LOOP && self.short_runs.on.contains(node) && self.is_on(None);
+        let trial_ends = loops.then(|| now + self.short_runs.longest + MARGIN);
         self.run = Some(GroupRun { on: node.clone(), began: now, trial_ends });
         // A group that kept running during a daemon restart keeps its restored uptime.
         if !loops && !self.is_on(Some(node)) {
@@ -98,11 +98,11 @@ impl UptimeTracker {
             let RunEnd { at, failed } = end(&run.on);
             let lasted = at.since(run.began);
             if failed && lasted < SHORT {
-                self.relapses.count = self.relapses.count.saturating_add(1);
-                self.relapses.on.insert(run.on);
-                self.relapses.longest = self.relapses.longest.max(lasted);
+                self.short_runs.count = self.short_runs.count.saturating_add(1);
+                self.short_runs.on.insert(run.on);
+                self.short_runs.longest = self.short_runs.longest.max(lasted);
             } else {
-                self.relapses = ShortRuns::default();
+                self.short_runs = ShortRuns::default();
             }
             at
         });

@@ -38,15 +38,17 @@ pub(crate) enum SequencePosition {
 /// The retry state of a missing message.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct MissingMessage {
-    asks: u32,
-    next_ask: Moment,
+    #[serde(rename = "asks")]
+    requests: u32,
+    #[serde(rename = "next_ask")]
+    next_request: Moment,
 }
 
 /// The retransmission requests that are due.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct RetransmitRequests {
     /// The sequence numbers to request, each in its own message.
-    pub(crate) ask: Vec<Sequence>,
+    pub(crate) numbers: Vec<Sequence>,
     /// Inclusive ranges of the numbers that are requested for the first time.
     pub(crate) lost: Vec<(Sequence, Sequence)>,
     /// The numbers that have just been given up.
@@ -111,7 +113,7 @@ impl ReceiveWindow {
             self.acknowledged = number.saturating_sub(1);
             return;
         }
-        let unasked = MissingMessage { asks: 0, next_ask: now + FIRST_REQUEST_DELAY };
+        let unasked = MissingMessage { requests: 0, next_request: now + FIRST_REQUEST_DELAY };
         self.missing.extend((last.saturating_add(1)..number).map(|n| (n, unasked)));
         while self.missing.len() > usize::try_from(MISSING_MAX).unwrap_or(usize::MAX) {
             self.missing.pop_first();
@@ -170,25 +172,25 @@ impl ReceiveWindow {
     }
 
     fn request(&mut self, requests: &mut RetransmitRequests, now: Moment) {
-        for (number, missing) in self.missing.iter_mut().filter(|(_, m)| m.next_ask <= now) {
-            if missing.asks >= REQUESTS_MAX {
+        for (number, missing) in self.missing.iter_mut().filter(|(_, m)| m.next_request <= now) {
+            if missing.requests >= REQUESTS_MAX {
                 requests.gone.push(Sequence(*number));
                 continue;
             }
-            if requests.ask.len() >= BATCH_MAX {
+            if requests.numbers.len() >= BATCH_MAX {
                 break;
             }
-            if missing.asks == 0 {
+            if missing.requests == 0 {
                 note_run(&mut requests.lost, *number);
             }
-            missing.asks += 1;
-            missing.next_ask = now + REQUEST_INTERVAL;
-            requests.ask.push(Sequence(*number));
+            missing.requests += 1;
+            missing.next_request = now + REQUEST_INTERVAL;
+            requests.numbers.push(Sequence(*number));
         }
         for number in &requests.gone {
             self.missing.remove(&number.0);
         }
-        if !requests.ask.is_empty() {
+        if !requests.numbers.is_empty() {
             self.asked = true;
             self.pause_until = now + BATCH_INTERVAL;
         }
@@ -200,7 +202,7 @@ impl ReceiveWindow {
     }
 
     fn next_request(&self) -> Option<Moment> {
-        self.missing.values().map(|m| m.next_ask).min().map(|at| at.max(self.pause_until))
+        self.missing.values().map(|m| m.next_request).min().map(|at| at.max(self.pause_until))
     }
 }
 

@@ -78,11 +78,11 @@ fn missing_numbers_are_asked_for_after_100_ms_and_then_every_250_ms() {
     assert_eq!(series.next_request(), Some(at(100)));
     assert_eq!(series.requests(&by(99)), RetransmitRequests::default());
     let first = series.requests(&by(100));
-    assert_eq!((first.ask, first.lost), (all([2, 3]), vec![(Sequence(2), Sequence(3))]));
+    assert_eq!((first.numbers, first.lost), (all([2, 3]), vec![(Sequence(2), Sequence(3))]));
     assert_eq!(series.next_request(), Some(at(350)));
     series.count(Sequence(2), at(200));
     let second = series.requests(&by(350));
-    assert_eq!((second.ask, second.lost), (all([3]), vec![]));
+    assert_eq!((second.numbers, second.lost), (all([3]), vec![]));
     assert!(!series.became_complete());
     series.count(Sequence(3), at(360));
     assert!(series.became_complete() && !series.became_complete());
@@ -100,10 +100,10 @@ fn an_inverted_pair_is_never_asked_for() {
 #[test]
 fn many_missing_numbers_are_asked_for_in_portions() {
     let mut series = series([1, 252]);
-    assert_eq!(series.requests(&by(100)).ask, all(2..=33));
-    assert!(series.requests(&by(150)).ask.is_empty());
+    assert_eq!(series.requests(&by(100)).numbers, all(2..=33));
+    assert!(series.requests(&by(150)).numbers.is_empty());
     assert_eq!(series.next_request(), Some(at(200)));
-    assert_eq!(series.requests(&by(200)).ask, all(34..=65));
+    assert_eq!(series.requests(&by(200)).numbers, all(34..=65));
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn a_number_that_never_comes_is_given_up_after_ten_seconds() {
     let mut gone = Vec::new();
     while let Some(when) = series.next_request() {
         let requests = series.requests(&CoreClock::starting(when));
-        asked += requests.ask.len();
+        asked += requests.numbers.len();
         gone.extend(requests.gone);
     }
     assert_eq!((asked, gone), (40, all([2])));

@@ -40,37 +40,37 @@ impl QuorumState {
     pub(super) fn request_challenge(&mut self, cx: RuleContext<'_>, outbox: &mut OutputQueue) {
         let is_well = |peer: &&Peer| peer.is_alive() && peer.incarnation.proof.given && !self.is_missed(cx, peer);
         let Some(peer) = cx.partner().filter(is_well) else { return };
-        if self.witness.trouble.is_some() {
+        if self.witness.error.is_some() {
             return;
         }
         if let Some(step) = self.due_challenge(cx, peer) {
-            self.challenges.asked = Some((step, cx.clock.now));
+            self.challenges.pending = Some((step, cx.clock.now));
             outbox.push(Output::Question(NetworkRequest::Challenge { step }));
         }
     }
 
     fn due_challenge(&self, cx: RuleContext<'_>, peer: &Peer) -> Option<ChallengeStep> {
-        let (look_every, challenge_every) = challenge_periods(cx)?;
+        let (poll_interval, challenge_every) = challenge_periods(cx)?;
         let challenges = &self.challenges;
         let is_due = |since: Option<Moment>, pause| since.is_none_or(|since| cx.clock.due(since + pause));
         let is_new =
             |theirs: &StoreChallenge| challenges.response.is_none_or(|response| response.value != theirs.value);
-        let theirs = peer.vote(cx.settings).and_then(|word| word.challenge).filter(is_new);
+        let theirs = peer.vote(cx.settings).and_then(|vote| vote.challenge).filter(is_new);
         if let Some(theirs) = theirs
-            && is_due(challenges.unverified_at, self.retry_pause(look_every))
+            && is_due(challenges.unverified_at, self.retry_pause(poll_interval))
         {
             return Some(ChallengeStep::Verify(theirs));
         }
         let pause = match challenges.own_passed {
-            _ if challenges.error.is_some() => self.retry_pause(look_every),
+            _ if challenges.error.is_some() => self.retry_pause(poll_interval),
             Some(_) if !challenges.has_fault() => challenge_every,
-            _ => look_every,
+            _ => poll_interval,
         };
         is_due(challenges.posted_at, pause).then_some(ChallengeStep::Post)
     }
 
     pub(crate) fn on_challenge_result(&mut self, cx: RuleContext<'_>, result: ChallengeResult) {
-        let Some((step, asked_at)) = self.challenges.asked.take() else { return };
+        let Some((step, asked_at)) = self.challenges.pending.take() else { return };
         let now = cx.clock.now;
         let slow = self.slowness(cx, asked_at);
         // A peer of an earlier version gives no response, so reading the value back is all that can be checked.
@@ -125,7 +125,9 @@ fn challenge_periods(cx: RuleContext<'_>) -> Option<(Duration, Duration)> {
         return None;
     }
     match cx.third_voter()? {
-        ThirdVoter::Store { look_every, challenge_every, .. } => Some((*look_every, *challenge_every)),
+        ThirdVoter::Store { look_every: poll_interval, challenge_every, .. } => {
+            Some((*poll_interval, *challenge_every))
+        }
         ThirdVoter::Node | ThirdVoter::Daemon(_) => None,
     }
 }

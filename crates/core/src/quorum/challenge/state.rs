@@ -11,7 +11,7 @@ const PASSES: u8 = 3;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::quorum) struct ChallengeState {
     /// The request in progress, and when it was sent.
-    pub(in crate::quorum) asked: Option<(ChallengeStep, Moment)>,
+    pub(in crate::quorum) pending: Option<(ChallengeStep, Moment)>,
     /// The newest challenge of this node, and whether its result is still open.
     pub(in crate::quorum) posted: Option<(StoreChallenge, bool)>,
     pub(in crate::quorum) posted_at: Option<Moment>,
@@ -30,7 +30,7 @@ pub(in crate::quorum) struct ChallengeState {
 
 impl ChallengeState {
     /// Discards earlier results, after the store has lost its content.
-    pub(in crate::quorum) fn void(&mut self) {
+    pub(in crate::quorum) fn discard_results(&mut self) {
         self.posted = None;
         self.posted_at = None;
         self.own_passed = None;

@@ -24,85 +24,85 @@ fn seat(node: usize) -> NodeIndex {
 
 impl WitnessModelState {
     /// Delivers to the witness the vote of a node that has had no heartbeat from its peer for `silent` ticks.
-    fn witness_hears(&mut self, me: usize, silent: u8, moves: bool, game: ModelParameters) {
+    fn witness_hears(&mut self, me: usize, silent: u8, moves: bool, parameters: ModelParameters) {
         self.heard[me] = 0;
-        let misses = if silent >= game.timeout { seat(1 - me).bit() } else { 0 };
-        let motion = moves.then_some(ExclusionRequest { against: seat(1 - me), cause: ExclusionCause::Silence });
+        let misses = if silent >= parameters.timeout { seat(1 - me).bit() } else { 0 };
+        let exclusion = moves.then_some(ExclusionRequest { against: seat(1 - me), cause: ExclusionCause::Silence });
         let ticks = |count: u8| Duration::from_secs(count.into());
-        let voter = |node: usize, word| VoterView {
-            seat: seat(node),
+        let voter = |node: usize, vote| VoterView {
+            index: seat(node),
             silence: ticks(self.heard[node]),
-            timeout: ticks(game.timeout),
-            vote: word,
+            timeout: ticks(parameters.timeout),
+            vote,
         };
         self.ballot.update(
-            voter(me, Some(Vote { misses, exclusion_request: motion, ..Vote::default() })),
+            voter(me, Some(Vote { misses, exclusion_request: exclusion, ..Vote::default() })),
             voter(1 - me, None),
         );
     }
 
     /// Advances one tick. `passes` has a delivery bit for each of the six directions; messages carry the state from the
     /// start of the tick.
-    fn tick(self, passes: u8, game: ModelParameters) -> WitnessModelState {
-        let heard = self.heard.map(|age| (age + 1).min(game.timeout));
-        let before = WitnessModelState { nodes: self.nodes.map(|node| node.older(game)), heard, ..self };
+    fn tick(self, passes: u8, parameters: ModelParameters) -> WitnessModelState {
+        let heard = self.heard.map(|age| (age + 1).min(parameters.timeout));
+        let before = WitnessModelState { nodes: self.nodes.map(|node| node.older(parameters)), heard, ..self };
         let mut next = before;
         for me in 0..2 {
             let passes = |way: usize| passes >> (2 * way + me) & 1 == 1;
             if passes(0) {
-                next.nodes[me].hear(before.nodes[1 - me], me == 1, game);
+                next.nodes[me].hear(before.nodes[1 - me], me == 1, parameters);
             }
             if passes(1) {
-                next.seconded[me] = next.ballot.out == Some(seat(1 - me));
-                if next.ballot.out != Some(seat(me)) {
+                next.seconded[me] = next.ballot.excluded == Some(seat(1 - me));
+                if next.ballot.excluded != Some(seat(me)) {
                     next.nodes[me].by_witness = next.nodes[me].by_witness.min(before.heard[me]);
                 }
             }
             if passes(2) {
-                next.witness_hears(me, before.nodes[me].heard, false, game);
+                next.witness_hears(me, before.nodes[me].heard, false, parameters);
             }
         }
         next
     }
 
-    fn steps(self, game: ModelParameters, next: &mut Vec<WitnessModelState>) -> Result<(), BothActive> {
-        next.extend((0..64).map(|passes| self.tick(passes, game)));
+    fn steps(self, parameters: ModelParameters, next: &mut Vec<WitnessModelState>) -> Result<(), BothActive> {
+        next.extend((0..64).map(|passes| self.tick(passes, parameters)));
         for (me, node) in self.nodes.into_iter().enumerate() {
-            for (nodes, crashed) in QuorumModelNode::alone(self.nodes, me, game) {
+            for (nodes, crashed) in QuorumModelNode::alone(self.nodes, me, parameters) {
                 let mut state = WitnessModelState { nodes, ..self };
                 state.seconded[me] &= !crashed;
                 next.push(state);
             }
-            if node.heard < game.timeout {
+            if node.heard < parameters.timeout {
                 continue;
             }
             let mut asked = self;
-            asked.witness_hears(me, node.heard, true, game);
-            if asked.ballot.out == Some(seat(1 - me)) {
+            asked.witness_hears(me, node.heard, true, parameters);
+            if asked.ballot.excluded == Some(seat(1 - me)) {
                 asked.seconded[me] = true;
                 asked.nodes[me].by_witness = 0;
                 next.push(asked);
             }
-            if !node.holds && node.rule().allows_failover(self.seconded[me] && node.by_witness < game.lease) {
+            if !node.holds && node.rule().allows_failover(self.seconded[me] && node.by_witness < parameters.lease) {
                 let mut state = self;
-                state.nodes[me] = node.take(self.nodes[1 - me], game)?;
+                state.nodes[me] = node.take(self.nodes[1 - me], parameters)?;
                 next.push(state);
             }
         }
-        let age = if game.mistake == Some(QuorumBug::Forgetful) { game.timeout } else { 0 };
+        let age = if parameters.mistake == Some(QuorumBug::Forgetful) { parameters.timeout } else { 0 };
         next.push(WitnessModelState { ballot: Ballot::default(), heard: [age; 2], ..self });
         Ok(())
     }
 }
 
-fn play(game: ModelParameters) -> Result<BTreeSet<WitnessModelState>, BothActive> {
+fn play(parameters: ModelParameters) -> Result<BTreeSet<WitnessModelState>, BothActive> {
     let start = WitnessModelState {
-        nodes: QuorumModelNode::pair(game),
+        nodes: QuorumModelNode::pair(parameters),
         seconded: [false; 2],
         ballot: Ballot::default(),
         heard: [0; 2],
     };
-    explore(start, |state, next| state.steps(game, next))
+    explore(start, |state, next| state.steps(parameters, next))
 }
 
 #[test]
@@ -114,7 +114,8 @@ fn witness_daemon_prevents_split_brain_despite_loss_and_crashes() {
 
 #[test]
 fn each_injected_bug_is_found_with_a_witness_daemon() {
-    mistaken(&[QuorumBug::NoTransit, QuorumBug::Forgetful]).for_each(|game| assert!(play(game).is_err(), "{game:?}"));
+    mistaken(&[QuorumBug::NoTransit, QuorumBug::Forgetful])
+        .for_each(|parameters| assert!(play(parameters).is_err(), "{parameters:?}"));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Exhaustive model check of the quorum rules, with one group, two nodes and discrete time.
 //!
 //! Any message may be lost and any voter may crash at any time. The invariant: no node takes over a group that its peer
-//! still holds, unless both follow `QuorumRule::Pair`. The decisions are the production code (`QuorumRule`, `Ballot`, `Row`).
+//! still holds, unless both follow `QuorumRule::Pair`. The decisions are the production code (`QuorumRule`, `Ballot`, `Lease`).
 //! systole-sim covers fast failure detection and stalls.
 
 mod daemon;
@@ -69,8 +69,8 @@ struct QuorumModelNode {
 struct BothActive;
 
 impl QuorumModelNode {
-    fn pair(game: ModelParameters) -> [QuorumModelNode; 2] {
-        let node = QuorumModelNode { lead: 0, by_node: 0, ..QuorumModelNode::started(0, false, game) };
+    fn pair(parameters: ModelParameters) -> [QuorumModelNode; 2] {
+        let node = QuorumModelNode { lead: 0, by_node: 0, ..QuorumModelNode::started(0, false, parameters) };
         [true, false].map(|holds| QuorumModelNode { holds, ..node })
     }
 
@@ -103,22 +103,22 @@ impl QuorumModelNode {
         QuorumRule::in_force(number, theirs)
     }
 
-    fn older(self, game @ ModelParameters { lease, timeout, .. }: ModelParameters) -> QuorumModelNode {
+    fn older(self, parameters @ ModelParameters { lease, timeout, .. }: ModelParameters) -> QuorumModelNode {
         let by_node = (self.by_node + 1).min(lease);
         let by_witness = (self.by_witness + 1).min(lease);
         let node = QuorumModelNode { heard: (self.heard + 1).min(timeout), by_node, by_witness, ..self };
-        QuorumModelNode { holds: node.holds && node.is_leased(game), ..node }
+        QuorumModelNode { holds: node.holds && node.is_leased(parameters), ..node }
     }
 
-    fn is_leased(self, game: ModelParameters) -> bool {
+    fn is_leased(self, parameters: ModelParameters) -> bool {
         let from = self.rule().lease_from(Reverse(self.by_node), Reverse(self.by_witness));
-        self.spared || from.is_none_or(|Reverse(age)| age < game.lease)
+        self.spared || from.is_none_or(|Reverse(age)| age < parameters.lease)
     }
 
     /// Receives the peer's heartbeat. If both nodes hold the group, the second one yields.
-    fn hear(&mut self, other: QuorumModelNode, second: bool, game: ModelParameters) {
+    fn hear(&mut self, other: QuorumModelNode, second: bool, parameters: ModelParameters) {
         let lead = (other.number + 4 - self.number) % 4;
-        assert!(lead != 2 || game.mistake == Some(QuorumBug::NoTransit), "two steps apart: {self:?} {other:?}");
+        assert!(lead != 2 || parameters.mistake == Some(QuorumBug::NoTransit), "two steps apart: {self:?} {other:?}");
         self.lead = [0, 1, 0, -1][usize::from(lead)];
         self.heard = 0;
         let knows = other.numbers().1.is_some_and(|known| known % 4 == u64::from(self.number));
@@ -130,24 +130,24 @@ impl QuorumModelNode {
         self.holds &= !(second && other.holds);
         self.by_node = if other.holds { self.by_node } else { self.by_node.min(other.heard) };
         // The heartbeat may have changed the rule, and the core checks the lease after each input.
-        self.holds &= self.is_leased(game);
+        self.holds &= self.is_leased(parameters);
     }
 
     /// Steps to the next rule, assuming whichever witness health allows a step.
-    fn step(self, game: ModelParameters) -> Option<QuorumModelNode> {
+    fn step(self, parameters: ModelParameters) -> Option<QuorumModelNode> {
         let (number, theirs) = self.numbers();
-        let may_step = self.confirmed || game.mistake == Some(QuorumBug::Unconfirmed);
+        let may_step = self.confirmed || parameters.mistake == Some(QuorumBug::Unconfirmed);
         let theirs = theirs.filter(|theirs| may_step || !QuorumRule::awaits_confirmation(number, *theirs))?;
         let next = [true, false].into_iter().find_map(|works| QuorumRule::step(number, (theirs, theirs), works));
-        let next = (next.filter(|_| self.by_node < game.lease)? % 4) as u8;
-        Some(match game.mistake {
+        let next = (next.filter(|_| self.by_node < parameters.lease)? % 4) as u8;
+        Some(match parameters.mistake {
             Some(QuorumBug::NoTransit) => QuorumModelNode { number: (next + 1) % 4, lead: 0, ..self },
             _ => QuorumModelNode { number: next, lead: self.lead - 1, confirmed: false, ..self },
         })
     }
 
-    fn take(self, other: QuorumModelNode, game: ModelParameters) -> Result<QuorumModelNode, BothActive> {
-        if self.spares && self.rule() != QuorumRule::Pair && game.mistake != Some(QuorumBug::BrokenPromise) {
+    fn take(self, other: QuorumModelNode, parameters: ModelParameters) -> Result<QuorumModelNode, BothActive> {
+        if self.spares && self.rule() != QuorumRule::Pair && parameters.mistake != Some(QuorumBug::BrokenPromise) {
             return Ok(self);
         }
         let excused = self.rule() == QuorumRule::Pair && other.rule() == QuorumRule::Pair;
@@ -159,25 +159,25 @@ impl QuorumModelNode {
     fn alone(
         nodes: [QuorumModelNode; 2],
         me: usize,
-        game: ModelParameters,
+        parameters: ModelParameters,
     ) -> impl Iterator<Item = ([QuorumModelNode; 2], bool)> {
         let node = nodes[me];
         let other = nodes[1 - me];
-        let crashed = QuorumModelNode::started(node.number, node.spares, game);
+        let crashed = QuorumModelNode::started(node.number, node.spares, parameters);
         // The node shuts down cleanly, gives up its vote to the peer, and starts again.
         let left = [QuorumModelNode { spares: true, ..crashed }, QuorumModelNode { spared: true, heard: 1, ..other }];
         let both_majority = [node, other].iter().all(|node| node.rule() == QuorumRule::Majority);
-        let left = (game.promises && both_majority && !node.holds && !other.spares && other.heard == 0)
+        let left = (parameters.promises && both_majority && !node.holds && !other.spares && other.heard == 0)
             .then_some((left, true));
         let given = [QuorumModelNode { holds: false, ..node }, QuorumModelNode { holds: true, by_node: 0, ..other }];
         let given = (node.holds && node.heard == 0 && other.heard == 0).then_some((given, false));
         // The node abandons a rule change that was persisted too late, and crashes before it has restored the previous
         // number.
         let abandoned = QuorumModelNode { by_node: 0, ..node }
-            .step(game)
+            .step(parameters)
             .filter(|next| QuorumRule::of(next.number.into()).is_transition());
         let abandoned = abandoned.map(|next| ([QuorumModelNode { number: next.number, ..crashed }, other], true));
-        let stepped = node.step(game).map(|node| ([node, other], false));
+        let stepped = node.step(parameters).map(|node| ([node, other], false));
         let all = [stepped, Some(([crashed, other], true)), abandoned, given, left];
         all.into_iter()
             .flatten()
@@ -203,8 +203,8 @@ fn explore<S: Ord + Copy>(
 }
 
 /// Whether a failover has happened. Tests check this because a rule that never fails over would be trivially safe.
-fn was_taken([_, node]: [QuorumModelNode; 2], game: ModelParameters) -> bool {
-    node.holds && node.rule() == QuorumRule::Majority && node.heard == game.timeout && node.by_witness == 0
+fn was_taken([_, node]: [QuorumModelNode; 2], parameters: ModelParameters) -> bool {
+    node.holds && node.rule() == QuorumRule::Majority && node.heard == parameters.timeout && node.by_witness == 0
 }
 
 fn mistaken(mistakes: &[QuorumBug]) -> impl Iterator<Item = ModelParameters> {
@@ -213,10 +213,6 @@ fn mistaken(mistakes: &[QuorumBug]) -> impl Iterator<Item = ModelParameters> {
     mistakes
         .iter()
         .chain(common)
-        .map(|mistake| ModelParameters {
-            mistake: Some(*mistake),
-            promises: *mistake == QuorumBug::BrokenPromise,
-            ..CORRECT
-        })
+        .map(|bug| ModelParameters { mistake: Some(*bug), promises: *bug == QuorumBug::BrokenPromise, ..CORRECT })
         .chain([long])
 }

@@ -39,70 +39,70 @@ impl CompactStoreView {
     fn row(self) -> StoreView {
         StoreView {
             newest: Some(newest(NEWEST - u64::from(self.behind))),
-            moved: NOW - ticks(self.moved),
+            changed_at: NOW - ticks(self.moved),
             ..StoreView::default()
         }
     }
 
-    fn of(row: &StoreView, newest: u64) -> CompactStoreView {
-        let behind = row.newest.map_or(2, |known| (newest - known.number).min(2));
-        CompactStoreView { behind: behind as u8, moved: NOW.since(row.moved).as_secs() as u8 }
+    fn of(store: &StoreView, newest: u64) -> CompactStoreView {
+        let behind = store.newest.map_or(2, |known| (newest - known.number).min(2));
+        CompactStoreView { behind: behind as u8, moved: NOW.since(store.changed_at).as_secs() as u8 }
     }
 }
 
 impl StoreModelState {
-    fn tick(self, passes: u8, game: ModelParameters) -> StoreModelState {
-        let views = self.views.map(|view| CompactStoreView { moved: (view.moved + 1).min(game.timeout), ..view });
-        let before = StoreModelState { nodes: self.nodes.map(|node| node.older(game)), views };
+    fn tick(self, passes: u8, parameters: ModelParameters) -> StoreModelState {
+        let views = self.views.map(|view| CompactStoreView { moved: (view.moved + 1).min(parameters.timeout), ..view });
+        let before = StoreModelState { nodes: self.nodes.map(|node| node.older(parameters)), views };
         let mut next = before;
         for me in (0..2).filter(|me| passes >> me & 1 == 1) {
-            next.nodes[me].hear(before.nodes[1 - me], me == 1, game);
-            let mut row = views[me].row();
-            views[1 - me].row().newest.into_iter().for_each(|theirs| row.adopt_announced(theirs));
-            next.views[me] = CompactStoreView::of(&row, NEWEST);
+            next.nodes[me].hear(before.nodes[1 - me], me == 1, parameters);
+            let mut store = views[me].row();
+            views[1 - me].row().newest.into_iter().for_each(|theirs| store.adopt_announced(theirs));
+            next.views[me] = CompactStoreView::of(&store, NEWEST);
         }
         next
     }
 
     /// Makes a store request whose response may be `lost`. The flag says whether the node believes that it created the
     /// entry.
-    fn ask(mut self, me: usize, purpose: StoreIntent, lost: bool) -> (StoreModelState, bool) {
-        let mut row = self.views[me].row();
-        let created = row.next(purpose, false).is_some_and(|creation| creation.number > NEWEST);
-        let (number, made) =
+    fn ask(mut self, me: usize, intent: StoreIntent, lost: bool) -> (StoreModelState, bool) {
+        let mut store = self.views[me].row();
+        let created = store.next(intent, false).is_some_and(|creation| creation.number > NEWEST);
+        let (number, origin) =
             if created { (NEWEST + 1, EntryOrigin::AsAsked) } else { (NEWEST, EntryOrigin::Otherwise) };
-        let ours = !lost && row.apply_response(purpose, newest(number), made, NOW);
+        let ours = !lost && store.apply_response(intent, newest(number), origin, NOW);
         (self.views[me], self.views[1 - me]) =
-            (CompactStoreView::of(&row, number), CompactStoreView::of(&self.views[1 - me].row(), number));
+            (CompactStoreView::of(&store, number), CompactStoreView::of(&self.views[1 - me].row(), number));
         self.nodes[me].by_witness = if ours { 0 } else { self.nodes[me].by_witness };
         (self, ours)
     }
 
-    fn steps(self, game: ModelParameters, next: &mut Vec<StoreModelState>) -> Result<(), BothActive> {
-        next.extend((0..4).map(|passes| self.tick(passes, game)));
+    fn steps(self, parameters: ModelParameters, next: &mut Vec<StoreModelState>) -> Result<(), BothActive> {
+        next.extend((0..4).map(|passes| self.tick(passes, parameters)));
         for (me, node) in self.nodes.into_iter().enumerate() {
-            for (nodes, crashed) in QuorumModelNode::alone(self.nodes, me, game) {
+            for (nodes, crashed) in QuorumModelNode::alone(self.nodes, me, parameters) {
                 let mut state = StoreModelState { nodes, ..self };
                 state.views[me] = if crashed { CompactStoreView { behind: 2, moved: 0 } } else { state.views[me] };
                 next.push(state);
             }
-            next.push(self.ask(me, StoreIntent::Look, false).0);
+            next.push(self.ask(me, StoreIntent::Read, false).0);
             let majority = node.rule() == QuorumRule::Majority;
             if node.holds && majority {
                 next.extend([false, true].map(|lost| self.ask(me, StoreIntent::Renew, lost).0));
             }
-            if node.holds && majority && game.mistake == Some(QuorumBug::Late) {
+            if node.holds && majority && parameters.mistake == Some(QuorumBug::Late) {
                 let mut state = self;
                 state.nodes[me].by_witness = 0;
                 next.push(state);
             }
-            let quiet =
-                self.views[me].row().is_quiet(ticks(game.timeout), NOW) || game.mistake == Some(QuorumBug::Blind);
-            if !node.holds && node.heard >= game.timeout {
+            let quiet = self.views[me].row().is_quiet(ticks(parameters.timeout), NOW)
+                || parameters.mistake == Some(QuorumBug::Blind);
+            if !node.holds && node.heard >= parameters.timeout {
                 let (mut state, won) =
-                    if majority && quiet { self.ask(me, StoreIntent::Win, false) } else { (self, false) };
+                    if majority && quiet { self.ask(me, StoreIntent::Exclude, false) } else { (self, false) };
                 if node.rule().allows_failover(won) {
-                    state.nodes[me] = state.nodes[me].take(self.nodes[1 - me], game)?;
+                    state.nodes[me] = state.nodes[me].take(self.nodes[1 - me], parameters)?;
                 }
                 next.push(state);
             }
@@ -111,12 +111,12 @@ impl StoreModelState {
     }
 }
 
-fn play(game: ModelParameters) -> Result<BTreeSet<StoreModelState>, BothActive> {
+fn play(parameters: ModelParameters) -> Result<BTreeSet<StoreModelState>, BothActive> {
     let start = StoreModelState {
-        nodes: QuorumModelNode::pair(game),
-        views: [CompactStoreView { behind: 0, moved: game.timeout }; 2],
+        nodes: QuorumModelNode::pair(parameters),
+        views: [CompactStoreView { behind: 0, moved: parameters.timeout }; 2],
     };
-    explore(start, |state, next| state.steps(game, next))
+    explore(start, |state, next| state.steps(parameters, next))
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn witness_store_prevents_split_brain_despite_loss_and_crashes() {
 #[test]
 fn each_injected_bug_is_found_with_a_witness_store() {
     mistaken(&[QuorumBug::NoTransit, QuorumBug::Blind, QuorumBug::Late])
-        .for_each(|game| assert!(play(game).is_err(), "{game:?}"));
+        .for_each(|parameters| assert!(play(parameters).is_err(), "{parameters:?}"));
 }
 
 #[test]

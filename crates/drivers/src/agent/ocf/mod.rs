@@ -94,16 +94,16 @@ impl OcfAgent {
 
     async fn stated(&self) -> DeclaredTiming {
         let mut known = self.stated.lock().await;
-        if known.is_none_or(|(stated, read)| stated.is_none() && read.elapsed() >= METADATA_AGAIN) {
+        if known.is_none_or(|(declared, read)| declared.is_none() && read.elapsed() >= METADATA_AGAIN) {
             *known = Some((self.read_metadata().await, Instant::now()));
         }
-        known.and_then(|(stated, _)| stated).unwrap_or_default()
+        known.and_then(|(declared, _)| declared).unwrap_or_default()
     }
 
-    /// Returns the agent's declared timeouts, falling back to `usual`.
-    pub async fn limits(&self, usual: ActionTimeouts) -> ActionTimeouts {
-        let stated = self.stated().await;
-        usual.with_overrides(stated.start, stated.stop, stated.monitor)
+    /// Returns the agent's declared timeouts, falling back to `defaults`.
+    pub async fn limits(&self, defaults: ActionTimeouts) -> ActionTimeouts {
+        let declared = self.stated().await;
+        defaults.with_overrides(declared.start, declared.stop, declared.monitor)
     }
 
     /// Returns the agent's declared monitor interval, if any.
@@ -129,13 +129,13 @@ impl OcfAgent {
         action: &str,
         deadline: Duration,
         interval: Duration,
-        turn: &ProcessLock,
+        process_lock: &ProcessLock,
     ) -> Result<FinishedProcess, CallError> {
         let limit = ("OCF_RESKEY_CRM_meta_timeout".to_owned(), deadline.as_millis().to_string());
         let interval = ("OCF_RESKEY_CRM_meta_interval".to_owned(), interval.as_millis().to_string());
         let environment = self.environment.with([limit, interval]).pairs().to_vec();
         ProgramCall { program: self.path.clone(), arguments: vec![action.into()], environment, deadline }
-            .run(turn)
+            .run(process_lock)
             .await
     }
 
@@ -147,11 +147,11 @@ impl OcfAgent {
     /// - 5 and 6 (not installed, not configured): stopped, unless the resource was running. Then it is degraded,
     ///   because treating it as stopped could mount its disk on two nodes.
     /// - Anything else: failed, and needs a stop.
-    pub async fn status(&self, limits: &ActionTimeouts, turn: &ProcessLock) -> AgentStatus {
+    pub async fn status(&self, limits: &ActionTimeouts, process_lock: &ProcessLock) -> AgentStatus {
         // An interval of zero marks an initial probe.
         let again = self.runs.load(Relaxed);
         let interval = if again { self.interval().await.unwrap_or(USUAL_INTERVAL) } else { Duration::ZERO };
-        let finished = match self.run("monitor", limits.monitor, interval, turn).await {
+        let finished = match self.run("monitor", limits.monitor, interval, process_lock).await {
             Ok(finished) => finished,
             Err(error) if error.is_absent() => return AgentStatus::Absent(error.to_string()),
             Err(error) => return AgentStatus::Unknown(format!("monitor failed: {error}")),
@@ -194,10 +194,10 @@ impl OcfAgent {
         &self,
         action: AgentAction,
         limits: &ActionTimeouts,
-        turn: &ProcessLock,
+        process_lock: &ProcessLock,
     ) -> Result<ActionOutput, ActionFailure> {
         self.arguments.clone().map_err(|error| ActionFailure::from(error.to_string()))?;
-        let finished = self.run(action.word(), action.limit(limits), Duration::ZERO, turn).await;
+        let finished = self.run(action.as_str(), action.limit(limits), Duration::ZERO, process_lock).await;
         let done = judge(action, finished.map_err(|why| ActionFailure::of(action, &why))?)?;
         self.runs.store(action == AgentAction::Start, Relaxed);
         Ok(done)
@@ -215,23 +215,23 @@ fn instance(group: &str, word: &str) -> String {
 
 /// Finds `<action name="start" timeout="20s" ...>` without an XML reader: the metadata are one flat list.
 fn timeouts(xml: &str) -> DeclaredTiming {
-    let mut stated = DeclaredTiming::default();
+    let mut declared = DeclaredTiming::default();
     for tag in xml.split("<action").skip(1).filter_map(|rest| rest.split('>').next()) {
         let value = attribute(tag, "timeout").and_then(duration);
         if attribute(tag, "name") == Some("monitor") {
             let interval = attribute(tag, "interval").and_then(duration);
-            stated.interval = stated.interval.into_iter().chain(interval).min();
+            declared.interval = declared.interval.into_iter().chain(interval).min();
         }
         let place = match attribute(tag, "name") {
-            Some("start") => &mut stated.start,
-            Some("stop") => &mut stated.stop,
-            Some("monitor") => &mut stated.monitor,
+            Some("start") => &mut declared.start,
+            Some("stop") => &mut declared.stop,
+            Some("monitor") => &mut declared.monitor,
             _ => continue,
         };
         // An agent may list several monitors; the longest suits them all.
         *place = (*place).max(value);
     }
-    stated
+    declared
 }
 
 fn parameters(xml: &str) -> Vec<OcfParameter> {

@@ -33,7 +33,7 @@ fn ocf(agent: &str, arguments: &str) -> Resource {
         word: format!("ocf:heartbeat:{agent}"),
         kind,
         arguments,
-        watching: systole_config::ServiceOptions::default(),
+        options: systole_config::ServiceOptions::default(),
         replica_script: None,
     }
 }
@@ -58,15 +58,15 @@ fn the_real_dummy_starts_is_monitored_and_stops() {
             Duration::from_secs(20),
             "its metadata say 20s"
         );
-        let mut bench = ExecutorFixture::new(vec![vec![dummy]], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        let mut fixture = ExecutorFixture::new(vec![vec![dummy]], &ExecutorOptions::default());
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         assert!(state.exists());
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
         std::fs::remove_file(&state).unwrap();
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(!state.exists());
     });
 }
@@ -99,14 +99,14 @@ fn running_resource_with_a_missing_tool_is_degraded() {
         write_script(&std::path::Path::new(place).join("Disk"), &script);
         let disk = OcfAgent::new("heartbeat", "Disk", &ocf("Disk", ""), "g", Arc::new(crate::testing::environment()));
         let limits = ActionTimeouts::default();
-        let turn = ProcessLock::default();
-        assert_eq!(disk.status(&limits, &turn).await, AgentStatus::Stopped, "it cannot run here");
+        let process_lock = ProcessLock::default();
+        assert_eq!(disk.status(&limits, &process_lock).await, AgentStatus::Stopped, "it cannot run here");
         std::fs::write(&there, "").unwrap();
-        assert_eq!(disk.status(&limits, &turn).await, AgentStatus::Running);
+        assert_eq!(disk.status(&limits, &process_lock).await, AgentStatus::Running);
         std::fs::remove_file(&there).unwrap();
-        assert!(matches!(disk.status(&limits, &turn).await, AgentStatus::Degraded(_)));
-        assert!(disk.act(AgentAction::Stop, &limits, &turn).await.is_err());
-        assert!(matches!(disk.status(&limits, &turn).await, AgentStatus::Degraded(_)), "its stop has failed");
+        assert!(matches!(disk.status(&limits, &process_lock).await, AgentStatus::Degraded(_)));
+        assert!(disk.act(AgentAction::Stop, &limits, &process_lock).await.is_err());
+        assert!(matches!(disk.status(&limits, &process_lock).await, AgentStatus::Degraded(_)), "its stop has failed");
     });
 }
 
@@ -117,22 +117,22 @@ fn unusable_agent_fails_start_but_not_stop() {
         for (resource, says) in
             [(ocf("NoSuchAgent", ""), "No such file"), (ocf("Dummy", "/dev/sdb1"), "must have the form name=value")]
         {
-            let mut bench = ExecutorFixture::new(vec![vec![resource]], &ExecutorOptions::default());
-            let JobOutcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("it started") };
+            let mut fixture = ExecutorFixture::new(vec![vec![resource]], &ExecutorOptions::default());
+            let JobOutcome::Failed { why } = fixture.work(0, JobKind::Start).await else { panic!("it started") };
             assert!(why.contains(says), "{why}");
-            assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+            assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         }
     });
 }
 
 #[test]
-fn a6_an_agent_whose_monitor_denies_its_start_fails_the_group() {
+fn start_fails_if_monitor_reports_stopped() {
     in_private_network(|| async {
         fresh("/usr/lib/ocf/resource.d/heartbeat");
         let path = std::path::Path::new("/usr/lib/ocf/resource.d/heartbeat/Liar");
         write_script(path, "#!/bin/sh\ncase $1 in\nmonitor) exit 7;;\nesac\nexit 0\n");
-        let mut bench = ExecutorFixture::new(vec![vec![ocf("Liar", "")]], &ExecutorOptions::default());
-        let JobOutcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("it started") };
+        let mut fixture = ExecutorFixture::new(vec![vec![ocf("Liar", "")]], &ExecutorOptions::default());
+        let JobOutcome::Failed { why } = fixture.work(0, JobKind::Start).await else { panic!("it started") };
         assert_eq!(why, "ocf:heartbeat:Liar: start succeeded, but the service is not running");
     });
 }
@@ -180,11 +180,11 @@ fn monitor_after_start_is_not_a_probe() {
         fresh("/run");
         // The `dnsupdate` agent behaves like this.
         let first = with_functions("First", "ocf_is_probe && exit 7");
-        let mut bench = ExecutorFixture::new(vec![vec![first]], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        let mut fixture = ExecutorFixture::new(vec![vec![first]], &ExecutorOptions::default());
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
     });
 }
 
@@ -195,13 +195,13 @@ fn degraded_resource_counts_as_running() {
         fresh("/run");
         let mut ill = with_functions("Ill", "[ -e /run/Ill ] && { echo one disk of two; exit 190; }");
         let every = Duration::from_millis(20);
-        ill.watching.monitor = Some(systole_config::service_options::MonitorInterval::Every(every));
-        let mut bench = ExecutorFixture::new(vec![vec![ill]], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
-        bench
+        ill.options.monitor = Some(systole_config::service_options::MonitorInterval::Every(every));
+        let mut fixture = ExecutorFixture::new(vec![vec![ill]], &ExecutorOptions::default());
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+        fixture
             .note("Services ocf:heartbeat:Ill is running but unhealthy: monitor ended with exit code 190: one disk of two")
             .await;
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
     });
 }

@@ -64,8 +64,8 @@ impl AbsentDependencies {
         }
     }
 
-    fn explains(&self, said: &str) -> bool {
-        self.anything || self.names.iter().any(|name| said.contains(name.as_str()))
+    fn explains(&self, output: &str) -> bool {
+        self.anything || self.names.iter().any(|name| output.contains(name.as_str()))
     }
 }
 
@@ -138,15 +138,15 @@ impl ServiceAgent {
     /// Returns the reason why a start would fail.
     pub async fn preflight(&self, missing: &AbsentDependencies) -> Result<(), PreflightError> {
         let limit = self.limits().await.monitor;
-        if let Some(disk) = StorageResource::of(&self.word) {
+        if let Some(disk) = StorageResource::of(&self.resource) {
             disk.is_there(missing)?;
         }
-        let asked = match &self.kind {
+        let result = match &self.kind {
             AgentKind::Script(script) => {
                 check_executable(&script.path)?;
                 let name = script.path.file_name().unwrap_or_default().to_string_lossy();
                 match settings::config_test_by_name(&name, limit) {
-                    Some(question) => run_config_test(question).await,
+                    Some(call) => run_config_test(call).await,
                     None => Ok(()),
                 }
             }
@@ -156,11 +156,11 @@ impl ServiceAgent {
             }
             AgentKind::Systemd(unit) => unit.preflight(limit).await,
             AgentKind::Apache(apache) => match apache.config_test(limit).await {
-                Ok(question) => run_config_test(question).await,
+                Ok(call) => run_config_test(call).await,
                 Err(error) => Err(error.into()),
             },
         };
-        asked.or_else(|why| if missing.explains(&why.to_string()) { Ok(()) } else { Err(why) })
+        result.or_else(|why| if missing.explains(&why.to_string()) { Ok(()) } else { Err(why) })
     }
 }
 
@@ -189,20 +189,20 @@ fn interpreter(script: &Path) -> Option<String> {
 ///
 /// # Errors
 /// Fails if the program is missing or exits with an error.
-pub async fn run_config_test(question: ProgramCall) -> Result<(), PreflightError> {
-    let program = question.program.display().to_string();
+pub async fn run_config_test(call: ProgramCall) -> Result<(), PreflightError> {
+    let program = call.program.display().to_string();
     // Bypass the group's lock, so that a failover never waits for this check.
-    config_test_result(&program, question.run(&ProcessLock::default()).await, |code| code == 0)
+    config_test_result(&program, call.run(&ProcessLock::default()).await, |code| code == 0)
 }
 
-/// Interprets the result of a configuration test. `well` selects the exit codes that pass.
+/// Interprets the result of a configuration test. `passes` selects the exit codes that pass.
 pub fn config_test_result(
     program: &str,
     answer: Result<FinishedProcess, CallError>,
-    well: impl Fn(i32) -> bool,
+    passes: impl Fn(i32) -> bool,
 ) -> Result<(), PreflightError> {
     match answer {
-        Ok(finished) if finished.status.code().is_none_or(well) => Ok(()),
+        Ok(finished) if finished.status.code().is_none_or(passes) => Ok(()),
         Ok(finished) => Err(finished.failure(program).into()),
         Err(error) if error.is_absent() => Err(error.into()),
         Err(_) => Ok(()),

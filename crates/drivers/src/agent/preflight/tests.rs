@@ -8,7 +8,7 @@ use rustix::mount::{MountFlags, mount};
 use std::sync::Arc;
 use systole_config::ResourceKind;
 
-async fn startable(word: &str, kind: ResourceKind, missing: &AbsentDependencies) -> Result<(), String> {
+async fn run_preflight(word: &str, kind: ResourceKind, missing: &AbsentDependencies) -> Result<(), String> {
     let agent =
         ServiceAgent::new(&resource(word, kind), "g", &Arc::new(environment()), &SystemdBus::default()).unwrap();
     agent.preflight(missing).await.map_err(|error| error.to_string())
@@ -46,18 +46,19 @@ fn disks_are_known_by_every_spelling() {
 #[test]
 fn scripts_devices_and_agents_say_what_is_missing_and_nothing_is_started() {
     in_private_network(|| async {
-        let stage = ScriptedAgents::new();
+        let agents = ScriptedAgents::new();
         let none = AbsentDependencies::default();
-        let lsb = |name: &str| ResourceKind::Lsb { path: stage.path(name) };
-        let shop = stage.agent("shop", "");
-        assert_eq!(startable("shop", shop.kind, &none).await, Ok(()));
-        assert!(startable("gone", lsb("gone"), &none).await.unwrap_err().ends_with("gone does not exist"));
-        std::fs::write(stage.path("plain"), "#!/bin/sh\n").unwrap();
-        assert!(startable("plain", lsb("plain"), &none).await.unwrap_err().contains("chmod +x"));
+        let lsb = |name: &str| ResourceKind::Lsb { path: agents.path(name) };
+        let shop = agents.agent("shop", "");
+        assert_eq!(run_preflight("shop", shop.kind, &none).await, Ok(()));
+        assert!(run_preflight("gone", lsb("gone"), &none).await.unwrap_err().ends_with("gone does not exist"));
+        std::fs::write(agents.path("plain"), "#!/bin/sh\n").unwrap();
+        assert!(run_preflight("plain", lsb("plain"), &none).await.unwrap_err().contains("chmod +x"));
 
-        write_script(&stage.path("Filesystem"), "#!/bin/sh\nexit 1\n");
-        let mounts =
-            |word: &'static str| startable(word, ResourceKind::ResourceD { path: stage.path("Filesystem") }, &none);
+        write_script(&agents.path("Filesystem"), "#!/bin/sh\nexit 1\n");
+        let mounts = |word: &'static str| {
+            run_preflight(word, ResourceKind::ResourceD { path: agents.path("Filesystem") }, &none)
+        };
         assert_eq!(mounts("Filesystem::/dev/null::/nowhere-yet::ext4").await, Ok(()), "its agent makes the directory");
         let why = mounts("Filesystem::/dev/sd-none::/srv::ext4").await.unwrap_err();
         assert_eq!(why, "the device /dev/sd-none does not exist");
@@ -71,7 +72,7 @@ fn scripts_devices_and_agents_say_what_is_missing_and_nothing_is_started() {
         write_script(&Path::new(place).join("Tool"), agent);
         let ocf = |word: &'static str, missing: AbsentDependencies| async move {
             let kind = ResourceKind::Ocf { provider: "heartbeat".into(), agent: "Tool".into() };
-            startable(word, kind, &missing).await
+            run_preflight(word, kind, &missing).await
         };
         assert_eq!(ocf("ocf:heartbeat:Tool::code=0", AbsentDependencies::default()).await, Ok(()));
         assert_eq!(
@@ -86,20 +87,20 @@ fn scripts_devices_and_agents_say_what_is_missing_and_nothing_is_started() {
         missing.add("Filesystem::/dev/drbd0::/srv::ext4");
         assert_eq!(ocf("ocf:heartbeat:Tool::code=5::dir=/srv/shop", missing.clone()).await, Ok(()));
         assert!(ocf("ocf:heartbeat:Tool::code=5::dir=/etc/shop", missing).await.is_err());
-        assert!(stage.trace().is_empty());
+        assert!(agents.trace().is_empty());
     });
 }
 
 #[test]
 fn a_script_needs_its_interpreter() {
     in_private_network(|| async {
-        let stage = ScriptedAgents::new();
-        stage.agent("shop", "");
+        let agents = ScriptedAgents::new();
+        agents.agent("shop", "");
         for (line, problem) in
             [("#! /bin/sh -e", ""), ("#!/bin/sh\r", "Windows line endings"), ("#!/no/sh", "\"/no/sh\"")]
         {
-            std::fs::write(stage.path("shop"), format!("{line}\nexit 0\n")).unwrap();
-            let why = check_executable(&stage.path("shop")).err().map(|error| error.to_string()).unwrap_or_default();
+            std::fs::write(agents.path("shop"), format!("{line}\nexit 0\n")).unwrap();
+            let why = check_executable(&agents.path("shop")).err().map(|error| error.to_string()).unwrap_or_default();
             assert!(why.contains(problem) && why.is_empty() == problem.is_empty(), "{line:?}: {why}");
         }
     });

@@ -60,7 +60,7 @@ pub struct FinishedProcess {
     pub status: ExitStatus,
     pub output: OutputCapture,
     /// Surviving members of the process group, such as a daemon that the program started.
-    pub left: Option<LeftoverGroup>,
+    pub leftover: Option<LeftoverGroup>,
 }
 
 /// The reason why a program did not run to completion.
@@ -113,67 +113,72 @@ impl ProgramCall {
 
     /// Runs the program to completion. A non-zero exit code is not an error. Dropping the future kills the process and
     /// all its descendants.
-    pub async fn run(self, turn: &ProcessLock) -> Result<FinishedProcess, CallError> {
-        self.run_tapped(turn, None).await
+    pub async fn run(self, process_lock: &ProcessLock) -> Result<FinishedProcess, CallError> {
+        self.run_tapped(process_lock, None).await
     }
 
     /// Like [`ProgramCall::run`]. The tap may miss what the process prints just before it ends.
-    pub async fn run_tapped(self, turn: &ProcessLock, tap: Option<OutputTap>) -> Result<FinishedProcess, CallError> {
-        let attend = |mut process: SupervisedProcess, mut tell| async move {
+    pub async fn run_tapped(
+        self,
+        process_lock: &ProcessLock,
+        tap: Option<OutputTap>,
+    ) -> Result<FinishedProcess, CallError> {
+        let supervise = |mut process: SupervisedProcess, mut sender| async move {
             process.tap = tap;
-            let _noted = AgentPidFile::new(process.group);
-            let ended = process.wait(std::future::pending::<Infallible>(), &mut tell).await;
+            let _pid_file = AgentPidFile::new(process.group);
+            let ended = process.wait(std::future::pending::<Infallible>(), &mut sender).await;
             let finished = ended.map(|WaitOutcome::Exit(status, output)| {
-                let left = process.group.and_then(LeftoverGroup::find);
+                let leftover = process.group.and_then(LeftoverGroup::find);
                 keep_open(process.pipe);
-                FinishedProcess { status, output, left }
+                FinishedProcess { status, output, leftover }
             });
-            drop(process.turn);
-            let _ = tell.send(finished);
+            drop(process.lock_guard);
+            let _ = sender.send(finished);
         };
-        self.in_task(turn, attend).await
+        self.in_task(process_lock, supervise).await
     }
 
     /// Starts a service that stays in the foreground, and returns when `ready` does, which is given its process id. Dropping the
     /// future before that kills the service. After that it is only reaped when it ends.
     pub async fn run_until<R>(
         self,
-        turn: &ProcessLock,
+        process_lock: &ProcessLock,
         ready: impl FnOnce(i32) -> R + Send + 'static,
     ) -> Result<(), CallError>
     where
         R: Future<Output = ()> + Send + 'static,
     {
-        let attend = |mut process: SupervisedProcess, mut tell| async move {
-            let result = process.wait(ready(Pid::as_raw(process.group)), &mut tell).await.and_then(|end| match end {
+        let supervise = |mut process: SupervisedProcess, mut sender| async move {
+            let result = process.wait(ready(Pid::as_raw(process.group)), &mut sender).await.and_then(|end| match end {
                 WaitOutcome::Ready(()) => Ok(()),
                 WaitOutcome::Exit(status, output) => Err(CallError::Ended { program: process.program, status, output }),
             });
-            drop(process.turn);
+            drop(process.lock_guard);
             // The caller was cancelled just as the service became ready, so kill the service.
-            if let Err(Ok(())) = tell.send(result) {
+            if let Err(Ok(())) = sender.send(result) {
                 kill_and_reap(&mut process.child).await;
             }
             keep_open(process.pipe);
             let _ = process.child.wait().await;
         };
-        self.in_task(turn, attend).await
+        self.in_task(process_lock, supervise).await
     }
 
     async fn in_task<T: Send + 'static, F: Future<Output = ()> + Send>(
         self,
-        turn: &ProcessLock,
-        attend: impl FnOnce(SupervisedProcess, ResultSender<T>) -> F + Send + 'static,
+        process_lock: &ProcessLock,
+        supervise: impl FnOnce(SupervisedProcess, ResultSender<T>) -> F + Send + 'static,
     ) -> Result<T, CallError> {
-        let turn = Arc::clone(&turn.0).lock_owned().await;
+        let process_lock = Arc::clone(&process_lock.0).lock_owned().await;
         let program = self.program.display().to_string();
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         tokio::spawn(async move {
-            if let Some((process, tell)) = self.begin(turn, tell).await {
-                attend(process, tell).await;
+            if let Some((process, sender)) = self.begin(process_lock, sender).await {
+                supervise(process, sender).await;
             }
         });
-        told.await
+        receiver
+            .await
             .map_err(|_| CallError::Wait { program, error: std::io::Error::other("its supervising task ended") })?
     }
 
@@ -181,8 +186,8 @@ impl ProgramCall {
     /// after the timeout is killed; the group's lock is held for up to `KILL_TIMEOUT` to wait for it.
     async fn begin<T>(
         self,
-        turn: OwnedMutexGuard<()>,
-        mut tell: ResultSender<T>,
+        process_lock: OwnedMutexGuard<()>,
+        mut sender: ResultSender<T>,
     ) -> Option<(SupervisedProcess, ResultSender<T>)> {
         let program = self.program.display().to_string();
         let deadline = self.deadline;
@@ -190,19 +195,19 @@ impl ProgramCall {
         let error = tokio::select! {
             started = &mut starting => match started.unwrap_or_else(|error| Err(error.into())) {
                 Ok((child, pipe)) => {
-                    return Some((SupervisedProcess { group: group_of(&child), child, pipe, program, deadline, turn, tap: None }, tell));
+                    return Some((SupervisedProcess { group: group_of(&child), child, pipe, program, deadline, lock_guard: process_lock, tap: None }, sender));
                 }
                 Err(error) => {
-                    drop(turn);
-                    let _ = tell.send(Err(CallError::Spawn { program, error }));
+                    drop(process_lock);
+                    let _ = sender.send(Err(CallError::Spawn { program, error }));
                     return None;
                 }
             },
             () = tokio::time::sleep(deadline) => "its file system is not responding",
-            () = tell.closed() => "cancelled",
+            () = sender.closed() => "cancelled",
         };
         let error = std::io::Error::new(std::io::ErrorKind::TimedOut, error);
-        let _ = tell.send(Err(CallError::Spawn { program, error }));
+        let _ = sender.send(Err(CallError::Spawn { program, error }));
         let mut late = Box::pin(async move {
             if let Ok(Ok((mut child, _))) = starting.await {
                 kill_and_reap(&mut child).await;
@@ -212,7 +217,7 @@ impl ProgramCall {
         if timeout(KILL_TIMEOUT, &mut late).await.is_err() {
             tokio::spawn(late);
         }
-        drop(turn);
+        drop(process_lock);
         None
     }
 
@@ -257,7 +262,7 @@ struct SupervisedProcess {
     pipe: Receiver,
     program: String,
     deadline: Duration,
-    turn: OwnedMutexGuard<()>,
+    lock_guard: OwnedMutexGuard<()>,
     tap: Option<OutputTap>,
 }
 
@@ -271,7 +276,7 @@ impl SupervisedProcess {
     async fn wait<R, T>(
         &mut self,
         ready: impl Future<Output = R>,
-        tell: &mut ResultSender<T>,
+        sender: &mut ResultSender<T>,
     ) -> Result<WaitOutcome<R>, CallError> {
         let program = self.program.clone();
         let mut output = OutputCapture::default();
@@ -283,7 +288,7 @@ impl SupervisedProcess {
         };
         let exit = tokio::select! {
             biased;
-            () = tell.closed() => None,
+            () = sender.closed() => None,
             // An agent that floods its pipe exhausts the task's cooperative budget, but `timeout` still fires.
             exit = timeout(self.deadline, watch(&mut self.child, &mut self.pipe, take)) => exit.ok(),
             ready = ready => return Ok(WaitOutcome::Ready(ready)),

@@ -34,8 +34,8 @@ fn a_program_on_a_disk_that_does_not_answer_keeps_nobody_else_waiting() {
         let place = tempfile::tempdir().unwrap();
         let disk = hanging_disk(place.path());
         let call = ProgramCall { program: place.path().join("shop"), ..shell("", LONG) };
-        let turn = ProcessLock::default();
-        let (hangs, ()) = tokio::join!(biased; call.run(&turn), async {
+        let process_lock = ProcessLock::default();
+        let (hangs, ()) = tokio::join!(biased; call.run(&process_lock), async {
             let runs = shell("echo well", LONG).run(&ProcessLock::default()).await;
             assert_eq!(runs.unwrap().output.text(), "well\n");
             skip_time(LONG).await;
@@ -43,9 +43,9 @@ fn a_program_on_a_disk_that_does_not_answer_keeps_nobody_else_waiting() {
         let why = hangs.unwrap_err().to_string();
         assert!(why.ends_with("its file system is not responding"), "{why}");
         // The process may still appear, and must not overlap with the group's next job.
-        assert!(turn.0.try_lock().is_err());
+        assert!(process_lock.0.try_lock().is_err());
         drop(disk);
-        turn.wait().await;
+        process_lock.wait().await;
         rustix::mount::unmount(place.path(), UnmountFlags::DETACH).unwrap();
     });
 }
@@ -59,8 +59,8 @@ async fn a_process_that_ignores_term_is_killed_at_its_deadline_with_all_it_start
          setsid sleep 1000 & echo $! $$ >> {0}.new; mv {0}.new {0}; wait",
         file.display()
     );
-    let turn = ProcessLock::default();
-    let (ended, ()) = tokio::join!(shell(&script, LONG).run(&turn), async {
+    let process_lock = ProcessLock::default();
+    let (ended, ()) = tokio::join!(shell(&script, LONG).run(&process_lock), async {
         until("it hangs", || file.exists()).await;
         skip_time(LONG).await;
     });
@@ -86,7 +86,7 @@ async fn a_daemon_that_holds_the_pipe_neither_delays_the_answer_nor_loses_its_pi
     let finished = shell(&script, LONG).run(&ProcessLock::default()).await.unwrap();
     assert!(finished.status.success());
     assert_eq!(finished.output.text(), "started\n");
-    let left = finished.left.expect("the daemon was seen");
+    let left = finished.leftover.expect("the daemon was seen");
     assert!(left.is_alive());
     std::fs::write(file.with_extension("go"), "").unwrap();
     until("daemon wrote all", || file.with_extension("ok").exists()).await;
@@ -105,7 +105,7 @@ fn a_daemon_keeps_its_pipe_when_this_program_ends() {
     let script = format!("(until [ -e {go} ]; do sleep 0.01; done; head -c 200000 /dev/zero && touch {said}) & :");
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let finished = runtime().block_on(shell(&script, LONG).run(&ProcessLock::default())).unwrap();
-    assert!(finished.left.is_some());
+    assert!(finished.leftover.is_some());
     std::fs::write(dir.path().join("go"), "").unwrap();
     runtime().block_on(until("it has said all", || dir.path().join("said").exists()));
 }
@@ -123,16 +123,16 @@ async fn a_hundred_megabytes_are_drained_and_only_the_ends_kept() {
 async fn cancellation_kills_descendants_before_releasing_the_lock() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("pid");
-    let turn = ProcessLock::default();
+    let process_lock = ProcessLock::default();
     let script =
         format!("trap '' TERM; echo $$ > {0}.new; mv {0}.new {0}; while :; do sleep 1000; done", file.display());
     let call = shell(&script, LONG);
-    let other = turn.clone();
+    let other = process_lock.clone();
     let task = tokio::spawn(async move { call.run(&other).await });
     until("running", || file.exists()).await;
     task.abort();
     assert!(task.await.unwrap_err().is_cancelled());
-    turn.wait().await;
+    process_lock.wait().await;
     assert!(!lives(&std::fs::read_to_string(&file).unwrap()), "the turn was given away too early");
 }
 

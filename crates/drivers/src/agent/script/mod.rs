@@ -19,12 +19,12 @@ use systole_host::machine::scripts::lacks_status_action;
 use tokio::time::Instant;
 
 /// How long a daemon may take to exit after finding an error in its configuration.
-const DYING: Duration = Duration::from_secs(2);
+const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(2);
 /// The polling interval while waiting for that exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often "stopped" is believed after a start that left no process: for one start and its retry. After that the peer
 /// has had its attempt too.
-const DENIALS: u32 = 2;
+const EMPTY_STARTS_MAX: u32 = 2;
 /// The exit code of `status` that the LSB defines as "unknown".
 const STATUS_UNKNOWN: i32 = 4;
 
@@ -34,13 +34,13 @@ pub struct ResourceScript {
     pub path: PathBuf,
     pub arguments: Vec<String>,
     pub environment: Arc<ScriptEnvironment>,
-    contract: StatusConvention,
+    convention: StatusConvention,
     /// Whether `status` has ever reported running or stopped.
     answers: AtomicBool,
     /// Whether the service was started here or reported running.
     runs: AtomicBool,
     /// Whether an exit code has ever meant "stopped", which makes exit code 0 meaningful.
-    codes: AtomicBool,
+    uses_exit_codes: AtomicBool,
     /// Whether the last status was inconclusive.
     inconclusive: AtomicBool,
     /// Whether calls to `status` are disabled.
@@ -48,9 +48,9 @@ pub struct ResourceScript {
     /// The exit code of the last status if both its output and its code meant "stopped", otherwise 0.
     stopped_code: AtomicI32,
     /// The processes that the last start may have created.
-    left: Locked<Option<OrphanProcesses>>,
+    leftovers: Locked<Option<OrphanProcesses>>,
     /// The number of consecutive starts that left no process and were followed by "stopped".
-    denials: AtomicU32,
+    empty_starts: AtomicU32,
 }
 
 /// The convention by which a script's `status` is interpreted.
@@ -70,40 +70,40 @@ impl ResourceScript {
         path: PathBuf,
         arguments: Vec<String>,
         environment: Arc<ScriptEnvironment>,
-        contract: StatusConvention,
+        convention: StatusConvention,
     ) -> ResourceScript {
         ResourceScript {
             path,
             arguments,
             environment,
-            contract,
+            convention,
             answers: AtomicBool::new(false),
             runs: AtomicBool::new(false),
-            codes: AtomicBool::new(false),
+            uses_exit_codes: AtomicBool::new(false),
             inconclusive: AtomicBool::new(false),
             status_disabled: AtomicBool::new(false),
             stopped_code: AtomicI32::new(0),
-            left: Locked::default(),
-            denials: AtomicU32::new(0),
+            leftovers: Locked::default(),
+            empty_starts: AtomicU32::new(0),
         }
     }
 
     /// Runs `status`, unless the script does not implement it. Such a script might perform its action instead.
-    pub async fn status(&self, limits: &ActionTimeouts, turn: &ProcessLock) -> AgentStatus {
+    pub async fn status(&self, limits: &ActionTimeouts, process_lock: &ProcessLock) -> AgentStatus {
         if self.status_disabled.load(Relaxed) {
             return AgentStatus::Inconclusive;
         }
-        match self.cannot_answer(limits).await {
+        match self.lacks_status(limits).await {
             Some(false) => {}
             Some(true) => return AgentStatus::Inconclusive,
             None => {
                 return AgentStatus::Unknown("status failed: the script's file system is not responding".to_owned());
             }
         }
-        let mut answer = self.run(AgentAction::Status, &[], limits, turn).await;
+        let mut answer = self.run(AgentAction::Status, &[], limits, process_lock).await;
         // Debian's init scripts redirect to systemd, which may not know the real state.
         if answer.as_ref().is_ok_and(|finished| status_output::is_uninformative(&finished.output.text())) {
-            answer = self.run(AgentAction::Status, &[("SYSTEMCTL_SKIP_REDIRECT", "1")], limits, turn).await;
+            answer = self.run(AgentAction::Status, &[("SYSTEMCTL_SKIP_REDIRECT", "1")], limits, process_lock).await;
         }
         let state = match answer {
             Ok(finished) => self.read(&finished),
@@ -114,47 +114,47 @@ impl ResourceScript {
         self.answers.fetch_or(matches!(state, AgentStatus::Running | AgentStatus::Stopped), Relaxed);
         if state == AgentStatus::Running {
             self.runs.store(true, Relaxed);
-            self.denials.store(0, Relaxed);
+            self.empty_starts.store(0, Relaxed);
         }
         self.inconclusive.store(state == AgentStatus::Inconclusive, Relaxed);
         state
     }
 
     /// Checks whether the script lacks `status`. Uses a blocking thread, and returns `None` if the file system hangs.
-    async fn cannot_answer(&self, limits: &ActionTimeouts) -> Option<bool> {
+    async fn lacks_status(&self, limits: &ActionTimeouts) -> Option<bool> {
         let path = self.path.clone();
-        let look = tokio::task::spawn_blocking(move || lacks_status_action(&path));
-        tokio::time::timeout(limits.monitor, look).await.ok().map(Result::unwrap_or_default)
+        let check = tokio::task::spawn_blocking(move || lacks_status_action(&path));
+        tokio::time::timeout(limits.monitor, check).await.ok().map(Result::unwrap_or_default)
     }
 
     fn read(&self, finished: &FinishedProcess) -> AgentStatus {
         let Some(code) = finished.status.code() else {
             return AgentStatus::Unknown(format!("status was killed by {}", describe_exit(finished.status)));
         };
-        if self.contract == StatusConvention::Replica && code == STATUS_UNKNOWN {
+        if self.convention == StatusConvention::Replica && code == STATUS_UNKNOWN {
             self.stopped_code.store(0, Relaxed);
             return AgentStatus::Unknown(format!("status is unknown{}", finished.output.error_suffix()));
         }
         let text = finished.output.text();
-        let says = status_output::runs(&text, self.contract);
-        let moves = status_output::transition(&text);
-        let denies = says == Some(false) && moves.is_none() && matches!(code, 1..=3);
-        self.stopped_code.store(if denies { code } else { 0 }, Relaxed);
-        if let Some(state) = moves {
+        let running = status_output::runs(&text, self.convention);
+        let transition = status_output::transition(&text);
+        let clearly_stopped = running == Some(false) && transition.is_none() && matches!(code, 1..=3);
+        self.stopped_code.store(if clearly_stopped { code } else { 0 }, Relaxed);
+        if let Some(state) = transition {
             return AgentStatus::Partial(state.to_owned());
         }
-        if self.contract == StatusConvention::Lsb {
+        if self.convention == StatusConvention::Lsb {
             match code {
                 // 1 and 2: dead, but its pid or lock file is there.
                 1..=3 => {
-                    self.codes.store(true, Relaxed);
+                    self.uses_exit_codes.store(true, Relaxed);
                     return AgentStatus::Stopped;
                 }
-                0 if self.codes.load(Relaxed) => return AgentStatus::Running,
+                0 if self.uses_exit_codes.load(Relaxed) => return AgentStatus::Running,
                 _ => {}
             }
         }
-        match says {
+        match running {
             Some(true) => AgentStatus::Running,
             Some(false) => AgentStatus::Stopped,
             None if code == 0 => AgentStatus::Inconclusive,
@@ -187,18 +187,19 @@ impl ResourceScript {
         &self,
         action: AgentAction,
         limits: &ActionTimeouts,
-        turn: &ProcessLock,
+        process_lock: &ProcessLock,
     ) -> Result<ActionOutput, ActionFailure> {
         // A start can only be verified if `status` has just clearly reported "stopped".
-        let doubted = action == AgentAction::Start && self.stopped_code.load(Relaxed) != 0;
-        let before = if doubted { process_snapshot() } else { BTreeSet::new() };
-        let finished = self.run(action, &[], limits, turn).await.map_err(|why| ActionFailure::of(action, &why))?;
+        let verifiable = action == AgentAction::Start && self.stopped_code.load(Relaxed) != 0;
+        let before = if verifiable { process_snapshot() } else { BTreeSet::new() };
+        let finished =
+            self.run(action, &[], limits, process_lock).await.map_err(|why| ActionFailure::of(action, &why))?;
         let done = judge(action, finished)?;
-        *self.left.lock() = None;
-        if doubted {
+        *self.leftovers.lock() = None;
+        if verifiable {
             let own = self.path.file_stem().map(|name| format!("{}.service", name.to_string_lossy()));
             let may_be = |unit: &str| Some(unit) == own.as_deref() || calls_systemctl(&self.path);
-            *self.left.lock() = Some(OrphanProcesses::since(&before, may_be));
+            *self.leftovers.lock() = Some(OrphanProcesses::since(&before, may_be));
         }
         self.runs.store(action == AgentAction::Start, Relaxed);
         // Calling `status` is harmless once the dependent services have stopped, and a "stopped" result may show that
@@ -211,7 +212,7 @@ impl ResourceScript {
         if action == AgentAction::Start
             && !self.answers()
             && self.inconclusive.load(Relaxed)
-            && self.status(limits, turn).await == AgentStatus::Inconclusive
+            && self.status(limits, process_lock).await == AgentStatus::Inconclusive
         {
             self.disable_status();
         }
@@ -220,21 +221,21 @@ impl ResourceScript {
 
     /// Whether a successful start left nothing running: `status` clearly reports "stopped", and no process from the
     /// start is alive. A service that is slow to write its pid file or open its port still has a process.
-    pub async fn exited_after_start(&self, limits: &ActionTimeouts, turn: &ProcessLock) -> bool {
-        let end = Instant::now() + DYING;
-        while self.left.lock().is_some() && self.status(limits, turn).await == AgentStatus::Stopped {
+    pub async fn exited_after_start(&self, limits: &ActionTimeouts, process_lock: &ProcessLock) -> bool {
+        let end = Instant::now() + EARLY_EXIT_WINDOW;
+        while self.leftovers.lock().is_some() && self.status(limits, process_lock).await == AgentStatus::Stopped {
             let code = self.stopped_code.load(Relaxed);
             if code == 0 {
                 break;
             }
-            let left = self.left.lock().as_mut().map(|left| (left.any, left.live()));
+            let left = self.leftovers.lock().as_mut().map(|left| (left.any, left.live()));
             match left {
                 Some((true, true)) if Instant::now() < end => tokio::time::sleep(POLL_INTERVAL).await,
                 None | Some((_, true)) => break,
                 Some((true, false)) => return true,
                 // Codes 1 and 2 mean that a daemon died. Code 3 may come from a script that starts no daemon and always
                 // reports "stopped".
-                Some((false, false)) => return code != 3 || self.denials.fetch_add(1, Relaxed) < DENIALS,
+                Some((false, false)) => return code != 3 || self.empty_starts.fetch_add(1, Relaxed) < EMPTY_STARTS_MAX,
             }
         }
         false
@@ -246,14 +247,14 @@ impl ResourceScript {
         action: AgentAction,
         more: &[(&str, &str)],
         limits: &ActionTimeouts,
-        turn: &ProcessLock,
+        process_lock: &ProcessLock,
     ) -> Result<FinishedProcess, CallError> {
         let mut arguments: Vec<OsString> = self.arguments.iter().map(OsString::from).collect();
-        arguments.push(action.word().into());
+        arguments.push(action.as_str().into());
         let more = more.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let environment = self.environment.with(more).pairs().to_vec();
         ProgramCall { program: self.path.clone(), arguments, environment, deadline: action.limit(limits) }
-            .run(turn)
+            .run(process_lock)
             .await
     }
 }

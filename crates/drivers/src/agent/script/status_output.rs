@@ -7,10 +7,10 @@ const STOPPED: [&str; 6] = ["stopped", "dead", "inactive", "down", "unused", "no
 
 /// Returns whether the output means "running", or `None` if it is inconclusive. A line with `not`, a blank and later
 /// `running` means stopped. Otherwise `running` or `OK` anywhere means running.
-pub fn runs(text: &str, contract: StatusConvention) -> Option<bool> {
+pub fn runs(text: &str, convention: StatusConvention) -> Option<bool> {
     let denied = text.lines().any(says_not_running);
     let affirms = |text: &str| ["running", "Running", "OK"].iter().any(|word| text.contains(word));
-    let affirmed = match contract {
+    let affirmed = match convention {
         StatusConvention::ResourceD | StatusConvention::Replica => !denied && affirms(text),
         // Output from systemctl includes journal lines, which may contain anything.
         StatusConvention::Lsb => text.lines().any(|line| affirms(line) && !says_not_running(line)),

@@ -40,13 +40,13 @@ impl UnitHistory {
     }
 
     /// Returns the state to show in `status`, if it is unusual.
-    pub fn reported_state(&self, whole: &UnitTree) -> Option<ServiceActivity> {
+    pub fn reported_state(&self, tree: &UnitTree) -> Option<ServiceActivity> {
         if let Some((state, _)) = self.moving.values().next() {
             return Some(ServiceActivity::InTransition(state.clone()));
         }
-        match whole.state() {
+        match tree.state() {
             AgentStatus::Degraded(why) => Some(ServiceActivity::Degraded(why)),
-            _ => whole.is_unmonitorable().then_some(ServiceActivity::NotWatched),
+            _ => tree.is_unmonitorable().then_some(ServiceActivity::NotWatched),
         }
     }
 
@@ -71,23 +71,23 @@ impl UnitHistory {
 impl SystemdUnit {
     /// Returns the reason if the unit has failed. A worker that was never seen running is ignored, because it may not
     /// be meant to run on this node.
-    pub fn failure(&self, whole: &UnitTree, course: &mut UnitHistory) -> Option<String> {
-        course.due = None;
-        if let Some(why) = whole.units().find_map(|unit| self.failure_of(unit, whole, course)) {
+    pub fn failure(&self, tree: &UnitTree, history: &mut UnitHistory) -> Option<String> {
+        history.due = None;
+        if let Some(why) = tree.units().find_map(|unit| self.failure_of(unit, tree, history)) {
             return Some(why);
         }
         let nobody_works =
-            whole.unit.doing == UnitActivity::ActiveWithoutProcess && whole.state() == AgentStatus::Stopped;
-        let by_hand = whole.units().any(|unit| unit.has_job);
-        if nobody_works && !by_hand { whole.dead().map(|part| part.describe_exit(&part.name)) } else { None }
+            tree.unit.activity == UnitActivity::ActiveWithoutProcess && tree.state() == AgentStatus::Stopped;
+        let by_hand = tree.units().any(|unit| unit.has_job);
+        if nobody_works && !by_hand { tree.dead().map(|part| part.describe_exit(&part.name)) } else { None }
     }
 
-    fn failure_of(&self, unit: &UnitSnapshot, whole: &UnitTree, course: &mut UnitHistory) -> Option<String> {
-        let own = unit.name == whole.unit.name;
+    fn failure_of(&self, unit: &UnitSnapshot, tree: &UnitTree, history: &mut UnitHistory) -> Option<String> {
+        let own = unit.name == tree.unit.name;
         let name = if own { &self.name } else { &unit.name };
-        let ran = course.ran.contains(&unit.name);
-        let before = course.restarts.insert(unit.name.clone(), unit.restarts).unwrap_or(unit.restarts);
-        let works = matches!(unit.doing, UnitActivity::Runs | UnitActivity::OnDemand);
+        let ran = history.ran.contains(&unit.name);
+        let before = history.restarts.insert(unit.name.clone(), unit.restarts).unwrap_or(unit.restarts);
+        let works = matches!(unit.activity, UnitActivity::Runs | UnitActivity::OnDemand);
         if !own && !ran && !works {
             return None;
         }
@@ -97,28 +97,28 @@ impl SystemdUnit {
             return Some(why);
         }
         if works {
-            course.ran.insert(unit.name.clone());
+            history.ran.insert(unit.name.clone());
         }
         if unit.is_in_transition() {
-            return self.transition_timeout(name, unit, course);
+            return self.transition_timeout(name, unit, history);
         }
-        course.moving.remove(&unit.name);
-        match unit.doing {
-            UnitActivity::ActiveWithoutProcess if ran && whole.parts.is_empty() => {
+        history.moving.remove(&unit.name);
+        match unit.activity {
+            UnitActivity::ActiveWithoutProcess if ran && tree.workers.is_empty() => {
                 Some(format!("{name} has no processes left (see: systemctl status {name})"))
             }
-            UnitActivity::Inactive if !unit.has_job && (ran || !unit.once) => Some(unit.describe_exit(name)),
+            UnitActivity::Inactive if !unit.has_job && (ran || !unit.oneshot) => Some(unit.describe_exit(name)),
             _ => None,
         }
     }
 
-    fn transition_timeout(&self, name: &str, unit: &UnitSnapshot, course: &mut UnitHistory) -> Option<String> {
-        let (since, limit) = course.limit(unit);
+    fn transition_timeout(&self, name: &str, unit: &UnitSnapshot, history: &mut UnitHistory) -> Option<String> {
+        let (since, limit) = history.limit(unit);
         let limit = limit?;
         let see = format!("(see: systemctl status {name})");
         if since.elapsed() < limit {
             let until = since + limit;
-            course.due = Some(course.due.map_or(until, |due| due.min(until)));
+            history.due = Some(history.due.map_or(until, |due| due.min(until)));
             return None;
         }
         let state = &unit.state;

@@ -13,14 +13,14 @@ const FAILED_POLLS_MAX: u32 = 15;
 /// Queues a job and waits for its result.
 pub async fn run(manager: &Proxy<'static>, method: &str, unit: &str, mode: &str) -> zbus::Result<String> {
     let mut removed = [manager.receive_signal("JobRemoved").await?];
-    let order = async {
+    let enqueue = async {
         match manager.call::<_, _, OwnedObjectPath>(method, &(unit, mode)).await {
             // A unit that is not loaded is not running.
             Err(error) if method == "StopUnit" && is_method_error(&error, "NoSuchUnit") => Ok(None),
             job => job.map(Some),
         }
     };
-    let (job, mut seen) = while_draining(&mut removed, order).await;
+    let (job, mut seen) = while_draining(&mut removed, enqueue).await;
     let Some(job) = job? else { return Ok("done".to_owned()) };
     let mut failed = 0;
     loop {
@@ -34,10 +34,10 @@ pub async fn run(manager: &Proxy<'static>, method: &str, unit: &str, mode: &str)
             continue;
         }
         let silent = || Err(zbus::Error::Failure("no response".to_owned()));
-        let look = async { timeout(POLL_INTERVAL, is_there(manager, &job)).await.unwrap_or_else(|_| silent()) };
-        let there;
-        (there, seen) = while_draining(&mut removed, look).await;
-        match there {
+        let poll = async { timeout(POLL_INTERVAL, is_there(manager, &job)).await.unwrap_or_else(|_| silent()) };
+        let exists;
+        (exists, seen) = while_draining(&mut removed, poll).await;
+        match exists {
             Ok(true) => failed = 0,
             // Signals that arrived meanwhile may still hold the result.
             Ok(false) if seen.is_empty() => return outcome(manager, unit, method == "StopUnit").await,
@@ -66,10 +66,10 @@ async fn is_there(manager: &Proxy<'_>, job: &OwnedObjectPath) -> zbus::Result<bo
 async fn outcome(manager: &Proxy<'_>, unit: &str, stopped: bool) -> zbus::Result<String> {
     let path: OwnedObjectPath = manager.call("LoadUnit", &unit).await?;
     let state: String = proxy(manager.connection(), path.as_str(), UNIT).await?.get_property("ActiveState").await?;
-    let well = match state.as_str() {
+    let succeeded = match state.as_str() {
         "inactive" => true,
         "failed" => stopped,
         _ => !stopped,
     };
-    Ok(if well { "done" } else { "failed" }.to_owned())
+    Ok(if succeeded { "done" } else { "failed" }.to_owned())
 }

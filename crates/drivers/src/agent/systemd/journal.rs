@@ -28,9 +28,9 @@ pub async fn quote(root: &Path, unit: &str, since_ms: u64) -> String {
     if !root.join("run/systemd/journal/socket").exists() {
         return String::new();
     }
-    let turn = ProcessLock::default();
+    let process_lock = ProcessLock::default();
     // The last lines of the service may still wait in journald's socket.
-    let _ = ProgramCall::plain(program.clone(), ["--sync"], TIMEOUT).run(&turn).await;
+    let _ = ProgramCall::plain(program.clone(), ["--sync"], TIMEOUT).run(&process_lock).await;
     // The instances do the work of a unit such as postgresql.service.
     let selection = [
         format!("--unit={unit}"),
@@ -38,7 +38,7 @@ pub async fn quote(root: &Path, unit: &str, since_ms: u64) -> String {
         format!("--since=@{}.{:03}", since_ms / 1000, since_ms % 1000),
     ];
     let format = ["--lines=30", "--output=json", "--output-fields=MESSAGE,_PID"].map(str::to_owned);
-    let finished = ProgramCall::plain(program, [selection, format].concat(), TIMEOUT).run(&turn).await;
+    let finished = ProgramCall::plain(program, [selection, format].concat(), TIMEOUT).run(&process_lock).await;
     finished.map(|finished| last_lines(&finished.output.text())).unwrap_or_default()
 }
 

@@ -88,7 +88,7 @@ impl SystemdUnit {
                 AgentAction::Start | AgentAction::Status => start::start(&self.bus, &self.name).await,
             }
         };
-        let word = action.word();
+        let word = action.as_str();
         let name = &self.name;
         if action == AgentAction::Start {
             *self.started_ms.lock() = wall_ms();

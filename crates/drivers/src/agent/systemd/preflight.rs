@@ -39,8 +39,8 @@ impl SystemdUnit {
         for (program, words) in &written.lines {
             let program = self.bus.root().join(program.trim_start_matches('/'));
             check_executable(&program)?;
-            if let Some(question) = config_test(&program, words, limit) {
-                run_config_test(question).await?;
+            if let Some(call) = config_test(&program, words, limit) {
+                run_config_test(call).await?;
             }
         }
         Ok(())

@@ -35,7 +35,7 @@ pub struct UnitSnapshot {
     /// The canonical name, even if the unit was queried by an alias.
     pub name: String,
     pub path: String,
-    pub doing: UnitActivity,
+    pub activity: UnitActivity,
     /// `ActiveState`, such as `active` or `deactivating`.
     pub state: String,
     /// `SubState`, such as `auto-restart`.
@@ -45,15 +45,15 @@ pub struct UnitSnapshot {
     /// Whether the unit has a job, which means that its transition was requested.
     pub has_job: bool,
     /// Whether the unit is a oneshot service without `RemainAfterExit=`.
-    pub once: bool,
+    pub oneshot: bool,
     /// Whether the unit stays active without a process: a target, or a service with `RemainAfterExit=`.
     pub stays: bool,
     /// The number of automatic restarts.
     pub restarts: u32,
     /// The control group, if it has processes that systemd does not track.
-    pub group: Option<String>,
+    pub cgroup: Option<String>,
     /// Whether the unit does not exist, or was skipped because of a condition.
-    pub left_out: bool,
+    pub skipped: bool,
     /// Whether the unit starts at boot, by itself or with a target.
     pub enabled: bool,
     /// The object path of the unit that will activate this one on demand.
@@ -83,14 +83,14 @@ impl UnitSnapshot {
         let unmet = take(&mut all, "ConditionTimestamp").is_some_and(|at: u64| at > 0)
             && take(&mut all, "ConditionResult") == Some(false);
         let mut seen = UnitSnapshot {
-            doing: UnitActivity::Inactive,
+            activity: UnitActivity::Inactive,
             result: String::new(),
             has_job: job.is_some_and(|(number, _)| number > 0),
-            once: false,
+            oneshot: false,
             stays: name.ends_with(".target"),
             restarts: 0,
-            group: None,
-            left_out: load != "loaded" || state == "inactive" && unmet,
+            cgroup: None,
+            skipped: load != "loaded" || state == "inactive" && unmet,
             endless: false,
             enabled: file.starts_with("enabled"),
             trigger: None,
@@ -113,23 +113,23 @@ impl UnitSnapshot {
         let result = async { if active { String::new() } else { text("Result").await } };
         let restarts = async { own.get_property("NRestarts").await.unwrap_or_default() };
         (self.result, self.restarts) = tokio::join!(result, restarts);
-        self.doing = match self.state.as_str() {
+        self.activity = match self.state.as_str() {
             _ if active && self.stays => UnitActivity::ActiveWithoutProcess,
             _ if active && self.sub != "exited" => UnitActivity::Runs,
             _ if active => {
                 self.stays = true;
                 // The control group may hold a daemon that a script started, which systemd does not report.
                 let group = text("ControlGroup").await;
-                self.group = (!group.is_empty() && processes::any(bus.root(), &group)).then_some(group);
-                if self.group.is_some() { UnitActivity::Runs } else { UnitActivity::ActiveWithoutProcess }
+                self.cgroup = (!group.is_empty() && processes::any(bus.root(), &group)).then_some(group);
+                if self.cgroup.is_some() { UnitActivity::Runs } else { UnitActivity::ActiveWithoutProcess }
             }
             "inactive" | "failed" => {
                 let remains = async { own.get_property::<bool>("RemainAfterExit").await.unwrap_or_default() };
                 let (remains, kind) = tokio::join!(remains, text("Type"));
                 self.stays = self.stays || remains;
-                self.once = !remains && kind == "oneshot";
-                let well = self.state == "inactive" && self.result == "success";
-                self.trigger = if well { self.find_trigger(bus).await? } else { None };
+                self.oneshot = !remains && kind == "oneshot";
+                let exited_cleanly = self.state == "inactive" && self.result == "success";
+                self.trigger = if exited_cleanly { self.find_trigger(bus).await? } else { None };
                 if self.trigger.is_some() { UnitActivity::OnDemand } else { UnitActivity::Inactive }
             }
             _ => UnitActivity::InTransition,
@@ -145,7 +145,7 @@ impl UnitSnapshot {
         for name in self.triggered_by() {
             let trigger = Box::pin(UnitSnapshot::of(bus, name)).await?;
             // An elapsed timer does not fire again.
-            if trigger.doing == UnitActivity::Runs && trigger.sub != "elapsed" {
+            if trigger.activity == UnitActivity::Runs && trigger.sub != "elapsed" {
                 return Ok(Some(trigger.path));
             }
         }
@@ -154,7 +154,7 @@ impl UnitSnapshot {
 
     /// Whether the unit is starting, stopping or reloading.
     pub fn is_in_transition(&self) -> bool {
-        self.doing == UnitActivity::InTransition || matches!(self.state.as_str(), "reloading" | "refreshing")
+        self.activity == UnitActivity::InTransition || matches!(self.state.as_str(), "reloading" | "refreshing")
     }
 
     /// Describes how the unit exited, calling it `name`.

@@ -23,38 +23,35 @@ async fn try_to_start(bus: &SystemdBus, name: &str) -> zbus::Result<Option<Actio
     }
     listen(bus, &before.unit).await?;
     let result = job::run(&manager, "StartUnit", name, "replace").await?;
-    let whole = wait_for_workers(bus, name).await?;
+    let tree = wait_for_workers(bus, name).await?;
     let see = format!("(see: systemctl status {name})");
     if result != "done" {
-        return Ok(Some(ActionFailure {
-            why: format!("ended with {result:?} {see}"),
-            killed: whole.unit.was_killed(),
-        }));
+        return Ok(Some(ActionFailure { why: format!("ended with {result:?} {see}"), killed: tree.unit.was_killed() }));
     }
-    if let Some(condition) = unmet(bus, &whole.unit).await? {
+    if let Some(condition) = unmet(bus, &tree.unit).await? {
         return Ok(Some(format!("was skipped: {condition} is not met {see}").into()));
     }
-    if whole.unit.doing != UnitActivity::ActiveWithoutProcess || whole.state() != AgentStatus::Stopped {
+    if tree.unit.activity != UnitActivity::ActiveWithoutProcess || tree.state() != AgentStatus::Stopped {
         return Ok(None);
     }
-    let failure = |part: &UnitSnapshot| {
-        let why = format!("left nothing running: {}", part.describe_exit(&part.name));
-        ActionFailure { why, killed: part.was_killed() }
+    let failure = |worker: &UnitSnapshot| {
+        let why = format!("left nothing running: {}", worker.describe_exit(&worker.name));
+        ActionFailure { why, killed: worker.was_killed() }
     };
-    Ok(whole.dead().map(failure))
+    Ok(tree.dead().map(failure))
 }
 
 /// Waits for worker units that are still starting, and returns the resulting state.
 async fn wait_for_workers(bus: &SystemdBus, name: &str) -> zbus::Result<UnitTree> {
     let manager = bus.manager().await?;
-    let whole = UnitTree::of(bus, name).await?;
+    let tree = UnitTree::of(bus, name).await?;
     let mut waited = false;
-    for part in whole.parts.iter().filter(|part| part.unit.doing == UnitActivity::InTransition) {
+    for worker in tree.workers.iter().filter(|worker| worker.unit.activity == UnitActivity::InTransition) {
         // Joins the start that is under way.
-        job::run(&manager, "StartUnit", &part.unit.name, "replace").await?;
+        job::run(&manager, "StartUnit", &worker.unit.name, "replace").await?;
         waited = true;
     }
-    if waited { UnitTree::of(bus, name).await } else { Ok(whole) }
+    if waited { UnitTree::of(bus, name).await } else { Ok(tree) }
 }
 
 /// Resets the unit's start rate limit, which could block it for minutes after its fault is fixed.
@@ -65,9 +62,10 @@ async fn reset_failed(manager: &Proxy<'_>, name: &str) {
 /// Restarts the enabled but inactive sockets of a stopped service. A running service would hold their ports.
 async fn listen(bus: &SystemdBus, unit: &UnitSnapshot) -> zbus::Result<()> {
     let manager = bus.manager().await?;
-    for name in unit.triggered_by().filter(|name| unit.doing == UnitActivity::Inactive && name.ends_with(".socket")) {
+    for name in unit.triggered_by().filter(|name| unit.activity == UnitActivity::Inactive && name.ends_with(".socket"))
+    {
         let socket = UnitSnapshot::of(bus, name).await?;
-        if socket.doing == UnitActivity::Inactive && socket.enabled {
+        if socket.activity == UnitActivity::Inactive && socket.enabled {
             reset_failed(&manager, name).await;
             // If this fails, starting the service gives a better error.
             let _ = job::run(&manager, "StartUnit", name, "replace").await;
@@ -78,7 +76,7 @@ async fn listen(bus: &SystemdBus, unit: &UnitSnapshot) -> zbus::Result<()> {
 
 /// Returns the condition that skipped the start, if any. systemd reports such a job as done.
 async fn unmet(bus: &SystemdBus, unit: &UnitSnapshot) -> zbus::Result<Option<String>> {
-    if !(unit.left_out && unit.state == "inactive") {
+    if !(unit.skipped && unit.state == "inactive") {
         return Ok(None);
     }
     let manager = bus.manager().await?;

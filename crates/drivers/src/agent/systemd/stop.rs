@@ -19,9 +19,9 @@ pub async fn stop(bus: &SystemdBus, name: &str) -> zbus::Result<String> {
     // This process may not belong to any unit.
     let own: Option<OwnedObjectPath> = manager.call("GetUnitByPID", &std::process::id()).await.ok();
     let down = goes_down(&manager, own.as_ref()).await?;
-    let whole = UnitTree::of(bus, name).await?;
-    let sockets = sockets(bus, &whole.unit).await?;
-    let mut others = with_dependents(bus, whole, own.as_ref()).await?;
+    let tree = UnitTree::of(bus, name).await?;
+    let sockets = sockets(bus, &tree.unit).await?;
+    let mut others = with_dependents(bus, tree, own.as_ref()).await?;
     let mode = if down {
         "ignore-dependencies"
     } else {
@@ -45,7 +45,7 @@ async fn sockets(bus: &SystemdBus, unit: &UnitSnapshot) -> zbus::Result<Vec<Stri
     let mut found = Vec::new();
     for name in unit.triggered_by().filter(|name| unit.starts().any(|started| started == *name)) {
         let socket = UnitSnapshot::of(bus, name).await?;
-        if socket.doing == UnitActivity::Runs && socket.is_only_for(&known) {
+        if socket.activity == UnitActivity::Runs && socket.is_only_for(&known) {
             found.push(socket.name);
         }
     }
@@ -86,12 +86,8 @@ async fn goes_down(manager: &Proxy<'_>, own: Option<&OwnedObjectPath>) -> zbus::
 }
 
 /// Lists the active workers and dependents, followed by the unit itself. Never includes Systole's own unit.
-async fn with_dependents(
-    bus: &SystemdBus,
-    whole: UnitTree,
-    own: Option<&OwnedObjectPath>,
-) -> zbus::Result<Vec<String>> {
-    let UnitTree { unit, parts } = whole;
+async fn with_dependents(bus: &SystemdBus, tree: UnitTree, own: Option<&OwnedObjectPath>) -> zbus::Result<Vec<String>> {
+    let UnitTree { unit, workers: parts } = tree;
     // Visit each unit once, because dependencies can be cyclic.
     let mut seen: BTreeSet<String> = own.map(|path| path.to_string()).into_iter().chain([unit.path.clone()]).collect();
     let mut open = followers(bus, &unit).await?;

@@ -19,7 +19,7 @@ pub struct WorkerUnit {
 pub struct UnitTree {
     pub unit: UnitSnapshot,
     /// The workers. Empty if the unit has processes of its own.
-    pub parts: Vec<WorkerUnit>,
+    pub workers: Vec<WorkerUnit>,
 }
 
 impl UnitTree {
@@ -27,7 +27,7 @@ impl UnitTree {
     pub async fn of(bus: &SystemdBus, name: &str) -> zbus::Result<UnitTree> {
         let unit = UnitSnapshot::of(bus, name).await?;
         let mut known = BTreeSet::from([unit.name.clone()]);
-        let mut parts = Vec::new();
+        let mut workers = Vec::new();
         let mut open = Vec::from_iter(delegated(&unit));
         while let Some((starts, stops)) = open.pop() {
             let new: Vec<String> = starts.into_iter().filter(|name| known.insert(name.clone())).collect();
@@ -35,39 +35,39 @@ impl UnitTree {
                 let unit = UnitSnapshot::of(bus, &name).await?;
                 let own = stops.contains(&unit.name) || unit.is_only_for(&known);
                 // A shared socket or network-online.target is a dependency, not a worker.
-                if unit.left_out || !own && !name.ends_with(".service") {
+                if unit.skipped || !own && !name.ends_with(".service") {
                     continue;
                 }
                 if own {
                     open.extend(delegated(&unit));
                 }
-                parts.push(WorkerUnit { unit, own });
+                workers.push(WorkerUnit { unit, own });
             }
         }
-        Ok(UnitTree { unit, parts })
+        Ok(UnitTree { unit, workers })
     }
 
     /// Iterates over the unit and then its workers.
     pub fn units(&self) -> impl Iterator<Item = &UnitSnapshot> {
-        std::iter::once(&self.unit).chain(self.parts.iter().map(|part| &part.unit))
+        std::iter::once(&self.unit).chain(self.workers.iter().map(|worker| &worker.unit))
     }
 
-    fn part(&self, is: impl Fn(&UnitSnapshot) -> bool) -> Option<&UnitSnapshot> {
-        self.parts.iter().map(|part| &part.unit).find(|unit| is(unit))
+    fn find_worker(&self, is: impl Fn(&UnitSnapshot) -> bool) -> Option<&UnitSnapshot> {
+        self.workers.iter().map(|worker| &worker.unit).find(|unit| is(unit))
     }
 
     /// Returns a worker that should be running but is not. Oneshot units are ignored.
     pub fn dead(&self) -> Option<&UnitSnapshot> {
-        self.part(|unit| unit.doing == UnitActivity::Inactive && !unit.once)
+        self.find_worker(|unit| unit.activity == UnitActivity::Inactive && !unit.oneshot)
     }
 
     /// Whether the unit is active or completed, but has no process that could be monitored.
     pub fn is_unmonitorable(&self) -> bool {
-        match self.unit.doing {
+        match self.unit.activity {
             UnitActivity::ActiveWithoutProcess => {
-                self.part(|unit| unit.doing != UnitActivity::ActiveWithoutProcess && !unit.once).is_none()
+                self.find_worker(|unit| unit.activity != UnitActivity::ActiveWithoutProcess && !unit.oneshot).is_none()
             }
-            UnitActivity::Inactive => self.unit.once,
+            UnitActivity::Inactive => self.unit.oneshot,
             UnitActivity::Runs | UnitActivity::OnDemand | UnitActivity::InTransition => false,
         }
     }
@@ -76,23 +76,24 @@ impl UnitTree {
     /// never run.
     pub fn state(&self) -> AgentStatus {
         let is = |unit: &UnitSnapshot| format!("{} is {}", unit.name, unit.state);
-        let moving = self.part(|unit| unit.doing == UnitActivity::InTransition);
-        match self.unit.doing {
+        let moving = self.find_worker(|unit| unit.activity == UnitActivity::InTransition);
+        match self.unit.activity {
             UnitActivity::Runs => AgentStatus::Running,
             UnitActivity::OnDemand => AgentStatus::Inconclusive,
             UnitActivity::InTransition => AgentStatus::Partial(is(&self.unit)),
             UnitActivity::Inactive => match moving {
                 // Workers may take longer to stop than the unit itself.
-                Some(part) => AgentStatus::Partial(is(part)),
-                None if self.unit.once && self.unit.state == "inactive" => AgentStatus::Inconclusive,
+                Some(worker) => AgentStatus::Partial(is(worker)),
+                None if self.unit.oneshot && self.unit.state == "inactive" => AgentStatus::Inconclusive,
                 None => AgentStatus::Stopped,
             },
             UnitActivity::ActiveWithoutProcess => {
-                let works =
-                    self.part(|unit| matches!(unit.doing, UnitActivity::Runs | UnitActivity::OnDemand)).is_some();
+                let works = self
+                    .find_worker(|unit| matches!(unit.activity, UnitActivity::Runs | UnitActivity::OnDemand))
+                    .is_some();
                 match (works, moving, self.dead()) {
                     (true, _, Some(dead)) => AgentStatus::Degraded(is(dead)),
-                    (false, Some(part), _) => AgentStatus::Partial(is(part)),
+                    (false, Some(worker), _) => AgentStatus::Partial(is(worker)),
                     (false, None, Some(_)) => AgentStatus::Stopped,
                     (true, _, None) | (false, None, None) => AgentStatus::Running,
                 }
@@ -104,7 +105,7 @@ impl UnitTree {
 /// For a unit without a process: the units that do its work, and those that stop with it. Slices, mounts and devices do
 /// no work.
 fn delegated(unit: &UnitSnapshot) -> Option<(Vec<String>, BTreeSet<String>)> {
-    if !unit.stays || !matches!(unit.doing, UnitActivity::ActiveWithoutProcess | UnitActivity::Inactive) {
+    if !unit.stays || !matches!(unit.activity, UnitActivity::ActiveWithoutProcess | UnitActivity::Inactive) {
         return None;
     }
     let works = |name: &&String| {

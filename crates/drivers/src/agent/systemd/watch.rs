@@ -24,9 +24,9 @@ pub type StateCallback<'a> = &'a (dyn Fn(Option<ServiceActivity>) + Sync);
 impl SystemdUnit {
     /// Waits until the unit fails and is not being restarted, and returns the reason. A completed oneshot unit never
     /// fails. `timeout` limits the time in `deactivating` without a stop job.
-    pub async fn wait_for_exit(&self, timeout: Duration, tell: StateCallback<'_>) -> String {
+    pub async fn wait_for_exit(&self, timeout: Duration, on_state: StateCallback<'_>) -> String {
         loop {
-            if let Ok(why) = self.watch(timeout, tell).await {
+            if let Ok(why) = self.watch(timeout, on_state).await {
                 let is_failed_start = wall_ms().saturating_sub(*self.started_ms.lock()) < EARLY_END_MS;
                 return if is_failed_start { why + &self.journal_since_start().await } else { why };
             }
@@ -34,14 +34,14 @@ impl SystemdUnit {
         }
     }
 
-    async fn watch(&self, timeout: Duration, tell: StateCallback<'_>) -> zbus::Result<String> {
+    async fn watch(&self, timeout: Duration, on_state: StateCallback<'_>) -> zbus::Result<String> {
         let mut known = BTreeSet::new();
         let mut signals = Vec::new();
-        let mut course = UnitHistory::new(timeout);
+        let mut history = UnitHistory::new(timeout);
         loop {
-            let (whole, seen) = while_draining(&mut signals, UnitTree::of(&self.bus, &self.name)).await;
-            let whole = whole?;
-            let paths = whole.units().flat_map(|unit| std::iter::once(&unit.path).chain(&unit.trigger));
+            let (tree, seen) = while_draining(&mut signals, UnitTree::of(&self.bus, &self.name)).await;
+            let tree = tree?;
+            let paths = tree.units().flat_map(|unit| std::iter::once(&unit.path).chain(&unit.trigger));
             let new: Vec<_> = paths.filter(|path| known.insert((*path).clone())).collect();
             for path in &new {
                 let follow = async {
@@ -56,20 +56,20 @@ impl SystemdUnit {
             if !new.is_empty() {
                 continue;
             }
-            if let Some(why) = self.failure(&whole, &mut course) {
+            if let Some(why) = self.failure(&tree, &mut history) {
                 return Ok(why);
             }
-            tell(course.reported_state(&whole));
+            on_state(history.reported_state(&tree));
             // Any signal causes a full query, whichever property changed.
             if !seen.is_empty() {
                 continue;
             }
             let again = Instant::now() + POLL_INTERVAL;
-            let groups: Vec<&str> = whole.units().filter_map(|unit| unit.group.as_deref()).collect();
+            let groups: Vec<&str> = tree.units().filter_map(|unit| unit.cgroup.as_deref()).collect();
             tokio::select! {
                 signal = next(&mut signals) => drop(signal?),
                 () = processes::wait_until_empty(self.bus.root(), &groups) => {}
-                () = sleep_until(course.due.map_or(again, |due| due.min(again))) => {}
+                () = sleep_until(history.due.map_or(again, |due| due.min(again))) => {}
             }
         }
     }

@@ -4,45 +4,45 @@ use super::*;
 #[test]
 fn what_is_under_maintenance_runs_on_when_heart_is_gone_up_to_its_end() {
     in_private_network(|| async {
-        let stage = ScriptedAgents::new();
-        let groups = vec![vec![stage.agent("a", "")], vec![stage.agent("b", "")]];
-        let mut bench = ExecutorFixture::new(groups, &usual());
-        bench.executor.inspect_all().await;
+        let agents = ScriptedAgents::new();
+        let groups = vec![vec![agents.agent("a", "")], vec![agents.agent("b", "")]];
+        let mut fixture = ExecutorFixture::new(groups, &default_options());
+        fixture.executor.inspect_all().await;
         for group in [0, 1] {
-            assert_eq!(bench.work(group, JobKind::Start).await, JobOutcome::Done);
+            assert_eq!(fixture.work(group, JobKind::Start).await, JobOutcome::Done);
         }
-        bench.executor.maintain(&[bench.groups[0]], systole_sys::wait::monotonic_ns(), 600);
-        assert!(bench.executor.release_everything().await);
-        assert!(stage.is_on("a") && !stage.is_on("b"));
-        assert!(bench.executor.spares_for().is_some());
-        bench.executor.maintain(&[], 0, 0);
-        assert_eq!(bench.executor.spares_for(), None);
-        assert!(bench.executor.release_everything().await && !stage.is_on("a"));
+        fixture.executor.maintain(&[fixture.groups[0]], systole_sys::wait::monotonic_ns(), 600);
+        assert!(fixture.executor.release_everything().await);
+        assert!(agents.is_on("a") && !agents.is_on("b"));
+        assert!(fixture.executor.spares_for().is_some());
+        fixture.executor.maintain(&[], 0, 0);
+        assert_eq!(fixture.executor.spares_for(), None);
+        assert!(fixture.executor.release_everything().await && !agents.is_on("a"));
     });
 }
 
 #[test]
 fn when_heart_is_gone_everything_that_may_run_is_stopped_even_what_was_just_starting() {
     in_private_network(|| async {
-        let stage = ScriptedAgents::new();
-        let slow = format!("[ $action = start ] && {{ touch {}; sleep 1000; }}", stage.path("slow.begun").display());
+        let agents = ScriptedAgents::new();
+        let slow = format!("[ $action = start ] && {{ touch {}; sleep 1000; }}", agents.path("slow.begun").display());
         let groups = vec![
-            vec![stage.agent("a", ""), stage.agent("b", "")],
-            vec![stage.agent("slow", &slow)],
-            vec![stage.agent("idle", "")],
+            vec![agents.agent("a", ""), agents.agent("b", "")],
+            vec![agents.agent("slow", &slow)],
+            vec![agents.agent("idle", "")],
         ];
-        let mut bench = ExecutorFixture::new(groups, &usual());
-        bench.executor.inspect_all().await;
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
-        bench.begin(1, JobKind::Start);
-        until("slow begun", || stage.path("slow.begun").exists()).await;
-        assert!(bench.executor.release_everything().await);
-        let trace = stage.trace();
+        let mut fixture = ExecutorFixture::new(groups, &default_options());
+        fixture.executor.inspect_all().await;
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
+        fixture.begin(1, JobKind::Start);
+        until("slow begun", || agents.path("slow.begun").exists()).await;
+        assert!(fixture.executor.release_everything().await);
+        let trace = agents.trace();
         assert!(
             trace.contains(&"slow stop".to_owned()) && !trace.iter().any(|line| line.starts_with("idle")),
             "{trace:?}"
         );
-        assert!(!stage.is_on("a") && !stage.is_on("b"));
+        assert!(!agents.is_on("a") && !agents.is_on("b"));
         let stops: Vec<&String> = trace.iter().filter(|l| *l == "a stop" || *l == "b stop").collect();
         assert_eq!(stops, ["b stop", "a stop"]);
     });

@@ -4,43 +4,47 @@ use crate::testing::{address, veth_pair};
 use crate::work::TaskReport;
 
 /// Returns two groups, each with an address, a service of its own and the shared web server.
-fn shops(stage: &ScriptedAgents, extra: &str) -> Vec<Vec<Resource>> {
-    let shop = |ip: &str, own: &str| vec![address(ip), stage.agent(own, ""), stage.agent("web", extra)];
+fn shops(agents: &ScriptedAgents, extra: &str) -> Vec<Vec<Resource>> {
+    let shop = |ip: &str, own: &str| vec![address(ip), agents.agent(own, ""), agents.agent("web", extra)];
     vec![shop("10.9.0.7/24/left", "a"), shop("10.9.0.8/24/left", "b")]
 }
 
 /// Returns the web server's actions from line `from` of the trace on.
-fn web(stage: &ScriptedAgents, from: usize) -> Vec<String> {
-    stage.trace().into_iter().skip(from).filter(|line| line.starts_with("web")).collect()
+fn web(agents: &ScriptedAgents, from: usize) -> Vec<String> {
+    agents.trace().into_iter().skip(from).filter(|line| line.starts_with("web")).collect()
 }
 
 #[test]
 fn what_another_group_needs_is_neither_started_twice_nor_stopped_under_it() {
     in_private_network(|| async {
         veth_pair();
-        let stage = ScriptedAgents::new();
-        let mut bench = ExecutorFixture::new(shops(&stage, "sleep 0.05"), &usual());
-        bench.executor.inspect_all().await;
+        let agents = ScriptedAgents::new();
+        let mut fixture = ExecutorFixture::new(shops(&agents, "sleep 0.05"), &default_options());
+        fixture.executor.inspect_all().await;
         // Both at once, as at a takeover.
-        let begun = [bench.begin(0, JobKind::Start), bench.begin(1, JobKind::Start)];
+        let begun = [fixture.begin(0, JobKind::Start), fixture.begin(1, JobKind::Start)];
         for _ in begun {
-            assert_eq!(bench.next_done().await.1, JobOutcome::Done);
+            assert_eq!(fixture.next_done().await.1, JobOutcome::Done);
         }
-        assert_eq!(web(&stage, 0), ["web start"]);
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped), "of that group");
-        assert_eq!((stage.is_on("a"), web(&stage, 0)), (false, vec!["web start".to_owned()]));
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
-        assert_eq!(bench.work(1, JobKind::Stop).await, JobOutcome::Done);
-        assert_eq!(web(&stage, 0), ["web start"]);
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
-        assert_eq!(web(&stage, 0), ["web start", "web stop"], "the last one stops it");
+        assert_eq!(web(&agents, 0), ["web start"]);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(
+            fixture.work(0, JobKind::Inspect).await,
+            JobOutcome::Found(GroupCondition::Stopped),
+            "of that group"
+        );
+        assert_eq!((agents.is_on("a"), web(&agents, 0)), (false, vec!["web start".to_owned()]));
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(fixture.work(1, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(web(&agents, 0), ["web start"]);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(web(&agents, 0), ["web start", "web stop"], "the last one stops it");
         // Both groups stop at once, as at shutdown.
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
-        assert_eq!(bench.work(1, JobKind::Start).await, JobOutcome::Done);
-        assert!(bench.executor.release_everything().await);
-        assert_eq!(web(&stage, 0)[2..], ["web start", "web stop"]);
-        assert!(!stage.is_on("web"));
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(fixture.work(1, JobKind::Start).await, JobOutcome::Done);
+        assert!(fixture.executor.release_everything().await);
+        assert_eq!(web(&agents, 0)[2..], ["web start", "web stop"]);
+        assert!(!agents.is_on("web"));
     });
 }
 
@@ -48,60 +52,61 @@ fn what_another_group_needs_is_neither_started_twice_nor_stopped_under_it() {
 fn a_service_that_fails_is_restarted_once_for_all_and_each_group_knows_it() {
     in_private_network(|| async {
         veth_pair();
-        let stage = ScriptedAgents::new();
-        let mut shops = shops(&stage, "");
+        let agents = ScriptedAgents::new();
+        let mut shops = shops(&agents, "");
         for service in shops.iter_mut().flatten().filter(|resource| resource.word == "web") {
-            service.watching.monitor =
+            service.options.monitor =
                 Some(systole_config::service_options::MonitorInterval::Every(Duration::from_millis(20)));
         }
-        let mut bench = ExecutorFixture::new(shops, &usual());
+        let mut fixture = ExecutorFixture::new(shops, &default_options());
         for group in [0, 1] {
-            assert_eq!(bench.work(group, JobKind::Start).await, JobOutcome::Done);
+            assert_eq!(fixture.work(group, JobKind::Start).await, JobOutcome::Done);
         }
-        let said = |bench: &ExecutorFixture| {
-            let said = |id| bench.executor.groups[id].memory().reported_running.contains(&2);
-            bench.groups.iter().all(said)
+        let reported_running = |fixture: &ExecutorFixture| {
+            let reported_running = |id| fixture.executor.groups[id].memory().reported_running.contains(&2);
+            fixture.groups.iter().all(reported_running)
         };
-        until("its word counts for both", || said(&bench)).await;
-        let before = stage.trace().len();
-        std::fs::remove_file(stage.path("web.on")).unwrap();
-        let failed = |bench: &ExecutorFixture| bench.notes.iter().filter(|note| note.starts_with("Failed web")).count();
-        while failed(&bench) < 2 {
-            if let TaskReport::Input(Input::ResourceFailed { why, .. }) = bench.reports.recv().await.unwrap() {
-                bench.notes.push(format!("Failed {why}"));
+        until("its word counts for both", || reported_running(&fixture)).await;
+        let before = agents.trace().len();
+        std::fs::remove_file(agents.path("web.on")).unwrap();
+        let failed =
+            |fixture: &ExecutorFixture| fixture.notes.iter().filter(|note| note.starts_with("Failed web")).count();
+        while failed(&fixture) < 2 {
+            if let TaskReport::Input(Input::ResourceFailed { why, .. }) = fixture.reports.recv().await.unwrap() {
+                fixture.notes.push(format!("Failed {why}"));
             }
         }
-        bench.begin(0, JobKind::Start);
-        bench.begin(1, JobKind::Start);
-        assert_eq!(bench.next_done().await.1, JobOutcome::Done);
-        assert_eq!(bench.next_done().await.1, JobOutcome::Done);
-        let starts = web(&stage, before).iter().filter(|line| *line == "web start").count();
-        assert_eq!((starts, stage.is_on("web")), (1, true), "{:?}", web(&stage, before));
-        assert!(bench.executor.release_everything().await);
+        fixture.begin(0, JobKind::Start);
+        fixture.begin(1, JobKind::Start);
+        assert_eq!(fixture.next_done().await.1, JobOutcome::Done);
+        assert_eq!(fixture.next_done().await.1, JobOutcome::Done);
+        let starts = web(&agents, before).iter().filter(|line| *line == "web start").count();
+        assert_eq!((starts, agents.is_on("web")), (1, true), "{:?}", web(&agents, before));
+        assert!(fixture.executor.release_everything().await);
     });
 }
 
 #[test]
-fn what_fails_left_of_it_restarts_it_only_where_it_stands_on_a_disk() {
+fn earlier_failure_restarts_a_shared_service_only_if_it_needs_a_disk() {
     in_private_network(|| async {
         veth_pair();
         for (below, touched) in [("a", false), ("Filesystem", true)] {
-            let stage = ScriptedAgents::new();
-            let shop = |ip: &str, own: &str| vec![address(ip), stage.agent(own, ""), stage.agent("web", "")];
+            let agents = ScriptedAgents::new();
+            let shop = |ip: &str, own: &str| vec![address(ip), agents.agent(own, ""), agents.agent("web", "")];
             let groups = vec![shop("10.9.0.7/24/left", below), shop("10.9.0.8/24/left", "b")];
-            let mut bench = ExecutorFixture::new(groups, &usual());
+            let mut fixture = ExecutorFixture::new(groups, &default_options());
             for group in [0, 1] {
-                assert_eq!(bench.work(group, JobKind::Start).await, JobOutcome::Done);
+                assert_eq!(fixture.work(group, JobKind::Start).await, JobOutcome::Done);
             }
-            let before = stage.trace().len();
-            bench.executor.groups[&bench.groups[0]].memory().failed = Some(1);
-            assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+            let before = agents.trace().len();
+            fixture.executor.groups[&fixture.groups[0]].memory().failed = Some(1);
+            assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
             let wanted: &[&str] = if touched { &["web stop", "web start"] } else { &[] };
-            assert_eq!(web(&stage, before), wanted, "{below}");
-            let before = stage.trace().len();
-            assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
-            assert_eq!(web(&stage, before), wanted.first().into_iter().copied().collect::<Vec<_>>(), "{below}");
-            assert!(bench.executor.release_everything().await);
+            assert_eq!(web(&agents, before), wanted, "{below}");
+            let before = agents.trace().len();
+            assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
+            assert_eq!(web(&agents, before), wanted.first().into_iter().copied().collect::<Vec<_>>(), "{below}");
+            assert!(fixture.executor.release_everything().await);
         }
     });
 }
@@ -111,14 +116,15 @@ fn what_fails_left_of_it_restarts_it_only_where_it_stands_on_a_disk() {
 fn a_disk_is_never_left_to_another_group() {
     in_private_network(|| async {
         veth_pair();
-        let stage = ScriptedAgents::new();
-        let shop = |ip: &str| vec![address(ip), stage.agent("Filesystem", "")];
-        let mut bench = ExecutorFixture::new(vec![shop("10.9.0.7/24/left"), shop("10.9.0.8/24/left")], &usual());
+        let agents = ScriptedAgents::new();
+        let shop = |ip: &str| vec![address(ip), agents.agent("Filesystem", "")];
+        let mut fixture =
+            ExecutorFixture::new(vec![shop("10.9.0.7/24/left"), shop("10.9.0.8/24/left")], &default_options());
         for group in [0, 1] {
-            assert_eq!(bench.work(group, JobKind::Start).await, JobOutcome::Done);
+            assert_eq!(fixture.work(group, JobKind::Start).await, JobOutcome::Done);
         }
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
-        assert!(!stage.is_on("Filesystem"));
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert!(!agents.is_on("Filesystem"));
     });
 }
 
@@ -126,15 +132,15 @@ fn a_disk_is_never_left_to_another_group() {
 fn shared_service_survives_restart_and_removal_of_one_group() {
     in_private_network(|| async {
         veth_pair();
-        let stage = ScriptedAgents::new();
+        let agents = ScriptedAgents::new();
         let runs = tempfile::tempdir().unwrap();
-        let around = ExecutorOptions { run_dir: Some(runs.path().to_owned()), ..usual() };
-        let mut bench = ExecutorFixture::new(shops(&stage, ""), &around);
-        bench.executor.inspect_all().await;
-        assert_eq!(bench.work(1, JobKind::Start).await, JobOutcome::Done);
-        drop(bench);
-        let before = stage.trace().len();
-        let mut next = ExecutorFixture::new(shops(&stage, ""), &around);
+        let options = ExecutorOptions { run_dir: Some(runs.path().to_owned()), ..default_options() };
+        let mut fixture = ExecutorFixture::new(shops(&agents, ""), &options);
+        fixture.executor.inspect_all().await;
+        assert_eq!(fixture.work(1, JobKind::Start).await, JobOutcome::Done);
+        drop(fixture);
+        let before = agents.trace().len();
+        let mut next = ExecutorFixture::new(shops(&agents, ""), &options);
         let found = next.executor.inspect_all().await;
         let wanted = [(next.groups[0], GroupCondition::Stopped), (next.groups[1], GroupCondition::Running)];
         assert!(wanted.iter().all(|one| found.contains(one)), "{found:?}");
@@ -142,12 +148,12 @@ fn shared_service_survives_restart_and_removal_of_one_group() {
         assert_eq!(next.work(1, JobKind::Start).await, JobOutcome::Done);
         drop(next);
         // The first group is removed from haresources.
-        let mut last = ExecutorFixture::new(vec![shops(&stage, "").remove(1)], &around);
+        let mut last = ExecutorFixture::new(vec![shops(&agents, "").remove(1)], &options);
         last.executor.inspect_all().await;
-        until("what only it had is stopped", || !stage.is_on("a")).await;
+        until("what only it had is stopped", || !agents.is_on("a")).await;
         assert_eq!(last.work(0, JobKind::Start).await, JobOutcome::Done);
-        assert_eq!(web(&stage, before), Vec::<String>::new());
+        assert_eq!(web(&agents, before), Vec::<String>::new());
         assert!(last.executor.release_everything().await);
-        assert!(!stage.is_on("web"));
+        assert!(!agents.is_on("web"));
     });
 }

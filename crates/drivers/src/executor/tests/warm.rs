@@ -4,106 +4,106 @@ use crate::testing::{address, ip, veth_pair};
 use crate::work::TaskReport;
 
 /// Returns a group of an ordinary script followed by a warm one.
-fn group(stage: &ScriptedAgents) -> Vec<Resource> {
-    let asked = format!("[ $action = status ] && echo x >> {}", stage.path("asked").display());
-    let mut web = stage.agent("web", &asked);
-    web.watching.warm = Some(true);
-    web.watching.monitor = Some(systole_config::service_options::MonitorInterval::Every(Duration::from_millis(50)));
-    vec![stage.agent("moves", ""), web]
+fn group(agents: &ScriptedAgents) -> Vec<Resource> {
+    let asked = format!("[ $action = status ] && echo x >> {}", agents.path("asked").display());
+    let mut web = agents.agent("web", &asked);
+    web.options.warm = Some(true);
+    web.options.monitor = Some(systole_config::service_options::MonitorInterval::Every(Duration::from_millis(50)));
+    vec![agents.agent("moves", ""), web]
 }
 
-fn on(stage: &ScriptedAgents) -> (bool, bool) {
-    (stage.is_on("moves"), stage.is_on("web"))
+fn on(agents: &ScriptedAgents) -> (bool, bool) {
+    (agents.is_on("moves"), agents.is_on("web"))
 }
 
 #[test]
 fn warm_service_runs_on_active_node_and_standby() {
     in_private_network(|| async {
-        let stage = ScriptedAgents::new();
-        let mut bench = ExecutorFixture::new(vec![group(&stage)], &usual());
+        let agents = ScriptedAgents::new();
+        let mut fixture = ExecutorFixture::new(vec![group(&agents)], &default_options());
         let stopped = JobOutcome::Found(GroupCondition::Stopped);
-        assert_eq!(bench.work(0, JobKind::Inspect).await, stopped);
-        assert_eq!(bench.work(0, JobKind::Warm).await, JobOutcome::Done);
-        assert_eq!((on(&stage), bench.work(0, JobKind::Inspect).await), ((false, true), stopped.clone()));
-        let before = stage.trace().len();
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
-        assert_eq!(stage.trace()[before..], ["moves start"], "nothing is started twice");
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
-        assert_eq!(bench.work(0, JobKind::Yield).await, JobOutcome::Done);
-        assert_eq!((on(&stage), bench.work(0, JobKind::Inspect).await), ((false, true), stopped));
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, stopped);
+        assert_eq!(fixture.work(0, JobKind::Warm).await, JobOutcome::Done);
+        assert_eq!((on(&agents), fixture.work(0, JobKind::Inspect).await), ((false, true), stopped.clone()));
+        let before = agents.trace().len();
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(agents.trace()[before..], ["moves start"], "nothing is started twice");
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+        assert_eq!(fixture.work(0, JobKind::Yield).await, JobOutcome::Done);
+        assert_eq!((on(&agents), fixture.work(0, JobKind::Inspect).await), ((false, true), stopped));
         // A script's "stopped" counts when it has said "running".
-        let asked = || std::fs::read_to_string(stage.path("asked")).unwrap_or_default().lines().count();
+        let asked = || std::fs::read_to_string(agents.path("asked")).unwrap_or_default().lines().count();
         let now = asked();
         until("it is asked twice", || asked() >= now + 2).await;
         // On a standby, only the failed warm service is restarted.
-        std::fs::remove_file(stage.path("web.on")).unwrap();
-        bench.note("Failed web: status reports that it is not running").await;
-        assert_eq!(bench.work(0, JobKind::Warm).await, JobOutcome::Done);
-        assert_eq!(on(&stage), (false, true));
-        assert_eq!(bench.work(0, JobKind::Cool).await, JobOutcome::Done);
-        assert_eq!(on(&stage), (false, false));
-        assert!(bench.executor.release_everything().await);
+        std::fs::remove_file(agents.path("web.on")).unwrap();
+        fixture.note("Failed web: status reports that it is not running").await;
+        assert_eq!(fixture.work(0, JobKind::Warm).await, JobOutcome::Done);
+        assert_eq!(on(&agents), (false, true));
+        assert_eq!(fixture.work(0, JobKind::Cool).await, JobOutcome::Done);
+        assert_eq!(on(&agents), (false, false));
+        assert!(fixture.executor.release_everything().await);
     });
 }
 
 /// Monitoring ignores a script's initial "stopped", so it must remember across jobs that the service was running.
 #[test]
-fn a_warm_service_that_died_before_the_takeover_is_missed() {
+fn warm_service_that_died_before_failover_is_detected() {
     in_private_network(|| async {
-        let stage = ScriptedAgents::new();
-        let mut bench = ExecutorFixture::new(vec![group(&stage)], &usual());
-        assert_eq!(bench.work(0, JobKind::Warm).await, JobOutcome::Done);
-        let asked = || std::fs::read_to_string(stage.path("asked")).unwrap_or_default().lines().count();
+        let agents = ScriptedAgents::new();
+        let mut fixture = ExecutorFixture::new(vec![group(&agents)], &default_options());
+        assert_eq!(fixture.work(0, JobKind::Warm).await, JobOutcome::Done);
+        let asked = || std::fs::read_to_string(agents.path("asked")).unwrap_or_default().lines().count();
         let now = asked();
         until("it is asked twice", || asked() >= now + 2).await;
-        let start = bench.begin(0, JobKind::Start);
-        std::fs::remove_file(stage.path("web.on")).unwrap();
-        assert_eq!(bench.next_done().await, (start, JobOutcome::Done));
-        bench.note("Failed web: status reports that it is not running").await;
+        let start = fixture.begin(0, JobKind::Start);
+        std::fs::remove_file(agents.path("web.on")).unwrap();
+        assert_eq!(fixture.next_done().await, (start, JobOutcome::Done));
+        fixture.note("Failed web: status reports that it is not running").await;
         assert_eq!(
-            bench.work(0, JobKind::Inspect).await,
+            fixture.work(0, JobKind::Inspect).await,
             JobOutcome::Found(GroupCondition::Partial),
             "as during maintenance"
         );
-        assert!(bench.executor.release_everything().await);
+        assert!(fixture.executor.release_everything().await);
     });
 }
 
 #[test]
 fn a_warm_service_that_cannot_be_started_is_stopped_again_and_one_that_runs_is_found() {
     in_private_network(|| async {
-        let stage = ScriptedAgents::new();
-        let mut bad = stage.agent("bad", "[ $action = start ] && exit 1");
-        bad.watching.warm = Some(true);
-        let mut both = group(&stage);
+        let agents = ScriptedAgents::new();
+        let mut bad = agents.agent("bad", "[ $action = start ] && exit 1");
+        bad.options.warm = Some(true);
+        let mut both = group(&agents);
         both.push(bad);
-        let mut bench = ExecutorFixture::new(vec![both, vec![stage.agent("other", "")]], &usual());
-        bench.executor.inspect_all().await;
-        assert_eq!(failed(bench.work(0, JobKind::Warm).await), "bad: start failed with exit code 1");
-        assert_eq!(on(&stage), (false, false));
+        let mut fixture = ExecutorFixture::new(vec![both, vec![agents.agent("other", "")]], &default_options());
+        fixture.executor.inspect_all().await;
+        assert_eq!(failed(fixture.work(0, JobKind::Warm).await), "bad: start failed with exit code 1");
+        assert_eq!(on(&agents), (false, false));
         // Without anything warm these jobs do nothing.
         for kind in [JobKind::Warm, JobKind::Cool] {
-            assert_eq!(bench.work(1, kind).await, JobOutcome::Done);
+            assert_eq!(fixture.work(1, kind).await, JobOutcome::Done);
         }
-        assert!(!stage.is_on("other"));
+        assert!(!agents.is_on("other"));
     });
 }
 
 #[test]
 fn at_the_death_of_heart_what_is_warm_is_stopped_too() {
     in_private_network(|| async {
-        let stage = ScriptedAgents::new();
-        let mut bench = ExecutorFixture::new(vec![group(&stage)], &usual());
-        bench.executor.inspect_all().await;
-        assert_eq!(bench.work(0, JobKind::Warm).await, JobOutcome::Done);
-        assert!(bench.executor.release_everything().await);
-        assert_eq!(on(&stage), (false, false));
+        let agents = ScriptedAgents::new();
+        let mut fixture = ExecutorFixture::new(vec![group(&agents)], &default_options());
+        fixture.executor.inspect_all().await;
+        assert_eq!(fixture.work(0, JobKind::Warm).await, JobOutcome::Done);
+        assert!(fixture.executor.release_everything().await);
+        assert_eq!(on(&agents), (false, false));
         // A service left by an earlier incarnation is found by its status.
-        std::fs::write(stage.path("web.on"), "").unwrap();
-        let mut next = ExecutorFixture::new(vec![group(&stage)], &usual());
+        std::fs::write(agents.path("web.on"), "").unwrap();
+        let mut next = ExecutorFixture::new(vec![group(&agents)], &default_options());
         next.executor.inspect_all().await;
         assert!(next.executor.release_everything().await);
-        assert_eq!(on(&stage), (false, false));
+        assert_eq!(on(&agents), (false, false));
     });
 }
 
@@ -111,18 +111,18 @@ fn at_the_death_of_heart_what_is_warm_is_stopped_too() {
 fn stray_address_is_removed_until_the_limit_is_reached() {
     in_private_network(|| async {
         veth_pair();
-        let mut bench = ExecutorFixture::new(vec![vec![address("10.9.0.7/24/left")]], &usual());
-        bench.executor.inspect_all().await;
+        let mut fixture = ExecutorFixture::new(vec![vec![address("10.9.0.7/24/left")]], &default_options());
+        fixture.executor.inspect_all().await;
         let add = || ip("addr add 10.9.0.7/24 dev left");
         for _ in 0..3 {
             add();
-            bench.notes.clear();
-            bench.note("another program added 10.9.0.7 to this node").await;
-            assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
+            fixture.notes.clear();
+            fixture.note("another program added 10.9.0.7 to this node").await;
+            assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
         }
         add();
         loop {
-            if let TaskReport::Input(Input::ResourceFailed { why, .. }) = bench.reports.recv().await.unwrap() {
+            if let TaskReport::Input(Input::ResourceFailed { why, .. }) = fixture.reports.recv().await.unwrap() {
                 assert!(why.contains("another program keeps adding 10.9.0.7"), "{why}");
                 break;
             }
@@ -132,23 +132,23 @@ fn stray_address_is_removed_until_the_limit_is_reached() {
 }
 
 #[test]
-fn a_warm_service_that_listens_on_an_address_that_is_not_here_names_the_cure() {
+fn nonlocal_bind_failure_suggests_the_sysctl() {
     in_private_network(|| async {
         veth_pair();
         for (ip, family) in [("10.9.0.7/24/left", "ipv4"), ("fd09::7/64/left", "ipv6")] {
-            let stage = ScriptedAgents::new();
+            let agents = ScriptedAgents::new();
             let bind =
                 "[ $action = start ] && { echo \"bind() failed (99: Cannot assign requested address)\"; exit 1; }";
-            let mut web = stage.agent("web", bind);
-            web.watching.warm = Some(true);
-            let mut bench = ExecutorFixture::new(vec![vec![address(ip), web]], &usual());
+            let mut web = agents.agent("web", bind);
+            web.options.warm = Some(true);
+            let mut fixture = ExecutorFixture::new(vec![vec![address(ip), web]], &default_options());
             let setting = format!("/proc/sys/net/{family}/ip_nonlocal_bind");
-            for (value, told) in [("0", true), ("1", false)] {
+            for (value, advised) in [("0", true), ("1", false)] {
                 std::fs::write(&setting, value).unwrap();
-                let why = failed(bench.work(0, JobKind::Warm).await);
-                let cure = format!("the service binds to {}", ip.split('/').next().unwrap());
-                let has = why.contains(&cure) && why.contains(&format!("sysctl -w net.{family}.ip_nonlocal_bind=1"));
-                assert_eq!(has, told, "{why}");
+                let why = failed(fixture.work(0, JobKind::Warm).await);
+                let advice = format!("the service binds to {}", ip.split('/').next().unwrap());
+                let has = why.contains(&advice) && why.contains(&format!("sysctl -w net.{family}.ip_nonlocal_bind=1"));
+                assert_eq!(has, advised, "{why}");
             }
         }
     });

@@ -35,7 +35,7 @@ fn with(lines: &str) -> Configuration {
     reading.configuration.unwrap_or_else(|| panic!("{:#?}", reading.diagnostics))
 }
 
-fn switch(line: &str) -> FenceDriver {
+fn driver_for(line: &str) -> FenceDriver {
     FenceDriver::all_of(&with(line), &beta()).remove(0)
 }
 
@@ -45,7 +45,7 @@ struct Plug {
     /// The plug reports success, but its relay does not move.
     stuck: bool,
     /// Overrides every response. An empty string makes the plug hang.
-    says: Option<&'static str>,
+    response: Option<&'static str>,
     /// Head and body of each request.
     calls: Vec<String>,
 }
@@ -78,11 +78,11 @@ async fn plug() -> (Locked<Plug>, String) {
 
 impl Plug {
     fn answer(&mut self, call: String) -> &'static str {
-        if self.says.is_none() && !self.stuck {
+        if self.response.is_none() && !self.stuck {
             self.off = call.contains(" /off") || (self.off && !call.contains(" /on"));
         }
         self.calls.push(call);
-        self.says.unwrap_or(if self.off {
+        self.response.unwrap_or(if self.off {
             "200 OK\r\n\r\n{\"POWER\":\"OFF\"}"
         } else {
             "200 OK\r\n\r\n{\"POWER\":\"ON\"}"
@@ -104,12 +104,12 @@ struct FenceFixture {
 
 impl FenceFixture {
     fn new(lines: &str, every: Duration) -> FenceFixture {
-        let (asker, mut requests) = channel(4);
+        let (heart_requests, mut requests) = channel(4);
         let (reporter, reports) = unbounded_channel();
         let heard = Locked::new(false);
-        let pace = FenceTiming { every, again: SHORT, overdue: LONG, beat: SHORT, rest: SHORT };
+        let timing = FenceTiming { every, retry: SHORT, overdue: LONG, beat: SHORT, power_cycle_delay: SHORT };
         let state_dir = tempfile::tempdir().unwrap();
-        let fences = FenceManager::paced(&with(lines), state_dir.path(), &asker, &reporter, pace);
+        let fences = FenceManager::with_timing(&with(lines), state_dir.path(), &heart_requests, &reporter, timing);
         let hears = heard.clone();
         tokio::spawn(async move {
             while let Some(HeartRequest { reply, .. }) = requests.recv().await {
@@ -129,8 +129,8 @@ impl FenceFixture {
         }
     }
 
-    async fn ask(&mut self, shoot: bool) -> Result<(), String> {
-        self.fences.request(beta(), shoot);
+    async fn request(&mut self, power_off: bool) -> Result<(), String> {
+        self.fences.request(beta(), power_off);
         self.next(|report| match report {
             TaskReport::Input(Input::Reply(NetworkResponse::Fenced { off, .. })) => Some(off),
             _ => None,
@@ -152,21 +152,21 @@ async fn fencing_is_verified_and_reported_before_power_on() {
     let (plug, line) = plug().await;
     let mut node = FenceFixture::new(&line, LONG);
     node.is_tested().await;
-    assert!(node.ask(false).await.unwrap_err().contains("reports that the node is on"));
+    assert!(node.request(false).await.unwrap_err().contains("reports that the node is on"));
     assert_eq!(plug.lock().switched(), [""; 0], "neither a test nor a question switches");
-    assert_eq!(node.ask(true).await, Ok(()));
+    assert_eq!(node.request(true).await, Ok(()));
     assert!(plug.lock().off);
     node.next(|report| matches!(report, TaskReport::Log { text, .. } if text.contains("on again")).then_some(())).await;
     assert_eq!(plug.lock().switched(), ["/off", "/on"]);
     // A node that an operator powered off stays off.
     plug.lock().off = true;
-    assert_eq!((node.ask(false).await, node.ask(false).await), (Ok(()), Ok(())));
+    assert_eq!((node.request(false).await, node.request(false).await), (Ok(()), Ok(())));
     assert_eq!(plug.lock().switched().len(), 2);
 }
 
 #[tokio::test]
 async fn only_expected_text_in_a_2xx_response_confirms_fencing() {
-    for (says, expected) in [
+    for (response, expected) in [
         (None, "does not report OFF"),
         (Some(""), "timed out after"),
         (Some("500 Oops\r\n\r\nOFF hunter2"), "returned HTTP 500"),
@@ -176,50 +176,52 @@ async fn only_expected_text_in_a_2xx_response_confirms_fencing() {
         (Some("200 OK\r\n\r\nOFFLINE"), "does not report OFF"),
     ] {
         let (plug, line) = plug().await;
-        *plug.lock() = Plug { stuck: true, says, ..Plug::default() };
-        let device = switch(&format!("{line} deadline=600"));
+        *plug.lock() = Plug { stuck: true, response, ..Plug::default() };
+        let device = driver_for(&format!("{line} deadline=600"));
         let called = |path: &str| plug.lock().calls.iter().any(|call| call.contains(path));
         let (off, ()) = tokio::join!(device.off(), async {
-            if says == Some("") {
+            if response == Some("") {
                 until("the request", || called(" /off")).await;
                 skip_time(Duration::from_secs(600)).await;
-            } else if says.is_none_or(|says| says.ends_with("OFFLINE")) {
+            } else if response.is_none_or(|response| response.ends_with("OFFLINE")) {
                 // The state is polled for four fifths of the deadline.
                 until("the first poll", || called(" /is")).await;
                 skip_time(Duration::from_secs(480)).await;
             }
         });
         let why = off.unwrap_err().to_string();
-        assert!(why.contains(expected), "{says:?}: {why}");
+        assert!(why.contains(expected), "{response:?}: {why}");
         assert!(!why.contains("hunter2"), "{why}");
     }
     let (plug, line) = plug().await;
-    plug.lock().says = Some("200 OK\r\n\r\nplease log in");
-    assert!(switch(&format!("{line} expect-on=ON")).power_state().await.unwrap_err().to_string().contains("neither"));
+    plug.lock().response = Some("200 OK\r\n\r\nplease log in");
+    assert!(
+        driver_for(&format!("{line} expect-on=ON")).power_state().await.unwrap_err().to_string().contains("neither")
+    );
 }
 
 #[tokio::test]
 async fn the_next_device_is_tried_unless_the_node_is_heard_again() {
     let (dark, first) = plug().await;
     let (good, second) = plug().await;
-    dark.lock().says = Some("503 Dark\r\n\r\n");
+    dark.lock().response = Some("503 Dark\r\n\r\n");
     let mut node = FenceFixture::new(&format!("{first}\n{second}"), LONG);
     *node.heard.lock() = true;
-    assert!(node.ask(true).await.unwrap_err().contains("sending heartbeats again"));
+    assert!(node.request(true).await.unwrap_err().contains("sending heartbeats again"));
     assert_eq!(good.lock().switched(), [""; 0]);
     *node.heard.lock() = false;
-    assert_eq!(node.ask(true).await, Ok(()));
+    assert_eq!(node.request(true).await, Ok(()));
     assert_eq!(good.lock().switched(), ["/off"]);
 }
 
 #[tokio::test]
 async fn a_node_that_went_off_too_late_is_switched_on_once_that_is_seen() {
     let (plug, line) = plug().await;
-    plug.lock().says = Some("504 Slow\r\n\r\n");
+    plug.lock().response = Some("504 Slow\r\n\r\n");
     let mut node = FenceFixture::new(&line, LONG);
-    assert!(node.ask(true).await.is_err());
+    assert!(node.request(true).await.is_err());
     *plug.lock() = Plug { off: true, ..Plug::default() };
-    assert_eq!(node.ask(false).await, Ok(()));
+    assert_eq!(node.request(false).await, Ok(()));
     until("the power", || !plug.lock().off).await;
 }
 
@@ -228,12 +230,12 @@ async fn broken_device_is_a_finding_until_it_recovers() {
     let (plug, line) = plug().await;
     let mut node = FenceFixture::new(&line, 10 * SHORT);
     node.is_tested().await;
-    plug.lock().says = Some("401 Who\r\n\r\n");
+    plug.lock().response = Some("401 Who\r\n\r\n");
     let text = node.found().await;
     assert!(text.starts_with("the fence device of beta (http://127.0.0.1:") && text.contains("401"), "{text}");
-    let told = node.fences.tested().statuses().remove(0);
-    assert!(told.fails.is_some() && told.tested_ms.is_some() && !format!("{told:?}{text}").contains("hunter2"));
-    plug.lock().says = None;
+    let status = node.fences.tested().statuses().remove(0);
+    assert!(status.fails.is_some() && status.tested_ms.is_some() && !format!("{status:?}{text}").contains("hunter2"));
+    plug.lock().response = None;
     node.next(|report| (report == TaskReport::Resolved(FindingKind::Fence.of("beta"))).then_some(())).await;
     assert_eq!(node.fences.tested().statuses()[0].fails, None);
 }
@@ -246,27 +248,28 @@ async fn a_plug_that_is_off_while_the_node_beats_is_not_believed() {
     *node.heard.lock() = true;
     assert!(node.found().await.contains("Check the plug"));
     *node.heard.lock() = false;
-    assert!(node.ask(true).await.is_err() && node.ask(false).await.is_err());
+    assert!(node.request(true).await.is_err() && node.request(false).await.is_err());
     assert!(!node.fences.tested().checks()[0].is_healthy());
     plug.lock().off = false;
-    assert_eq!(node.ask(true).await, Ok(()));
+    assert_eq!(node.request(true).await, Ok(()));
 }
 
 #[tokio::test]
-async fn a_question_does_not_wait_for_a_test_that_hangs() {
+async fn fence_request_does_not_wait_for_a_hung_poll() {
     let (plug, line) = plug().await;
-    plug.lock().says = Some("");
+    plug.lock().response = Some("");
     let mut node = FenceFixture::new(&format!("{line} deadline=600"), LONG);
     until("the test", || !plug.lock().calls.is_empty()).await;
-    plug.lock().says = None;
-    assert_eq!(node.ask(true).await, Ok(()));
+    plug.lock().response = None;
+    assert_eq!(node.request(true).await, Ok(()));
 }
 
 #[tokio::test]
 async fn a_node_without_a_device_is_answered_with_no() {
-    let (asker, _) = channel(1);
+    let (heart_requests, _) = channel(1);
     let (reporter, mut reports) = unbounded_channel();
-    FenceManager::start(&configuration(vec![]), Path::new("/nonexistent"), &asker, &reporter).request(beta(), true);
+    FenceManager::start(&configuration(vec![]), Path::new("/nonexistent"), &heart_requests, &reporter)
+        .request(beta(), true);
     assert!(matches!(
         reports.try_recv(),
         Ok(TaskReport::Input(Input::Reply(NetworkResponse::Fenced { off: Err(_), .. })))
@@ -276,10 +279,10 @@ async fn a_node_without_a_device_is_answered_with_no() {
 #[tokio::test]
 async fn method_body_and_secrets_reach_the_server_and_files_are_read_at_each_use() {
     let (plug, line) = plug().await;
-    let room = tempfile::tempdir().unwrap();
-    let file = room.path().join("token");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("token");
     let more = format!("method=put off-body='{{\"to\": \"a\\\\b\"}}' header=\"X-Rack: 7 a\" token=@{}", file.display());
-    let device = switch(&format!("{line} {more}"));
+    let device = driver_for(&format!("{line} {more}"));
     assert!(device.off().await.unwrap_err().to_string().contains(&format!("cannot read {}", file.display())));
     std::fs::write(&file, "one\naction=two\n").unwrap();
     assert!(device.off().await.unwrap_err().to_string().contains("one line"));
@@ -294,13 +297,13 @@ async fn method_body_and_secrets_reach_the_server_and_files_are_read_at_each_use
     assert!(calls[1].starts_with("GET /is") && calls[1].contains("Bearer"), "{calls:?}");
 
     for (scheme, expected) in [("Basic", "Basic bWU6cHc="), ("Digest", "Digest username=\"me\"")] {
-        plug.lock().says = Some(match scheme {
+        plug.lock().response = Some(match scheme {
             "Basic" => "401 Who\r\nWWW-Authenticate: Basic realm=\"x\"\r\n\r\n",
             _ => {
                 "401 Who\r\nWWW-Authenticate: Digest qop=\"auth\", realm=\"x\", nonce=\"1\", algorithm=SHA-256\r\n\r\n"
             }
         });
-        assert!(switch(&format!("{line} user=me password=pw")).power_state().await.is_err());
+        assert!(driver_for(&format!("{line} user=me password=pw")).power_state().await.is_err());
         assert!(plug.lock().calls.last().unwrap().contains(expected), "{:?}", plug.lock().calls);
     }
 }

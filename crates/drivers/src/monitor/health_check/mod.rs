@@ -148,38 +148,38 @@ impl ServiceHealthCheck {
     ///
     /// # Errors
     /// Fails if the response is missing or wrong.
-    pub async fn run(&self, deadline: Duration, turn: &ProcessLock) -> Result<(), HealthCheckError> {
-        let none = |error| HealthCheckError::Io { target: self.to_string(), error };
+    pub async fn run(&self, deadline: Duration, process_lock: &ProcessLock) -> Result<(), HealthCheckError> {
+        let io_error = |error| HealthCheckError::Io { target: self.to_string(), error };
         match self {
             ServiceHealthCheck::Page { url, expect } => self.page_is_good(url, expect.as_ref()).await,
             ServiceHealthCheck::Server { at } => {
-                let mut stream = TcpStream::connect(at).await.map_err(none)?;
+                let mut stream = TcpStream::connect(at).await.map_err(io_error)?;
                 // Some servers are configured to close the connection without a response. That passes too.
                 let _ = stream.write_all(head("HEAD", &at.ip().to_string(), "/").as_bytes()).await;
                 let _ = stream.read_u8().await;
                 Ok(())
             }
             ServiceHealthCheck::Tls { url } => {
-                let mut stream = connect(&url.host, url.port).await.map_err(none)?;
-                stream.write_all(&CLIENT_HELLO).await.map_err(none)?;
-                match stream.read_u8().await.map_err(none)? {
+                let mut stream = connect(&url.host, url.port).await.map_err(io_error)?;
+                stream.write_all(&CLIENT_HELLO).await.map_err(io_error)?;
+                match stream.read_u8().await.map_err(io_error)? {
                     21 | 22 => Ok(()),
                     _ => Err(HealthCheckError::NotTls { target: self.to_string() }),
                 }
             }
-            ServiceHealthCheck::Port { host, port } => connect(host, *port).await.map(drop).map_err(none),
+            ServiceHealthCheck::Port { host, port } => connect(host, *port).await.map(drop).map_err(io_error),
             ServiceHealthCheck::Process { name } if runs(name) => Ok(()),
             ServiceHealthCheck::Process { name } => Err(HealthCheckError::NoProcess { name: name.clone() }),
-            ServiceHealthCheck::Program { path } => run(path, deadline, turn).await,
+            ServiceHealthCheck::Program { path } => run(path, deadline, process_lock).await,
         }
     }
 
     /// Checks a URL. Any status below 500 passes, unless an expectation is configured.
     async fn page_is_good(&self, url: &CheckUrl, expect: Option<&ExpectedResponse>) -> Result<(), HealthCheckError> {
-        let none = |error| HealthCheckError::Io { target: self.to_string(), error };
+        let io_error = |error| HealthCheckError::Io { target: self.to_string(), error };
         let method = if matches!(expect, Some(ExpectedResponse::Text(_))) { "GET" } else { "HEAD" };
-        let stream = connect(&url.host, url.port).await.map_err(none)?;
-        let (line, stream) = http_request(stream, method, url).await.map_err(none)?;
+        let stream = connect(&url.host, url.port).await.map_err(io_error)?;
+        let (line, stream) = http_request(stream, method, url).await.map_err(io_error)?;
         let Some((code, answer)) = parse_status_line(&line) else {
             return Err(HealthCheckError::NotHttp { target: self.to_string() });
         };
@@ -195,7 +195,7 @@ impl ServiceHealthCheck {
             }
             Some(ExpectedResponse::Text(word)) => {
                 let mut page = Vec::new();
-                stream.take(PAGE_MAX).read_to_end(&mut page).await.map_err(none)?;
+                stream.take(PAGE_MAX).read_to_end(&mut page).await.map_err(io_error)?;
                 let there = String::from_utf8_lossy(&page).contains(word);
                 if there {
                     Ok(())
@@ -259,11 +259,11 @@ fn runs(name: &str) -> bool {
         let short: String = name.chars().take(15).collect();
         comm.trim_end() == short || name.starts_with('/') && program()
     };
-    ProcessStat::all().into_iter().any(|kin| is(kin.pid))
+    ProcessStat::all().into_iter().any(|process| is(process.pid))
 }
 
-async fn run(path: &std::path::Path, deadline: Duration, turn: &ProcessLock) -> Result<(), HealthCheckError> {
-    let finished = ProgramCall::plain(path.to_owned(), [""; 0], deadline).run(turn).await?;
+async fn run(path: &std::path::Path, deadline: Duration, process_lock: &ProcessLock) -> Result<(), HealthCheckError> {
+    let finished = ProgramCall::plain(path.to_owned(), [""; 0], deadline).run(process_lock).await?;
     if finished.status.success() { Ok(()) } else { Err(finished.failure(path.display()).into()) }
 }
 

@@ -18,19 +18,19 @@ async fn answered(with: &str, expect: Option<ExpectedResponse>) -> Result<(), St
     let serve = async {
         let (mut stream, _) = listener.accept().await.unwrap();
         // Read the whole request, because closing a socket with unread data sends a reset.
-        let mut question = Vec::new();
-        while !question.ends_with(b"\r\n\r\n") {
-            question.push(stream.read_u8().await.unwrap());
+        let mut request = Vec::new();
+        while !request.ends_with(b"\r\n\r\n") {
+            request.push(stream.read_u8().await.unwrap());
         }
         stream.write_all(with.as_bytes()).await.unwrap();
     };
-    let turn = ProcessLock::default();
-    let (answer, ()) = tokio::join!(page.run(LIMIT, &turn), serve);
+    let process_lock = ProcessLock::default();
+    let (answer, ()) = tokio::join!(page.run(LIMIT, &process_lock), serve);
     answer.map_err(|why| why.to_string().replace(&page.to_string(), "PAGE"))
 }
 
 #[tokio::test]
-async fn of_a_page_that_is_named_every_answer_but_a_5xx_is_a_good_one() {
+async fn configured_url_passes_below_status_500() {
     for good in ["HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.0 404 Not Found\r\n", "HTTP/1.1 301 Moved", "HTTP/1.1 401 \n"] {
         assert_eq!(answered(good, None).await, Ok(()), "{good}");
     }
@@ -51,13 +51,13 @@ async fn an_ipv6_address_is_named_as_a_strict_server_wants_it() {
         stream.take(40).read_to_string(&mut text).await.unwrap();
         text
     };
-    let turn = ProcessLock::default();
-    let (_, text) = tokio::join!(page.run(LIMIT, &turn), asked);
+    let process_lock = ProcessLock::default();
+    let (_, text) = tokio::join!(page.run(LIMIT, &process_lock), asked);
     assert!(text.contains("\r\nHost: [::1]\r\n"), "{text}");
 }
 
 #[tokio::test]
-async fn what_is_expected_must_come() {
+async fn response_must_match_the_expectation() {
     let page = "HTTP/1.1 200 OK\r\n\r\n<h1>all is well</h1>";
     assert_eq!(answered(page, Some(ExpectedResponse::Status(200))).await, Ok(()));
     assert_eq!(
@@ -73,17 +73,17 @@ async fn what_is_expected_must_come() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_no_answer_and_an_open_port_is_one() {
+async fn port_check_passes_only_with_a_listener() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let question = ServiceHealthCheck::Port { host: "127.0.0.1".into(), port };
-    let turn = ProcessLock::default();
-    question.run(LIMIT, &turn).await.unwrap();
+    let check = ServiceHealthCheck::Port { host: "127.0.0.1".into(), port };
+    let process_lock = ProcessLock::default();
+    check.run(LIMIT, &process_lock).await.unwrap();
     // Reserve the port, so that no other test listens on it.
     let silent = TcpSocket::new_v4().unwrap();
     silent.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
-    let question = ServiceHealthCheck::Port { host: "127.0.0.1".into(), port: silent.local_addr().unwrap().port() };
-    assert!(question.run(LIMIT, &turn).await.unwrap_err().to_string().contains("refused"));
+    let check = ServiceHealthCheck::Port { host: "127.0.0.1".into(), port: silent.local_addr().unwrap().port() };
+    assert!(check.run(LIMIT, &process_lock).await.unwrap_err().to_string().contains("refused"));
 }
 
 #[tokio::test]
@@ -91,15 +91,15 @@ async fn tls_is_told_from_anything_else() {
     for (first, wanted) in [(&[22_u8, 3, 3][..], true), (&[21, 3, 1], true), (b"HTTP", false)] {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let question = ServiceHealthCheck::Tls { url: CheckUrl { host: "127.0.0.1".into(), port, path: "/".into() } };
+        let check = ServiceHealthCheck::Tls { url: CheckUrl { host: "127.0.0.1".into(), port, path: "/".into() } };
         let serve = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut hello = [0; CLIENT_HELLO.len()];
             stream.read_exact(&mut hello).await.unwrap();
             stream.write_all(first).await.unwrap();
         };
-        let turn = ProcessLock::default();
-        let (answer, ()) = tokio::join!(question.run(LIMIT, &turn), serve);
+        let process_lock = ProcessLock::default();
+        let (answer, ()) = tokio::join!(check.run(LIMIT, &process_lock), serve);
         assert_eq!(answer.is_ok(), wanted, "{answer:?}");
     }
     // The length fields must match the size of the ClientHello.
@@ -109,8 +109,9 @@ async fn tls_is_told_from_anything_else() {
 
 #[tokio::test]
 async fn processes_and_programs() {
-    let turn = ProcessLock::default();
-    let ask = async |question: ServiceHealthCheck| question.run(LIMIT, &turn).await.map_err(|error| error.to_string());
+    let process_lock = ProcessLock::default();
+    let ask =
+        async |check: ServiceHealthCheck| check.run(LIMIT, &process_lock).await.map_err(|error| error.to_string());
     let own = std::env::current_exe().unwrap().display().to_string();
     assert_eq!(ask(ServiceHealthCheck::Process { name: own }).await, Ok(()));
     let none = ServiceHealthCheck::Process { name: "/no/such/program".into() };

@@ -1,6 +1,6 @@
 //! The default health check for web servers. It fails only if the server does not listen or hangs.
 
-use super::{FIRST, HealthCheckError, STARVED, ServiceHealthCheck};
+use super::{FIRST, HealthCheckError, STALL_THRESHOLD, ServiceHealthCheck};
 use crate::agent::process::ProcessLock;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,37 +18,37 @@ pub const SILENT: Duration = Duration::from_secs(120);
 /// The kernel accepts connections even for a frozen server, so during a slow request this checks whether the server's
 /// processes get scheduled. If they do, the server has `time_limit` to respond.
 pub async fn fault(
-    question: &ServiceHealthCheck,
+    check: &ServiceHealthCheck,
     at: SocketAddr,
     deadline: Duration,
     time_limit: Duration,
 ) -> Option<HealthCheckError> {
     let from = Instant::now();
-    let turn = ProcessLock::default();
-    let mut asked = Box::pin(question.run(deadline, &turn));
-    let mut turns = None;
+    let process_lock = ProcessLock::default();
+    let mut request = Box::pin(check.run(deadline, &process_lock));
+    let mut context_switches = None;
     loop {
         let round = Instant::now();
-        match timeout(deadline, &mut asked).await {
+        match timeout(deadline, &mut request).await {
             Ok(Ok(())) => return None,
             // The server may be reloading its configuration.
             Ok(Err(_)) if from.elapsed() < deadline => {
                 sleep(FIRST.min(deadline)).await;
-                asked = Box::pin(question.run(deadline, &turn));
+                request = Box::pin(check.run(deadline, &process_lock));
                 continue;
             }
             Ok(Err(why)) => return Some(HealthCheckError::Persistent { last: Box::new(why), span: deadline }),
             // This node stalled.
-            Err(_) if round.elapsed() > deadline + STARVED => return None,
+            Err(_) if round.elapsed() > deadline + STALL_THRESHOLD => return None,
             Err(_) => {}
         }
-        let before = std::mem::replace(&mut turns, listening::context_switches(at));
+        let before = std::mem::replace(&mut context_switches, listening::context_switches(at));
         let seconds = from.elapsed().as_secs();
-        if before.is_some() && before == turns {
-            return Some(HealthCheckError::Frozen { target: question.to_string(), seconds });
+        if before.is_some() && before == context_switches {
+            return Some(HealthCheckError::Frozen { target: check.to_string(), seconds });
         }
         if from.elapsed() >= time_limit.max(deadline) {
-            return Some(HealthCheckError::Unresponsive { target: question.to_string(), seconds });
+            return Some(HealthCheckError::Unresponsive { target: check.to_string(), seconds });
         }
     }
 }

@@ -11,9 +11,9 @@ const DEADLINE: Duration = Duration::from_millis(100);
 const LONG: Duration = Duration::from_secs(60);
 
 async fn ask(at: SocketAddr, timeout: Duration) -> Option<String> {
-    let question = ServiceHealthCheck::guessed(at, None);
-    let fault = fault(&question, at, DEADLINE, timeout).await;
-    let why = fault?.to_string().replace(&question.to_string(), "PAGE");
+    let check = ServiceHealthCheck::guessed(at, None);
+    let fault = fault(&check, at, DEADLINE, timeout).await;
+    let why = fault?.to_string().replace(&check.to_string(), "PAGE");
     // How many seconds have passed depends on the machine.
     let Some((before, after)) = why.split_once(" within ") else { return Some(why) };
     Some(format!("{before} within N{}", after.trim_start_matches(|c: char| c.is_ascii_digit())))
@@ -34,7 +34,7 @@ async fn any_response_passes_even_if_slow() {
 }
 
 #[tokio::test]
-async fn one_that_runs_and_says_nothing_for_very_long_hangs() {
+async fn busy_server_fails_after_the_time_limit() {
     let _time = VirtualTime::start();
     // The listener belongs to the test process, which keeps getting scheduled.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
@@ -53,18 +53,18 @@ async fn refused_connections_fail_after_the_timeout() {
 }
 
 #[test]
-fn one_that_stands_still_hangs_although_the_kernel_accepts_for_it() {
+fn frozen_server_fails_although_connections_are_accepted() {
     in_private_network(|| async {
         veth_pair();
         let at = SocketAddr::from((Ipv4Addr::LOCALHOST, 80));
         // A living server may get no processor for longer than the short deadline.
-        let question = ServiceHealthCheck::guessed(at, None);
+        let check = ServiceHealthCheck::guessed(at, None);
         let serves = "$l = IO::Socket::INET->new(LocalPort => 80, Listen => 5) or die $!; \
                       while ($c = $l->accept) { <$c>; print $c qq(HTTP/1.0 503 no\\r\\n\\r\\n) }";
         let mut perl = tokio::process::Command::new("perl");
         let mut server = perl.args(["-MIO::Socket::INET", "-e", serves]).kill_on_drop(true).spawn().unwrap();
         until("it listens", || std::net::TcpStream::connect(at).is_ok()).await;
-        assert_eq!(fault(&question, at, LONG, LONG).await.map(|error| error.to_string()), None);
+        assert_eq!(fault(&check, at, LONG, LONG).await.map(|error| error.to_string()), None);
         let pid = Pid::from_raw(i32::try_from(server.id().unwrap()).unwrap()).unwrap();
         kill_process(pid, Signal::STOP).unwrap();
         until("it is stopped", || systole_host::machine::running::is_stopped(server.id().unwrap())).await;
@@ -73,7 +73,7 @@ fn one_that_stands_still_hangs_although_the_kernel_accepts_for_it() {
         drop(time);
         assert_eq!(why.as_deref(), Some("no answer from PAGE within N s, and the server's processes are frozen"));
         kill_process(pid, Signal::CONT).unwrap();
-        assert_eq!(fault(&question, at, LONG, LONG).await.map(|error| error.to_string()), None);
+        assert_eq!(fault(&check, at, LONG, LONG).await.map(|error| error.to_string()), None);
         server.kill().await.unwrap();
     });
 }

@@ -87,9 +87,10 @@ impl ApacheLayout {
         let owner = id("SYSTOLE_UID").zip(id("SYSTOLE_GID"));
         values.entry("PATH".to_owned()).or_insert_with(|| PATH.to_owned());
         values.entry("LANG".to_owned()).or_insert_with(|| "C".to_owned());
-        let told = own_pid_file(&values, &configuration).or_else(|| values.get("APACHE_PID_FILE").map(PathBuf::from));
-        let is_whole = told.is_some_and(|path| path.is_absolute());
-        let built_in = if is_whole { String::new() } else { settings(&program).await? };
+        let configured =
+            own_pid_file(&values, &configuration).or_else(|| values.get("APACHE_PID_FILE").map(PathBuf::from));
+        let is_absolute = configured.is_some_and(|path| path.is_absolute());
+        let built_in = if is_absolute { String::new() } else { settings(&program).await? };
         let mut layout = ApacheLayout {
             pid_file: pid_file(&values, &configuration, &built_in),
             program,

@@ -133,7 +133,7 @@ impl ApacheDriver {
     ///
     /// # Errors
     /// Fails if Apache exits, or does not listen in time and is killed.
-    pub async fn start(&self, within: Duration, turn: &ProcessLock) -> Result<ActionOutput, ActionFailure> {
+    pub async fn start(&self, within: Duration, process_lock: &ProcessLock) -> Result<ActionOutput, ActionFailure> {
         let layout = self.layout().await?;
         if main_process(&layout).is_some() {
             if !self.stopping.load(Ordering::Relaxed) {
@@ -144,7 +144,7 @@ impl ApacheDriver {
         kill_orphaned_workers(&layout);
         // If old workers survive, the start fails with "address in use".
         poll_until(FOR_KILL, POLL_INTERVAL, || orphaned_workers(&layout).is_empty()).await;
-        let running = layout.call(within)?.run_until(turn, move |pid| is_ready(layout, pid)).await;
+        let running = layout.call(within)?.run_until(process_lock, move |pid| is_ready(layout, pid)).await;
         running.map(|()| ActionOutput::default()).map_err(|why| ActionFailure::of(AgentAction::Start, &why))
     }
 
@@ -217,9 +217,9 @@ fn main_process(layout: &ApacheLayout) -> Option<(Pid, OwnedFd)> {
 fn by_port(layout: &ApacheLayout) -> Option<Pid> {
     let at = layout.listen().filter(|at| listening::is_taken(*at))?;
     let sockets = listening::sockets(at);
-    let leads = |kin: &ProcessStat| kin.group == kin.pid && is_apache(kin.pid, &layout.program);
-    let found = ProcessStat::all().into_iter().filter(leads).find(|kin| listening::has(kin.pid, &sockets));
-    found.and_then(|kin| Pid::from_raw(kin.pid))
+    let leads = |stat: &ProcessStat| stat.group == stat.pid && is_apache(stat.pid, &layout.program);
+    let found = ProcessStat::all().into_iter().filter(leads).find(|stat| listening::has(stat.pid, &sockets));
+    found.and_then(|stat| Pid::from_raw(stat.pid))
 }
 
 /// Children of a main process that was killed: they keep serving, and hold the port against a new start.
@@ -228,8 +228,8 @@ fn orphaned_workers(layout: &ApacheLayout) -> Vec<i32> {
     if rustix::process::test_kill_process_group(main).is_err() {
         return Vec::new();
     }
-    let of_group = ProcessStat::all().into_iter().filter(|kin| kin.group == main.as_raw_pid());
-    of_group.map(|kin| kin.pid).filter(|pid| is_apache(*pid, &layout.program) || is_dying(*pid)).collect()
+    let of_group = ProcessStat::all().into_iter().filter(|stat| stat.group == main.as_raw_pid());
+    of_group.map(|stat| stat.pid).filter(|pid| is_apache(*pid, &layout.program) || is_dying(*pid)).collect()
 }
 
 fn kill_orphaned_workers(layout: &ApacheLayout) {

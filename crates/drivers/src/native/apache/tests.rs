@@ -58,18 +58,18 @@ fn the_tutorial_s_line_serves_its_page_when_its_start_is_done_and_leaves_nothing
         veth_pair();
         let _site = ApacheSandbox::new();
         let group = vec![address("IPaddr2::10.9.0.7/24/left:0"), apache()];
-        let mut bench = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
-        assert_eq!(bench.executor.inspect_all().await, [(bench.groups[0], GroupCondition::Stopped)]);
+        let mut fixture = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
+        assert_eq!(fixture.executor.inspect_all().await, [(fixture.groups[0], GroupCondition::Stopped)]);
         for _ in 0..3 {
-            assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+            assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
             assert!(page("10.9.0.7").unwrap().ends_with("this is alpha\n"), "not served at once");
             let pid = ApacheSandbox::pid().unwrap();
-            assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
-            assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+            assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+            assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
             assert_eq!(ApacheSandbox::pid(), Some(pid), "a second start changes nothing");
-            assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+            assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
             assert_eq!(ApacheSandbox::pid(), None);
-            assert!(ProcessStat::all().iter().all(|kin| kin.group != pid), "a child is left");
+            assert!(ProcessStat::all().iter().all(|stat| stat.group != pid), "a child is left");
             assert!(page("10.9.0.1").is_err());
         }
     });
@@ -92,22 +92,22 @@ fn apache_of_an_earlier_incarnation_is_found_and_stopped() {
 }
 
 #[test]
-fn one_whose_settings_were_spoilt_while_it_runs_can_be_stopped() {
+fn apache_can_be_stopped_after_its_settings_break() {
     in_private_network(|| async {
         veth_pair();
         let _site = ApacheSandbox::new();
-        let mut bench = ExecutorFixture::new(vec![vec![apache()]], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        let mut fixture = ExecutorFixture::new(vec![vec![apache()]], &ExecutorOptions::default());
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         std::fs::write("/run/envvars", "export APACHE_RUN_USER=(\n").unwrap();
         rustix::mount::mount_bind("/run/envvars", "/etc/apache2/envvars").unwrap();
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(page("10.9.0.1").is_err());
     });
 }
 
 #[test]
-fn one_that_somebody_has_started_with_another_pid_file_is_taken_as_it_is() {
+fn apache_with_another_pid_file_is_adopted() {
     in_private_network(|| async {
         veth_pair();
         let _site = ApacheSandbox::new();
@@ -116,11 +116,11 @@ fn one_that_somebody_has_started_with_another_pid_file_is_taken_as_it_is() {
         let started = tokio::process::Command::new("/bin/sh").args(["-c", by_hand]).status().await.unwrap();
         assert!(started.success());
         until("it serves", || page("10.9.0.1").is_ok()).await;
-        let mut bench = ExecutorFixture::new(vec![vec![apache()]], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        let mut fixture = ExecutorFixture::new(vec![vec![apache()]], &ExecutorOptions::default());
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         assert_eq!(ApacheSandbox::pid(), None, "another one was started");
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(page("10.9.0.1").is_err());
     });
 }
@@ -130,28 +130,28 @@ fn children_of_a_killed_main_process_do_not_hold_the_port_against_a_new_start() 
     in_private_network(|| async {
         veth_pair();
         let _site = ApacheSandbox::new();
-        let mut bench = ExecutorFixture::new(vec![vec![apache()]], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        let mut fixture = ExecutorFixture::new(vec![vec![apache()]], &ExecutorOptions::default());
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         let old = ApacheSandbox::pid().unwrap();
-        until("it has children", || ProcessStat::all().iter().any(|kin| kin.parent == old)).await;
+        until("it has children", || ProcessStat::all().iter().any(|stat| stat.parent == old)).await;
         rustix::process::kill_process(Pid::from_raw(old).unwrap(), Signal::KILL).unwrap();
         until("its death is seen", || ProcessStat::of(old).is_none()).await;
-        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         assert_ne!(ApacheSandbox::pid(), Some(old));
         assert!(page("10.9.0.1").unwrap().ends_with("this is alpha\n"));
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
     });
 }
 
 #[test]
-fn a_stranger_on_the_port_and_a_wrong_configuration_fail_with_apache_s_own_words() {
+fn busy_port_and_invalid_configuration_report_apache_output() {
     in_private_network(|| async {
         veth_pair();
         let _site = ApacheSandbox::new();
         let stranger = std::net::TcpListener::bind("[::]:80").unwrap();
-        let mut bench = ExecutorFixture::new(vec![vec![apache()]], &ExecutorOptions::default());
-        let JobOutcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("it started") };
+        let mut fixture = ExecutorFixture::new(vec![vec![apache()]], &ExecutorOptions::default());
+        let JobOutcome::Failed { why } = fixture.work(0, JobKind::Start).await else { panic!("it started") };
         assert!(
             why.starts_with("apache2: start failed: /usr/sbin/apache2 exited during start-up with exit code 1: "),
             "{why}"
@@ -159,13 +159,13 @@ fn a_stranger_on_the_port_and_a_wrong_configuration_fail_with_apache_s_own_words
         assert!(why.contains("could not bind to address"), "{why}");
         drop(stranger);
 
-        let stage = ScriptedAgents::new();
-        let file = stage.path("httpd.conf");
+        let agents = ScriptedAgents::new();
+        let file = agents.path("httpd.conf");
         std::fs::write(&file, "LoadModule mpm_event_module /usr/lib/apache2/modules/mod_mpm_event.so\nPidFile /run/own.pid\nListen 80\nNonsense on\n").unwrap();
         let word = format!("apache::{}", file.display());
-        let mut bench =
+        let mut fixture =
             ExecutorFixture::new(vec![vec![resource(&word, ResourceKind::Apache)]], &ExecutorOptions::default());
-        let JobOutcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("it started") };
+        let JobOutcome::Failed { why } = fixture.work(0, JobKind::Start).await else { panic!("it started") };
         assert!(why.contains("Invalid command 'Nonsense'"), "{why}");
     });
 }
@@ -176,24 +176,24 @@ fn a_replaced_start_leaves_no_apache() {
         veth_pair();
         let _site = ApacheSandbox::new();
         // Cancel the start as soon as Apache's process appears.
-        let mut bench = ExecutorFixture::new(vec![vec![apache()]], &ExecutorOptions::default());
-        bench.executor.inspect_all().await;
+        let mut fixture = ExecutorFixture::new(vec![vec![apache()]], &ExecutorOptions::default());
+        fixture.executor.inspect_all().await;
         let program = std::fs::canonicalize("/usr/sbin/apache2").unwrap();
         // Other tests of this process start Apaches too, each in its own network namespace.
         let network = std::fs::read_link("/proc/thread-self/ns/net").unwrap();
         let is_here = |pid| std::fs::read_link(format!("/proc/{pid}/ns/net")).is_ok_and(|its| its == network);
-        let runs = || ProcessStat::all().into_iter().any(|kin| is_apache(kin.pid, &program) && is_here(kin.pid));
-        let first = bench.begin(0, JobKind::Start);
+        let runs = || ProcessStat::all().into_iter().any(|stat| is_apache(stat.pid, &program) && is_here(stat.pid));
+        let first = fixture.begin(0, JobKind::Start);
         until("its process is there", runs).await;
-        let second = bench.begin(0, JobKind::Stop);
-        let mut ends = [bench.next_done().await, bench.next_done().await];
+        let second = fixture.begin(0, JobKind::Stop);
+        let mut ends = [fixture.next_done().await, fixture.next_done().await];
         ends.sort_by_key(|(id, _)| *id);
         assert_eq!(ends[1], (second, JobOutcome::Done));
         assert!(ends[0] == (first, JobOutcome::Cancelled) || ends[0] == (first, JobOutcome::Done));
         assert!(page("10.9.0.1").is_err());
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         assert!(page("10.9.0.1").is_ok());
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
     });
 }
 
@@ -203,14 +203,14 @@ fn a_main_process_that_ignores_term_is_killed_with_its_children() {
         veth_pair();
         let _site = ApacheSandbox::new();
         let limits = crate::agent::ActionTimeouts { stop: Duration::from_secs(3), ..Default::default() };
-        let around = ExecutorOptions { limits: Some(limits), ..ExecutorOptions::default() };
-        let mut bench = ExecutorFixture::new(vec![vec![apache()]], &around);
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        let options = ExecutorOptions { limits: Some(limits), ..ExecutorOptions::default() };
+        let mut fixture = ExecutorFixture::new(vec![vec![apache()]], &options);
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         let pid = ApacheSandbox::pid().unwrap();
         // A stopped process obeys no TERM, only KILL.
         rustix::process::kill_process(Pid::from_raw(pid).unwrap(), Signal::STOP).unwrap();
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
-        assert!(ProcessStat::all().iter().all(|kin| kin.group != pid), "a child is left");
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert!(ProcessStat::all().iter().all(|stat| stat.group != pid), "a child is left");
         assert!(page("10.9.0.1").is_err());
     });
 }
@@ -220,10 +220,10 @@ fn edited_envvars_are_read_again() {
     in_private_network(|| async {
         veth_pair();
         let _site = ApacheSandbox::new();
-        let stage = ScriptedAgents::new();
-        let file = stage.path("apache2.conf");
+        let agents = ScriptedAgents::new();
+        let file = agents.path("apache2.conf");
         std::fs::write(&file, "").unwrap();
-        let envvars = stage.path("envvars");
+        let envvars = agents.path("envvars");
         write_script(&envvars, "export APACHE_PID_FILE=/run/one.pid\n");
         let apache = ApacheDriver::new(&[file.display().to_string()]);
         assert_eq!(apache.layout().await.unwrap().pid_file, Path::new("/run/one.pid"));
@@ -251,10 +251,10 @@ fn an_apache_without_a_pid_file_in_its_settings_is_found_where_it_was_built_to_w
         );
         std::fs::write(&file, text).unwrap();
         let web = resource(&format!("apache2::{}", file.display()), ResourceKind::Apache);
-        let mut bench = ExecutorFixture::new(vec![vec![web]], &ExecutorOptions::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        let mut fixture = ExecutorFixture::new(vec![vec![web]], &ExecutorOptions::default());
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         assert!(page("127.0.0.1").unwrap().starts_with("HTTP/1.1 "));
-        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(page("127.0.0.1").is_err());
     });
 }

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn words_of_other_scripts_arrive_whole() {
+    fn non_ascii_text_round_trips() {
         let subject = "Grappe de Liège, hébergée à Besançon: démarrée sur le serveur 日本語";
         let text = letter(subject, "Démarré.\n");
         assert!(text.is_ascii() && text.lines().all(|line| line.len() <= 76), "{text}");
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_said_becomes_a_header_or_another_recipient() {
+    fn text_cannot_inject_headers_or_recipients() {
         let text = letter("news\r\nBcc: all@example.org\r\n\r\nhello", "x\n");
         assert!(!text.contains("\nBcc") && !text.contains("hello"), "{text}");
         for word in ["", "@", "a@", "@b", "a b", "a,b", "a@b\r\nBcc:c", "<a@b>", "a@b>", "a;b@c", "\"a\"@b"] {

@@ -90,14 +90,14 @@ impl MailTo {
         }
     }
 
-    /// Sends the notification in the background, and passes errors to `tell`.
-    pub fn send(&self, occasion: MailOccasion, tell: impl Fn(LogLevel, String) + Send + 'static) {
+    /// Sends the notification in the background, and passes errors to `log`.
+    pub fn send(&self, occasion: MailOccasion, log: impl Fn(LogLevel, String) + Send + 'static) {
         match self.count_one() {
             ..NOTIFICATIONS_MAX => {}
             NOTIFICATIONS_MAX => {
                 let why =
                     format!("reached the limit of {NOTIFICATIONS_MAX} notifications in 10 min; dropping further ones");
-                tell(LogLevel::Warn, format!("MailTo::{}: {why}", self.recipients.join(",")));
+                log(LogLevel::Warn, format!("MailTo::{}: {why}", self.recipients.join(",")));
             }
             _ => return,
         }
@@ -114,7 +114,7 @@ impl MailTo {
             match result.unwrap_or(Err(MailError::TooSlow)) {
                 Ok(()) => warned.store(false, Ordering::Relaxed),
                 Err(MailError::NoMailer(_)) if warned.swap(true, Ordering::Relaxed) => {}
-                Err(error) => tell(LogLevel::Warn, format!("MailTo::{to}: notification not sent: {error}")),
+                Err(error) => log(LogLevel::Warn, format!("MailTo::{to}: notification not sent: {error}")),
             }
         });
     }
@@ -135,7 +135,7 @@ impl MailTo {
         };
         let subject = format!("{}: {words} on {}", self.subject, self.node);
         let body = format!("The resource group {} {body} on {}.\n", self.group, self.node);
-        letter(&self.node, &self.recipients, &subject, &body)
+        compose(&self.node, &self.recipients, &subject, &body)
     }
 }
 
@@ -150,8 +150,8 @@ pub async fn post(
     subject: &str,
     body: &str,
 ) -> Result<(), MailError> {
-    let letter = letter(node, recipients, subject, body)?;
-    submit(mailer, letter, recipients.to_vec()).await
+    let message = compose(node, recipients, subject, body)?;
+    submit(mailer, message, recipients.to_vec()).await
 }
 
 /// Checks that a mailer is available, without sending anything.
@@ -166,7 +166,7 @@ pub async fn check_available(mailer: &Mailer) -> Result<(), MailError> {
     Err(MailError::NoMailer(mailer.clone()))
 }
 
-fn letter(node: &str, recipients: &[String], subject: &str, body: &str) -> Result<MailMessage, MailError> {
+fn compose(node: &str, recipients: &[String], subject: &str, body: &str) -> Result<MailMessage, MailError> {
     let from = address(&format!("root@{node}")).or_else(|_| address("root"))?;
     let to = recipients.iter().map(|recipient| address(recipient)).collect::<Result<_, _>>()?;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -178,12 +178,12 @@ fn address(word: &str) -> Result<MailAddress, MailError> {
     MailAddress::parse(word).ok_or_else(|| MailError::InvalidAddress(word.to_owned()))
 }
 
-async fn submit(mailer: &Mailer, letter: MailMessage, recipients: Vec<String>) -> Result<(), MailError> {
+async fn submit(mailer: &Mailer, message: MailMessage, recipients: Vec<String>) -> Result<(), MailError> {
     if mailer.sendmail.exists() {
-        return sendmail::send(&letter, &mailer.sendmail, &recipients).await;
+        return sendmail::send(&message, &mailer.sendmail, &recipients).await;
     }
     let (host, port) = &mailer.smtp;
-    smtp::send(&letter, host, *port).await.map_err(|error| match error.kind() {
+    smtp::send(&message, host, *port).await.map_err(|error| match error.kind() {
         std::io::ErrorKind::ConnectionRefused => MailError::NoMailer(mailer.clone()),
         _ => MailError::Smtp(error),
     })

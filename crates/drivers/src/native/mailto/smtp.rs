@@ -19,28 +19,28 @@ struct SmtpSession {
 }
 
 /// Gives the mail to the server, for all its recipients or for none.
-pub async fn send(letter: &MailMessage, host: &str, port: u16) -> Result<()> {
+pub async fn send(message: &MailMessage, host: &str, port: u16) -> Result<()> {
     let stream = step(TcpStream::connect((host, port))).await?;
     let (from, to) = stream.into_split();
-    let mut dialogue = SmtpSession { from: BufReader::new(from.take(REPLY_BYTES_MAX)), to };
-    dialogue.read_reply("the connection", '2').await?;
-    let abilities = dialogue.command("EHLO localhost", '2').await?;
-    let foreign = !letter.from.as_str().is_ascii() || letter.to.iter().any(|to| !to.as_str().is_ascii());
-    let form = match (foreign, abilities.to_ascii_uppercase().contains("SMTPUTF8")) {
+    let mut session = SmtpSession { from: BufReader::new(from.take(REPLY_BYTES_MAX)), to };
+    session.read_reply("the connection", '2').await?;
+    let abilities = session.command("EHLO localhost", '2').await?;
+    let needs_utf8 = !message.from.as_str().is_ascii() || message.to.iter().any(|to| !to.as_str().is_ascii());
+    let form = match (needs_utf8, abilities.to_ascii_uppercase().contains("SMTPUTF8")) {
         (false, _) => "",
         (true, true) => " SMTPUTF8",
         (true, false) => return Err(Error::other("the SMTP server accepts only ASCII addresses")),
     };
-    dialogue.command(&format!("MAIL FROM:<{}>{form}", letter.from.as_str()), '2').await?;
-    for to in &letter.to {
-        dialogue.command(&format!("RCPT TO:<{}>", to.as_str()), '2').await?;
+    session.command(&format!("MAIL FROM:<{}>{form}", message.from.as_str()), '2').await?;
+    for to in &message.to {
+        session.command(&format!("RCPT TO:<{}>", to.as_str()), '2').await?;
     }
-    dialogue.command("DATA", '3').await?;
+    session.command("DATA", '3').await?;
     // A line that begins with a dot would end the mail.
-    let text = letter.text.replace("\r\n.", "\r\n..");
-    dialogue.command(&format!("{text}."), '2').await?;
+    let text = message.text.replace("\r\n.", "\r\n..");
+    session.command(&format!("{text}."), '2').await?;
     // The mail is accepted, so the reply to QUIT does not matter.
-    let _ = dialogue.to.write_all(b"QUIT\r\n").await;
+    let _ = session.to.write_all(b"QUIT\r\n").await;
     Ok(())
 }
 

@@ -28,7 +28,7 @@ pub struct HeldAddresses {
     pub source_routes: SourceRoutes,
     pub(super) held: BTreeMap<IpAddr, HeldAddress>,
     pub(super) writer: AddressWriter,
-    pub(super) ledger: InterferenceCounts,
+    pub(super) interference: InterferenceCounts,
     pub(super) reporter: NetworkReporter,
     announcers: Announcers,
     /// The error of the last renewal, so that it is logged once.
@@ -55,7 +55,7 @@ impl HeldAddresses {
             source_routes: SourceRoutes::new(reporter.clone()),
             held: BTreeMap::new(),
             writer: AddressWriter::new(reporter.clone()),
-            ledger: InterferenceCounts::default(),
+            interference: InterferenceCounts::default(),
             reporter: reporter.clone(),
             announcers: Announcers::default(),
             refused: None,
@@ -73,8 +73,8 @@ impl HeldAddresses {
 
     fn hold(&mut self, spec: &AddressSpec, place: Option<InterfaceAddress>) {
         self.held.insert(spec.ip, HeldAddress { spec: spec.clone(), place, paused: false, announced: 0 });
-        self.ledger.forget(Interference::Removed(spec.ip));
-        self.ledger.forget(Interference::Duplicate(spec.ip));
+        self.interference.forget(Interference::Removed(spec.ip));
+        self.interference.forget(Interference::Duplicate(spec.ip));
     }
 
     /// Adopts addresses from an earlier incarnation without announcing them. Expiring addresses are not restored before

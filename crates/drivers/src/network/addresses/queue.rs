@@ -20,7 +20,7 @@ const RETRY: Duration = Duration::from_millis(10);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddedAddresses {
     /// All addresses were present already.
-    pub before: bool,
+    pub already_present: bool,
     /// When they were added, and when they were announced.
     pub up_ns: u64,
     pub announced_ns: u64,
@@ -136,7 +136,7 @@ fn take_all(addresses: &mut HeldAddresses, mut groups: Vec<PlacedRequest>, snaps
         let done = places.and_then(|places| if places.iter().any(is_tentative) { usable.clone() } else { Ok(()) });
         let before = specs.iter().all(|spec| snapshot.has(spec));
         let _ = answer.send(done.map(|()| AddedAddresses {
-            before,
+            already_present: before,
             up_ns,
             announced_ns,
             unannounced: unannounced.clone(),

@@ -23,11 +23,11 @@ use std::time::{Duration, Instant};
 use systole_protocol::{Finding, FindingDetail, FindingKind};
 
 /// Interfaces may change while the same addresses are held, so they are looked up after this many seconds.
-const REFIT: u32 = 10;
+const REFRESH_S: u32 = 10;
 /// The interval for probing all addresses, which finds conflicting hosts that send nothing by themselves.
-const ASK_ALL: Duration = Duration::from_secs(60);
+const PROBE_ALL_INTERVAL: Duration = Duration::from_secs(60);
 /// The shorter interval for checking whether a known conflict persists.
-const ASK_CLAIMED: Duration = Duration::from_secs(10);
+const PROBE_CLAIMED_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Detects and reports conflicts until the task is dropped.
 pub async fn watch(addresses: Locked<HeldAddresses>, services: Arc<BTreeSet<IpAddr>>, ping_nodes: Vec<String>) {
@@ -39,14 +39,14 @@ pub async fn watch(addresses: Locked<HeldAddresses>, services: Arc<BTreeSet<IpAd
         let mut tick = std::pin::pin!(tick::next());
         loop {
             let arrived = std::future::poll_fn(|context| {
-                if conflicts.listeners.iter().any(|ear| ear.arrivals.poll(context).is_ready()) {
+                if conflicts.listeners.iter().any(|listener| listener.arrivals.poll(context).is_ready()) {
                     Poll::Ready(())
                 } else {
                     Poll::Pending
                 }
             });
             tokio::select! {
-                () = arrived => conflicts.listeners.iter_mut().for_each(|ear| ear.listen(&mut addresses.lock(), &mut claims.lock())),
+                () = arrived => conflicts.listeners.iter_mut().for_each(|listener| listener.listen(&mut addresses.lock(), &mut claims.lock())),
                 () = &mut tick => break,
             }
             // Yield, so that a flood of frames cannot starve other tasks.
@@ -73,7 +73,7 @@ impl ConflictDetector {
         let reporter = &addresses.reporter;
         let now = tick::now();
         self.seconds = self.seconds.wrapping_add(1);
-        if !addresses.held.keys().eq(&self.held) || self.seconds.is_multiple_of(REFIT) {
+        if !addresses.held.keys().eq(&self.held) || self.seconds.is_multiple_of(REFRESH_S) {
             self.held = addresses.held.keys().copied().collect();
             let fitted = self.update_listeners(addresses);
             if let Err(why) = &fitted {
@@ -85,7 +85,7 @@ impl ConflictDetector {
             self.failure_reported = fitted.is_err();
         }
         claims.retain(|ip| addresses.held.contains_key(ip));
-        self.listeners.iter_mut().for_each(|ear| ear.ask(claims, now));
+        self.listeners.iter_mut().for_each(|listener| listener.send_probes(claims, now));
         claims
             .reconcile(now, kernel::interface_name)
             .into_iter()
@@ -107,15 +107,15 @@ impl ConflictDetector {
         let mut before = std::mem::take(&mut self.listeners);
         let mut fitted = Ok(());
         for segment in segments.iter().filter(|segment| segment.interface.up && segment.interface.is_ethernet()) {
-            let mut same = before.extract_if(.., |ear| ear.fits(segment)).next();
-            if let Some(ear) = &mut same {
-                ear.asker.update(&snapshot, is_service);
+            let mut same = before.extract_if(.., |listener| listener.fits(segment)).next();
+            if let Some(listener) = &mut same {
+                listener.arp_socket.update(&snapshot, is_service);
             }
             match same.map_or_else(
                 || ArpSocket::open(&snapshot, segment.clone(), is_service).and_then(ConflictListener::new),
                 Ok,
             ) {
-                Ok(ear) => self.listeners.push(ear),
+                Ok(listener) => self.listeners.push(listener),
                 Err(error) => fitted = Err(NetworkError::packet_socket(&segment.interface.name, error)),
             }
         }
@@ -126,7 +126,7 @@ impl ConflictDetector {
 /// Listens for claims on the held addresses of one segment.
 struct ConflictListener {
     arrivals: ReadReadiness,
-    asker: ArpSocket,
+    arp_socket: ArpSocket,
     /// Addresses that are waiting to be probed.
     due: VecDeque<IpAddr>,
     asked_all: Option<Instant>,
@@ -134,11 +134,11 @@ struct ConflictListener {
 }
 
 impl ConflictListener {
-    fn new(asker: ArpSocket) -> std::io::Result<ConflictListener> {
-        asker.receive_only(&[])?;
+    fn new(arp_socket: ArpSocket) -> std::io::Result<ConflictListener> {
+        arp_socket.receive_only(&[])?;
         Ok(ConflictListener {
-            arrivals: asker.arrivals()?,
-            asker,
+            arrivals: arp_socket.arrivals()?,
+            arp_socket,
             due: VecDeque::new(),
             asked_all: None,
             asked_claimed: None,
@@ -146,16 +146,16 @@ impl ConflictListener {
     }
 
     fn fits(&self, AddressSegment { interface, ips, .. }: &AddressSegment) -> bool {
-        let own = &self.asker.segment;
+        let own = &self.arp_socket.segment;
         (own.interface.index, own.interface.mac, &own.ips) == (interface.index, interface.mac, ips)
     }
 
     fn listen(&mut self, addresses: &mut HeldAddresses, claims: &mut ConflictTracker) {
-        let index = self.asker.segment.interface.index;
+        let index = self.arp_socket.segment.interface.index;
         let now = tick::now();
-        for heard in self.asker.claims() {
+        for heard in self.arp_socket.claims() {
             let is_ours = addresses.held.contains_key(&heard.ip) && addresses.leases.is_valid(heard.ip);
-            if self.asker.decoys.contains(&heard.ip) {
+            if self.arp_socket.decoys.contains(&heard.ip) {
                 claims.suspects.record(heard.mac, heard.ip, now);
             } else if is_ours && claims.record(heard.ip, heard.mac, index, now) {
                 addresses.defend(heard.ip);
@@ -164,17 +164,17 @@ impl ConflictListener {
     }
 
     /// Sends the due probes, as far as the rate limit allows.
-    fn ask(&mut self, claims: &ConflictTracker, now: Instant) {
-        let ips = &self.asker.segment.ips;
-        let decoys = &self.asker.decoys;
+    fn send_probes(&mut self, claims: &ConflictTracker, now: Instant) {
+        let ips = &self.arp_socket.segment.ips;
+        let decoys = &self.arp_socket.decoys;
         let passed = |since: Option<Instant>, pause| since.is_none_or(|at| now.duration_since(at) >= pause);
-        if self.due.is_empty() && passed(self.asked_all, ASK_ALL) {
+        if self.due.is_empty() && passed(self.asked_all, PROBE_ALL_INTERVAL) {
             self.due = ips.iter().chain(decoys).copied().collect();
             self.asked_all = Some(now);
             self.asked_claimed = Some(now);
         }
         let claimed: Vec<IpAddr> = ips.iter().copied().filter(|ip| claims.is_claimed(*ip)).collect();
-        if !claimed.is_empty() && passed(self.asked_claimed, ASK_CLAIMED) {
+        if !claimed.is_empty() && passed(self.asked_claimed, PROBE_CLAIMED_INTERVAL) {
             self.due.retain(|ip| !claimed.contains(ip) && !decoys.contains(ip));
             claimed.iter().chain(decoys).rev().for_each(|ip| self.due.push_front(*ip));
             self.asked_claimed = Some(now);
@@ -185,7 +185,7 @@ impl ConflictListener {
         }
         while self
             .due
-            .pop_front_if(|ip| self.asker.request(*ip, ProbePriority::Normal) != Ok(ProbeSent::RateLimited))
+            .pop_front_if(|ip| self.arp_socket.request(*ip, ProbePriority::Normal) != Ok(ProbeSent::RateLimited))
             .is_some()
         {}
     }

@@ -32,13 +32,13 @@ impl ConflictFixture {
         let (network, reports) = node(None);
         let specs = vec![spec("10.9.0.50/24/left"), spec("fd09::50/64/left")];
         assert_eq!(network.take(&specs).await.unwrap().unannounced, None);
-        let ear = NeighbourSocket::on(&Netlink::open().unwrap().interface("right").unwrap(), false).unwrap();
+        let listener = NeighbourSocket::on(&Netlink::open().unwrap().interface("right").unwrap(), false).unwrap();
         tokio::spawn(watch(network.addresses.clone(), Arc::default(), Vec::new()));
-        (ConflictFixture { network, reports, shown: Vec::new(), specs }, ear)
+        (ConflictFixture { network, reports, shown: Vec::new(), specs }, listener)
     }
 
     /// Waits for the next conflict event.
-    async fn news(&mut self) -> Event {
+    async fn next_event(&mut self) -> Event {
         loop {
             match self.reports.recv().await.unwrap() {
                 TaskReport::Event(event) => return event,
@@ -76,30 +76,30 @@ fn keep_claiming(announcer: Announcer, address: &str) -> Task {
 }
 
 #[test]
-fn a_claim_is_answered_at_once_told_and_shown_until_the_address_is_given_up() {
+fn conflict_is_defended_and_reported_until_release() {
     in_private_network(|| async {
         let _time = VirtualTime::start();
-        let (mut bench, ear) = ConflictFixture::new().await;
+        let (mut fixture, listener) = ConflictFixture::new().await;
         // The first probe shows that the detector is listening.
         let four: IpAddr = "10.9.0.50".parse().unwrap();
-        until("asked for", || ear.receive().unwrap().iter().any(|heard| heard.wants == Some(four))).await;
+        until("asked for", || listener.receive().unwrap().iter().any(|heard| heard.wants == Some(four))).await;
         for address in ["10.9.0.50", "fd09::50"] {
             let _claims = keep_claiming(stranger(), address);
             let address: IpAddr = address.parse().unwrap();
             if address.is_ipv4() {
                 until("answered", || {
-                    ear.receive().unwrap().iter().any(|heard| heard.wants.is_none() && heard.ip == four)
+                    listener.receive().unwrap().iter().any(|heard| heard.wants.is_none() && heard.ip == four)
                 })
                 .await;
             }
-            let told = bench.news().await;
+            let event = fixture.next_event().await;
             let wanted = Event::AddressConflict { address: address.to_string(), by: STRANGER.into(), over: false };
-            assert_eq!(told, wanted);
+            assert_eq!(event, wanted);
         }
-        bench.shows(2).await;
-        assert!(bench.shown.iter().all(|conflicting| conflicting.by == STRANGER), "{:?}", bench.shown);
-        bench.network.release(&bench.specs).unwrap();
-        bench.shows(0).await;
+        fixture.shows(2).await;
+        assert!(fixture.shown.iter().all(|conflicting| conflicting.by == STRANGER), "{:?}", fixture.shown);
+        fixture.network.release(&fixture.specs).unwrap();
+        fixture.shows(0).await;
     });
 }
 
@@ -107,35 +107,35 @@ fn a_claim_is_answered_at_once_told_and_shown_until_the_address_is_given_up() {
 fn unrelated_and_local_announcements_are_ignored() {
     in_private_network(|| async {
         let _time = VirtualTime::start();
-        let (mut bench, ear) = ConflictFixture::new().await;
-        until("asked for", || !ear.receive().unwrap().is_empty()).await;
+        let (mut fixture, listener) = ConflictFixture::new().await;
+        until("asked for", || !listener.receive().unwrap().is_empty()).await;
         let _foreign = keep_claiming(stranger(), "10.9.0.51");
         // A second local interface on the same network.
         let _own = keep_claiming(Announcer::open("right").unwrap(), "10.9.0.50");
         let _conflicting = keep_claiming(stranger(), "fd09::50");
         // Only the last of the three is reported.
-        assert!(matches!(bench.news().await, Event::AddressConflict { address, .. } if address == "fd09::50"));
-        bench.shows(1).await;
+        assert!(matches!(fixture.next_event().await, Event::AddressConflict { address, .. } if address == "fd09::50"));
+        fixture.shows(1).await;
     });
 }
 
 #[test]
-fn a_proxy_is_found_out_by_asking_for_what_nobody_has() {
+fn decoys_reveal_an_arp_proxy() {
     in_private_network(|| async {
         let _time = VirtualTime::start();
-        let (mut bench, ear) = ConflictFixture::new().await;
-        let mouth = stranger();
+        let (mut fixture, listener) = ConflictFixture::new().await;
+        let announcer = stranger();
         let proxy = tokio::spawn(async move {
             loop {
-                for asked in ear.receive().unwrap().into_iter().filter_map(|heard| heard.wants) {
-                    mouth.announce(asked).unwrap();
+                for asked in listener.receive().unwrap().into_iter().filter_map(|heard| heard.wants) {
+                    announcer.announce(asked).unwrap();
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         });
-        assert_eq!(bench.news().await, Event::ProxyArp { interface: "left".into(), by: STRANGER.into() });
-        bench.shows(1).await;
-        assert_eq!(bench.shown[0].address, None);
+        assert_eq!(fixture.next_event().await, Event::ProxyArp { interface: "left".into(), by: STRANGER.into() });
+        fixture.shows(1).await;
+        assert_eq!(fixture.shown[0].address, None);
         proxy.abort();
         ip("link set left down");
     });

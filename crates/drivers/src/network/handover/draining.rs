@@ -2,7 +2,7 @@
 //! it has released.
 
 use super::error::HandoverError;
-use super::rules::{ANSWERS, HandoverInterface};
+use super::rules::{ANSWER_ARP_FOR, HandoverInterface};
 use crate::network::error::NetworkError;
 use crate::network::kernel::netlink;
 use crate::network::sockets::{PacketSocket, ReadReadiness};
@@ -26,7 +26,7 @@ pub fn begin(sides: &[HandoverInterface]) -> Result<Vec<Task>, HandoverError> {
         });
         routed.map_err(HandoverError::LocalRoute)?;
     }
-    sides.iter().filter(|side| side.is_v6()).map(stand_in).collect()
+    sides.iter().filter(|side| side.is_v6()).map(start_ndp_proxy).collect()
 }
 
 /// Removes the local routes.
@@ -38,13 +38,13 @@ pub fn end(sides: &[HandoverInterface]) {
 }
 
 /// The kernel answers for an IPv6 address only while an interface has it. This answers until another machine claims it.
-fn stand_in(side: &HandoverInterface) -> Result<Task, HandoverError> {
+fn start_ndp_proxy(side: &HandoverInterface) -> Result<Task, HandoverError> {
     let v6 = |ip: &IpAddr| if let IpAddr::V6(ip) = ip { Some(*ip) } else { None };
     let mut ips: BTreeSet<_> = side.ips.iter().filter_map(v6).collect();
     let socket = NdpProxy::on(&side.interface, &ips)
         .map(PacketSocket::new)
         .map_err(|error| NetworkError::packet_socket(&side.interface.name, error))?;
-    let end = tokio::time::Instant::now() + ANSWERS;
+    let end = tokio::time::Instant::now() + ANSWER_ARP_FOR;
     Ok(Task::spawn(async move {
         let Ok(arrivals) = ReadReadiness::at(&*socket) else { return };
         while !ips.is_empty() && arrivals.next().await.is_ok() && tokio::time::Instant::now() < end {

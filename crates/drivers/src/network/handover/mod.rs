@@ -15,7 +15,7 @@ use super::kernel;
 use super::probe::{AddressProbeResult, AddressProber};
 use crate::agent::process::ProcessLock;
 use crate::task::{Locked, Task};
-use rules::{FORWARDS, HandoverInterface};
+use rules::{FORWARD_FOR, HandoverInterface};
 use std::time::{Duration, Instant};
 use systole_config::address::AddressSpec;
 use systole_host::timer::FixedTimer;
@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 /// The duration of the ARP probe for the peer, which replies immediately.
 const PROBE: FixedTimer = FixedTimer::new("handover-probe", Duration::from_millis(30));
 /// The minimum draining time, because a neighbour may have missed the new active node's first announcements.
-const DRAINS: Duration = Duration::from_secs(10);
+const DRAIN_MIN: Duration = Duration::from_secs(10);
 /// The intervals for polling open connections: normally, and while a stop is waiting.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -42,12 +42,12 @@ pub struct Handover {
 #[derive(Debug, Default)]
 struct HandoverState {
     /// The interfaces on which our rules may be installed.
-    sides: Vec<HandoverInterface>,
+    interfaces: Vec<HandoverInterface>,
     /// The sequence number of the newest table. `turn` is the lock of the `nft` run that created it.
     number: u32,
-    turn: ProcessLock,
+    process_lock: ProcessLock,
     draining_since: Option<Instant>,
-    stand_ins: Vec<Task>,
+    ndp_proxies: Vec<Task>,
     ending: Option<Task>,
     /// The last warning, so that it is given once.
     warned: Option<String>,
@@ -69,11 +69,12 @@ impl Handover {
                 return Ok::<(), HandoverError>(());
             }
             for side in &mut sides {
-                side.other = self.state.lock().sides.iter().find(|old| old.is_like(side)).and_then(|old| old.other);
+                side.peer_mac =
+                    self.state.lock().interfaces.iter().find(|old| old.is_like(side)).and_then(|old| old.peer_mac);
             }
             self.state.lock().draining_since = Some(Instant::now());
             self.set_rules(&sides, true).await?;
-            self.state.lock().stand_ins = draining::begin(&sides)?;
+            self.state.lock().ndp_proxies = draining::begin(&sides)?;
             Ok(())
         };
         let Err(why) = given.await else { return self.end_later() };
@@ -89,7 +90,7 @@ impl Handover {
             for side in &mut sides {
                 let here: Vec<AddressSpec> = specs.iter().filter(|spec| side.ips.contains(&spec.ip)).cloned().collect();
                 match self.probes.probe(&here, PROBE.get()).await {
-                    AddressProbeResult::Held(holder) => side.other = Some(holder.mac),
+                    AddressProbeResult::Held(holder) => side.peer_mac = Some(holder.mac),
                     AddressProbeResult::Silent => return Err(HandoverError::PeerNotDraining(from.clone())),
                     AddressProbeResult::Inconclusive(error) => return Err(HandoverError::Probe(error)),
                 }
@@ -125,9 +126,9 @@ impl Handover {
     /// Waits until another node has the addresses and all local connections have closed. Call this before a stop.
     pub async fn drained(&self, specs: &[AddressSpec]) {
         let mut taken = false;
-        while let Some(draining) = self.draining_for().filter(|draining| *draining < FORWARDS) {
-            taken |=
-                draining > DRAINS || matches!(self.probes.probe(specs, PROBE.get()).await, AddressProbeResult::Held(_));
+        while let Some(draining) = self.draining_for().filter(|draining| *draining < FORWARD_FOR) {
+            taken |= draining > DRAIN_MIN
+                || matches!(self.probes.probe(specs, PROBE.get()).await, AddressProbeResult::Held(_));
             if taken && !self.has_connections().await {
                 break;
             }
@@ -147,20 +148,20 @@ impl Handover {
     }
 
     /// Replaces the rules of the last move.
-    async fn set_rules(&self, sides: &[HandoverInterface], gives: bool) -> Result<(), HandoverError> {
+    async fn set_rules(&self, sides: &[HandoverInterface], is_draining: bool) -> Result<(), HandoverError> {
         let (number, had_rules) = {
             let mut state = self.state.lock();
             (state.ending, state.number) = (None, state.number.wrapping_add(1));
-            (state.number, !std::mem::replace(&mut state.sides, sides.to_vec()).is_empty())
+            (state.number, !std::mem::replace(&mut state.interfaces, sides.to_vec()).is_empty())
         };
         let [before, table] = [number.wrapping_sub(1), number].map(|number| self.table(number));
         // This marker table exists until the second half of the rules is installed.
         let unfinished = format!("{table}_unfinished");
         let exists = |name: &String| self.filter.tables(&self.name).contains(name);
         let mut text = rules::recording(&table, sides);
-        if sides.iter().any(|side| side.other.is_some()) {
+        if sides.iter().any(|side| side.peer_mac.is_some()) {
             let mut flows = Vec::new();
-            if had_rules || gives {
+            if had_rules || is_draining {
                 // Recording begins first, so each connection is recorded, or in the kernel's list, or both.
                 self.run(&(text + &rules::empty(&unfinished)), || exists(&unfinished)).await?;
                 flows = self.flows().await?;
@@ -168,46 +169,46 @@ impl Handover {
             }
             text.push_str(&rules::forwarding(&table, sides, &flows));
         }
-        if gives {
+        if is_draining {
             text.push_str(&rules::answering(&table, sides));
         }
         self.run(&(text + &rules::without(&before)), || exists(&table) && !exists(&unfinished)).await
     }
 
     async fn run(&self, text: &str, done: impl Fn() -> bool) -> Result<(), HandoverError> {
-        let turn = ProcessLock::default();
-        self.state.lock().turn = turn.clone();
-        rules::set(text, &turn, done).await
+        let process_lock = ProcessLock::default();
+        self.state.lock().process_lock = process_lock.clone();
+        rules::set(text, &process_lock, done).await
     }
 
     /// Immediately removes the rules that would block the addresses. The returned task removes the rest.
     fn remove_rules(&self) -> Option<JoinHandle<()>> {
         let mut state = self.state.lock();
         state.ending = None;
-        state.sides.first()?;
+        state.interfaces.first()?;
         let mut names = self.filter.tables(&self.name);
         if state.draining_since.is_some() {
             // The interfaces are still needed to end the draining.
-            state.sides.iter_mut().for_each(|side| side.other = None);
+            state.interfaces.iter_mut().for_each(|side| side.peer_mac = None);
             self.filter.remove(&std::mem::take(&mut names));
         } else {
-            state.sides.clear();
+            state.interfaces.clear();
         }
         // If `nft` was stopped halfway, the kernel may still make the newest table.
         names.push(self.table(state.number));
-        let turn = state.turn.clone();
+        let process_lock = state.process_lock.clone();
         let filter = self.filter.clone();
         Some(tokio::spawn(async move {
-            turn.wait().await;
+            process_lock.wait().await;
             filter.remove_in_background(names).await;
         }))
     }
 
     fn stop_draining(&self) {
         let mut state = self.state.lock();
-        state.stand_ins.clear();
+        state.ndp_proxies.clear();
         if state.draining_since.take().is_some() {
-            draining::end(&state.sides);
+            draining::end(&state.interfaces);
         }
     }
 
@@ -215,16 +216,16 @@ impl Handover {
         let this = self.clone();
         let since = Instant::now();
         let ending = async move {
-            while since.elapsed() < FORWARDS + POLL_INTERVAL {
+            while since.elapsed() < FORWARD_FOR + POLL_INTERVAL {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                if this.draining_for().is_some() && since.elapsed() > DRAINS && !this.has_connections().await {
+                if this.draining_for().is_some() && since.elapsed() > DRAIN_MIN && !this.has_connections().await {
                     break;
                 }
             }
             this.end();
         };
         let mut state = self.state.lock();
-        state.ending = (!state.sides.is_empty()).then(|| Task::spawn(ending));
+        state.ending = (!state.interfaces.is_empty()).then(|| Task::spawn(ending));
     }
 
     fn draining_for(&self) -> Option<Duration> {
@@ -236,7 +237,7 @@ impl Handover {
     }
 
     async fn flows(&self) -> Result<Vec<flows::TcpFlow>, HandoverError> {
-        let ips = self.state.lock().sides.iter().flat_map(|side| side.ips.clone()).collect();
+        let ips = self.state.lock().interfaces.iter().flat_map(|side| side.ips.clone()).collect();
         flows::to(ips).await
     }
 

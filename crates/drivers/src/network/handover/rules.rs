@@ -16,9 +16,9 @@ use std::time::Duration;
 use systole_sys::netlink::Interface;
 
 /// How long packets of the other node's connections are forwarded to it.
-pub const FORWARDS: Duration = Duration::from_secs(60);
+pub const FORWARD_FOR: Duration = Duration::from_secs(60);
 /// The longest time for which the old active node answers ARP until another node takes the address.
-pub const ANSWERS: Duration = Duration::from_secs(10);
+pub const ANSWER_ARP_FOR: Duration = Duration::from_secs(10);
 /// New connections that can be recorded during a move. Each takes about 100 bytes.
 const FLOWS_MAX: u32 = 262_144;
 /// The timeout for `nft`, which normally takes milliseconds.
@@ -34,7 +34,7 @@ const ELEMENTS: usize = 1_000;
 pub struct HandoverInterface {
     pub interface: Interface,
     /// The other node's hardware address, if that node may have connections.
-    pub other: Option<Mac>,
+    pub peer_mac: Option<Mac>,
     pub ips: Vec<IpAddr>,
 }
 
@@ -43,7 +43,7 @@ impl HandoverInterface {
     pub fn all(segments: Vec<AddressSegment>) -> Result<Vec<HandoverInterface>, HandoverError> {
         let side = |AddressSegment { interface, ips, .. }| match interface.name.contains(['"', '\\']) {
             true => Err(HandoverError::InterfaceName(interface.name)),
-            false => Ok(HandoverInterface { interface, other: None, ips }),
+            false => Ok(HandoverInterface { interface, peer_mac: None, ips }),
         };
         segments.into_iter().filter(|segment| segment.interface.is_ethernet()).map(side).collect()
     }
@@ -108,7 +108,7 @@ pub fn recording(table: &str, sides: &[HandoverInterface]) -> String {
 /// predate the recording. Packets from the peer are never sent back, which prevents loops.
 pub fn forwarding(table: &str, sides: &[HandoverInterface], flows: &[TcpFlow]) -> String {
     let lasting =
-        |side: &HandoverInterface| listed(side.ips.iter().map(|ip| format!("{ip} timeout {}s", FORWARDS.as_secs())));
+        |side: &HandoverInterface| listed(side.ips.iter().map(|ip| format!("{ip} timeout {}s", FORWARD_FOR.as_secs())));
     let mut text = String::new();
     let (six, four): (Vec<&TcpFlow>, Vec<&TcpFlow>) = flows.iter().partition(|flow| flow.here.is_ipv6());
     for (flows, NftFamily { ours, .. }) in [(four, V4), (six, V6)] {
@@ -122,7 +122,7 @@ pub fn forwarding(table: &str, sides: &[HandoverInterface], flows: &[TcpFlow]) -
         }
     }
     for (at, side) in sides.iter().enumerate() {
-        let Some(other) = side.other else { continue };
+        let Some(other) = side.peer_mac else { continue };
         let device = &side.interface.name;
         let own = format_mac(side.interface.mac.unwrap_or_default());
         let other = format_mac(other);
@@ -152,7 +152,7 @@ pub fn answering(table: &str, sides: &[HandoverInterface]) -> String {
         let device = &side.interface.name;
         let ips = side.ips();
         let own = format_mac(side.interface.mac.unwrap_or_default());
-        let lasting = listed(side.ips.iter().map(|ip| format!("{ip} timeout {}s", ANSWERS.as_secs())));
+        let lasting = listed(side.ips.iter().map(|ip| format!("{ip} timeout {}s", ANSWER_ARP_FOR.as_secs())));
         let _ = write!(
             text,
             "add element netdev {table} answers {{ {lasting} }}\n\
@@ -189,7 +189,7 @@ pub fn possible() -> Result<(), HandoverError> {
         return Err(HandoverError::NeedsRoot);
     }
     let interface = Interface { name: "lo".to_owned(), mac: Some([2, 0, 0, 0, 0, 1]), ..Interface::default() };
-    let side = |ip| HandoverInterface { other: interface.mac, interface: interface.clone(), ips: vec![ip] };
+    let side = |ip| HandoverInterface { peer_mac: interface.mac, interface: interface.clone(), ips: vec![ip] };
     let sides = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()].map(side);
     let table = "systole_check";
     let text = [recording(table, &sides), forwarding(table, &sides, &[]), answering(table, &sides)].concat();
@@ -200,14 +200,14 @@ pub fn possible() -> Result<(), HandoverError> {
     if done.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&done.stderr);
-    Err(HandoverError::RulesRejected { output: said.lines().next().unwrap_or_default().to_owned() })
+    let stderr = String::from_utf8_lossy(&done.stderr);
+    Err(HandoverError::RulesRejected { output: stderr.lines().next().unwrap_or_default().to_owned() })
 }
 
 /// Installs the rules atomically. Returns as soon as `done` sees them in the kernel, because `nft` exits only after an
-/// RCU grace period. `turn` stays locked until it has exited.
-pub async fn set(text: &str, turn: &ProcessLock, done: impl Fn() -> bool) -> Result<(), HandoverError> {
-    let mut run = std::pin::pin!(ProgramCall::plain(program()?, arguments(text), LIMIT).run(turn));
+/// RCU grace period. `process_lock` stays locked until it has exited.
+pub async fn set(text: &str, process_lock: &ProcessLock, done: impl Fn() -> bool) -> Result<(), HandoverError> {
+    let mut run = std::pin::pin!(ProgramCall::plain(program()?, arguments(text), LIMIT).run(process_lock));
     let ended = loop {
         tokio::select! {
             ended = &mut run => break ended,

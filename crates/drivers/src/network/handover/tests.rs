@@ -27,39 +27,39 @@ fn is_here() -> bool {
     here[0]
 }
 
-fn group(stage: &ScriptedAgents) -> Vec<Resource> {
-    let mut web = stage.agent("web", "");
-    web.watching.warm = Some(true);
+fn group(agents: &ScriptedAgents) -> Vec<Resource> {
+    let mut web = agents.agent("web", "");
+    web.options.warm = Some(true);
     vec![address("IPaddr2::10.9.0.7/24/left"), address("IPv6addr::fd09::7/64/left"), web]
 }
 
 /// Returns a node that is draining after a switchover to its peer.
-async fn given(stage: &ScriptedAgents) -> ExecutorFixture {
-    let mut bench = ExecutorFixture::one_of_two(vec![group(stage)], false);
-    bench.executor.inspect_all().await;
+async fn given(agents: &ScriptedAgents) -> ExecutorFixture {
+    let mut fixture = ExecutorFixture::one_of_two(vec![group(agents)], false);
+    fixture.executor.inspect_all().await;
     for kind in [JobKind::Warm, JobKind::Start] {
-        assert_eq!(bench.work(0, kind).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, kind).await, JobOutcome::Done);
     }
     assert_eq!((is_here(), tables().as_str()), (true, ""), "nothing new where nothing moves by plan");
-    bench.begin_with(0, JobKind::Yield, Some("beta"));
-    assert_eq!(bench.next_done().await.1, JobOutcome::Done);
-    assert_eq!(bench.notes.iter().find(|note| note.starts_with("Warn")), None);
+    fixture.begin_with(0, JobKind::Yield, Some("beta"));
+    assert_eq!(fixture.next_done().await.1, JobOutcome::Done);
+    assert_eq!(fixture.notes.iter().find(|note| note.starts_with("Warn")), None);
     assert!(!is_here() && tables().contains("systole_"), "{}", tables());
     assert!(MOVED.iter().all(|ip| routes().contains(ip)), "{}", routes());
     TcpListener::bind("10.9.0.7:0").expect("it serves on");
-    bench
+    fixture
 }
 
 #[test]
 fn failover_during_draining_removes_the_rules() {
     in_private_network(|| async {
         veth_pair();
-        let stage = ScriptedAgents::new();
-        let mut bench = given(&stage).await;
-        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        let agents = ScriptedAgents::new();
+        let mut fixture = given(&agents).await;
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         assert_eq!((is_here(), routes().as_str(), tables().as_str()), (true, "", ""));
         // A plain release leaves no rules either.
-        assert_eq!(bench.work(0, JobKind::Yield).await, JobOutcome::Done);
+        assert_eq!(fixture.work(0, JobKind::Yield).await, JobOutcome::Done);
         assert_eq!((is_here(), routes().as_str(), tables().as_str()), (false, "", ""));
     });
 }
@@ -68,16 +68,16 @@ fn failover_during_draining_removes_the_rules() {
 fn what_a_killed_daemon_left_of_a_move_is_swept_away() {
     in_private_network(|| async {
         veth_pair();
-        let stage = ScriptedAgents::new();
+        let agents = ScriptedAgents::new();
         // Dropping the executor cancels its tasks without cleaning up.
-        drop(given(&stage).await);
+        drop(given(&agents).await);
         assert!(!routes().is_empty() && !tables().is_empty());
         let other = Command::new("nft").arg("add table netdev site").status().unwrap();
         assert!(other.success());
-        let mut bench = ExecutorFixture::one_of_two(vec![group(&stage)], false);
-        bench.executor.inspect_all().await;
+        let mut fixture = ExecutorFixture::one_of_two(vec![group(&agents)], false);
+        fixture.executor.inspect_all().await;
         assert_eq!((routes().as_str(), tables().trim()), ("", "table netdev site"));
-        bench.note("Removed the nftables rules and routes of an interrupted switchover").await;
+        fixture.note("Removed the nftables rules and routes of an interrupted switchover").await;
     });
 }
 
@@ -85,13 +85,13 @@ fn what_a_killed_daemon_left_of_a_move_is_swept_away() {
 fn switchover_warns_if_the_peer_is_not_draining() {
     in_private_network(|| async {
         veth_pair();
-        let stage = ScriptedAgents::new();
-        let mut bench = ExecutorFixture::one_of_two(vec![group(&stage)], false);
-        bench.executor.inspect_all().await;
-        assert_eq!(bench.work(0, JobKind::Warm).await, JobOutcome::Done);
-        bench.begin_with(0, JobKind::Start, Some("beta"));
-        assert_eq!(bench.next_done().await.1, JobOutcome::Done);
+        let agents = ScriptedAgents::new();
+        let mut fixture = ExecutorFixture::one_of_two(vec![group(&agents)], false);
+        fixture.executor.inspect_all().await;
+        assert_eq!(fixture.work(0, JobKind::Warm).await, JobOutcome::Done);
+        fixture.begin_with(0, JobKind::Start, Some("beta"));
+        assert_eq!(fixture.next_done().await.1, JobOutcome::Done);
         assert_eq!((is_here(), tables().as_str()), (true, ""));
-        bench.note("the switchover from beta drops open connections: beta is not draining").await;
+        fixture.note("the switchover from beta drops open connections: beta is not draining").await;
     });
 }

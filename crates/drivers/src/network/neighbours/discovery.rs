@@ -28,7 +28,7 @@ pub struct NeighbourDiscovery {
 
 #[derive(Debug)]
 struct DiscoveredLan {
-    asker: ArpSocket,
+    arp_socket: ArpSocket,
     hosts: KnownHosts,
 }
 
@@ -37,7 +37,7 @@ impl NeighbourDiscovery {
     pub fn new(configuration: &Configuration) -> NeighbourDiscovery {
         NeighbourDiscovery {
             services: configuration.service_addresses().into_iter().collect(),
-            devices: configuration.links.iter().filter_map(|medium| medium.device()).map(str::to_owned).collect(),
+            devices: configuration.links.iter().filter_map(|link| link.device()).map(str::to_owned).collect(),
             lans: BTreeMap::new(),
         }
     }
@@ -78,7 +78,7 @@ impl NeighbourDiscovery {
     }
 
     /// The hosts that have answered within the hour, except the `nodes` of the cluster.
-    pub fn outsiders(&self, interface: &str, nodes: &[IpAddr]) -> Vec<ExternalHost> {
+    pub fn external_hosts(&self, interface: &str, nodes: &[IpAddr]) -> Vec<ExternalHost> {
         let of = |lan: &DiscoveredLan| lan.hosts.answering(Instant::now(), |ip| !nodes.contains(&ip));
         self.lans.get(interface).map(of).unwrap_or_default()
     }
@@ -88,23 +88,25 @@ impl NeighbourDiscovery {
         self.listen();
         let is_third =
             |ip: &IpAddr| ip.is_ipv6() == first.is_ipv6() && !ips.contains(ip) && !self.services.contains(ip);
-        !self.outsiders(&interface.name, ips).is_empty() || kernel::neighbours(interface.index).iter().any(is_third)
+        !self.external_hosts(&interface.name, ips).is_empty()
+            || kernel::neighbours(interface.index).iter().any(is_third)
     }
 
     /// Probes the hosts outside the cluster that are due in this round.
-    pub fn ask(&mut self, interface: &str, nodes: &[IpAddr], round: usize) {
-        let (router, others): (Vec<_>, Vec<_>) = self.outsiders(interface, nodes).into_iter().partition(|o| o.router);
+    pub fn probe(&mut self, interface: &str, nodes: &[IpAddr], round: usize) {
+        let (router, others): (Vec<_>, Vec<_>) =
+            self.external_hosts(interface, nodes).into_iter().partition(|o| o.router);
         let due = router.iter().chain(others.get(round % ROUNDS)).filter_map(|host| host.address.parse().ok());
         if let Some(lan) = self.lans.get_mut(interface) {
-            lan.ask(&due.collect::<Vec<_>>());
+            lan.probe(&due.collect::<Vec<_>>());
         }
     }
 
     /// Reads the queued frames and records their senders.
     pub fn listen(&mut self) {
-        for DiscoveredLan { asker, hosts } in self.lans.values_mut() {
-            for heard in asker.claims() {
-                if Some(heard.ip) != asker.source && !self.services.contains(&heard.ip) {
+        for DiscoveredLan { arp_socket, hosts } in self.lans.values_mut() {
+            for heard in arp_socket.claims() {
+                if Some(heard.ip) != arp_socket.source && !self.services.contains(&heard.ip) {
                     hosts.record_frame(heard.ip, heard.wants.is_none(), Instant::now());
                 }
             }
@@ -119,7 +121,7 @@ impl NeighbourDiscovery {
         self.lans = self.interfaces(&snapshot).filter_map(update).collect();
         // Keep interfaces without carrier: when it returns, their known hosts show whether the port forwards frames.
         let exists =
-            |(_, lan): &(String, DiscoveredLan)| snapshot.interface(lan.asker.segment.interface.index).is_some();
+            |(_, lan): &(String, DiscoveredLan)| snapshot.interface(lan.arp_socket.segment.interface.index).is_some();
         self.lans.extend(before.into_iter().filter(exists));
     }
 
@@ -132,16 +134,17 @@ impl NeighbourDiscovery {
         let is_service = |ip: &IpAddr| self.services.contains(ip);
         let now = Instant::now();
         let own = snapshot.own(on.index, is_service).min_by_key(|own| own.ip.is_ipv6())?;
-        let same = before.filter(|lan| lan.asker.segment.interface == *on && lan.asker.source == Some(own.ip));
+        let same =
+            before.filter(|lan| lan.arp_socket.segment.interface == *on && lan.arp_socket.source == Some(own.ip));
         let mut lan = same.or_else(|| {
             let segment =
                 AddressSegment { interface: on.clone(), first: own.ip, prefix: own.prefix, ips: vec![own.ip] };
             Some(DiscoveredLan {
-                asker: ArpSocket::open(snapshot, segment, is_service).ok()?,
+                arp_socket: ArpSocket::open(snapshot, segment, is_service).ok()?,
                 hosts: KnownHosts::default(),
             })
         })?;
-        lan.asker.source = Some(own.ip);
+        lan.arp_socket.source = Some(own.ip);
         let hosts = kernel::neighbours(on.index).into_iter().filter(|ip| ip.is_ipv6() == own.ip.is_ipv6());
         hosts.filter(|ip| !is_service(ip)).for_each(|ip| lan.hosts.record_frame(ip, false, now));
         let router = match own.ip {
@@ -150,17 +153,17 @@ impl NeighbourDiscovery {
         };
         lan.hosts.set_router(router.filter(|ip| self.source(snapshot, on.index, *ip).is_some()), now);
         let due = lan.hosts.take_stale(now);
-        lan.ask(&due);
+        lan.probe(&due);
         Some(lan)
     }
 }
 
 impl DiscoveredLan {
-    fn ask(&mut self, hosts: &[IpAddr]) {
-        if self.asker.segment.first.is_ipv6() {
-            let _ = self.asker.receive_only(hosts);
+    fn probe(&mut self, hosts: &[IpAddr]) {
+        if self.arp_socket.segment.first.is_ipv6() {
+            let _ = self.arp_socket.receive_only(hosts);
         }
-        let sent = hosts.iter().filter(|ip| self.asker.request(**ip, ProbePriority::Normal) == Ok(ProbeSent::Yes));
+        let sent = hosts.iter().filter(|ip| self.arp_socket.request(**ip, ProbePriority::Normal) == Ok(ProbeSent::Yes));
         sent.for_each(|ip| self.hosts.record_probe(*ip));
     }
 }

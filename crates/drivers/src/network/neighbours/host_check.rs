@@ -18,7 +18,7 @@ use systole_types::HostCheckResult;
 use tokio::time::Instant;
 
 /// The number of probe rounds. Each additional one would add scheduling delay on a busy node.
-const TURNS: u32 = 4;
+const ROUNDS: u32 = 4;
 /// How long rounds are repeated if the ARP rate limit suppressed a probe. The limit's window is one second.
 const REPEATED_FOR: Duration = Duration::from_secs(1);
 /// The number of neighbours that are tried as the reference host. One is enough.
@@ -29,36 +29,36 @@ const IN_A_ROW: u32 = 2;
 
 /// The host check on one segment.
 struct HostCheck {
-    asker: ArpSocket,
+    arp_socket: ArpSocket,
     /// Candidates for the reference host. The first one is probed.
     reference_hosts: Vec<IpAddr>,
     answers_in_a_row: u32,
     /// Machines that have answered for the addresses.
     answered: BTreeSet<Mac>,
     decoys_asked: bool,
-    turns_asked: u32,
+    rounds_sent: u32,
     /// Whether the rate limit suppressed this round's probe of the reference host.
     reference_rate_limited: bool,
 }
 
 /// Probes several times within `span`. A reply counts only at the end, once proxy ARP is ruled out.
-pub async fn examine(census: &Locked<NeighbourDiscovery>, addresses: &[IpAddr], span: Duration) -> HostCheckResult {
-    let mut all = open(&mut census.lock(), addresses);
-    let mut turns = 0;
+pub async fn examine(discovery: &Locked<NeighbourDiscovery>, addresses: &[IpAddr], span: Duration) -> HostCheckResult {
+    let mut all = open(&mut discovery.lock(), addresses);
+    let mut rounds = 0;
     let begun = Instant::now();
-    while turns < TURNS {
-        let withheld = all.iter_mut().map(HostCheck::ask).filter(|sent| *sent == ProbeSent::RateLimited).count();
-        turns += u32::from(withheld == 0 || begun.elapsed() > REPEATED_FOR);
-        tokio::time::sleep(span / TURNS).await;
+    while rounds < ROUNDS {
+        let withheld = all.iter_mut().map(HostCheck::send_round).filter(|sent| *sent == ProbeSent::RateLimited).count();
+        rounds += u32::from(withheld == 0 || begun.elapsed() > REPEATED_FOR);
+        tokio::time::sleep(span / ROUNDS).await;
         all.iter_mut().for_each(HostCheck::listen);
         // Without decoys there is no proxy to wait for.
-        if all.iter().any(|one| one.is_up() && one.asker.decoys.len() < PROXY_AT) {
+        if all.iter().any(|one| one.is_up() && one.arp_socket.decoys.len() < PROXY_AT) {
             break;
         }
     }
     if all.iter().any(HostCheck::is_up) {
         HostCheckResult::Beats
-    } else if all.iter().any(|one| one.turns_asked >= IN_A_ROW) {
+    } else if all.iter().any(|one| one.rounds_sent >= IN_A_ROW) {
         HostCheckResult::None { witnessed: all.iter().any(HostCheck::reference_replied) }
     } else {
         HostCheckResult::Unknown
@@ -66,65 +66,68 @@ pub async fn examine(census: &Locked<NeighbourDiscovery>, addresses: &[IpAddr], 
 }
 
 /// Opens a check for each interface and address family in which the peer is a neighbour.
-fn open(census: &mut NeighbourDiscovery, addresses: &[IpAddr]) -> Vec<HostCheck> {
+fn open(discovery: &mut NeighbourDiscovery, addresses: &[IpAddr]) -> Vec<HostCheck> {
     let snapshot = kernel::snapshot().unwrap_or_default();
-    census.listen();
-    let segments = census.interfaces(&snapshot).flat_map(|interface| [(interface, false), (interface, true)]);
-    segments.filter_map(|(interface, v6)| HostCheck::open(census, &snapshot, interface, v6, addresses)).collect()
+    discovery.listen();
+    let segments = discovery.interfaces(&snapshot).flat_map(|interface| [(interface, false), (interface, true)]);
+    segments.filter_map(|(interface, v6)| HostCheck::open(discovery, &snapshot, interface, v6, addresses)).collect()
 }
 
 impl HostCheck {
     fn open(
-        census: &NeighbourDiscovery,
+        discovery: &NeighbourDiscovery,
         snapshot: &NetworkSnapshot,
         on: &Interface,
         v6: bool,
         addresses: &[IpAddr],
     ) -> Option<Self> {
-        let (segment, source) = census.segment(snapshot, on, v6, addresses)?;
+        let (segment, source) = discovery.segment(snapshot, on, v6, addresses)?;
         let mut seen: BTreeSet<IpAddr> = segment.ips.iter().copied().collect();
-        let others = census.hosts(&on.name).into_iter().chain(kernel::neighbours(on.index));
-        let witnesses: Vec<IpAddr> =
-            others.filter(|ip| census.is_host(snapshot, v6, *ip) && seen.insert(*ip)).take(REFERENCE_HOSTS).collect();
-        let mut asker =
-            ArpSocket::open(snapshot, segment, |ip| census.services.contains(ip) || seen.contains(ip)).ok()?;
-        asker.source = Some(source);
-        let _ = asker.receive_only(&witnesses);
+        let others = discovery.hosts(&on.name).into_iter().chain(kernel::neighbours(on.index));
+        let reference_hosts: Vec<IpAddr> = others
+            .filter(|ip| discovery.is_host(snapshot, v6, *ip) && seen.insert(*ip))
+            .take(REFERENCE_HOSTS)
+            .collect();
+        let mut arp_socket =
+            ArpSocket::open(snapshot, segment, |ip| discovery.services.contains(ip) || seen.contains(ip)).ok()?;
+        arp_socket.source = Some(source);
+        let _ = arp_socket.receive_only(&reference_hosts);
         let answered = BTreeSet::new();
         Some(HostCheck {
-            asker,
-            reference_hosts: witnesses,
+            arp_socket,
+            reference_hosts,
             answers_in_a_row: 0,
             answered,
             decoys_asked: false,
-            turns_asked: 0,
+            rounds_sent: 0,
             reference_rate_limited: false,
         })
     }
 
     /// Sends one round of probes. Returns `ProbeSent::RateLimited` if the rate limit suppressed an essential one.
-    fn ask(&mut self) -> ProbeSent {
-        let ask = |ip: &IpAddr, need| self.asker.request(*ip, need) == Ok(ProbeSent::Yes);
-        let needs = once(if self.turns_asked < IN_A_ROW { ProbePriority::Normal } else { ProbePriority::Low })
+    fn send_round(&mut self) -> ProbeSent {
+        let ask = |ip: &IpAddr, priority| self.arp_socket.request(*ip, priority) == Ok(ProbeSent::Yes);
+        let needs = once(if self.rounds_sent < IN_A_ROW { ProbePriority::Normal } else { ProbePriority::Low })
             .chain(repeat(ProbePriority::Low));
-        let sent = self.asker.segment.ips.iter().zip(needs).filter(|(ip, need)| ask(ip, *need)).count();
-        self.turns_asked += u32::from(sent > 0);
-        let witness = if self.reference_replied() { None } else { self.reference_hosts.first() };
-        self.reference_rate_limited =
-            witness.is_some_and(|ip| self.asker.request(*ip, ProbePriority::Normal) == Ok(ProbeSent::RateLimited));
+        let sent = self.arp_socket.segment.ips.iter().zip(needs).filter(|(ip, priority)| ask(ip, *priority)).count();
+        self.rounds_sent += u32::from(sent > 0);
+        let reference = if self.reference_replied() { None } else { self.reference_hosts.first() };
+        self.reference_rate_limited = reference
+            .is_some_and(|ip| self.arp_socket.request(*ip, ProbePriority::Normal) == Ok(ProbeSent::RateLimited));
         if !self.answered.is_empty() && !self.decoys_asked {
             self.decoys_asked =
-                self.asker.decoys.iter().filter(|ip| ask(ip, ProbePriority::Normal)).count() >= PROXY_AT;
+                self.arp_socket.decoys.iter().filter(|ip| ask(ip, ProbePriority::Normal)).count() >= PROXY_AT;
         }
         if self.reference_rate_limited && self.answered.is_empty() { ProbeSent::RateLimited } else { ProbeSent::Yes }
     }
 
     fn listen(&mut self) {
-        let claims = self.asker.claims();
-        self.answered.extend(claims.iter().filter(|one| self.asker.segment.ips.contains(&one.ip)).map(|one| one.mac));
-        let Some(witness) = self.reference_hosts.first() else { return };
+        let claims = self.arp_socket.claims();
+        self.answered
+            .extend(claims.iter().filter(|one| self.arp_socket.segment.ips.contains(&one.ip)).map(|one| one.mac));
+        let Some(reference) = self.reference_hosts.first() else { return };
         // Only a reply shows that the reference host receives this node's frames.
-        if claims.iter().any(|claim| claim.ip == *witness && claim.wants.is_none()) {
+        if claims.iter().any(|claim| claim.ip == *reference && claim.wants.is_none()) {
             self.answers_in_a_row += 1;
         } else if !self.reference_replied() && !self.reference_rate_limited {
             self.answers_in_a_row = 0;
@@ -137,6 +140,6 @@ impl HostCheck {
     }
 
     fn is_up(&self) -> bool {
-        self.answered.iter().any(|mac| !self.asker.suspects.is_proxy(*mac))
+        self.answered.iter().any(|mac| !self.arp_socket.suspects.is_proxy(*mac))
     }
 }

@@ -24,7 +24,7 @@ const BURST: usize = 64;
 
 /// The peer's host on one segment.
 struct HostProbeTarget {
-    asker: ArpSocket,
+    arp_socket: ArpSocket,
     /// The ICMP socket, or `None` for IPv6.
     echo: Option<EchoSocket>,
     /// The addresses that replied to the last ping, which the next ping confirms to the kernel. Otherwise the kernel
@@ -35,40 +35,40 @@ struct HostProbeTarget {
 
 /// Probes the peer and reports each change to the heart process, until the task is dropped.
 pub async fn run(
-    census: Locked<NeighbourDiscovery>,
+    discovery: Locked<NeighbourDiscovery>,
     node: NodeName,
     links: Vec<LinkName>,
     addresses: Vec<IpAddr>,
     pings_stopped: Arc<AtomicBool>,
     to_heart: UnboundedSender<ToHeart>,
 ) {
-    let mut pulser = HostProbeSchedule::default();
+    let mut schedule = HostProbeSchedule::default();
     let mut unanswered = 0;
     let mut has_neighbour = true;
-    let mut targets = open(&census.lock(), &links, &addresses);
+    let mut targets = open(&discovery.lock(), &links, &addresses);
     for sequence in (0..=u16::MAX).cycle() {
-        let asked = Instant::now();
-        let arp = pulser.wants_arp();
+        let round_start = Instant::now();
+        let arp = schedule.wants_arp();
         let withheld = targets
             .iter_mut()
-            .filter_map(|target| target.ask(pulser.wants_ping().then_some(sequence), arp).err())
+            .filter_map(|target| target.send_probe(schedule.wants_ping().then_some(sequence), arp).err())
             .count();
         let mut listen = || targets.iter_mut().filter_map(|target| target.answer(arp)).min();
         let mut answer = listen();
         if answer != Some(HostProbeProtocol::Icmp) {
-            sleep(pulser.timeout()).await;
+            sleep(schedule.timeout()).await;
             answer = answer.into_iter().chain(listen()).min();
         }
         if answer.is_none() && withheld > 0 {
             continue;
         }
-        if let Some(echo) = pulser.note(answer) {
+        if let Some(echo) = schedule.note(answer) {
             let _ = to_heart
                 .send(ToHeart::Input(Input::Reply(NetworkResponse::HostProbe { echo, node: Some(node.clone()) })));
         }
-        pings_stopped.store(pulser.have_pings_stopped(), Ordering::Relaxed);
+        pings_stopped.store(schedule.have_pings_stopped(), Ordering::Relaxed);
         if answer.is_some() && sequence.is_multiple_of(NEIGHBOURS_EVERY) {
-            let any = targets.iter().any(|target| census.lock().knows_third_machine(&target.asker.segment));
+            let any = targets.iter().any(|target| discovery.lock().knows_third_machine(&target.arp_socket.segment));
             if std::mem::replace(&mut has_neighbour, any) != any {
                 let _ = to_heart
                     .send(ToHeart::Input(Input::Reply(NetworkResponse::Neighbours { node: node.clone(), any })));
@@ -76,27 +76,31 @@ pub async fn run(
         }
         unanswered = if answer.is_some() { 0 } else { unanswered + 1 };
         if unanswered == REOPEN {
-            targets = open(&census.lock(), &links, &addresses);
+            targets = open(&discovery.lock(), &links, &addresses);
             unanswered = 0;
         }
-        sleep_until(asked + pulser.pause()).await;
+        sleep_until(round_start + schedule.pause()).await;
     }
 }
 
-fn open(census: &NeighbourDiscovery, links: &[LinkName], addresses: &[IpAddr]) -> Vec<HostProbeTarget> {
+fn open(discovery: &NeighbourDiscovery, links: &[LinkName], addresses: &[IpAddr]) -> Vec<HostProbeTarget> {
     let snapshot = kernel::snapshot().unwrap_or_default();
     let target = |interface| {
         let (segment, source) =
-            [false, true].into_iter().find_map(|v6| census.segment(&snapshot, interface, v6, addresses))?;
-        let mut asker = ArpSocket::open(&snapshot, segment, |ip| census.services.contains(ip)).ok()?;
-        asker.source = Some(source);
-        let _ = asker.receive_only(&[]);
+            [false, true].into_iter().find_map(|v6| discovery.segment(&snapshot, interface, v6, addresses))?;
+        let mut arp_socket = ArpSocket::open(&snapshot, segment, |ip| discovery.services.contains(ip)).ok()?;
+        arp_socket.source = Some(source);
+        let _ = arp_socket.receive_only(&[]);
         // Invert the pid, because other pings of this process use it as their id.
         let id = !(std::process::id() & 0xffff) as u16;
         let echo = if let IpAddr::V4(source) = source { EchoSocket::open_at(id, source).ok() } else { None };
-        Some(HostProbeTarget { asker, echo, echoed: Vec::new() })
+        Some(HostProbeTarget { arp_socket, echo, echoed: Vec::new() })
     };
-    census.interfaces(&snapshot).filter(|on| links.iter().any(|link| *link.0 == on.name)).filter_map(target).collect()
+    discovery
+        .interfaces(&snapshot)
+        .filter(|on| links.iter().any(|link| *link.0 == on.name))
+        .filter_map(target)
+        .collect()
 }
 
 /// The ARP rate limit suppressed the probe, so the round proves nothing.
@@ -104,18 +108,20 @@ struct RateLimited;
 
 impl HostProbeTarget {
     /// Sends a ping with the sequence number `ping`, an ARP request, or both. A send error counts as no reply.
-    fn ask(&mut self, ping: Option<u16>, arp: bool) -> Result<(), RateLimited> {
+    fn send_probe(&mut self, ping: Option<u16>, arp: bool) -> Result<(), RateLimited> {
         if arp {
             // Discard queued replies to the kernel's own requests, which may be hours old.
-            self.asker.claims();
+            self.arp_socket.claims();
         }
         let mut sent = Ok(());
-        for ip in &self.asker.segment.ips {
+        for ip in &self.arp_socket.segment.ips {
             if let (IpAddr::V4(ip), Some(echo), Some(sequence)) = (ip, &mut self.echo, ping) {
                 let send = if self.echoed.contains(ip) { EchoSocket::send_again } else { EchoSocket::send };
                 let _ = send(echo, *ip, sequence, b"systole pulse");
             }
-            if (arp || ip.is_ipv6()) && self.asker.request(*ip, ProbePriority::Normal) == Ok(ProbeSent::RateLimited) {
+            if (arp || ip.is_ipv6())
+                && self.arp_socket.request(*ip, ProbePriority::Normal) == Ok(ProbeSent::RateLimited)
+            {
                 sent = Err(RateLimited);
             }
         }
@@ -124,9 +130,9 @@ impl HostProbeTarget {
     }
 
     fn answer(&mut self, arp: bool) -> Option<HostProbeProtocol> {
-        let v6 = self.asker.segment.first.is_ipv6();
-        let claims = if arp || v6 { self.asker.claims() } else { Vec::new() };
-        let ips = &self.asker.segment.ips;
+        let v6 = self.arp_socket.segment.first.is_ipv6();
+        let claims = if arp || v6 { self.arp_socket.claims() } else { Vec::new() };
+        let ips = &self.arp_socket.segment.ips;
         let claimed = claims.iter().any(|claim| ips.contains(&claim.ip) && claim.wants.is_none());
         let senders = std::iter::from_fn(|| Some(self.echo.as_mut()?.receive().ok()??.from));
         self.echoed.extend(senders.take(BURST).filter(|from| ips.contains(&IpAddr::V4(*from))));

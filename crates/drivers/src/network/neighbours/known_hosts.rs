@@ -74,17 +74,17 @@ impl KnownHosts {
         chosen.into_iter().filter(|(_, host)| due(host)).map(|(ip, _)| ip).collect()
     }
 
-    /// Returns the router and the first few hosts that have replied within an hour and pass the filter `strange`.
-    pub fn answering(&self, now: Instant, strange: impl Fn(IpAddr) -> bool) -> Vec<ExternalHost> {
+    /// Returns the router and the first few hosts that have replied within an hour and pass the filter `is_external`.
+    pub fn answering(&self, now: Instant, is_external: impl Fn(IpAddr) -> bool) -> Vec<ExternalHost> {
         let lately = |host: &KnownHost| host.answered.is_some_and(|at| now.duration_since(at) < HOUR);
-        let chosen = self.chosen(REPORTED, |host, ip| lately(host) && strange(ip));
-        let told = |(ip, host): (IpAddr, KnownHost)| ExternalHost {
+        let chosen = self.chosen(REPORTED, |host, ip| lately(host) && is_external(ip));
+        let to_external = |(ip, host): (IpAddr, KnownHost)| ExternalHost {
             id: digest(ip),
             address: ip.to_string(),
             router: self.router == Some(ip),
             answers: !host.open,
         };
-        chosen.into_iter().map(told).collect()
+        chosen.into_iter().map(to_external).collect()
     }
 
     /// Returns the recently seen hosts, the router first.
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_has_answered_is_told_and_only_for_an_hour() {
+    fn hosts_are_reported_for_an_hour_after_a_reply() {
         let mut known = KnownHosts::default();
         let now = Instant::now();
         known.record_frame(host(7), false, now);

@@ -46,8 +46,8 @@ struct HostProbe {
 /// A handle to neighbour discovery and host probes. Dropping it stops them.
 #[derive(Debug)]
 pub struct NeighbourMonitor {
-    census: Locked<NeighbourDiscovery>,
-    look: watch::Sender<ReachabilityRequest>,
+    discovery: Locked<NeighbourDiscovery>,
+    request: watch::Sender<ReachabilityRequest>,
     host_probes: BTreeMap<NodeName, HostProbe>,
     to_heart: UnboundedSender<ToHeart>,
 }
@@ -55,20 +55,20 @@ pub struct NeighbourMonitor {
 impl NeighbourMonitor {
     /// Starts discovering neighbours.
     pub fn new(configuration: &Configuration, to_heart: UnboundedSender<ToHeart>) -> NeighbourMonitor {
-        let census = Locked::new(NeighbourDiscovery::new(configuration));
-        let (look, looks) = watch::channel(ReachabilityRequest::default());
-        tokio::spawn(discover(census.clone(), looks, to_heart.clone()));
-        NeighbourMonitor { census, look, host_probes: BTreeMap::new(), to_heart }
+        let discovery = Locked::new(NeighbourDiscovery::new(configuration));
+        let (request, requests) = watch::channel(ReachabilityRequest::default());
+        tokio::spawn(discover(discovery.clone(), requests, to_heart.clone()));
+        NeighbourMonitor { discovery, request, host_probes: BTreeMap::new(), to_heart }
     }
 
     /// Checks within `span` whether the host with these addresses is up, and reports to the heart process.
     pub fn examine(&self, node: NodeName, addresses: Vec<IpAddr>, span: Duration) {
-        let census = self.census.clone();
+        let discovery = self.discovery.clone();
         let to_heart = self.to_heart.clone();
         let pings_stopped =
             self.host_probes.get(&node).map(|probe| Arc::clone(&probe.pings_stopped)).unwrap_or_default();
         tokio::spawn(async move {
-            let host_probe = match host_check::examine(&census, &addresses, span).await {
+            let host_probe = match host_check::examine(&discovery, &addresses, span).await {
                 HostCheckResult::Beats if pings_stopped.load(Ordering::Relaxed) => HostCheckResult::ArpOnly,
                 host_probe => host_probe,
             };
@@ -80,48 +80,49 @@ impl NeighbourMonitor {
 
     /// Starts or replaces the continuous host probe of `node`. Empty `links` stop it.
     pub fn set_host_probe(&mut self, node: NodeName, links: Vec<LinkName>, addresses: Vec<IpAddr>) {
-        let census = self.census.clone();
+        let discovery = self.discovery.clone();
         let to_heart = self.to_heart.clone();
         self.host_probes.remove(&node);
         if !links.is_empty() {
             let pings_stopped = Arc::default();
-            let probe = host_probe::run(census, node.clone(), links, addresses, Arc::clone(&pings_stopped), to_heart);
+            let probe =
+                host_probe::run(discovery, node.clone(), links, addresses, Arc::clone(&pings_stopped), to_heart);
             self.host_probes.insert(node, HostProbe { pings_stopped, _task: Task::spawn(probe) });
         }
     }
 
     /// Requests a report in every round of the hosts that answer on `interfaces`, excluding the cluster's `nodes`.
     pub fn report_reachability(&self, interfaces: Vec<String>, nodes: Vec<IpAddr>) {
-        self.look.send_replace(ReachabilityRequest { interfaces, nodes });
+        self.request.send_replace(ReachabilityRequest { interfaces, nodes });
     }
 }
 
 /// Discovers and probes neighbours until the handle is dropped.
 async fn discover(
-    census: Locked<NeighbourDiscovery>,
-    mut looks: watch::Receiver<ReachabilityRequest>,
+    discovery: Locked<NeighbourDiscovery>,
+    mut requests: watch::Receiver<ReachabilityRequest>,
     to_heart: UnboundedSender<ToHeart>,
 ) {
     let mut asked: Vec<String> = Vec::new();
     for round in 0.. {
-        let ReachabilityRequest { interfaces, nodes } = looks.borrow_and_update().clone();
-        census.lock().listen();
+        let ReachabilityRequest { interfaces, nodes } = requests.borrow_and_update().clone();
+        discovery.lock().listen();
         for interface in std::mem::replace(&mut asked, interfaces) {
-            let hosts = census.lock().outsiders(&interface, &nodes);
+            let hosts = discovery.lock().external_hosts(&interface, &nodes);
             let _ = to_heart.send(ToHeart::Input(Input::Reply(NetworkResponse::Outside { interface, hosts })));
         }
         if asked.is_empty() || round < FIRST || round % REFRESH_ROUNDS == 0 {
-            census.lock().update();
+            discovery.lock().update();
         }
-        asked.iter().for_each(|interface| census.lock().ask(interface, &nodes, round));
+        asked.iter().for_each(|interface| discovery.lock().probe(interface, &nodes, round));
         if asked.is_empty() {
             let pause = if round < FIRST { Duration::from_secs(1) } else { IDLE_INTERVAL };
-            let _ = tokio::time::timeout(pause, looks.changed()).await;
+            let _ = tokio::time::timeout(pause, requests.changed()).await;
         } else {
             // Give the probed hosts a full round to reply, even if the request changes.
             tokio::time::sleep(ROUND).await;
         }
-        if looks.has_changed().is_err() {
+        if requests.has_changed().is_err() {
             return;
         }
     }

@@ -15,19 +15,19 @@ const SILENT: &str = "nft 'add table netdev port; add chain netdev port in { typ
                       policy drop; }'";
 
 fn neighbours() -> (NeighbourMonitor, UnboundedReceiver<ToHeart>) {
-    let media = vec![LinkConfig::Bcast { device: "left".into(), port: 694 }];
-    let (to_heart, said) = unbounded_channel();
-    (NeighbourMonitor::new(&Configuration { links: media, ..configuration(vec![]) }, to_heart), said)
+    let links = vec![LinkConfig::Bcast { device: "left".into(), port: 694 }];
+    let (to_heart, reports) = unbounded_channel();
+    (NeighbourMonitor::new(&Configuration { links, ..configuration(vec![]) }, to_heart), reports)
 }
 
 async fn check_host(
     neighbours: &NeighbourMonitor,
-    said: &mut UnboundedReceiver<ToHeart>,
+    reports: &mut UnboundedReceiver<ToHeart>,
     addresses: &[&str],
 ) -> HostCheckResult {
     let addresses = addresses.iter().map(|ip| ip.parse().unwrap()).collect();
     neighbours.examine(NodeName::new("beta").unwrap(), addresses, SPAN);
-    match said.recv().await.unwrap() {
+    match reports.recv().await.unwrap() {
         ToHeart::Input(Input::Reply(NetworkResponse::HostChecked { result: host_probe, .. })) => host_probe,
         other => panic!("{other:?}"),
     }
@@ -36,15 +36,15 @@ async fn check_host(
 /// Checks a host after waiting for the ARP rate limit to recover.
 async fn examined(
     neighbours: &NeighbourMonitor,
-    said: &mut UnboundedReceiver<ToHeart>,
+    reports: &mut UnboundedReceiver<ToHeart>,
     address: &str,
 ) -> HostCheckResult {
     tokio::time::sleep(Duration::from_secs(1)).await;
-    check_host(neighbours, said, &[address]).await
+    check_host(neighbours, reports, &[address]).await
 }
 
-async fn outside(said: &mut UnboundedReceiver<ToHeart>) -> Vec<ExternalHost> {
-    match said.recv().await.unwrap() {
+async fn outside(reports: &mut UnboundedReceiver<ToHeart>) -> Vec<ExternalHost> {
+    match reports.recv().await.unwrap() {
         ToHeart::Input(Input::Reply(NetworkResponse::Outside { interface, hosts })) if interface == "left" => hosts,
         other => panic!("{other:?}"),
     }
@@ -56,16 +56,20 @@ fn a_machine_is_there_while_its_kernel_answers_for_one_of_its_own_addresses() {
         veth_pair();
         let _time = VirtualTime::start();
         let far = FarHost::with(&["10.9.0.2/24", "10.9.0.3/24", "fd09::2/64"]);
-        let (neighbours, mut said) = neighbours();
+        let (neighbours, mut reports) = neighbours();
         for addresses in [&["10.9.0.2"][..], &["fd09::2"], &["10.9.0.77", "fd09::2"]] {
-            assert_eq!(check_host(&neighbours, &mut said, addresses).await, HostCheckResult::Beats, "{addresses:?}");
+            assert_eq!(check_host(&neighbours, &mut reports, addresses).await, HostCheckResult::Beats, "{addresses:?}");
         }
-        assert_eq!(check_host(&neighbours, &mut said, &["192.0.2.1"]).await, HostCheckResult::Unknown, "no neighbour");
-        assert_eq!(check_host(&neighbours, &mut said, &[]).await, HostCheckResult::Unknown);
+        assert_eq!(
+            check_host(&neighbours, &mut reports, &["192.0.2.1"]).await,
+            HostCheckResult::Unknown,
+            "no neighbour"
+        );
+        assert_eq!(check_host(&neighbours, &mut reports, &[]).await, HostCheckResult::Unknown);
         ip("neigh replace 10.9.0.3 lladdr 02:00:00:00:00:03 dev left nud stale");
-        assert_eq!(examined(&neighbours, &mut said, "10.9.0.77").await, HostCheckResult::None { witnessed: true });
+        assert_eq!(examined(&neighbours, &mut reports, "10.9.0.77").await, HostCheckResult::None { witnessed: true });
         far.run(SILENT);
-        assert_eq!(examined(&neighbours, &mut said, "10.9.0.2").await, HostCheckResult::None { witnessed: false });
+        assert_eq!(examined(&neighbours, &mut reports, "10.9.0.2").await, HostCheckResult::None { witnessed: false });
     });
 }
 
@@ -75,12 +79,15 @@ fn an_examination_waits_for_the_arp_rate_limit() {
         veth_pair();
         let _time = VirtualTime::start();
         let _far = FarHost::with(&["10.9.0.3/24"]);
-        let (neighbours, mut said) = neighbours();
+        let (neighbours, mut reports) = neighbours();
         ip("neigh replace 10.9.0.3 lladdr 02:00:00:00:00:03 dev left nud stale");
         let left = systole_sys::netlink::Netlink::open().unwrap().interface("left").unwrap();
         while ARP_LIMITER.with_borrow_mut(|pace| pace.admit(left.index, 0, ProbePriority::Normal, crate::tick::now())) {
         }
-        assert_eq!(check_host(&neighbours, &mut said, &["10.9.0.77"]).await, HostCheckResult::None { witnessed: true });
+        assert_eq!(
+            check_host(&neighbours, &mut reports, &["10.9.0.77"]).await,
+            HostCheckResult::None { witnessed: true }
+        );
     });
 }
 
@@ -94,10 +101,10 @@ fn where_a_neighbour_does_not_answer_each_time_silence_proves_nothing() {
             "nft 'add table netdev port; add chain netdev port in { type filter hook ingress device right priority 0; }; \
              add rule netdev port in arp daddr ip 10.9.0.3 limit rate over 1/minute burst 1 packets drop'",
         );
-        let (neighbours, mut said) = neighbours();
+        let (neighbours, mut reports) = neighbours();
         ip("neigh replace 10.9.0.3 lladdr 02:00:00:00:00:03 dev left nud stale");
         assert_eq!(
-            check_host(&neighbours, &mut said, &["10.9.0.77"]).await,
+            check_host(&neighbours, &mut reports, &["10.9.0.77"]).await,
             HostCheckResult::None { witnessed: false }
         );
     });
@@ -111,9 +118,12 @@ fn proxy_arp_reply_does_not_count_as_the_peer() {
         let far = FarHost::with(&["10.9.0.3/24"]);
         // Answer for every address but the prober's, because the kernel ignores requests from a local address.
         far.run("for net in 2/31 4/30 8/29 16/28 32/27 64/26 128/25; do ip route add local 10.9.0.$net dev lo; done");
-        let (neighbours, mut said) = neighbours();
+        let (neighbours, mut reports) = neighbours();
         ip("neigh replace 10.9.0.3 lladdr 02:00:00:00:00:03 dev left nud stale");
-        assert_eq!(check_host(&neighbours, &mut said, &["10.9.0.2"]).await, HostCheckResult::None { witnessed: true });
+        assert_eq!(
+            check_host(&neighbours, &mut reports, &["10.9.0.2"]).await,
+            HostCheckResult::None { witnessed: true }
+        );
     });
 }
 
@@ -125,24 +135,24 @@ fn heart_is_told_each_second_who_answers_and_who_no_longer_does() {
         let far = FarHost::with(&["10.9.0.1/16", "10.9.0.2/24", "10.9.0.3/24"]);
         far.run("ip addr del 10.9.0.1/16 dev right");
         ip("route add default via 10.9.0.3");
-        let (neighbours, mut said) = neighbours();
+        let (neighbours, mut reports) = neighbours();
         neighbours.report_reachability(vec!["left".into()], vec!["10.9.0.2".parse().unwrap()]);
         let hosts = loop {
-            let hosts = outside(&mut said).await;
+            let hosts = outside(&mut reports).await;
             if !hosts.is_empty() {
                 break hosts;
             }
         };
-        let told: Vec<_> = hosts.iter().map(|host| (host.address.as_str(), host.router, host.answers)).collect();
-        assert_eq!(told, [("10.9.0.3", true, true)], "the router, and nobody of the cluster");
+        let reported: Vec<_> = hosts.iter().map(|host| (host.address.as_str(), host.router, host.answers)).collect();
+        assert_eq!(reported, [("10.9.0.3", true, true)], "the router, and nobody of the cluster");
         far.run(SILENT);
-        while outside(&mut said).await.iter().any(|host| host.answers) {}
-        assert_eq!(outside(&mut said).await.len(), 1, "it is still known");
+        while outside(&mut reports).await.iter().any(|host| host.answers) {}
+        assert_eq!(outside(&mut reports).await.len(), 1, "it is still known");
         // Hosts are reported again once the port forwards frames.
         neighbours.report_reachability(vec![], vec![]);
         far.run("nft delete table netdev port");
         neighbours.report_reachability(vec!["left".into()], vec![]);
-        while !outside(&mut said).await.iter().any(|host| host.answers) {}
+        while !outside(&mut reports).await.iter().any(|host| host.answers) {}
     });
 }
 
@@ -162,22 +172,22 @@ fn host_probe_uses_ping_neighbour_solicitation_or_arp() {
             ("10.9.0.2", 1, HostProbeProtocol::Arp),
         ] {
             far.run(&format!("echo {filtered} > /proc/sys/net/ipv4/icmp_echo_ignore_all"));
-            let (mut neighbours, mut said) = neighbours();
+            let (mut neighbours, mut reports) = neighbours();
             neighbours.set_host_probe(beta(), vec![LinkName("left".into())], vec![address.parse().unwrap()]);
             let answers = HostProbeChange::Answers(protocol);
             for (change, echo) in
                 [("true", answers), (SILENT, HostProbeChange::Missing), ("nft delete table netdev port", answers)]
             {
                 far.run(change);
-                assert_eq!(next_echo(&mut said).await, echo, "{address}");
+                assert_eq!(next_echo(&mut reports).await, echo, "{address}");
             }
         }
     });
 }
 
-async fn next_echo(said: &mut UnboundedReceiver<ToHeart>) -> HostProbeChange {
+async fn next_echo(reports: &mut UnboundedReceiver<ToHeart>) -> HostProbeChange {
     loop {
-        if let ToHeart::Input(Input::Reply(NetworkResponse::HostProbe { echo, node })) = said.recv().await.unwrap() {
+        if let ToHeart::Input(Input::Reply(NetworkResponse::HostProbe { echo, node })) = reports.recv().await.unwrap() {
             assert_eq!(node, Some(beta()));
             return echo;
         }
@@ -207,18 +217,18 @@ fn an_answered_host_probe_confirms_the_neighbour_entry_of_the_kernel() {
         let mac = far.run("ip -brief link show right | awk '{ print $3 }'");
         ip(&format!("neigh replace 10.9.0.2 lladdr {} dev left nud stale", mac.trim()));
         assert!(confirmed_s() >= 600, "{}", confirmed_s());
-        let (mut neighbours, mut said) = neighbours();
+        let (mut neighbours, mut reports) = neighbours();
         neighbours.set_host_probe(beta(), vec![LinkName("left".into())], vec!["10.9.0.2".parse().unwrap()]);
         let echo = HostProbeChange::Answers(HostProbeProtocol::Icmp);
         assert_eq!(
-            said.recv().await,
+            reports.recv().await,
             Some(ToHeart::Input(Input::Reply(NetworkResponse::HostProbe { echo, node: Some(beta()) })))
         );
         assert_eq!(
-            said.recv().await,
+            reports.recv().await,
             Some(ToHeart::Input(Input::Reply(NetworkResponse::Neighbours { node: beta(), any: false })))
         );
         until("the entry is confirmed", || confirmed_s() < 600).await;
-        assert!(said.try_recv().is_err(), "the host probe was lost");
+        assert!(reports.try_recv().is_err(), "the host probe was lost");
     });
 }

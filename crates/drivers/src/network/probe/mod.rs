@@ -11,7 +11,7 @@ use super::wire::rate_limit::FrameReservation;
 use super::wire::{Mac, format_mac};
 use crate::task::{Locked, Task};
 use crate::tick;
-use segment::{SegmentProbe, TURNS};
+use segment::{ROUNDS, SegmentProbe};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::pin::pin;
@@ -109,16 +109,16 @@ impl AddressProber {
     /// Returns a host that has taken one of the addresses since their probe, or is probing with higher priority.
     pub fn overtaken(&self, specs: &[AddressSpec]) -> Option<AddressResponder> {
         let (mut all, _) = self.race_listeners.lock().remove(&specs.first()?.ip)?;
-        all.iter_mut().find_map(|questions| questions.listen().ok().and(questions.holder))
+        all.iter_mut().find_map(|probe| probe.listen().ok().and(probe.holder))
     }
 
     fn keep_listening(&self, first: IpAddr, all: Vec<SegmentProbe>) {
-        let vigils = self.race_listeners.clone();
+        let listeners = self.race_listeners.clone();
         let end = Task::spawn(async move {
             for _ in 0..LISTEN_TICKS {
                 tick::next().await;
             }
-            vigils.lock().remove(&first);
+            listeners.lock().remove(&first);
         });
         self.race_listeners.lock().insert(first, (all, end));
     }
@@ -136,26 +136,26 @@ impl AddressProber {
     ) -> Result<AddressProbeResult, AddressProbeError> {
         let needed: Vec<FrameReservation> = all.iter().filter_map(SegmentProbe::needed).collect();
         FrameReservation::gather(&needed).await;
-        for turn in 0..=TURNS {
-            let answered = all.iter().any(|questions| questions.holder.is_some());
-            if turn == TURNS && !answered {
+        for round in 0..=ROUNDS {
+            let answered = all.iter().any(|probe| probe.holder.is_some());
+            if round == ROUNDS && !answered {
                 break;
             }
-            all.iter_mut().try_for_each(|questions| questions.send_round(turn))?;
-            tokio::time::sleep(span / TURNS).await;
+            all.iter_mut().try_for_each(|probe| probe.send_round(round))?;
+            tokio::time::sleep(span / ROUNDS).await;
             all.iter_mut().try_for_each(SegmentProbe::listen)?;
             let mut trusted = self.trusted.lock();
             trusted.retain(|_, since| since.elapsed() < TRUSTED);
             if let Some(holder) = all.iter().filter_map(|one| one.holder).find(|one| trusted.contains_key(&one.mac)) {
                 return Ok(AddressProbeResult::Held(holder));
             }
-            if answered && let Some(verdict) = all.iter().find_map(|questions| questions.verdict(turn == TURNS)) {
+            if answered && let Some(verdict) = all.iter().find_map(|probe| probe.verdict(round == ROUNDS)) {
                 let holder = verdict?;
                 trusted.insert(holder.mac, Instant::now());
                 return Ok(AddressProbeResult::Held(holder));
             }
         }
-        if all.iter().any(|questions| !questions.any_sent) {
+        if all.iter().any(|probe| !probe.any_sent) {
             return Err(AddressProbeError::InterfaceBusy);
         }
         match all.iter().map(SegmentProbe::silent_reference_host).collect::<Option<Vec<_>>>().as_deref() {

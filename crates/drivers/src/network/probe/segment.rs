@@ -12,10 +12,10 @@ use systole_sys::probe::ArpObservation;
 use tokio::task::JoinSet;
 
 /// The number of rounds in an unanswered probe.
-pub const TURNS: u32 = 3;
+pub const ROUNDS: u32 = 3;
 /// The round in which one request bypasses the rate limit. Two nodes that probe for the same group then see each other,
 /// even if they started at different times.
-const SURE_TURN: u32 = 1;
+const GUARANTEED_ROUND: u32 = 1;
 /// The number of neighbours that are pinged to find a reference host.
 const PINGED: usize = 3;
 
@@ -49,7 +49,7 @@ pub struct SegmentProbe {
     pub holder: Option<AddressResponder>,
     /// Whether a request for any of the addresses was sent.
     pub any_sent: bool,
-    asker: ArpSocket,
+    arp_socket: ArpSocket,
     /// The index of the next address to probe.
     next: usize,
     decoys_asked: bool,
@@ -67,64 +67,56 @@ impl SegmentProbe {
     ) -> Result<SegmentProbe, NetworkError> {
         let present = segment.ips.iter().copied().filter(|ip| snapshot.has_ip(*ip)).collect();
         let interface = segment.interface.name.clone();
-        let mut asker = ArpSocket::open(snapshot, segment, |ip| services.contains(ip))
+        let mut arp_socket = ArpSocket::open(snapshot, segment, |ip| services.contains(ip))
             .map_err(|error| NetworkError::packet_socket(&interface, error))?;
-        asker.for_takeover = true;
+        arp_socket.for_takeover = true;
         let mut pings = JoinSet::new();
-        if let Some(IpAddr::V4(from)) = asker.source {
-            let hosts = kernel::neighbours(asker.segment.interface.index).into_iter();
+        if let Some(IpAddr::V4(from)) = arp_socket.source {
+            let hosts = kernel::neighbours(arp_socket.segment.interface.index).into_iter();
             for host in hosts.filter(|ip| !services.contains(ip)).filter_map(v4).take(PINGED) {
                 pings.spawn(async move { ping::answers(host, from).await.ok()?.then_some(host) });
             }
         }
-        let witness = ReferenceHost::Sought(pings);
-        Ok(SegmentProbe {
-            holder: None,
-            any_sent: false,
-            asker,
-            next: 0,
-            decoys_asked: false,
-            reference: witness,
-            present,
-        })
+        let reference = ReferenceHost::Sought(pings);
+        Ok(SegmentProbe { holder: None, any_sent: false, arp_socket, next: 0, decoys_asked: false, reference, present })
     }
 
     /// Reserves ARP frames for this failover. IPv6 is not rate limited.
     pub fn needed(&self) -> Option<FrameReservation> {
-        let AddressSegment { interface, first, ips, .. } = &self.asker.segment;
+        let AddressSegment { interface, first, ips, .. } = &self.arp_socket.segment;
         first.is_ipv4().then(|| FrameReservation::on(interface.index, ips.len()))
     }
 
     /// Sends the requests of one round. Decoys are probed in the first, because proxies reply slowly, and after a
     /// reply.
-    pub fn send_round(&mut self, turn: u32) -> Result<(), NetworkError> {
+    pub fn send_round(&mut self, round: u32) -> Result<(), NetworkError> {
         if let Some(holder) = self.holder {
-            self.ask_decoys(match turn {
+            self.probe_decoys(match round {
                 // Repeating the decoys is optional, unless the host has answered for one of them.
-                _ if self.decoys_asked && self.asker.suspects.get(holder.mac).is_none() => ProbePriority::Low,
-                TURNS if !self.decoys_asked => ProbePriority::Must,
+                _ if self.decoys_asked && self.arp_socket.suspects.get(holder.mac).is_none() => ProbePriority::Low,
+                ROUNDS if !self.decoys_asked => ProbePriority::Must,
                 _ => ProbePriority::Normal,
             })?;
         } else if let ReferenceHost::Found(host) | ReferenceHost::Asked(host) = self.reference
-            && self.asker.request(host, ProbePriority::Normal)? != ProbeSent::RateLimited
+            && self.arp_socket.request(host, ProbePriority::Normal)? != ProbeSent::RateLimited
         {
             self.reference = ReferenceHost::Asked(host);
         }
-        self.ask_addresses(turn)?;
-        if turn == 0 { self.ask_decoys(ProbePriority::Low) } else { Ok(()) }
+        self.probe_addresses(round)?;
+        if round == 0 { self.probe_decoys(ProbePriority::Low) } else { Ok(()) }
     }
 
     /// Probes as many addresses as the rate limit allows, and the rest in the next round. A node that has one address
     /// of a group has them all.
-    fn ask_addresses(&mut self, turn: u32) -> Result<(), NetworkError> {
+    fn probe_addresses(&mut self, round: u32) -> Result<(), NetworkError> {
         // At least one request must go out, and the guaranteed one may have hit a full queue.
-        let must = self.holder.is_none() && (turn == SURE_TURN || turn > SURE_TURN && !self.any_sent);
-        let ips = &self.asker.segment.ips;
+        let must = self.holder.is_none() && (round == GUARANTEED_ROUND || round > GUARANTEED_ROUND && !self.any_sent);
+        let ips = &self.arp_socket.segment.ips;
         for (at, ip) in ips.iter().cycle().skip(self.next).take(ips.len()).enumerate() {
             // Some networks drop requests without a sender address. But only those signal our intent to take the
             // address over IPv6, or to a peer on the first release.
-            let named = turn == 0 || turn == SURE_TURN && ip.is_ipv4();
-            match self.asker.request_with_intent(
+            let named = round == 0 || round == GUARANTEED_ROUND && ip.is_ipv4();
+            match self.arp_socket.request_with_intent(
                 *ip,
                 if must && at == 0 { ProbePriority::Must } else { ProbePriority::Normal },
                 named,
@@ -137,10 +129,10 @@ impl SegmentProbe {
         Ok(())
     }
 
-    fn ask_decoys(&mut self, need: ProbePriority) -> Result<(), NetworkError> {
-        let suspect = self.holder.and_then(|holder| self.asker.suspects.get(holder.mac));
-        for decoy in self.asker.decoys.iter().filter(|ip| suspect.is_none_or(|known| !known.decoys.contains(ip))) {
-            if self.asker.request(*decoy, need)? == ProbeSent::RateLimited {
+    fn probe_decoys(&mut self, priority: ProbePriority) -> Result<(), NetworkError> {
+        let suspect = self.holder.and_then(|holder| self.arp_socket.suspects.get(holder.mac));
+        for decoy in self.arp_socket.decoys.iter().filter(|ip| suspect.is_none_or(|known| !known.decoys.contains(ip))) {
+            if self.arp_socket.request(*decoy, priority)? == ProbeSent::RateLimited {
                 return Ok(());
             }
         }
@@ -155,15 +147,15 @@ impl SegmentProbe {
         {
             self.reference = ReferenceHost::Found(host.into());
         }
-        for ArpObservation { ip, mac, asks, wants } in self.asker.listen()? {
+        for ArpObservation { ip, mac, is_probe: asks, wants } in self.arp_socket.listen()? {
             if wants.is_none()
                 && matches!(self.reference, ReferenceHost::Found(host) | ReferenceHost::Asked(host) if host == ip)
             {
                 self.reference = ReferenceHost::Answered;
             }
             // Two nodes that probe at once would both get no reply. The one with the lower MAC address wins.
-            let goes_first = Some(mac) < self.asker.segment.interface.mac && !self.present.contains(&ip);
-            if self.asker.segment.ips.contains(&ip) && (!asks || goes_first) {
+            let goes_first = Some(mac) < self.arp_socket.segment.interface.mac && !self.present.contains(&ip);
+            if self.arp_socket.segment.ips.contains(&ip) && (!asks || goes_first) {
                 self.holder = Some(AddressResponder { ip, mac });
             }
         }
@@ -171,16 +163,16 @@ impl SegmentProbe {
     }
 
     /// Returns the replying host once it has passed the proxy ARP test, or an error if it failed the test.
-    pub fn verdict(&self, last_turn: bool) -> Option<Result<AddressResponder, AddressProbeError>> {
+    pub fn verdict(&self, last_round: bool) -> Option<Result<AddressResponder, AddressProbeError>> {
         if !self.decoys_asked {
             return None;
         }
         let holder = self.holder?;
-        if self.asker.suspects.is_proxy(holder.mac) {
+        if self.arp_socket.suspects.is_proxy(holder.mac) {
             return Some(Err(AddressProbeError::ProxyArp { mac: format_mac(holder.mac) }));
         }
         // A router that has answered for one decoy may still answer for the others.
-        (last_turn || self.asker.suspects.get(holder.mac).is_none()).then_some(Ok(holder))
+        (last_round || self.arp_socket.suspects.get(holder.mac).is_none()).then_some(Ok(holder))
     }
 
     /// Returns the reference host if it answered a ping but not ARP.

@@ -45,51 +45,56 @@ pub async fn each_second(
         );
         for audit in &mut audits {
             let failure = is_here(audit.group).and_then(|here| match here {
-                true => audit.check_held(&drift, &mut addresses.ledger, Instant::now()),
+                true => audit.check_held(&drift, &mut addresses.interference, Instant::now()),
                 false => audit.remove_strays(&drift, &mut addresses, Instant::now()),
             });
             if let Some(why) = failure {
                 addresses.reporter.send(TaskReport::Input(Input::ResourceFailed { group: audit.group, why }));
             }
         }
-        addresses.ledger.repairs.clear();
+        addresses.interference.repairs.clear();
     }
 }
 
 impl AddressAudit {
     /// Checks an active group, and returns the reason if it has failed.
-    fn check_held(&mut self, drift: &AddressDrift, ledger: &mut InterferenceCounts, now: Instant) -> Option<String> {
+    fn check_held(
+        &mut self,
+        drift: &AddressDrift,
+        interference: &mut InterferenceCounts,
+        now: Instant,
+    ) -> Option<String> {
         let ips = self.specs.iter().map(|spec| spec.ip);
-        let fight = Interference::Repaired(self.group);
+        let kind = Interference::Repaired(self.group);
         let missing = ips.clone().find(|ip| drift.missing.contains(ip));
         self.missing_in_a_row = if missing.is_some() { self.missing_in_a_row + 1 } else { 0 };
         // Addresses that disappear together, as in a network restart, count once.
-        for _ in 0..ips.filter_map(|ip| ledger.repairs.get(&ip).copied()).max().unwrap_or(0) {
-            ledger.record(fight, now);
+        for _ in 0..ips.filter_map(|ip| interference.repairs.get(&ip).copied()).max().unwrap_or(0) {
+            interference.record(kind, now);
         }
         let why = match missing {
             Some(ip) if self.missing_in_a_row == MISSING => {
                 format!("{ip} was removed by another program and could not be restored")
             }
-            _ if ledger.exceeds_limit(fight, now) => format!(
+            _ if interference.exceeds_limit(kind, now) => format!(
                 "another program removed the service address or its subnet route {} times within 10 min",
-                ledger.count(fight, now)
+                interference.count(kind, now)
             ),
             _ => return None,
         };
-        ledger.forget(fight);
+        interference.forget(kind);
         Some(why)
     }
 
     /// Removes the addresses of an inactive group. Returns the reason if this node can no longer run the group.
     fn remove_strays(&mut self, drift: &AddressDrift, addresses: &mut HeldAddresses, now: Instant) -> Option<String> {
         self.missing_in_a_row = 0;
-        addresses.ledger.forget(Interference::Repaired(self.group));
-        if addresses.ledger.exceeds_limit(Interference::Stray(self.group), now) {
+        addresses.interference.forget(Interference::Repaired(self.group));
+        if addresses.interference.exceeds_limit(Interference::Stray(self.group), now) {
             return None;
         }
         for spec @ AddressSpec { ip, .. } in self.specs.iter().filter(|spec| drift.stray.contains(&spec.ip)) {
-            if addresses.ledger.record(Interference::Stray(self.group), now) {
+            if addresses.interference.record(Interference::Stray(self.group), now) {
                 let why =
                     format!("another program keeps adding {ip} to this node, although its group does not run here");
                 addresses.reporter.log(
@@ -121,13 +126,13 @@ mod tests {
     #[test]
     fn the_sixth_repair_in_ten_minutes_fails_a_group_however_many_addresses_it_has() {
         let specs: Vec<_> = (1..10).map(|n| spec(&format!("10.9.0.{n}"))).collect();
-        let mut ledger = InterferenceCounts::default();
+        let mut interference = InterferenceCounts::default();
         let start = Instant::now();
-        specs.iter().for_each(|spec| ledger.repaired(spec.ip));
+        specs.iter().for_each(|spec| interference.repaired(spec.ip));
         let mut audit = AddressAudit { group: GroupId::of_key("web"), specs, missing_in_a_row: 0, refused: None };
         let mut minutes = vec![0, 6, 7, 8, 9, 10, 11, 12];
         minutes.retain(|at| {
-            audit.check_held(&AddressDrift::default(), &mut ledger, start + Duration::from_mins(*at)).is_some()
+            audit.check_held(&AddressDrift::default(), &mut interference, start + Duration::from_mins(*at)).is_some()
         });
         assert_eq!(minutes, [11]);
     }

@@ -46,25 +46,25 @@ async fn follow(addresses: &Locked<HeldAddresses>, placement: &mut InterfaceTrac
     // Anything may have happened before the socket was open.
     let mut batch = vec![KernelEvent::Overrun];
     loop {
-        let mut news = EventSummary::default();
+        let mut summary = EventSummary::default();
         let moves = batch.iter().any(|event| placement.depends_on(event));
         if batch.iter().any(|event| matches!(event, KernelEvent::LinkChanged { .. } | KernelEvent::Overrun)) {
-            news.regained.extend(changed_hardware_addresses(&mut macs));
+            summary.regained.extend(changed_hardware_addresses(&mut macs));
         }
-        batch.drain(..).for_each(|event| news.add(event, &mut addresses.lock(), &mut carriers));
-        if news != EventSummary::default() {
+        batch.drain(..).for_each(|event| summary.add(event, &mut addresses.lock(), &mut carriers));
+        if summary != EventSummary::default() {
             kernel::changed();
         }
-        if news.overrun || !news.removed.is_empty() || !news.regained.is_empty() {
-            repair::missing(addresses, &news.removed);
+        if summary.overrun || !summary.removed.is_empty() || !summary.regained.is_empty() {
+            repair::missing(addresses, &summary.removed);
         }
-        if news.duplicate {
+        if summary.duplicate {
             repair::duplicates(&mut addresses.lock());
         }
-        if news.secondary {
+        if summary.secondary {
             repair::order(&mut addresses.lock());
         }
-        bursts.extend(news.regained.into_iter().map(|index| (index, Task::spawn(burst(addresses.clone(), index)))));
+        bursts.extend(summary.regained.into_iter().map(|index| (index, Task::spawn(burst(addresses.clone(), index)))));
         if moves {
             placement.update();
         }
@@ -103,8 +103,8 @@ impl EventSummary {
             |index, carrier| (carriers.insert(index, carrier) == Some(false) && carrier).then_some(index);
         match event {
             KernelEvent::AddressGone(on) => {
-                let robbed = !addresses.writer.has_removed(on.ip) && addresses.held.contains_key(&on.ip);
-                self.removed.extend(robbed.then_some(on.ip));
+                let removed_externally = !addresses.writer.has_removed(on.ip) && addresses.held.contains_key(&on.ip);
+                self.removed.extend(removed_externally.then_some(on.ip));
             }
             KernelEvent::AddressAdded(on) if addresses.held.contains_key(&on.ip) => self.duplicate |= on.dad_failed,
             KernelEvent::AddressAdded(on) => self.secondary |= on.secondary,

@@ -34,17 +34,17 @@ pub fn missing(shared: &Locked<HeldAddresses>, removed: &BTreeSet<IpAddr>) {
     addresses.source_routes.restore(&drift.expired);
     for &ip in removed.union(&drift.missing).filter(|ip| !drift.expired.contains(ip)) {
         // A late renewal is not interference. Counting it would move a healthy group off a busy node.
-        let robbed = !addresses.writer.has_expired(ip);
-        if robbed {
-            addresses.ledger.repaired(ip);
+        let removed_externally = !addresses.writer.has_expired(ip);
+        if removed_externally {
+            addresses.interference.repaired(ip);
         }
-        let what = if robbed {
+        let what = if removed_externally {
             "was removed by another program"
         } else {
             "expired because this node was too busy to renew it"
         };
         let is_missing = drift.missing.contains(&ip);
-        if robbed && is_missing && addresses.ledger.record(Interference::Removed(ip), tick::now()) {
+        if removed_externally && is_missing && addresses.interference.record(Interference::Removed(ip), tick::now()) {
             pause(shared.clone(), addresses, ip);
         } else if is_missing && let Err(why) = restore(addresses, ip, &snapshot) {
             addresses.reporter.log(LogLevel::Error, format!("{ip} {what}, and restoring it failed: {why}"));
@@ -75,7 +75,7 @@ fn pause(shared: Locked<HeldAddresses>, addresses: &mut HeldAddresses, ip: IpAdd
     addresses.held.entry(ip).and_modify(|held| held.paused = true);
     tokio::spawn(async move {
         tokio::time::sleep(window).await;
-        shared.lock().ledger.forget(Interference::Removed(ip));
+        shared.lock().interference.forget(Interference::Removed(ip));
         shared.lock().held.entry(ip).and_modify(|held| held.paused = false);
         missing(&shared, &BTreeSet::new());
     });
@@ -86,7 +86,7 @@ fn pause(shared: Locked<HeldAddresses>, addresses: &mut HeldAddresses, ip: IpAdd
 pub fn duplicates(addresses: &mut HeldAddresses) {
     let Some((drift, snapshot)) = current_drift(addresses) else { return };
     for ip in drift.duplicate {
-        if addresses.ledger.record(Interference::Duplicate(ip), tick::now()) {
+        if addresses.interference.record(Interference::Duplicate(ip), tick::now()) {
             let text = format!(
                 "{ip} failed duplicate address detection again (dadfailed) and stays unusable: another host has \
                  it, and another program on this node keeps adding it with detection enabled"

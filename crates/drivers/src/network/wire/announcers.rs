@@ -32,7 +32,8 @@ impl Announcers {
             if ips.is_empty() {
                 continue;
             }
-            let frames = ARP_LIMITER.with_borrow_mut(|pace| pace.announcements(interface.index, &ips, tick::now()));
+            let frames =
+                ARP_LIMITER.with_borrow_mut(|limiter| limiter.announcements(interface.index, &ips, tick::now()));
             let send = |socket: &Announcer| frames.iter().try_for_each(|(ip, form)| socket.announce_as(*ip, *form));
             // A full queue truncates the burst, and the next repetition makes up for it.
             if let Err(error) = self.open(interface).and_then(send)

@@ -59,9 +59,10 @@ impl ArpSocket {
         let decoys = decoys::draw(first, network.map_or(segment.prefix, |on| on.prefix), is_used, random);
         let suspects = ProxySuspects::default();
         let own_macs = Vec::new();
-        let mut asker = ArpSocket { segment, source: None, for_takeover: false, decoys, suspects, own_macs, socket };
-        asker.update(snapshot, is_known);
-        Ok(asker)
+        let mut arp_socket =
+            ArpSocket { segment, source: None, for_takeover: false, decoys, suspects, own_macs, socket };
+        arp_socket.update(snapshot, is_known);
+        Ok(arp_socket)
     }
 
     /// Looks up this machine's own addresses again.
@@ -74,36 +75,42 @@ impl ArpSocket {
     }
 
     /// Sends a request for `ip`, if the rate limit allows.
-    pub fn request(&self, ip: IpAddr, need: ProbePriority) -> Result<ProbeSent, NetworkError> {
-        self.send(ip, need, || self.socket.probe(ip, self.source))
+    pub fn request(&self, ip: IpAddr, priority: ProbePriority) -> Result<ProbeSent, NetworkError> {
+        self.send(ip, priority, || self.socket.probe(ip, self.source))
     }
 
     /// Sends a probe that also signals the intent to take the address. `named` includes a sender address.
-    pub fn request_with_intent(&self, ip: IpAddr, need: ProbePriority, named: bool) -> Result<ProbeSent, NetworkError> {
-        self.send(ip, need, || self.socket.probe_for_takeover(ip, if named { self.source } else { None }))
+    pub fn request_with_intent(
+        &self,
+        ip: IpAddr,
+        priority: ProbePriority,
+        named: bool,
+    ) -> Result<ProbeSent, NetworkError> {
+        self.send(ip, priority, || self.socket.probe_for_takeover(ip, if named { self.source } else { None }))
     }
 
     fn send(
         &self,
         ip: IpAddr,
-        need: ProbePriority,
+        priority: ProbePriority,
         send: impl FnOnce() -> io::Result<bool>,
     ) -> Result<ProbeSent, NetworkError> {
         let index = self.segment.interface.index;
-        let spared = if self.for_takeover { FrameReservation::all_on(index) } else { RESERVED };
+        let reserved = if self.for_takeover { FrameReservation::all_on(index) } else { RESERVED };
         // Switches limit ARP only.
-        if ip.is_ipv4() && !ARP_LIMITER.with_borrow_mut(|pace| pace.admit(index, spared, need, tick::now())) {
+        if ip.is_ipv4() && !ARP_LIMITER.with_borrow_mut(|limiter| limiter.admit(index, reserved, priority, tick::now()))
+        {
             return Ok(ProbeSent::RateLimited);
         }
-        let left = send().map_err(|error| NetworkError::Send { ip, error: error.into() })?;
-        Ok(if left { ProbeSent::Yes } else { ProbeSent::Lost })
+        let sent = send().map_err(|error| NetworkError::Send { ip, error: error.into() })?;
+        Ok(if sent { ProbeSent::Yes } else { ProbeSent::Lost })
     }
 
     /// Returns the frames received from other hosts since the last call, without blocking.
     pub fn listen(&mut self) -> Result<Vec<ArpObservation>, NetworkError> {
         let mut all = self.socket.receive().map_err(|error| NetworkError::Receive(error.into()))?;
         all.retain(|heard| !self.own_macs.contains(&heard.mac));
-        for heard in all.iter().filter(|heard| !heard.asks && self.decoys.contains(&heard.ip)) {
+        for heard in all.iter().filter(|heard| !heard.is_probe && self.decoys.contains(&heard.ip)) {
             self.suspects.record(heard.mac, heard.ip, tick::now());
         }
         Ok(all)
@@ -111,7 +118,7 @@ impl ArpSocket {
 
     /// Like `listen`, but returns only frames whose sender claims the address, and ignores errors.
     pub fn claims(&mut self) -> Vec<ArpObservation> {
-        self.listen().into_iter().flatten().filter(|heard| !heard.asks).collect()
+        self.listen().into_iter().flatten().filter(|heard| !heard.is_probe).collect()
     }
 
     /// Filters the socket to claims for the segment's addresses, the decoys and `others`. On a busy network, other

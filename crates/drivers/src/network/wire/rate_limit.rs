@@ -29,7 +29,7 @@ pub enum ProbePriority {
 }
 
 /// The frames that optional probes leave for more important ones.
-const BETTER: usize = 4;
+const LOW_PRIORITY_MARGIN: usize = 4;
 
 /// The rate limiter, with the recent frames of each interface by index.
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ pub struct ArpRateLimiter(BTreeMap<u32, InterfaceBudget>);
 struct InterfaceBudget {
     sent: VecDeque<Instant>,
     /// The frames that the last probe reserved for upcoming announcements.
-    spared: usize,
+    reserved: usize,
     needed: usize,
 }
 
@@ -54,7 +54,7 @@ impl FrameReservation {
     /// Reserves frames on an interface until the value is dropped.
     pub fn on(index: u32, addresses: usize) -> FrameReservation {
         let frames = addresses + 1;
-        ARP_LIMITER.with_borrow_mut(|pace| pace.0.entry(index).or_default().needed += frames);
+        ARP_LIMITER.with_borrow_mut(|limiter| limiter.0.entry(index).or_default().needed += frames);
         FrameReservation { index, frames }
     }
 
@@ -70,13 +70,13 @@ impl FrameReservation {
 
     /// Returns the frames reserved by all running probes on an interface.
     pub fn all_on(index: u32) -> usize {
-        ARP_LIMITER.with_borrow(|pace| pace.0.get(&index).map_or(0, |port| port.needed))
+        ARP_LIMITER.with_borrow(|limiter| limiter.0.get(&index).map_or(0, |port| port.needed))
     }
 }
 
 impl Drop for FrameReservation {
     fn drop(&mut self) {
-        ARP_LIMITER.with_borrow_mut(|pace| pace.0.entry(self.index).or_default().needed -= self.frames);
+        ARP_LIMITER.with_borrow_mut(|limiter| limiter.0.entry(self.index).or_default().needed -= self.frames);
     }
 }
 
@@ -93,17 +93,17 @@ impl ArpRateLimiter {
         sent.drain(..sent.len().saturating_sub(LIMIT));
     }
 
-    /// Whether a probe may be sent while leaving room for `spared` frames. If so, counts it.
-    pub fn admit(&mut self, index: u32, spared: usize, need: ProbePriority, now: Instant) -> bool {
-        let used = self.recent_frames(index, now) + spared;
-        let may = match need {
-            ProbePriority::Low => used + BETTER < LIMIT,
+    /// Whether a probe may be sent while leaving room for `reserved` frames. If so, counts it.
+    pub fn admit(&mut self, index: u32, reserved: usize, priority: ProbePriority, now: Instant) -> bool {
+        let used = self.recent_frames(index, now) + reserved;
+        let may = match priority {
+            ProbePriority::Low => used + LOW_PRIORITY_MARGIN < LIMIT,
             ProbePriority::Normal => used < LIMIT,
             ProbePriority::Must => true,
         };
         if may {
             self.note(index, 1, now);
-            self.0.entry(index).or_default().spared = spared;
+            self.0.entry(index).or_default().reserved = reserved;
         }
         may
     }
@@ -116,10 +116,10 @@ impl ArpRateLimiter {
         let arp = ips.iter().filter(|(ip, _)| ip.is_ipv4());
         let count = arp.clone().count();
         let lately = self.recent_frames(index, now);
-        let InterfaceBudget { spared, .. } = self.0.entry(index).or_default();
+        let InterfaceBudget { reserved, .. } = self.0.entry(index).or_default();
         // Two frames were reserved per address. The first frames of other groups take priority over our second ones.
-        *spared = if lately == 0 { 0 } else { spared.saturating_sub(2 * count) };
-        let room = if count > LIMIT { count } else { LIMIT.saturating_sub(lately + count + *spared / 2) };
+        *reserved = if lately == 0 { 0 } else { reserved.saturating_sub(2 * count) };
+        let room = if count > LIMIT { count } else { LIMIT.saturating_sub(lately + count + *reserved / 2) };
         let first = ips.iter().map(|(ip, turn)| (*ip, form(*turn)));
         let all: Vec<_> = first.chain(arp.map(|(ip, turn)| (*ip, form(turn + 1))).take(room)).collect();
         self.note(index, count + count.min(room), now);
@@ -137,18 +137,18 @@ mod tests {
     }
 
     #[test]
-    fn questions_leave_room_for_announcements() {
-        let mut pace = ArpRateLimiter::default();
+    fn probes_leave_room_for_announcements() {
+        let mut limiter = ArpRateLimiter::default();
         let now = Instant::now();
-        let mut asked = |need| std::iter::from_fn(|| pace.admit(3, 4, need, now).then_some(())).count();
+        let mut asked = |priority| std::iter::from_fn(|| limiter.admit(3, 4, priority, now).then_some(())).count();
         assert_eq!(
             [ProbePriority::Low, ProbePriority::Normal, ProbePriority::Normal].map(&mut asked),
-            [LIMIT - 4 - BETTER, BETTER, 0]
+            [LIMIT - 4 - LOW_PRIORITY_MARGIN, LOW_PRIORITY_MARGIN, 0]
         );
-        assert!(pace.admit(4, 4, ProbePriority::Low, now), "another port");
-        assert_eq!(pace.announcements(3, &addresses(2), now).len(), 4);
-        assert!(!pace.admit(3, 0, ProbePriority::Normal, now) && pace.admit(3, 0, ProbePriority::Must, now));
-        assert!(pace.admit(3, 0, ProbePriority::Normal, now + SECOND));
+        assert!(limiter.admit(4, 4, ProbePriority::Low, now), "another port");
+        assert_eq!(limiter.announcements(3, &addresses(2), now).len(), 4);
+        assert!(!limiter.admit(3, 0, ProbePriority::Normal, now) && limiter.admit(3, 0, ProbePriority::Must, now));
+        assert!(limiter.admit(3, 0, ProbePriority::Normal, now + SECOND));
     }
 
     #[test]
@@ -160,10 +160,13 @@ mod tests {
             assert!(all[..usize::from(count)].iter().all(|(_, form)| *form == ArpKind::Request));
             assert!(all[usize::from(count)..].iter().all(|(_, form)| *form == ArpKind::Reply));
         }
-        let mut pace = ArpRateLimiter::default();
-        pace.note(3, LIMIT, now);
-        assert_eq!(pace.announcements(3, &[([10, 9, 0, 1].into(), 1)], now), [([10, 9, 0, 1].into(), ArpKind::Reply)]);
+        let mut limiter = ArpRateLimiter::default();
+        limiter.note(3, LIMIT, now);
+        assert_eq!(
+            limiter.announcements(3, &[([10, 9, 0, 1].into(), 1)], now),
+            [([10, 9, 0, 1].into(), ArpKind::Reply)]
+        );
         let six: IpAddr = "fd09::1".parse().unwrap();
-        assert_eq!(pace.announcements(3, &[(six, 0)], now), [(six, ArpKind::Request)], "no ARP");
+        assert_eq!(limiter.announcements(3, &[(six, 0)], now), [(six, ArpKind::Request)], "no ARP");
     }
 }

@@ -6,7 +6,7 @@ mod signature;
 pub use keys::credentials;
 
 use super::resolver::Resolver;
-use super::{KEPT, RowListing, StoreError, StoreOperation, is_digits};
+use super::{KEPT, SequenceListing, StoreError, StoreOperation, is_digits};
 use crate::curl::{Curl, HttpResponse, option};
 use signature::{SignedTarget, Signer};
 use std::path::{Path, PathBuf};
@@ -40,7 +40,7 @@ pub struct BucketStore {
 
 #[derive(Debug, Clone, Copy)]
 enum BucketRequest<'a> {
-    Create { name: &'a str, inside: &'a str },
+    Create { name: &'a str, content: &'a str },
     Read(&'a str),
     Remove(&'a str),
     List,
@@ -61,43 +61,43 @@ impl BucketStore {
         }
     }
 
-    pub(super) async fn execute(&mut self, verb: &StoreOperation) -> Result<RowListing, StoreError> {
+    pub(super) async fn execute(&mut self, operation: &StoreOperation) -> Result<SequenceListing, StoreError> {
         self.resolver.refresh();
-        let row = verb.prefix();
-        let (mut names, created, read_back) = match verb {
-            StoreOperation::Look { name, word, .. } => (self.list_names(name, word).await?, false, None),
-            StoreOperation::Create { name, word, text, .. } => {
-                let name = format!("{row}{name}");
-                let inside = format!("{word} {text}\n");
+        let prefix = operation.prefix();
+        let (mut names, created, read_back) = match operation {
+            StoreOperation::Read { name, token, .. } => (self.list_names(name, token).await?, false, None),
+            StoreOperation::Create { name, token, text, .. } => {
+                let name = format!("{prefix}{name}");
+                let content = format!("{token} {text}\n");
                 let requests = [
-                    BucketRequest::Create { name: &name, inside: &inside },
+                    BucketRequest::Create { name: &name, content: &content },
                     BucketRequest::List,
                     BucketRequest::Read(&name),
                 ];
                 let [claimed, list, read] = self.send(requests).await?;
                 let created = is_created(claimed)?;
-                (self.names(&body(list)?)?, created, body(read).ok().map(|inside| (name, inside)))
+                (self.names(&body(list)?)?, created, body(read).ok().map(|content| (name, content)))
             }
         };
         let mark = names.iter().find_map(|name| name.strip_prefix("mark.")).unwrap_or_default().to_owned();
-        names.retain(|name| name.strip_prefix(&row).is_some_and(is_digits));
+        names.retain(|name| name.strip_prefix(&prefix).is_some_and(is_digits));
         let newest = names.last().cloned().unwrap_or_default();
-        let inside = match read_back {
-            Some((name, inside)) if name == newest => inside,
+        let content = match read_back {
+            Some((name, content)) if name == newest => content,
             _ if newest.is_empty() => String::new(),
             _ => self.send([BucketRequest::Read(&newest)]).await.and_then(|[read]| body(read))?,
         };
         names.truncate(names.len().saturating_sub(KEPT).min(KEPT));
         self.remove_in_background(&names)?;
-        let newest = newest.strip_prefix(&row).unwrap_or_default().to_owned();
-        Ok(RowListing { mark, newest, inside, created })
+        let newest = newest.strip_prefix(&prefix).unwrap_or_default().to_owned();
+        Ok(SequenceListing { mark, newest, content, created })
     }
 
     /// Lists all names, after creating the store's mark if there is none.
-    async fn list_names(&mut self, trial: &str, word: &str) -> Result<Vec<String>, StoreError> {
+    async fn list_names(&mut self, trial: &str, token: &str) -> Result<Vec<String>, StoreError> {
         if !self.is_conditional {
             let name = &format!("try.{trial}");
-            let claim = BucketRequest::Create { name, inside: "" };
+            let claim = BucketRequest::Create { name, content: "" };
             let [first, second, removed] = self.send([claim, claim, BucketRequest::Remove(name)]).await?;
             is_created(first)?;
             if is_created(second)? {
@@ -113,7 +113,7 @@ impl BucketStore {
         }
         // List again: the peer may have created a mark concurrently, and the first one in the listing wins.
         let [marked, list] = self
-            .send([BucketRequest::Create { name: &format!("mark.{word}"), inside: "" }, BucketRequest::List])
+            .send([BucketRequest::Create { name: &format!("mark.{token}"), content: "" }, BucketRequest::List])
             .await?;
         is_created(marked)?;
         self.names(&body(list)?)
@@ -163,7 +163,7 @@ impl BucketStore {
     fn options(&self, request: BucketRequest<'_>, signer: &Signer) -> String {
         let object = |name| (format!("/{}/{}{name}", self.bucket, self.prefix), String::new());
         let (method, (path, query), body) = match request {
-            BucketRequest::Create { name, inside } => ("PUT", object(name), Some(inside)),
+            BucketRequest::Create { name, content } => ("PUT", object(name), Some(content)),
             BucketRequest::Read(name) => ("GET", object(name), None),
             BucketRequest::Remove(name) => ("DELETE", object(name), None),
             BucketRequest::List => {
@@ -191,14 +191,17 @@ fn is_created(response: HttpResponse) -> Result<bool, StoreError> {
 }
 
 fn body(response: HttpResponse) -> Result<String, StoreError> {
-    let said: Vec<&str> = ["Code", "Message"].iter().filter_map(|name| tags(&response.body, name).next()).collect();
+    let details: Vec<&str> = ["Code", "Message"].iter().filter_map(|name| tags(&response.body, name).next()).collect();
     match response.status {
         200..300 => Ok(response.body),
-        403 if matches!(said.first(), Some(&("InvalidAccessKeyId" | "SignatureDoesNotMatch"))) => Err(
-            StoreError::Credentials(format!("the object store returned HTTP 403 ({})", clean(&said.join(": "), 200))),
-        ),
-        status if said.is_empty() => Err(format!("the object store returned HTTP {status}").into()),
-        status => Err(format!("the object store returned HTTP {status} ({})", said.join(": ")).into()),
+        403 if matches!(details.first(), Some(&("InvalidAccessKeyId" | "SignatureDoesNotMatch"))) => {
+            Err(StoreError::Credentials(format!(
+                "the object store returned HTTP 403 ({})",
+                clean(&details.join(": "), 200)
+            )))
+        }
+        status if details.is_empty() => Err(format!("the object store returned HTTP {status}").into()),
+        status => Err(format!("the object store returned HTTP {status} ({})", details.join(": ")).into()),
     }
 }
 

@@ -25,8 +25,8 @@ const PART: usize = 900;
 /// The most parts in one text. A thousand groups need far fewer.
 const PARTS_MAX: usize = 400;
 /// The wait for a part before it is requested again, and the number of tries.
-const WITHIN: Duration = Duration::from_millis(300);
-const TIMES: usize = 5;
+const PART_TIMEOUT: Duration = Duration::from_millis(300);
+const ATTEMPTS: usize = 5;
 /// The delay between parts, which limits the load on the heart process.
 const PAUSE: Duration = Duration::from_millis(20);
 /// The rate limit on responses to all peers together, because captured requests could be replayed endlessly.
@@ -72,12 +72,12 @@ pub struct PeerExchange {
     former: Option<FormerLines>,
     history: Arc<EventHistory>,
     /// History snapshots by request number, because the history may grow during a transfer.
-    telling: Mutex<VecDeque<(u64, Vec<String>)>>,
+    history_snapshots: Mutex<VecDeque<(u64, Vec<String>)>>,
     to_heart: UnboundedSender<ToHeart>,
     answers: broadcast::Sender<(NodeName, MessageBody)>,
     answered: Mutex<SlidingWindow>,
     /// Serialises our own requests.
-    asking: tokio::sync::Mutex<()>,
+    request_lock: tokio::sync::Mutex<()>,
 }
 
 impl PeerExchange {
@@ -104,12 +104,12 @@ impl PeerExchange {
             others: core.nodes.iter().filter(|node| **node != core.me).cloned().collect(),
             parts: parts_of(&lines),
             history,
-            telling: Mutex::default(),
+            history_snapshots: Mutex::default(),
             lines,
             to_heart,
             answers: broadcast::Sender::new(WAITING),
             answered: Mutex::default(),
-            asking: tokio::sync::Mutex::default(),
+            request_lock: tokio::sync::Mutex::default(),
         }
     }
 
@@ -140,11 +140,13 @@ impl PeerExchange {
             MessageBody::AskLines { number, part } if self.may_answer() => {
                 let former = self.former.as_ref().filter(|former| former.in_use.load(Ordering::Relaxed));
                 let own = former.map_or(&self.parts, |former| &former.parts);
-                let told = part.checked_sub(HISTORY).map_or_else(
+                let response = part.checked_sub(HISTORY).map_or_else(
                     || Some((own.len(), own.get(usize::from(part))?.clone())),
                     |part| self.of_history(number, part),
                 );
-                let Some((Ok(parts), text)) = told.map(|(count, text)| (u16::try_from(count), text)) else { return };
+                let Some((Ok(parts), text)) = response.map(|(count, text)| (u16::try_from(count), text)) else {
+                    return;
+                };
                 self.send(from, MessageBody::Lines { number, part, parts, text });
             }
             _ if self.history.receive(&from, &body) => {}
@@ -155,12 +157,12 @@ impl PeerExchange {
     }
 
     fn of_history(&self, number: u64, part: u16) -> Option<(usize, String)> {
-        let mut telling = self.telling.lock().unwrap_or_else(PoisonError::into_inner);
-        if !telling.iter().any(|(known, _)| *known == number) {
-            telling.truncate(SNAPSHOTS_MAX - 1);
-            telling.push_front((number, parts(&serde_json::to_string(&self.history.recent_entries()).ok()?)?));
+        let mut snapshots = self.history_snapshots.lock().unwrap_or_else(PoisonError::into_inner);
+        if !snapshots.iter().any(|(known, _)| *known == number) {
+            snapshots.truncate(SNAPSHOTS_MAX - 1);
+            snapshots.push_front((number, parts(&serde_json::to_string(&self.history.recent_entries()).ok()?)?));
         }
-        let (_, parts) = telling.iter().find(|(known, _)| *known == number)?;
+        let (_, parts) = snapshots.iter().find(|(known, _)| *known == number)?;
         Some((parts.len(), parts.get(usize::from(part))?.clone()))
     }
 
@@ -185,37 +187,37 @@ impl PeerExchange {
 
     /// Fetches the configuration lines of each peer in turn.
     pub async fn fetch_configurations(&self) -> ConfigComparison {
-        let _alone = self.asking.lock().await;
+        let _guard = self.request_lock.lock().await;
         let mut nodes = BTreeMap::from([(self.me.clone(), NodeConfigLines::Lines(self.lines.clone()))]);
         for node in &self.others {
-            let told = self.fetch(node, 0).await.and_then(|(text, _)| parse_response(node, &text));
-            let told = told.map_or_else(
+            let response = self.fetch(node, 0).await.and_then(|(text, _)| parse_response(node, &text));
+            let response = response.map_or_else(
                 |why| NodeConfigLines::Unknown { why: why.to_string() },
                 |lines| NodeConfigLines::Lines(self.as_read_here(lines)),
             );
-            nodes.insert(node.clone(), told);
+            nodes.insert(node.clone(), response);
         }
         ConfigComparison { me: self.me.clone(), nodes }
     }
 
     /// Fetches the histories of all nodes. Skips peers that cannot respond according to `status`.
     pub async fn histories(&self, status: &[NodeStatus]) -> BTreeMap<NodeName, NodeHistory> {
-        let _alone = self.asking.lock().await;
+        let _guard = self.request_lock.lock().await;
         let mut nodes = BTreeMap::from([(self.me.clone(), NodeHistory::of(self.history.recent_entries(), wall_ms()))]);
         for node in &self.others {
             if let Some(why) = status.iter().find(|known| known.name == *node).and_then(cannot_answer) {
                 nodes.insert(node.clone(), NodeHistory::Unknown { why: format!("{node} {why}") });
                 continue;
             }
-            let told = self.fetch(node, HISTORY).await;
-            let told = match told.and_then(|(text, at_ms)| Ok((parse_response(node, &text)?, at_ms))) {
-                Ok((story, at_ms)) => NodeHistory::of(story, at_ms),
+            let response = self.fetch(node, HISTORY).await;
+            let response = match response.and_then(|(text, at_ms)| Ok((parse_response(node, &text)?, at_ms))) {
+                Ok((history, at_ms)) => NodeHistory::of(history, at_ms),
                 Err(_) if self.part(node, RandomState::new().hash_one(0_u8), 0).await.is_ok() => {
                     NodeHistory::Unknown { why: format!("{node} runs an earlier version, which keeps no history") }
                 }
                 Err(why) => NodeHistory::Unknown { why: why.to_string() },
             };
-            nodes.insert(node.clone(), told);
+            nodes.insert(node.clone(), response);
         }
         nodes
     }
@@ -247,9 +249,9 @@ impl PeerExchange {
 
     async fn part(&self, node: &NodeName, number: u64, part: u16) -> Result<(u16, String), FetchError> {
         let mut answers = self.answers.subscribe();
-        for _ in 0..TIMES {
+        for _ in 0..ATTEMPTS {
             self.send(node.clone(), MessageBody::AskLines { number, part });
-            let answer = timeout(WITHIN, async {
+            let answer = timeout(PART_TIMEOUT, async {
                 loop {
                     match answers.recv().await {
                         Ok((from, MessageBody::Lines { number: n, part: p, parts, text }))

@@ -21,15 +21,15 @@ fn side_in(dir: &Path, me: &str, groups: usize) -> (Arc<PeerExchange>, mpsc::Unb
     let mut configuration = configuration((0..groups).map(group).collect());
     configuration.core.me = NodeName::new(me).unwrap();
     configuration.core.nodes = names.to_vec();
-    let (to_heart, said) = mpsc::unbounded_channel();
-    let begin = StartupMessage { configuration, ..crate::tests::begin(dir) };
-    let history = EventHistory::open(&begin, to_heart.clone(), mpsc::unbounded_channel().0);
-    (Arc::new(PeerExchange::new(&begin.configuration, to_heart, history)), said)
+    let (to_heart, output) = mpsc::unbounded_channel();
+    let startup = StartupMessage { configuration, ..crate::tests::startup_message(dir) };
+    let history = EventHistory::open(&startup, to_heart.clone(), mpsc::unbounded_channel().0);
+    (Arc::new(PeerExchange::new(&startup.configuration, to_heart, history)), output)
 }
 
 /// Forwards the messages that `passes` accepts from one node to the other.
 fn carry(
-    mut said: mpsc::UnboundedReceiver<ToHeart>,
+    mut output: mpsc::UnboundedReceiver<ToHeart>,
     from: &str,
     other: &Arc<PeerExchange>,
     mut passes: impl FnMut(&MessageBody) -> bool + Send + 'static,
@@ -37,7 +37,7 @@ fn carry(
     let from = NodeName::new(from).unwrap();
     let other = Arc::clone(other);
     tokio::spawn(async move {
-        while let Some(ToHeart::Lines { body, .. }) = said.recv().await {
+        while let Some(ToHeart::Lines { body, .. }) = output.recv().await {
             if passes(&body) {
                 other.receive(from.clone(), body);
             }
@@ -58,16 +58,16 @@ async fn a_clock_that_is_an_hour_off_is_a_finding_until_it_is_set() {
             *text = (text.parse::<u64>().unwrap() + off).to_string();
         }
         alpha.receive(NodeName::new("beta").unwrap(), body);
-        let said = match reports.recv().await {
+        let output = match reports.recv().await {
             Some(systole_drivers::work::TaskReport::Resolved(_)) => "resolved".to_owned(),
             other => format!("{other:?}"),
         };
-        assert!(said.contains(expected), "{said}");
+        assert!(output.contains(expected), "{output}");
     }
 }
 
-fn lines(told: Option<&NodeConfigLines>) -> usize {
-    match told {
+fn lines(response: Option<&NodeConfigLines>) -> usize {
+    match response {
         Some(NodeConfigLines::Lines(lines)) => lines.len(),
         other => panic!("{other:?}"),
     }
@@ -92,7 +92,7 @@ async fn lines_of_many_parts_come_over_a_lossy_network() {
     let compared = alpha.fetch_configurations().await;
     let names: Vec<&str> = compared.nodes.keys().map(|node| node.as_str()).collect();
     assert_eq!((compared.me.as_str(), names.as_slice()), ("alpha", &["alpha", "beta"][..]));
-    let counts: Vec<usize> = compared.nodes.values().map(|told| lines(Some(told))).collect();
+    let counts: Vec<usize> = compared.nodes.values().map(|response| lines(Some(response))).collect();
     assert_eq!(counts[1], counts[0] + 1);
 }
 
@@ -114,11 +114,11 @@ async fn silent_peer_is_reported_and_unsolicited_response_is_ignored() {
 
 #[tokio::test(start_paused = true)]
 async fn responses_are_rate_limited() {
-    let (beta, mut said) = side("beta", 1);
+    let (beta, mut output) = side("beta", 1);
     let alpha = NodeName::new("alpha").unwrap();
     let mut ask = |times: usize| {
         (0..times).for_each(|_| beta.receive(alpha.clone(), MessageBody::AskLines { number: 1, part: 0 }));
-        std::iter::from_fn(|| said.try_recv().ok()).count()
+        std::iter::from_fn(|| output.try_recv().ok()).count()
     };
     assert_eq!(ask(1000), ANSWERS.0);
     assert_eq!(ask(10), 0);
@@ -126,7 +126,7 @@ async fn responses_are_rate_limited() {
     assert_eq!(ask(10), 10);
     // A request for a part that does not exist is ignored.
     beta.receive(alpha.clone(), MessageBody::AskLines { number: 1, part: 99 });
-    assert!(said.try_recv().is_err());
+    assert!(output.try_recv().is_err());
 }
 
 #[tokio::test(start_paused = true)]
@@ -146,8 +146,8 @@ async fn histories_come_with_what_was_heard_and_an_earlier_version_is_named() {
     (0..100).for_each(|at_ms| beta.history.record(at_ms * 1000, &dead("alpha").into()));
     tokio::time::sleep(Duration::from_secs(5)).await;
     alpha.history.record(7, &dead("beta").into());
-    let told = alpha.histories(&[]).await;
-    let entries = |node: &str| match &told[&NodeName::new(node).unwrap()] {
+    let response = alpha.histories(&[]).await;
+    let entries = |node: &str| match &response[&NodeName::new(node).unwrap()] {
         NodeHistory::Received { entries, .. } => entries.clone(),
         other => panic!("{other:?}"),
     };
@@ -158,8 +158,8 @@ async fn histories_come_with_what_was_heard_and_an_earlier_version_is_named() {
     );
 
     understands.store(false, std::sync::atomic::Ordering::Relaxed);
-    let told = alpha.histories(&[]).await;
-    let missing = format!("{:?}", told[&NodeName::new("beta").unwrap()]);
+    let response = alpha.histories(&[]).await;
+    let missing = format!("{:?}", response[&NodeName::new("beta").unwrap()]);
     assert!(missing.contains("earlier version"), "{missing}");
     alpha.history.close(Duration::from_secs(10));
     beta.history.close(Duration::from_secs(10));

@@ -22,9 +22,9 @@ const FILE: &str = "decisions";
 /// The delay before saving, so that groups which move together cause one write.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The records kept per group: enough for the last failover and what preceded it.
-const KEPT: usize = 6;
+const RECORDS_MAX: usize = 6;
 /// The limits on refusals and stages per decision. Any excess is dropped.
-const REFUSED: usize = 4;
+const REFUSALS_MAX: usize = 4;
 const STAGES: usize = 64;
 
 /// The records of all groups.
@@ -49,10 +49,10 @@ impl DecisionLog {
     /// Loads the records that a previous hands process saved in `run_dir`.
     pub fn open(run_dir: PathBuf) -> Arc<DecisionLog> {
         let earlier: Vec<GroupDecisions> = state::load_runtime(&run_dir, FILE).unwrap_or_default();
-        let page = |of: GroupDecisions| {
+        let history = |of: GroupDecisions| {
             (of.group, DecisionRecords { records: of.records.into(), refused: of.refused, tally: of.tally })
         };
-        let groups = earlier.into_iter().map(page).collect();
+        let groups = earlier.into_iter().map(history).collect();
         Arc::new(DecisionLog { groups: Mutex::new(groups), run_dir, due: AtomicBool::new(false) })
     }
 
@@ -79,11 +79,11 @@ impl DecisionLog {
 
     /// Returns the records of each group, oldest first.
     pub fn all(&self) -> Vec<GroupDecisions> {
-        let of = |(group, page): (&GroupId, &DecisionRecords)| GroupDecisions {
+        let of = |(group, history): (&GroupId, &DecisionRecords)| GroupDecisions {
             group: *group,
-            records: page.records.iter().cloned().collect(),
-            refused: page.refused.clone(),
-            tally: page.tally.clone(),
+            records: history.records.iter().cloned().collect(),
+            refused: history.refused.clone(),
+            tally: history.tally.clone(),
         };
         self.lock().iter().map(of).collect()
     }
@@ -92,7 +92,7 @@ impl DecisionLog {
     pub fn record_event(self: &Arc<Self>, at_ms: u64, event: &Event) {
         let Event::Group { group, change, why, .. } = event else { return };
         let mut groups = self.lock();
-        let page = groups.entry(*group).or_default();
+        let history = groups.entry(*group).or_default();
         let begun = match change {
             GroupChange::Acquiring => Some(DecisionKind::Taken),
             GroupChange::Restarting => Some(DecisionKind::Restarted),
@@ -101,17 +101,17 @@ impl DecisionLog {
             _ => None,
         };
         match (begun, change) {
-            (Some(what), _) => page.begin(DecisionRecord::new(what, at_ms, why.clone())),
-            (_, GroupChange::Acquired) => page.end(DecisionOutcome::Done),
+            (Some(what), _) => history.begin(DecisionRecord::new(what, at_ms, why.clone())),
+            (_, GroupChange::Acquired) => history.end(DecisionOutcome::Done),
             (_, GroupChange::Released) => {
-                page.reach(DecisionStage::now(StageKind::Released));
-                page.end(DecisionOutcome::Done);
+                history.reach(DecisionStage::now(StageKind::Released));
+                history.end(DecisionOutcome::Done);
             }
             (_, GroupChange::Failed | GroupChange::Blocked) => {
-                page.tally.failures += 1;
-                page.end(DecisionOutcome::Failed { why: why.clone() });
+                history.tally.failures += 1;
+                history.end(DecisionOutcome::Failed { why: why.clone() });
             }
-            (_, GroupChange::Refused) => page.refuse(RefusedAction { at_ms, why: why.clone() }),
+            (_, GroupChange::Refused) => history.refuse(RefusedAction { at_ms, why: why.clone() }),
             _ => return,
         }
         drop(groups);
@@ -120,7 +120,7 @@ impl DecisionLog {
 
     /// Attaches the evidence to the group's latest decision.
     pub fn decided(&self, group: GroupId, decision: &GroupDecision) {
-        if let Some(record) = self.lock().get_mut(&group).and_then(|page| page.records.back_mut()) {
+        if let Some(record) = self.lock().get_mut(&group).and_then(|history| history.records.back_mut()) {
             record.learn(decision);
         }
     }
@@ -128,8 +128,8 @@ impl DecisionLog {
     /// Records a stage that the group's job has reached.
     pub fn reached(self: &Arc<Self>, group: GroupId, stage: DecisionStage) {
         let answer = stage.mark == StageKind::Answered;
-        if let Some(page) = self.lock().get_mut(&group) {
-            page.reach(stage);
+        if let Some(history) = self.lock().get_mut(&group) {
+            history.reach(stage);
         }
         // Earlier stages are saved when the job ends.
         if answer {
@@ -140,7 +140,7 @@ impl DecisionLog {
 
 impl DecisionRecords {
     fn begin(&mut self, record: DecisionRecord) {
-        if self.records.len() >= KEPT {
+        if self.records.len() >= RECORDS_MAX {
             self.records.pop_front();
         }
         self.records.push_back(DecisionRecord { refused: std::mem::take(&mut self.refused), ..record });
@@ -149,13 +149,13 @@ impl DecisionRecords {
     fn end(&mut self, outcome: DecisionOutcome) {
         let Some(record) = self.records.back_mut().filter(|record| record.outcome.is_none()) else { return };
         if record.what == DecisionKind::Taken && outcome == DecisionOutcome::Done {
-            self.tally.taken(record, monotonic_ns());
+            self.tally.count_takeover(record, monotonic_ns());
         }
         record.outcome = Some(outcome);
     }
 
     fn refuse(&mut self, refusal: RefusedAction) {
-        if self.refused.len() >= REFUSED {
+        if self.refused.len() >= REFUSALS_MAX {
             self.refused.remove(0);
         }
         self.refused.push(refusal);

@@ -47,7 +47,7 @@ async fn a_takeover_gathers_facts_stages_and_refusals_and_outlives_its_hands() {
 #[tokio::test]
 async fn only_the_last_decisions_are_kept_and_a_release_waits_for_no_answer() {
     let (_dir, decisions) = open();
-    for count in 0..KEPT + 3 {
+    for count in 0..RECORDS_MAX + 3 {
         tell(&decisions, GroupChange::Refused, "again and again");
         tell(&decisions, GroupChange::Releasing, &count.to_string());
         tell(&decisions, GroupChange::Released, "");
@@ -55,12 +55,12 @@ async fn only_the_last_decisions_are_kept_and_a_release_waits_for_no_answer() {
     // A warm service is also monitored on the standby.
     decisions.reached(GROUP, DecisionStage::answered("apache2".into()));
     let records = records(&decisions);
-    assert_eq!((records.len(), records[0].why.as_str()), (KEPT, "3"));
+    assert_eq!((records.len(), records[0].why.as_str()), (RECORDS_MAX, "3"));
     assert!(records.iter().all(|record| record.stages.iter().all(|stage| stage.mark == StageKind::Released)));
-    for _ in 0..2 * REFUSED {
+    for _ in 0..2 * REFUSALS_MAX {
         tell(&decisions, GroupChange::Refused, "nobody may");
     }
-    assert_eq!(decisions.all()[0].refused.len(), REFUSED);
+    assert_eq!(decisions.all()[0].refused.len(), REFUSALS_MAX);
 }
 
 #[tokio::test]

@@ -68,7 +68,7 @@ fn rendered(text: &str) -> String {
 /// Builds a notification in which this many groups fail with long error messages.
 fn outage(groups: usize) -> Notification {
     let mut status = samples::status();
-    let mut gather = EventBatcher::new(words("alpha"));
+    let mut gather = EventBatcher::new(formatter("alpha"));
     fails(&mut status);
     let one = status.groups.remove(0);
     for number in 0..groups {
@@ -77,8 +77,8 @@ fn outage(groups: usize) -> Notification {
         gather.add(Instant::now(), 0, group(GroupChange::Failed, &why).into());
         status.groups.push(systole_types::status::GroupStatus { key, left_failed: Some(why), ..one.clone() });
     }
-    let telling = NotificationDraft { batch: gather.take().unwrap().1, ..NotificationDraft::default() };
-    compose::notice(&telling, Some(&status), &Default::default(), &words("alpha"), 0)
+    let draft = NotificationDraft { batch: gather.take().unwrap().1, ..NotificationDraft::default() };
+    compose::notification(&draft, Some(&status), &Default::default(), &formatter("alpha"), 0)
 }
 
 #[tokio::test]

@@ -50,25 +50,30 @@ async fn answering(answers: &'static [&'static str]) -> (Recipient, UnboundedRec
     (Recipient::Hook { hook, curl: Curl::default(), twins: 0 }, calls)
 }
 
-fn notice(title: &str) -> Arc<Notification> {
+fn notification(title: &str) -> Arc<Notification> {
     Arc::new(Notification {
         title: title.into(),
         text: format!("{title}\n"),
-        ..compose::test_notification(&words("alpha"), 0)
+        ..compose::test_notification(&formatter("alpha"), 0)
     })
 }
 
 /// Starts a delivery task. Returns its queue, its reports and its shutdown switch.
-fn served(way: Recipient) -> (Sender<Arc<Notification>>, UnboundedReceiver<TaskReport>, watch::Sender<bool>) {
+fn served(recipient: Recipient) -> (Sender<Arc<Notification>>, UnboundedReceiver<TaskReport>, watch::Sender<bool>) {
     let (queue, notices) = channel(QUEUE);
-    let (reports, told) = unbounded_channel();
+    let (reports, received) = unbounded_channel();
     let (end, ending) = watch::channel(false);
     let others = PeerSender { nodes: Vec::new(), to_heart: unbounded_channel().0 };
     const SOON: Duration = Duration::from_millis(10);
-    let pace = DeliveryTiming { tries: &[SOON, SOON], first: LONG, look: LONG, again: SOON };
-    let around = DeliveryContext { words: Arc::new(words("alpha")), reports, others, ending, pace };
-    tokio::spawn(way.serve(notices, around));
-    (queue, told, end)
+    let pace = DeliveryTiming {
+        retry_delays: &[SOON, SOON],
+        first_probe: LONG,
+        probe_interval: LONG,
+        probe_after_failure: SOON,
+    };
+    let context = DeliveryContext { formatter: Arc::new(formatter("alpha")), reports, others, ending, timing: pace };
+    tokio::spawn(recipient.serve(notices, context));
+    (queue, received, end)
 }
 
 async fn reported(reports: &mut UnboundedReceiver<TaskReport>) -> String {
@@ -86,8 +91,8 @@ async fn a_web_hook_that_refuses_is_called_again_and_one_that_hangs_delays_nobod
     let (refuses, mut got) = answering(&["500 No", "200 OK"]).await;
     let (waits, _, _end) = served(hangs);
     let (queue, mut log, _end) = served(refuses);
-    waits.send(notice(title)).await.unwrap();
-    queue.send(notice(title)).await.unwrap();
+    waits.send(notification(title)).await.unwrap();
+    queue.send(notification(title)).await.unwrap();
     for _ in 0..2 {
         let WebhookCall { head, body } = tokio::time::timeout(LONG, got.recv()).await.unwrap().unwrap();
         assert!(head.starts_with("POST /the-secret ") && head.contains("application/json"), "{head}");
@@ -102,17 +107,17 @@ async fn a_web_hook_that_has_moved_is_named_and_what_it_missed_arrives_when_it_a
     const MOVED: &str = "301 Moved\r\nLocation: https://chat.example.org/new-secret";
     let (moved, mut got) = answering(&[MOVED, MOVED, MOVED, MOVED, "204 Fine"]).await;
     let (queue, mut log, _end) = served(moved);
-    queue.send(notice("shop is down")).await.unwrap();
-    let mut told = Vec::new();
-    while !told.iter().any(|text: &String| text.contains("giving up")) {
-        told.push(reported(&mut log).await);
+    queue.send(notification("shop is down")).await.unwrap();
+    let mut received = Vec::new();
+    while !received.iter().any(|text: &String| text.contains("giving up")) {
+        received.push(reported(&mut log).await);
     }
     assert!(
-        told.iter().all(|text| text.contains("301") && text.contains("moved to https://chat.example.org:")),
-        "{told:?}"
+        received.iter().all(|text| text.contains("301") && text.contains("moved to https://chat.example.org:")),
+        "{received:?}"
     );
-    assert!(told.iter().all(|text| !text.contains("secret")), "{told:?}");
-    assert!(told[1].starts_with("notifications do not reach http://127.0.0.1"), "{told:?}");
+    assert!(received.iter().all(|text| !text.contains("secret")), "{received:?}");
+    assert!(received[1].starts_with("notifications do not reach http://127.0.0.1"), "{received:?}");
     while !reported(&mut log).await.starts_with("resolved: notifications to http://127.0.0.1") {}
     let last = std::iter::from_fn(|| got.try_recv().ok()).last().unwrap().body;
     assert!(
@@ -138,12 +143,12 @@ async fn a_probe_asks_the_server_and_leaves_the_hook_alone() {
 #[test]
 fn two_hooks_on_one_server_are_told_apart() {
     let notify = ["http://chat/a", "http://chat/b"].map(|url| To::Hook(Webhook::parse(url).unwrap())).into();
-    let ways = Recipients::new(&Configuration { notify, ..configuration(vec![]) }, &Mailer::default());
-    assert_eq!([0, 1].map(|at| ways.all[at].to_string()), ["http://chat", "http://chat (hook 2 there)"]);
+    let recipients = Recipients::new(&Configuration { notify, ..configuration(vec![]) }, &Mailer::default());
+    assert_eq!([0, 1].map(|at| recipients.all[at].to_string()), ["http://chat", "http://chat (hook 2 there)"]);
 }
 
 #[tokio::test]
-async fn a_script_is_told_and_what_cannot_be_told_is_given_up_in_the_log() {
+async fn script_is_notified_and_failed_delivery_is_logged() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("rc.d")).unwrap();
     write_script(&dir.path().join("rc.d/notice"), "#!/bin/sh\nprintf '%s|%s' \"$1\" \"$HA_TITLE\" >$HA_DIR/told\n");
@@ -151,22 +156,23 @@ async fn a_script_is_told_and_what_cannot_be_told_is_given_up_in_the_log() {
     let configuration = Configuration { directory: dir.path().into(), notify: receivers, ..configuration(vec![]) };
     // Nobody listens on port 1, and no such program is there.
     let mailer = Mailer { sendmail: "/nonexistent".into(), smtp: ("127.0.0.1".into(), 1) };
-    let ways = Recipients::new(&configuration, &mailer);
-    let all = ways.test().await;
+    let recipients = Recipients::new(&configuration, &mailer);
+    let all = recipients.test().await;
     assert_eq!(all.len(), 2, "{all:?}");
     assert!(
         all[0].to == "ops@example.org" && all[0].why.as_ref().is_some_and(|why| why.contains("no mailer")),
         "{all:?}"
     );
     assert!(all[1].why.is_none() && all[1].to.ends_with("rc.d/notice"), "{all:?}");
-    let told = std::fs::read_to_string(dir.path().join("told")).unwrap();
-    assert!(told.starts_with("notice|alpha: test notification"), "{told}");
+    let received = std::fs::read_to_string(dir.path().join("told")).unwrap();
+    assert!(received.starts_with("notice|alpha: test notification"), "{received}");
 
     // Shutdown makes one attempt and logs the loss without waiting for retries.
     let (reports, mut log) = unbounded_channel();
     let others = PeerSender { nodes: Vec::new(), to_heart: unbounded_channel().0 };
     let found = watch::Sender::new(OpenFindings::default()).subscribe();
-    let mut notices = Notifications::start(ways, NotifyChannels { asker: channel(1).0, found, others, reports });
+    let mut notices =
+        Notifications::start(recipients, NotifyChannels { request_sender: channel(1).0, found, others, reports });
     notices.add_event(0, Event::PeerDead { node: name("beta"), silent_ms: 1 }.into());
     notices.close(LONG).await;
     let text = reported(&mut log).await;

@@ -33,7 +33,7 @@ fn group(change: GroupChange, why: &str) -> Event {
     Event::Group { group: GroupId::of_key(KEY), key: KEY.into(), change, why: why.into(), cause: None }
 }
 
-fn words(me: &str) -> EventFormatter {
+fn formatter(me: &str) -> EventFormatter {
     let mut configuration = configuration(vec![vec![address(KEY)]]);
     configuration.core.me = name(me);
     configuration.groups[0].name = Some("shop".into());
@@ -42,54 +42,55 @@ fn words(me: &str) -> EventFormatter {
 
 /// The notification task of one node, with a fake status and a test receiver.
 struct NotifyFixture {
-    notices: Notifications,
+    notifications: Notifications,
     status: Arc<Mutex<ClusterStatus>>,
-    heard: UnboundedReceiver<Notification>,
+    delivered: UnboundedReceiver<Notification>,
     to_others: UnboundedReceiver<ToHeart>,
     found: watch::Sender<OpenFindings>,
 }
 
 /// Creates a node of a cluster in which alpha runs the group shop.
 fn node(me: &str) -> NotifyFixture {
-    let (ear, heard) = unbounded_channel();
-    let (asker, mut asked) = channel::<HeartRequest>(8);
+    let (sender, delivered) = unbounded_channel();
+    let (request_sender, mut asked) = channel::<HeartRequest>(8);
     let mut status = samples::status();
     status.node = name(me);
     status.groups[0].name = Some("shop".into());
     status.nodes.iter_mut().for_each(|node| node.me = node.name == status.node);
     status.groups[0].here = if me == "alpha" { ClaimState::Running } else { ClaimState::Idle };
     let status = Arc::new(Mutex::new(status));
-    let says = Arc::clone(&status);
+    let shared_status = Arc::clone(&status);
     tokio::spawn(async move {
         while let Some(request) = asked.recv().await {
-            let _ = request.reply.send(ClusterResponse::Status(Box::new(says.lock().unwrap().clone())));
+            let _ = request.reply.send(ClusterResponse::Status(Box::new(shared_status.lock().unwrap().clone())));
         }
     });
     let (to_heart, to_others) = unbounded_channel();
     let other = if me == "alpha" { "beta" } else { "alpha" };
     let found = watch::Sender::new(OpenFindings::default());
     let reach = NotifyChannels {
-        asker,
+        request_sender,
         found: found.subscribe(),
         others: PeerSender { nodes: vec![name(other)], to_heart },
         reports: unbounded_channel().0,
     };
-    let ways = Recipients { all: Arc::new(vec![Recipient::TestChannel(ear)]), words: Arc::new(words(me)) };
-    NotifyFixture { notices: Notifications::start(ways, reach), status, heard, to_others, found }
+    let recipients =
+        Recipients { all: Arc::new(vec![Recipient::TestChannel(sender)]), formatter: Arc::new(formatter(me)) };
+    NotifyFixture { notifications: Notifications::start(recipients, reach), status, delivered, to_others, found }
 }
 
 impl NotifyFixture {
-    fn told(&self, event: Event) {
-        self.notices.add_event(0, event.into());
+    fn emit(&self, event: Event) {
+        self.notifications.add_event(0, event.into());
     }
 
-    fn stands(&self, change: impl FnOnce(&mut ClusterStatus)) {
+    fn update_status(&self, change: impl FnOnce(&mut ClusterStatus)) {
         change(&mut self.status.lock().unwrap());
     }
 
     /// Returns the titles delivered since the last call.
     fn titles(&mut self) -> Vec<String> {
-        std::iter::from_fn(|| self.heard.try_recv().ok()).map(|notice| notice.title).collect()
+        std::iter::from_fn(|| self.delivered.try_recv().ok()).map(|notification| notification.title).collect()
     }
 }
 
@@ -98,7 +99,7 @@ async fn pass(span: Duration, alpha: &mut NotifyFixture, beta: &mut NotifyFixtur
     let end = Instant::now() + span;
     while Instant::now() < end {
         sleep(SECOND / 10).await;
-        for (from, to) in [(&mut alpha.to_others, &beta.notices), (&mut beta.to_others, &alpha.notices)] {
+        for (from, to) in [(&mut alpha.to_others, &beta.notifications), (&mut beta.to_others, &alpha.notifications)] {
             while let Ok(ToHeart::Lines { body, .. }) = from.try_recv() {
                 let Some(PeerMessage::Notified(digests)) = PeerMessage::of(&body) else { panic!("{body:?}") };
                 to.delivered_by_peer(digests);
@@ -135,8 +136,8 @@ fn dead(status: &mut ClusterStatus) {
 }
 
 /// Returns the anchors of the troubleshooting links.
-fn links(notice: &Notification) -> Vec<&str> {
-    notice.text.lines().filter_map(|line| Some(line.split_once("/troubleshooting.md#")?.1)).collect()
+fn links(notification: &Notification) -> Vec<&str> {
+    notification.text.lines().filter_map(|line| Some(line.split_once("/troubleshooting.md#")?.1)).collect()
 }
 
 fn silent(node: &str, link: &str) -> Event {
@@ -144,27 +145,27 @@ fn silent(node: &str, link: &str) -> Event {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failover_is_one_notice_that_says_what_to_do() {
+async fn failover_causes_one_notification_with_advice() {
     let mut beta = node("beta");
     let gone = Event::PeerDead { node: name("alpha"), silent_ms: 10_000 };
     for event in [silent("alpha", "eth0"), gone, group(GroupChange::Acquiring, "alpha is dead")] {
-        beta.told(event);
+        beta.emit(event);
     }
-    beta.stands(dead);
-    beta.stands(|status| status.groups[0].starting = vec![name("beta")]);
+    beta.update_status(dead);
+    beta.update_status(|status| status.groups[0].starting = vec![name("beta")]);
     // The notification waits for a slow start to finish.
     sleep(20 * SECOND).await;
     assert!(beta.titles().is_empty());
-    beta.told(group(GroupChange::Acquired, "alpha is dead"));
-    beta.stands(|status| runs_on(status, "beta"));
-    beta.stands(|status| status.groups[0].starting.clear());
-    let notice = beta.heard.recv().await.unwrap();
-    assert_eq!(notice.title, "shop: taken over by beta, as alpha is dead");
+    beta.emit(group(GroupChange::Acquired, "alpha is dead"));
+    beta.update_status(|status| runs_on(status, "beta"));
+    beta.update_status(|status| status.groups[0].starting.clear());
+    let notification = beta.delivered.recv().await.unwrap();
+    assert_eq!(notification.title, "shop: taken over by beta, as alpha is dead");
     for part in ["alpha is dead: no heartbeat for 10.0 s", "shop runs on beta", "systemctl start systoled"] {
-        assert!(notice.text.contains(part), "{part}\n{}", notice.text);
+        assert!(notification.text.contains(part), "{part}\n{}", notification.text);
     }
-    assert_eq!((notice.exit, notice.events.len()), (Some(1), 4));
-    assert_eq!(links(&notice), ["a-node-is-dead-or-unreachable", "a-link-is-down"]);
+    assert_eq!((notification.exit, notification.events.len()), (Some(1), 4));
+    assert_eq!(links(&notification), ["a-node-is-dead-or-unreachable", "a-link-is-down"]);
     sleep(MINUTE).await;
     assert!(beta.titles().is_empty());
 }
@@ -173,39 +174,44 @@ async fn a_failover_is_one_notice_that_says_what_to_do() {
 async fn outage_always_leads_the_title() {
     let gone = || Event::PeerDead { node: name("alpha"), silent_ms: 10_000 };
     let mut beta = node("beta");
-    beta.stands(|status| {
+    beta.update_status(|status| {
         dead(status);
         fails(status);
     });
-    beta.told(gone());
-    beta.told(group(GroupChange::Acquiring, "alpha is dead"));
-    beta.told(group(GroupChange::Failed, "apache2: start failed"));
-    let notice = beta.heard.recv().await.unwrap();
-    assert_eq!(notice.title, "shop is down: alpha is dead, and beta cannot start it");
-    assert_eq!(links(&notice), ["a-service-is-down", "a-node-is-dead-or-unreachable", "a-service-fails"]);
-    assert!(notice.text.contains("start failed") && !notice.text.contains("IPaddr2"), "{}", notice.text);
+    beta.emit(gone());
+    beta.emit(group(GroupChange::Acquiring, "alpha is dead"));
+    beta.emit(group(GroupChange::Failed, "apache2: start failed"));
+    let notification = beta.delivered.recv().await.unwrap();
+    assert_eq!(notification.title, "shop is down: alpha is dead, and beta cannot start it");
+    assert_eq!(links(&notification), ["a-service-is-down", "a-node-is-dead-or-unreachable", "a-service-fails"]);
+    assert!(
+        notification.text.contains("start failed") && !notification.text.contains("IPaddr2"),
+        "{}",
+        notification.text
+    );
 
     let mut beta = node("beta");
-    beta.stands(|status| {
+    beta.update_status(|status| {
         dead(status);
         status.groups[0].owners.clear();
         let groups = Vec::new();
         let unaware = Vec::new();
-        let peace = systole_types::status::MaintenanceStatus { left_ms: 60_000, groups, why: "cable".into(), unaware };
-        status.maintenance = Some(peace);
+        let maintenance =
+            systole_types::status::MaintenanceStatus { left_ms: 60_000, groups, why: "cable".into(), unaware };
+        status.maintenance = Some(maintenance);
     });
-    beta.told(gone());
-    let told = beta.heard.recv().await.unwrap().title;
-    assert_eq!(told, "shop is down: alpha is dead, and nothing is started during maintenance");
+    beta.emit(gone());
+    let reported = beta.delivered.recv().await.unwrap().title;
+    assert_eq!(reported, "shop is down: alpha is dead, and nothing is started during maintenance");
 
     // Unrelated events during the outage.
-    beta.told(silent("alpha", "eth0"));
+    beta.emit(silent("alpha", "eth0"));
     let full = Finding::new(FindingKind::DiskSpace, "the disk is full");
-    beta.found.send_modify(|picture| assert!(picture.add(full.clone())));
-    beta.notices.add_event(0, ReportedEvent::Found(full));
-    let notice = beta.heard.recv().await.unwrap();
-    assert!(notice.title.starts_with("shop is down: "), "{}", notice.title);
-    assert!(notice.troubles.contains(&"the disk is full".to_owned()), "{:?}", notice.troubles);
+    beta.found.send_modify(|findings| assert!(findings.add(full.clone())));
+    beta.notifications.add_event(0, ReportedEvent::Found(full));
+    let notification = beta.delivered.recv().await.unwrap();
+    assert!(notification.title.starts_with("shop is down: "), "{}", notification.title);
+    assert!(notification.troubles.contains(&"the disk is full".to_owned()), "{:?}", notification.troubles);
 }
 
 #[tokio::test(start_paused = true)]
@@ -215,13 +221,13 @@ async fn a_daemon_that_died_was_not_stopped() {
         (Event::PeerLeft { node: name("alpha") }.into(), "shop: taken over by beta, as alpha was stopped"),
     ] {
         let mut beta = node("beta");
-        beta.stands(|status| {
+        beta.update_status(|status| {
             dead(status);
             runs_on(status, "beta");
         });
-        beta.notices.add_event(0, fact);
-        beta.told(group(GroupChange::Acquired, ""));
-        assert_eq!(beta.heard.recv().await.unwrap().title, title);
+        beta.notifications.add_event(0, fact);
+        beta.emit(group(GroupChange::Acquired, ""));
+        assert_eq!(beta.delivered.recv().await.unwrap().title, title);
     }
 }
 
@@ -230,9 +236,9 @@ async fn fail_repeatedly(span: Duration, alpha: &mut NotifyFixture, beta: &mut N
     let end = Instant::now() + span;
     while Instant::now() < end {
         for node in [&*alpha, &*beta] {
-            node.told(group(GroupChange::Acquiring, "no other node holds it"));
-            node.told(group(GroupChange::Failed, "apache2: start failed"));
-            node.stands(fails);
+            node.emit(group(GroupChange::Acquiring, "no other node holds it"));
+            node.emit(group(GroupChange::Failed, "apache2: start failed"));
+            node.update_status(fails);
         }
         pass(10 * SECOND, alpha, beta).await;
     }
@@ -247,38 +253,41 @@ async fn lasting_outage_is_reported_hourly_without_suppressing_other_topics() {
         group: Some(KEY.into()),
         ..Finding::new(FindingKind::ServicePreflight.of("apache2"), "it could not be started")
     };
-    beta.notices.add_event(0, ReportedEvent::Found(start));
+    beta.notifications.add_event(0, ReportedEvent::Found(start));
     fail_repeatedly(10 * SECOND, &mut alpha, &mut beta).await;
     let first = "shop is down: neither alpha nor beta can start it";
     assert_eq!((alpha.titles(), beta.titles()), (vec![first.to_owned()], vec![]));
 
-    beta.notices.add_event(0, ReportedEvent::Found(Finding::new(FindingKind::DiskSpace, "the disk is full")));
+    beta.notifications.add_event(0, ReportedEvent::Found(Finding::new(FindingKind::DiskSpace, "the disk is full")));
     fail_repeatedly(10 * SECOND, &mut alpha, &mut beta).await;
     assert_eq!((alpha.titles().len(), beta.titles().len()), (0, 1));
 
     fail_repeatedly(120 * MINUTE, &mut alpha, &mut beta).await;
-    let told = alpha.titles();
-    assert!(told.len() == 2 && told[0].starts_with("shop is down for 1 h: "), "{told:?}");
+    let reported = alpha.titles();
+    assert!(reported.len() == 2 && reported[0].starts_with("shop is down for 1 h: "), "{reported:?}");
     assert!(beta.titles().is_empty());
 
     // The group runs briefly, fails again, and then recovers.
-    alpha.stands(|status| runs_on(status, "beta"));
-    beta.stands(|status| runs_on(status, "beta"));
+    alpha.update_status(|status| runs_on(status, "beta"));
+    beta.update_status(|status| runs_on(status, "beta"));
     pass(5 * SECOND, &mut alpha, &mut beta).await;
     fail_repeatedly(10 * SECOND, &mut alpha, &mut beta).await;
-    alpha.stands(|status| runs_on(status, "beta"));
-    beta.stands(|status| runs_on(status, "beta"));
-    beta.told(group(GroupChange::Acquired, ""));
+    alpha.update_status(|status| runs_on(status, "beta"));
+    beta.update_status(|status| runs_on(status, "beta"));
+    beta.emit(group(GroupChange::Acquired, ""));
     pass(MINUTE, &mut alpha, &mut beta).await;
-    let told = [alpha.titles(), beta.titles()].concat();
-    assert!(told.len() == 1 && told[0].starts_with("shop runs again on beta, after 2 h 10 min"), "{told:?}");
+    let reported = [alpha.titles(), beta.titles()].concat();
+    assert!(
+        reported.len() == 1 && reported[0].starts_with("shop runs again on beta, after 2 h 10 min"),
+        "{reported:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn peer_sends_what_this_node_cannot_deliver() {
     let mut alpha = node("alpha");
     let mut beta = node("beta");
-    alpha.heard.close();
+    alpha.delivered.close();
     fail_repeatedly(MINUTE, &mut alpha, &mut beta).await;
     assert_eq!(beta.titles().len(), 1);
 }
@@ -288,28 +297,28 @@ async fn split_brain_is_reported_with_duration_and_advice() {
     let mut alpha = node("alpha");
     let mut beta = node("beta");
     for (node, other) in [(&alpha, "beta"), (&beta, "alpha")] {
-        node.stands(dead);
-        node.told(Event::PeerDead { node: name(other), silent_ms: 3000 });
+        node.update_status(dead);
+        node.emit(Event::PeerDead { node: name(other), silent_ms: 3000 });
     }
-    beta.stands(|status| runs_on(status, "beta"));
-    beta.notices.add_event(4000, group(GroupChange::Acquiring, "alpha is dead").into());
-    beta.notices.add_event(4000, group(GroupChange::Acquired, "alpha is dead").into());
+    beta.update_status(|status| runs_on(status, "beta"));
+    beta.notifications.add_event(4000, group(GroupChange::Acquiring, "alpha is dead").into());
+    beta.notifications.add_event(4000, group(GroupChange::Acquired, "alpha is dead").into());
     pass(18 * SECOND, &mut alpha, &mut beta).await;
     assert_eq!((alpha.titles(), beta.titles().len()), (vec!["beta is dead; shop runs on alpha".to_owned()], 1));
 
     for (node, other) in [(&alpha, "beta"), (&beta, "alpha")] {
-        node.stands(|status| status.nodes.iter_mut().for_each(|node| node.state = NodeState::Active));
-        node.stands(|status| runs_on(status, "beta"));
+        node.update_status(|status| status.nodes.iter_mut().for_each(|node| node.state = NodeState::Active));
+        node.update_status(|status| runs_on(status, "beta"));
         let group = GroupId::of_key(KEY);
         let key = KEY.to_owned();
         let both = Event::SplitBrain { group, key, node: name(other), we_keep: other == "alpha" };
-        node.notices.add_event(22_000, both.into());
+        node.notifications.add_event(22_000, both.into());
     }
     pass(MINUTE, &mut alpha, &mut beta).await;
-    let notice = beta.heard.try_recv().unwrap();
-    assert_eq!(notice.title, "split brain: shop ran on both nodes for 18 s; compare the data");
-    assert_eq!(links(&notice), ["split-brain"]);
-    assert!(notice.text.contains("compare what was written on both"), "{}", notice.text);
+    let notification = beta.delivered.try_recv().unwrap();
+    assert_eq!(notification.title, "split brain: shop ran on both nodes for 18 s; compare the data");
+    assert_eq!(links(&notification), ["split-brain"]);
+    assert!(notification.text.contains("compare what was written on both"), "{}", notification.text);
     assert_eq!((alpha.titles(), beta.titles()), (vec![], vec![]));
 }
 
@@ -317,36 +326,40 @@ async fn split_brain_is_reported_with_duration_and_advice() {
 async fn planned_restart_is_silent_and_restart_loop_is_rate_limited() {
     let mut alpha = node("alpha");
     let mut beta = node("beta");
-    alpha.told(Event::PeerRestarting { node: name("beta"), within_ms: Some(30_000) });
-    alpha.told(silent("beta", "eth0"));
+    alpha.emit(Event::PeerRestarting { node: name("beta"), within_ms: Some(30_000) });
+    alpha.emit(silent("beta", "eth0"));
     pass(10 * SECOND, &mut alpha, &mut beta).await;
-    alpha.told(Event::PeerState { node: name("beta"), state: NodeState::Active });
+    alpha.emit(Event::PeerState { node: name("beta"), state: NodeState::Active });
     pass(10 * SECOND, &mut alpha, &mut beta).await;
     assert!(alpha.titles().is_empty(), "it was never missed");
 
     for _ in 0..180 {
-        alpha.told(group(GroupChange::Restarting, "it ended"));
-        alpha.told(group(GroupChange::Acquired, ""));
+        alpha.emit(group(GroupChange::Restarting, "it ended"));
+        alpha.emit(group(GroupChange::Acquired, ""));
         pass(20 * SECOND, &mut alpha, &mut beta).await;
     }
-    let told = alpha.titles();
-    assert!((3..=4).contains(&told.len()), "{told:?}");
-    assert_eq!(told[0], "shop: failed on alpha and runs again");
+    let reported = alpha.titles();
+    assert!((3..=4).contains(&reported.len()), "{reported:?}");
+    assert_eq!(reported[0], "shop: failed on alpha and runs again");
     pass(60 * MINUTE, &mut alpha, &mut beta).await;
-    let last = alpha.heard.try_recv().unwrap();
+    let last = alpha.delivered.try_recv().unwrap();
     assert!(last.text.contains(" times until "), "{}", last.text);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failure_among_many_moves_is_told() {
+async fn failure_among_many_moves_is_reported() {
     let mut alpha = node("alpha");
     for number in 0..50 {
-        alpha.told(group(GroupChange::Acquiring, &format!("planned move {number}")));
+        alpha.emit(group(GroupChange::Acquiring, &format!("planned move {number}")));
     }
-    alpha.told(group(GroupChange::Blocked, "it does not stop"));
-    let notice = alpha.heard.recv().await.unwrap();
-    assert_eq!(notice.events.len(), 40);
-    assert!(notice.text.contains("it does not stop") && notice.text.contains("and 11 more events"), "{}", notice.text);
+    alpha.emit(group(GroupChange::Blocked, "it does not stop"));
+    let notification = alpha.delivered.recv().await.unwrap();
+    assert_eq!(notification.events.len(), 40);
+    assert!(
+        notification.text.contains("it does not stop") && notification.text.contains("and 11 more events"),
+        "{}",
+        notification.text
+    );
 }
 
 /// curl takes 100 KiB in a line of its settings, and Linux 128 KiB in one variable of a script.
@@ -361,7 +374,10 @@ fn what_concerns_hundreds_of_groups_reaches_everybody() {
     };
     status.groups = (0..600).map(other).collect();
     let found = systole_protocol::NodeFindings::default();
-    let notice = compose::notice(&NotificationDraft::default(), Some(&status), &found, &words("alpha"), 0);
-    assert!(notice.title.contains(" and 598 more are down"), "{}", notice.title);
-    assert!(notice.text.contains("and 1170 more") && serde_json::to_string(&notice).unwrap().len() < 50_000);
+    let notification =
+        compose::notification(&NotificationDraft::default(), Some(&status), &found, &formatter("alpha"), 0);
+    assert!(notification.title.contains(" and 598 more are down"), "{}", notification.title);
+    assert!(
+        notification.text.contains("and 1170 more") && serde_json::to_string(&notification).unwrap().len() < 50_000
+    );
 }

@@ -26,13 +26,13 @@ async fn loss_and_return_of_the_witness_are_sent_once_each() {
         (rule(QuorumRule::Majority), None),
         (health(SafeguardHealth::Healthy), Some("the witness pi works again")),
     ] {
-        alpha.told(event.clone());
-        beta.told(event);
+        alpha.emit(event.clone());
+        beta.emit(event);
         pass(MINUTE, &mut alpha, &mut beta).await;
         assert_eq!([alpha.titles(), beta.titles()].concat(), expected.as_slice());
     }
     // A node reports a failure that only it sees.
-    beta.told(health(SafeguardHealth::Failed));
+    beta.emit(health(SafeguardHealth::Failed));
     pass(MINUTE, &mut alpha, &mut beta).await;
     assert_eq!(beta.titles().len(), 1);
 }
@@ -41,20 +41,20 @@ async fn loss_and_return_of_the_witness_are_sent_once_each() {
 async fn finding_links_to_troubleshooting_by_kind_and_its_resolution_does_not() {
     let mut alpha = node("alpha");
     let finding = Finding { group: Some(KEY.into()), ..Finding::new(FindingKind::Replica.of(KEY), "any wording") };
-    alpha.notices.add_event(0, ReportedEvent::Found(finding.clone()));
-    assert_eq!(links(&alpha.heard.recv().await.unwrap()), ["a-replica-is-not-in-sync"]);
-    alpha.notices.add_event(1, ReportedEvent::Resolved(finding));
-    let notice = alpha.heard.recv().await.unwrap();
-    assert_eq!(notice.title, "alpha: Resolved: replica (shop)");
-    assert!(links(&notice).is_empty(), "{}", notice.text);
+    alpha.notifications.add_event(0, ReportedEvent::Found(finding.clone()));
+    assert_eq!(links(&alpha.delivered.recv().await.unwrap()), ["a-replica-is-not-in-sync"]);
+    alpha.notifications.add_event(1, ReportedEvent::Resolved(finding));
+    let notification = alpha.delivered.recv().await.unwrap();
+    assert_eq!(notification.title, "alpha: Resolved: replica (shop)");
+    assert!(links(&notification).is_empty(), "{}", notification.text);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failover_says_how_long_the_outage_was() {
     let mut alpha = node("alpha");
-    alpha.stands(dead);
-    alpha.notices.add_event(50_000, Event::PeerDead { node: name("beta"), silent_ms: 600 }.into());
-    alpha.notices.add_event(52_000, group(GroupChange::Acquired, "beta is dead").into());
-    let text = alpha.heard.recv().await.unwrap().text;
+    alpha.update_status(dead);
+    alpha.notifications.add_event(50_000, Event::PeerDead { node: name("beta"), silent_ms: 600 }.into());
+    alpha.notifications.add_event(52_000, group(GroupChange::Acquired, "beta is dead").into());
+    let text = alpha.delivered.recv().await.unwrap().text;
     assert!(text.contains("Outage: up to 2.6 s, from the last heartbeat of beta"), "{text}");
 }

@@ -6,28 +6,32 @@ use systole_types::status::UptimePeriod;
 #[tokio::test(start_paused = true)]
 async fn a_takeover_of_fifty_groups_keeps_its_cause_and_its_count() {
     let mut beta = node("beta");
-    beta.stands(dead);
-    beta.told(Event::PeerDead { node: name("alpha"), silent_ms: 3000 });
+    beta.update_status(dead);
+    beta.emit(Event::PeerDead { node: name("alpha"), silent_ms: 3000 });
     for change in [GroupChange::Acquiring, GroupChange::Acquired] {
         for key in (0..50).map(|at| format!("g{at}")) {
-            beta.told(Event::Group { group: GroupId::of_key(&key), key, change, why: String::new(), cause: None });
+            beta.emit(Event::Group { group: GroupId::of_key(&key), key, change, why: String::new(), cause: None });
         }
     }
-    let notice = beta.heard.recv().await.unwrap();
-    assert_eq!(notice.title, "g0, g1 and 48 more: taken over by beta, as alpha is dead");
-    assert!(notice.events.len() == 3 && notice.text.contains("and 47 more) runs on beta"), "{}", notice.text);
-    assert!(!notice.urgent);
+    let notification = beta.delivered.recv().await.unwrap();
+    assert_eq!(notification.title, "g0, g1 and 48 more: taken over by beta, as alpha is dead");
+    assert!(
+        notification.events.len() == 3 && notification.text.contains("and 47 more) runs on beta"),
+        "{}",
+        notification.text
+    );
+    assert!(!notification.urgent);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_has_just_started_tells_at_once_of_an_outage_that_it_saw_begin() {
     let mut alpha = node("alpha");
-    alpha.stands(|status| {
+    alpha.update_status(|status| {
         fails(status);
         status.uptime_ms = 60_000;
         status.groups[0].period = Some(UptimePeriod { on: None, for_ms: 3000, exact: true });
     });
-    alpha.told(group(GroupChange::Failed, "apache2: start failed"));
+    alpha.emit(group(GroupChange::Failed, "apache2: start failed"));
     sleep(4 * SECOND).await;
     assert_eq!(alpha.titles(), ["shop is down: neither alpha nor beta can start it"]);
 }
@@ -35,15 +39,18 @@ async fn a_node_that_has_just_started_tells_at_once_of_an_outage_that_it_saw_beg
 #[tokio::test(start_paused = true)]
 async fn a_dead_node_whose_address_answers_is_urgent() {
     let mut alpha = node("alpha");
-    alpha.stands(dead);
-    alpha.told(Event::PeerDead { node: name("beta"), silent_ms: 3000 });
-    alpha.told(Event::AddressConflict { address: "192.168.1.236".into(), by: "02:00:00:00:00:01".into(), over: false });
-    let notice = alpha.heard.recv().await.unwrap();
-    assert_eq!((notice.title.as_str(), notice.urgent), ("address conflict: two hosts answer for 192.168.1.236", true));
+    alpha.update_status(dead);
+    alpha.emit(Event::PeerDead { node: name("beta"), silent_ms: 3000 });
+    alpha.emit(Event::AddressConflict { address: "192.168.1.236".into(), by: "02:00:00:00:00:01".into(), over: false });
+    let notification = alpha.delivered.recv().await.unwrap();
+    assert_eq!(
+        (notification.title.as_str(), notification.urgent),
+        ("address conflict: two hosts answer for 192.168.1.236", true)
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_trouble_that_is_over_is_not_the_subject() {
+async fn resolved_problem_is_not_the_title() {
     let deaf = |deaf| Event::PeerDeaf { node: name("beta"), deaf };
     let left = Event::PeerLeft { node: name("beta") };
     let back = NodeState::Active;
@@ -54,8 +61,8 @@ async fn a_trouble_that_is_over_is_not_the_subject() {
         (vec![left, Event::PeerState { node: name("beta"), state: back }], "beta is back"),
     ] {
         let mut alpha = node("alpha");
-        (0..).zip(events).for_each(|(at_ms, event)| alpha.notices.add_event(at_ms, event.into()));
-        let told = alpha.heard.recv().await.unwrap().title;
+        (0..).zip(events).for_each(|(at_ms, event)| alpha.notifications.add_event(at_ms, event.into()));
+        let told = alpha.delivered.recv().await.unwrap().title;
         assert!(told.starts_with(title), "{told}");
     }
 }
@@ -63,13 +70,13 @@ async fn a_trouble_that_is_over_is_not_the_subject() {
 #[tokio::test(start_paused = true)]
 async fn a_shop_whose_start_failed_is_down_while_it_is_tried_again() {
     let mut beta = node("beta");
-    beta.stands(|status| {
+    beta.update_status(|status| {
         dead(status);
         status.groups[0].owners.clear();
         status.groups[0].here = ClaimState::Starting;
     });
-    beta.told(Event::PeerDead { node: name("alpha"), silent_ms: 3000 });
-    beta.told(group(GroupChange::Failed, "apache2: start failed"));
-    beta.told(group(GroupChange::Acquiring, "alpha is dead"));
-    assert_eq!(beta.heard.recv().await.unwrap().title, "shop is down: alpha is dead, and beta cannot start it");
+    beta.emit(Event::PeerDead { node: name("alpha"), silent_ms: 3000 });
+    beta.emit(group(GroupChange::Failed, "apache2: start failed"));
+    beta.emit(group(GroupChange::Acquiring, "alpha is dead"));
+    assert_eq!(beta.delivered.recv().await.unwrap().title, "shop is down: alpha is dead, and beta cannot start it");
 }

@@ -12,9 +12,9 @@ const KEPT: usize = 400;
 /// The longest sentence, in bytes.
 const TEXT: usize = 300;
 /// The same event of another group is merged into an entry within this time.
-const TOGETHER_MS: u64 = 5000;
+const MERGE_WINDOW_MS: u64 = 5000;
 /// The same sentence within this time is a repetition.
-const AGAIN_MS: u64 = 60_000;
+const REPEAT_WINDOW_MS: u64 = 60_000;
 
 /// The entries of this node, and the newest known entry number of each peer.
 #[derive(Debug, Default)]
@@ -66,14 +66,15 @@ impl HistoryEntries {
     /// Adds an event of a group. `sentence` contains [`GROUP`] in place of the name.
     pub fn note_of_group(&mut self, at_ms: u64, sentence: String, group: String) {
         let oldest = self.entries.front().map_or(0, |first| first.number);
-        self.open
-            .retain(|open| open.number >= oldest && at_ms.abs_diff(open.last_ms) < AGAIN_MS && !open.groups.is_empty());
+        self.open.retain(|open| {
+            open.number >= oldest && at_ms.abs_diff(open.last_ms) < REPEAT_WINDOW_MS && !open.groups.is_empty()
+        });
         let before = self.open.iter().rposition(|open| open.sentence == sentence && open.groups.contains(&group));
         let times = before.map_or(1, |at| self.open[at].times.saturating_add(1));
         // The events of one group keep their order.
         let mut later = self.open.iter().enumerate().rev().take_while(|(_, open)| !open.groups.contains(&group));
         let alike = later.find(|(_, open)| {
-            open.sentence == sentence && open.times == times && at_ms.abs_diff(open.last_ms) < TOGETHER_MS
+            open.sentence == sentence && open.times == times && at_ms.abs_diff(open.last_ms) < MERGE_WINDOW_MS
         });
         let at = alike.map_or(self.open.len(), |(at, _)| at);
         if at == self.open.len() {
@@ -123,11 +124,12 @@ mod tests {
     use super::*;
 
     fn after_a_death(events: impl Iterator<Item = (u64, &'static str, u64)>) -> Vec<String> {
-        let mut book = HistoryEntries::default();
-        book.note(0, "a is dead");
-        events
-            .for_each(|(at_ms, what, group)| book.note_of_group(at_ms, format!("{GROUP} {what}"), format!("g{group}")));
-        HistoryEntries::read(book.text().as_bytes()).entries.into_iter().map(|entry| entry.text).collect()
+        let mut history = HistoryEntries::default();
+        history.note(0, "a is dead");
+        events.for_each(|(at_ms, what, group)| {
+            history.note_of_group(at_ms, format!("{GROUP} {what}"), format!("g{group}"))
+        });
+        HistoryEntries::read(history.text().as_bytes()).entries.into_iter().map(|entry| entry.text).collect()
     }
 
     #[test]
@@ -140,18 +142,19 @@ mod tests {
 
     #[test]
     fn numbers_that_a_power_cut_lost_are_not_given_again() {
-        let mut book = HistoryEntries::default();
-        book.note(100_000, "on disk");
-        let mut next = HistoryEntries::read(book.text().as_bytes());
-        book.note(101_000, "heard by the other node, and lost");
+        let mut history = HistoryEntries::default();
+        history.note(100_000, "on disk");
+        let mut next = HistoryEntries::read(history.text().as_bytes());
+        history.note(101_000, "heard by the other node, and lost");
         next.note(130_000, "after the boot");
-        assert!(next.newest() > book.newest());
+        assert!(next.newest() > history.newest());
     }
 
     #[test]
     fn a_loop_keeps_its_first_round_and_ends_as_it_stands() {
         let events = (0..999).map(|n| (n * 5000, if n % 2 == 0 { "runs" } else { "fails" }, 1));
-        let told = ["a is dead", "g1 runs", "g1 fails", "g1 fails (499 times so far)", "g1 runs (500 times so far)"];
-        assert_eq!(after_a_death(events), told);
+        let expected =
+            ["a is dead", "g1 runs", "g1 fails", "g1 fails (499 times so far)", "g1 runs (500 times so far)"];
+        assert_eq!(after_a_death(events), expected);
     }
 }

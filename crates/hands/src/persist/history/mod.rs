@@ -23,14 +23,14 @@ const FILE: &str = "history";
 /// The most entries sent to a peer.
 const SENT_MAX: usize = 150;
 /// The delays before the three announcements of a new entry. Any of them may be lost.
-const AGAIN: [Duration; 3] = [Duration::ZERO, Duration::from_millis(300), Duration::from_secs(2)];
+const ANNOUNCE_DELAYS: [Duration; 3] = [Duration::ZERO, Duration::from_millis(300), Duration::from_secs(2)];
 
 /// The history and its state file.
 #[derive(Debug)]
 pub struct EventHistory {
-    words: EventFormatter,
+    formatter: EventFormatter,
     known: Arc<Mutex<HistoryEntries>>,
-    keeping: Mutex<StateFileWriter>,
+    writer: Mutex<StateFileWriter>,
     newest: watch::Sender<u64>,
 }
 
@@ -41,20 +41,20 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl EventHistory {
     /// Loads the history from disk. An unreadable file counts as empty.
     pub fn open(
-        begin: &StartupMessage,
+        startup: &StartupMessage,
         to_heart: UnboundedSender<ToHeart>,
         notes: UnboundedSender<TaskReport>,
     ) -> Arc<EventHistory> {
-        let store = StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
-        let book = match store.read(FILE) {
+        let store = StateStore::new(DiskDirectory::new(&startup.state_dir), WriterProcess::Hands);
+        let entries = match store.read(FILE) {
             FileContent::Bytes(bytes) => HistoryEntries::read(&bytes),
             FileContent::Absent | FileContent::Unreadable(_) => HistoryEntries::default(),
         };
-        let newest = watch::Sender::new(book.newest());
-        tokio::spawn(announce(newest.subscribe(), PeerSender::of(&begin.configuration.core, to_heart)));
-        let keeping = Mutex::new(StateFileWriter::start(store, FILE, "cannot save the history", notes));
-        let known = Arc::new(Mutex::new(book));
-        Arc::new(EventHistory { words: EventFormatter::new(&begin.configuration), known, keeping, newest })
+        let newest = watch::Sender::new(entries.newest());
+        tokio::spawn(announce(newest.subscribe(), PeerSender::of(&startup.configuration.core, to_heart)));
+        let writer = Mutex::new(StateFileWriter::start(store, FILE, "cannot save the history", notes));
+        let known = Arc::new(Mutex::new(entries));
+        Arc::new(EventHistory { formatter: EventFormatter::new(&startup.configuration), known, writer, newest })
     }
 
     /// Appends an event.
@@ -66,17 +66,17 @@ impl EventHistory {
             ) => Some(std::mem::replace(key, GROUP.to_owned())),
             _ => None,
         };
-        let Some((_, text)) = self.words.of(&fact) else { return };
+        let Some((_, text)) = self.formatter.of(&fact) else { return };
         let mut known = locked(&self.known);
         match key {
-            Some(key) => known.note_of_group(at_ms, text, self.words.group(&key).to_owned()),
+            Some(key) => known.note_of_group(at_ms, text, self.formatter.group(&key).to_owned()),
             None => known.note(at_ms, &text),
         }
         let number = known.newest();
         drop(known);
         // Serialise lazily, because thousands of events may arrive at once.
         let known = Arc::clone(&self.known);
-        locked(&self.keeping).save(move || locked(&known).text());
+        locked(&self.writer).save(move || locked(&known).text());
         self.newest.send_replace(number);
     }
 
@@ -98,14 +98,14 @@ impl EventHistory {
 
     /// Waits up to `within` for pending writes.
     pub fn close(&self, within: Duration) {
-        locked(&self.keeping).close(within);
+        locked(&self.writer).close(within);
     }
 }
 
 /// Announces the newest entry number to the peers.
 async fn announce(mut newest: watch::Receiver<u64>, others: PeerSender) {
     while newest.changed().await.is_ok() {
-        for pause in AGAIN {
+        for pause in ANNOUNCE_DELAYS {
             // A newer number supersedes the remaining repeats.
             if matches!(tokio::time::timeout(pause, newest.changed()).await, Ok(Ok(()))) {
                 newest.mark_changed();

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// The interval for retrying a failed write and for checking that the files still exist.
-const AGAIN: FixedTimer = FixedTimer::new("state-check", Duration::from_secs(30));
+const RETRY_INTERVAL: FixedTimer = FixedTimer::new("state-check", Duration::from_secs(30));
 /// A write that takes longer is reported as hung.
 const HANGS: Duration = Duration::from_secs(10);
 
@@ -30,27 +30,30 @@ pub struct IdentityPersister<D = DiskDirectory> {
 
 impl IdentityPersister<DiskDirectory> {
     /// Creates the handle without writing. Stored peers that are not in ha.cf will be dropped.
-    pub fn new(begin: &StartupMessage, notes: UnboundedSender<TaskReport>) -> IdentityPersister<DiskDirectory> {
-        IdentityPersister::on(DiskDirectory::new(&begin.state_dir), begin, notes)
+    pub fn new(startup: &StartupMessage, reports: UnboundedSender<TaskReport>) -> IdentityPersister<DiskDirectory> {
+        IdentityPersister::on(DiskDirectory::new(&startup.state_dir), startup, reports)
     }
 }
 
 impl<D: StateDisk + Clone + Send + 'static> IdentityPersister<D> {
-    fn on(disk: D, begin: &StartupMessage, notes: UnboundedSender<TaskReport>) -> IdentityPersister<D> {
-        let known =
-            PersistentState { uuid: begin.life.0, generation: begin.life.1, peers: state::peers::StoredPeers::new() };
+    fn on(disk: D, startup: &StartupMessage, reports: UnboundedSender<TaskReport>) -> IdentityPersister<D> {
+        let known = PersistentState {
+            uuid: startup.identity.0,
+            generation: startup.identity.1,
+            peers: state::peers::StoredPeers::new(),
+        };
         let (newest, values) = watch::channel(known);
-        let place = begin.state_dir.clone();
-        let nodes = begin.configuration.core.nodes.clone();
+        let state_dir = startup.state_dir.clone();
+        let nodes = startup.configuration.core.nodes.clone();
         let store = StateStore::new(disk, WriterProcess::Hands);
-        let keeper = PersistTask { store, place, nodes, notes, told: None };
-        IdentityPersister { newest, waiting: Some((keeper, values)), task: None }
+        let writer = PersistTask { store, state_dir, nodes, reports, open_finding: None };
+        IdentityPersister { newest, waiting: Some((writer, values)), task: None }
     }
 
     /// Starts the writer. The caller must hold the lock of the hands process.
     pub fn begin(&mut self) {
-        if let Some((keeper, values)) = self.waiting.take() {
-            self.task = Some(tokio::spawn(keeper.run(values)));
+        if let Some((writer, values)) = self.waiting.take() {
+            self.task = Some(tokio::spawn(writer.run(values)));
         }
     }
 
@@ -78,11 +81,11 @@ impl<D: StateDisk + Clone + Send + 'static> IdentityPersister<D> {
 #[derive(Debug)]
 struct PersistTask<D> {
     store: StateStore<D>,
-    place: PathBuf,
+    state_dir: PathBuf,
     nodes: Vec<NodeName>,
-    notes: UnboundedSender<TaskReport>,
+    reports: UnboundedSender<TaskReport>,
     /// The text of the open finding, if any.
-    told: Option<String>,
+    open_finding: Option<String>,
 }
 
 impl<D: StateDisk + Clone + Send + 'static> PersistTask<D> {
@@ -95,7 +98,7 @@ impl<D: StateDisk + Clone + Send + 'static> PersistTask<D> {
                 changed = values.changed() => changed.is_ok(),
                 () = tokio::time::sleep(pause) => true,
             };
-            pause = AGAIN.get();
+            pause = RETRY_INTERVAL.get();
             let newest = values.borrow_and_update().clone();
             if !open && written.as_ref() == Some(&newest) {
                 return;
@@ -124,7 +127,7 @@ impl<D: StateDisk + Clone + Send + 'static> PersistTask<D> {
             Err(_) => {
                 self.found(format!(
                     "A write to {} hangs; the node keeps running. Check the disk.",
-                    self.place.display()
+                    self.state_dir.display()
                 ));
                 work.await
             }
@@ -132,7 +135,7 @@ impl<D: StateDisk + Clone + Send + 'static> PersistTask<D> {
         let error = match done {
             Ok(Ok(written)) => {
                 if again && !written.is_empty() {
-                    self.note(LogLevel::Warn, self.put_back(&written));
+                    self.note(LogLevel::Warn, self.rewrite_message(&written));
                 }
                 None
             }
@@ -140,40 +143,43 @@ impl<D: StateDisk + Clone + Send + 'static> PersistTask<D> {
             Err(error) => Some(error.to_string()),
         };
         if let Some(error) = &error {
-            self.found(self.complaint(error));
-        } else if self.told.take().is_some() {
-            self.note(LogLevel::Info, format!("{} can be written again; all state is saved.", self.place.display()));
-            let _ = self.notes.send(TaskReport::Resolved(FindingKind::StateDirectory.into()));
+            self.found(self.failure_message(error));
+        } else if self.open_finding.take().is_some() {
+            self.note(
+                LogLevel::Info,
+                format!("{} can be written again; all state is saved.", self.state_dir.display()),
+            );
+            let _ = self.reports.send(TaskReport::Resolved(FindingKind::StateDirectory.into()));
         }
         error.is_none()
     }
 
     fn found(&mut self, text: String) {
-        if self.told.as_ref() == Some(&text) {
+        if self.open_finding.as_ref() == Some(&text) {
             return;
         }
-        self.told = Some(text.clone());
-        let _ = self.notes.send(TaskReport::Found(Finding::new(FindingKind::StateDirectory, text)));
+        self.open_finding = Some(text.clone());
+        let _ = self.reports.send(TaskReport::Found(Finding::new(FindingKind::StateDirectory, text)));
     }
 
     fn note(&self, level: LogLevel, text: String) {
-        let _ = self.notes.send(TaskReport::Log { level, text });
+        let _ = self.reports.send(TaskReport::Log { level, text });
     }
 
-    fn put_back(&self, names: &[&str]) -> String {
+    fn rewrite_message(&self, names: &[&str]) -> String {
         format!(
             "Rewrote {} in {}: missing, damaged or out of date. Was the directory deleted or restored from a \
              backup?",
             names.join(", "),
-            self.place.display()
+            self.state_dir.display()
         )
     }
 
-    fn complaint(&self, error: &str) -> String {
+    fn failure_message(&self, error: &str) -> String {
         format!(
             "{error}. Free disk space or repair {}; the write will be retried. If the daemon restarts before \
              then, Heartbeat peers may reject its packets, and it may accept replayed ones.",
-            self.place.display()
+            self.state_dir.display()
         )
     }
 }

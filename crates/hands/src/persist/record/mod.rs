@@ -24,7 +24,7 @@ const BATCH: usize = 64 * 1024;
 const FILES: usize = 32;
 const BYTES: u64 = 48 << 20;
 /// The retry interval on a full or broken disk.
-const AGAIN: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The handle to the writer thread.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub struct RecordingQueue {
 
 impl RecordingQueue {
     /// Starts the writer. Without a directory nothing is ever written.
-    pub fn start(directory: Option<PathBuf>, notes: UnboundedSender<TaskReport>) -> RecordingQueue {
+    pub fn start(directory: Option<PathBuf>, reports: UnboundedSender<TaskReport>) -> RecordingQueue {
         let (end, ended) = channel();
         let lost = Arc::new(AtomicU64::new(0));
         let queue = directory.and_then(|directory| {
@@ -47,7 +47,7 @@ impl RecordingQueue {
                 directory,
                 file: None,
                 lost: Arc::clone(&lost),
-                notes: notes.clone(),
+                reports: reports.clone(),
                 failing: ReportOnce::default(),
             };
             let run = move || {
@@ -60,7 +60,7 @@ impl RecordingQueue {
                     let text = format!(
                         "cannot start the recording thread: {error}; the node keeps running without a recording"
                     );
-                    let _ = notes.send(TaskReport::Log { level: LogLevel::Warn, text });
+                    let _ = reports.send(TaskReport::Log { level: LogLevel::Warn, text });
                     None
                 }
             }
@@ -84,7 +84,7 @@ impl RecordingQueue {
             }
         }
         let lost = self.lost.fetch_add(1, Ordering::Relaxed) + 1;
-        if self.asked.is_some_and(|at| at.elapsed() < AGAIN) {
+        if self.asked.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
             return None;
         }
         self.asked = Some(Instant::now());
@@ -107,7 +107,7 @@ struct RecordingWriter {
     directory: PathBuf,
     file: Option<File>,
     lost: Arc<AtomicU64>,
-    notes: UnboundedSender<TaskReport>,
+    reports: UnboundedSender<TaskReport>,
     failing: ReportOnce,
 }
 
@@ -132,7 +132,7 @@ impl RecordingWriter {
             }
             match self.write(begins, &batch) {
                 Ok(()) if begins && self.failing.ends() => {
-                    let _ = self.notes.send(TaskReport::Resolved(FindingKind::Recording.into()));
+                    let _ = self.reports.send(TaskReport::Resolved(FindingKind::Recording.into()));
                 }
                 Ok(()) => {}
                 Err(error) => self.failed(&error, count),
@@ -161,10 +161,10 @@ impl RecordingWriter {
                 "Cannot write the recording in {}: {error}. The node keeps running. Free disk space, repair the \
                  directory, or start without --record. Retrying every {} s.",
                 self.directory.display(),
-                AGAIN.as_secs()
+                RETRY_INTERVAL.as_secs()
             );
             let _ = self
-                .notes
+                .reports
                 .send(TaskReport::Found(Finding { remark: true, ..Finding::new(FindingKind::Recording, text) }));
         }
     }
@@ -173,7 +173,7 @@ impl RecordingWriter {
 /// Deletes the oldest files and creates the next. Only root may read it, because it describes the cluster's services.
 fn create(directory: &Path) -> io::Result<(File, PathBuf)> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    let mut files = found(directory)?;
+    let mut files = list_files(directory)?;
     let number = files.last().map_or(1, |(number, ..)| number + 1);
     let mut bytes: u64 = files.iter().map(|(_, bytes, _)| bytes).sum();
     while files.len() >= FILES || bytes > BYTES {
@@ -186,7 +186,7 @@ fn create(directory: &Path) -> io::Result<(File, PathBuf)> {
 }
 
 /// The files of the recording, oldest first: number, size, path.
-fn found(directory: &Path) -> io::Result<Vec<(u64, u64, PathBuf)>> {
+fn list_files(directory: &Path) -> io::Result<Vec<(u64, u64, PathBuf)>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();

@@ -15,9 +15,9 @@ const LONG: Duration = Duration::from_secs(30);
 fn each_head_begins_a_file_and_the_newest_are_kept() {
     let room = tempfile::tempdir().unwrap();
     let dir = room.path().join("recordings");
-    let (notes, _kept) = unbounded_channel();
+    let (reports, _kept) = unbounded_channel();
     for life in 0..3 {
-        let mut record = RecordingQueue::start(Some(dir.clone()), notes.clone());
+        let mut record = RecordingQueue::start(Some(dir.clone()), reports.clone());
         for number in 0..FILES {
             assert_eq!(record.take(format!("{{\"head\":{life}.{number}}}").as_bytes()), None);
             assert_eq!(record.take(b"{\"turn\":1}"), None);
@@ -37,8 +37,8 @@ fn what_a_full_disk_holds_is_not_pushed_out_by_empty_files() {
     in_private_network(|| async {
         let room = tempfile::tempdir().unwrap();
         rustix::mount::mount("tmpfs", room.path(), "tmpfs", MountFlags::empty(), Some(c"size=8k")).unwrap();
-        let (notes, _kept) = unbounded_channel();
-        let mut record = RecordingQueue::start(Some(room.path().to_owned()), notes);
+        let (reports, _kept) = unbounded_channel();
+        let mut record = RecordingQueue::start(Some(room.path().to_owned()), reports);
         assert_eq!(record.take(b"{\"head\":1}"), None);
         record.close(LONG);
         std::fs::write(room.path().join("other"), [0; 4096]).unwrap();
@@ -59,8 +59,8 @@ fn write_failure_is_reported_once_and_next_header_resumes() {
     let room = tempfile::tempdir().unwrap();
     let dir = room.path().join("recordings");
     std::fs::write(&dir, "a file where a directory belongs").unwrap();
-    let (notes, mut told) = unbounded_channel();
-    let mut record = RecordingQueue::start(Some(dir.clone()), notes);
+    let (reports, mut told) = unbounded_channel();
+    let mut record = RecordingQueue::start(Some(dir.clone()), reports);
     assert_eq!(record.take(b"{\"head\":1}"), None);
     let Some(TaskReport::Found(Finding { text, .. })) = told.blocking_recv() else { panic!("nothing told") };
     assert!(text.contains("recordings") && text.contains("keeps running"), "{text}");

@@ -95,7 +95,7 @@ impl ProbeRounds {
     async fn status(&self) -> Option<Box<ClusterStatus>> {
         let (reply, answer) = oneshot::channel();
         self.heart
-            .send(HeartRequest { ask: ClusterRequest::Status, who: "the service probe".to_owned(), reply })
+            .send(HeartRequest { request: ClusterRequest::Status, who: "the service probe".to_owned(), reply })
             .await
             .ok()?;
         if let ClusterResponse::Status(status) = answer.await.ok()? { status.hands.then_some(status) } else { None }

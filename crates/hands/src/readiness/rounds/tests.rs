@@ -23,14 +23,18 @@ struct ProbingStandby {
 impl ProbingStandby {
     fn start(state_dir: &Path) -> ProbingStandby {
         let configuration = configuration(vec![vec![address(SERVICE)]]);
-        let begin = StartupMessage { configuration, state_dir: state_dir.to_owned(), ..crate::tests::begin(state_dir) };
+        let startup = StartupMessage {
+            configuration,
+            state_dir: state_dir.to_owned(),
+            ..crate::tests::startup_message(state_dir)
+        };
         let (sender, reports) = unbounded_channel();
         let readiness =
-            Readiness::open(&begin, PeerSender::of(&begin.configuration.core, unbounded_channel().0), sender);
+            Readiness::open(&startup, PeerSender::of(&startup.configuration.core, unbounded_channel().0), sender);
         for address in readiness.evidence.lock().addresses.values_mut() {
             address.follow(Some((&NodeName::new("beta").unwrap(), LONG)));
         }
-        let rounds = ProbeRounds::new(readiness, &begin.configuration, Vec::new(), channel(1).0);
+        let rounds = ProbeRounds::new(readiness, &startup.configuration, Vec::new(), channel(1).0);
         ProbingStandby { rounds, reports, finding: None }
     }
 

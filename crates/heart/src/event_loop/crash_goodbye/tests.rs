@@ -4,7 +4,7 @@
 use super::*;
 use systole_types::{Claim, ClaimState, Fitness, GroupId, NodeName, NodeState};
 
-fn beat(life: u64, number: u64, state: ClaimState, leaving: bool) -> Message {
+fn beat(generation: u64, number: u64, state: ClaimState, leaving: bool) -> Message {
     let claim = Claim { group: GroupId(1), state, epoch: 1, fitness: Fitness::Fit, to: None };
     let beat = Beat { version: 1, configuration: 7, leaving, claims: vec![claim], ..Beat::default() };
     let body = MessageBody::Status {
@@ -13,10 +13,10 @@ fn beat(life: u64, number: u64, state: ClaimState, leaving: bool) -> Message {
         flow_control: true,
         beat: Some(Arc::new(beat)),
     };
-    said(life, number, body)
+    message_with(generation, number, body)
 }
 
-fn said(life: u64, number: u64, body: MessageBody) -> Message {
+fn message_with(life: u64, number: u64, body: MessageBody) -> Message {
     let from = NodeName::new("alpha").unwrap();
     let generation = Some(Generation(life));
     let sequence = Some(Sequence(number));
@@ -24,10 +24,10 @@ fn said(life: u64, number: u64, body: MessageBody) -> Message {
 }
 
 /// Imitates the end of a loop iteration. Returns true if the goodbye is updated.
-fn is_left(words: &mut GoodbyeTracker, newest: u64) -> bool {
-    let stale = std::mem::take(&mut words.stale);
+fn is_updated(tracker: &mut GoodbyeTracker, newest: u64) -> bool {
+    let stale = std::mem::take(&mut tracker.stale);
     if stale {
-        words.until = Sequence(newest + Cluster::CRASH_NOTICE_VALID_FOR);
+        tracker.until = Sequence(newest + Cluster::CRASH_NOTICE_VALID_FOR);
     }
     stale
 }
@@ -35,7 +35,7 @@ fn is_left(words: &mut GoodbyeTracker, newest: u64) -> bool {
 #[test]
 fn goodbye_is_updated_when_a_claim_changes() {
     use ClaimState::{Idle, Running};
-    let mut words = GoodbyeTracker::default();
+    let mut tracker = GoodbyeTracker::default();
     let turns = [
         (beat(1, 1, Idle, false), true),
         (beat(1, 2, Idle, false), false),
@@ -44,24 +44,24 @@ fn goodbye_is_updated_when_a_claim_changes() {
         (beat(1, 5, Running, true), true),
         (beat(2, 1, Running, true), true),
     ];
-    for (number, (message, left)) in (1..).zip(turns) {
-        words.observe_sent(&message);
-        assert_eq!(is_left(&mut words, message.sequence.unwrap().0), left, "turn {number}");
+    for (number, (message, updated)) in (1..).zip(turns) {
+        tracker.observe_sent(&message);
+        assert_eq!(is_updated(&mut tracker, message.sequence.unwrap().0), updated, "turn {number}");
     }
-    words.renew();
-    assert!(is_left(&mut words, 1), "another hands has none");
+    tracker.renew();
+    assert!(is_updated(&mut tracker, 1), "another hands has none");
 }
 
 #[test]
 fn goodbye_is_updated_before_its_sequence_numbers_are_reached() {
-    let mut words = GoodbyeTracker::default();
-    words.observe_sent(&beat(1, 100, ClaimState::Idle, false));
-    assert!(is_left(&mut words, 100));
-    let left = (101..=200).filter(|number| {
-        words.observe_sent(&said(1, *number, MessageBody::ReqNodes));
-        is_left(&mut words, *number)
+    let mut tracker = GoodbyeTracker::default();
+    tracker.observe_sent(&beat(1, 100, ClaimState::Idle, false));
+    assert!(is_updated(&mut tracker, 100));
+    let updated = (101..=200).filter(|number| {
+        tracker.observe_sent(&message_with(1, *number, MessageBody::ReqNodes));
+        is_updated(&mut tracker, *number)
     });
-    let left: Vec<u64> = left.collect();
-    assert_eq!(left.first(), Some(&(100 + Cluster::CRASH_NOTICE_VALID_FOR)));
-    assert!(left.windows(2).all(|two| two[1] - two[0] == Cluster::CRASH_NOTICE_VALID_FOR), "{left:?}");
+    let updated: Vec<u64> = updated.collect();
+    assert_eq!(updated.first(), Some(&(100 + Cluster::CRASH_NOTICE_VALID_FOR)));
+    assert!(updated.windows(2).all(|two| two[1] - two[0] == Cluster::CRASH_NOTICE_VALID_FOR), "{updated:?}");
 }

@@ -21,7 +21,7 @@ fn senders(others: &[&str]) -> PeerSources {
         newest: BTreeMap::new(),
         passed_ns: [None; 2],
     };
-    PeerSources { others: others.iter().map(sender).collect(), pause_ns: PAUSE }
+    PeerSources { peers: others.iter().map(sender).collect(), interval_ns: PAUSE }
 }
 
 fn from(sender: &str) -> Vec<u8> {
@@ -36,11 +36,12 @@ fn rejected_frame_is_attributed_by_name_and_known_address() {
     let mut senders = senders(&["beta"]);
     senders.learn(&name("beta"), ip(2));
     senders.learn(&name("nobody"), ip(9));
-    let refused = |placed| Some(RejectedFrame { node: name("beta"), why: RejectReason::Key, placed });
-    assert_eq!(senders.of_datagram(&from("beta"), ip(2), RejectReason::Key, 1), refused(true));
-    assert_eq!(senders.of_datagram(&from("beta"), ip(9), RejectReason::Key, 1), refused(false));
+    let refused =
+        |placed| Some(RejectedFrame { node: name("beta"), why: RejectReason::Key, from_known_address: placed });
+    assert_eq!(senders.attribute_datagram(&from("beta"), ip(2), RejectReason::Key, 1), refused(true));
+    assert_eq!(senders.attribute_datagram(&from("beta"), ip(9), RejectReason::Key, 1), refused(false));
     for other in ["alpha", "beta2", "somebody-of-another-cluster"] {
-        assert_eq!(senders.of_datagram(&from(other), ip(2), RejectReason::Key, 1), None, "{other}");
+        assert_eq!(senders.attribute_datagram(&from(other), ip(2), RejectReason::Key, 1), None, "{other}");
     }
 }
 
@@ -50,24 +51,31 @@ fn flood_is_rate_limited_without_hiding_the_known_address() {
     senders.learn(&name("beta"), ip(2));
     let mut passed = 0;
     for now in 0..10 * PAUSE {
-        passed += usize::from(senders.of_datagram(&from("beta"), ip(9), RejectReason::Key, now).is_some());
+        passed += usize::from(senders.attribute_datagram(&from("beta"), ip(9), RejectReason::Key, now).is_some());
     }
     assert_eq!(passed, 10);
-    assert!(senders.of_datagram(&from("beta"), ip(2), RejectReason::Key, 10 * PAUSE - 1).is_some_and(|r| r.placed));
+    assert!(
+        senders
+            .attribute_datagram(&from("beta"), ip(2), RejectReason::Key, 10 * PAUSE - 1)
+            .is_some_and(|r| r.from_known_address)
+    );
 }
 
 #[test]
-fn at_the_end_of_a_serial_line_is_the_only_other_node_and_with_more_nobody_knows() {
-    let refused = senders(&["beta"]).of_line(RejectReason::Version, 1);
-    assert_eq!(refused, Some(RejectedFrame { node: name("beta"), why: RejectReason::Version, placed: true }));
-    assert_eq!(senders(&["beta", "gamma"]).of_line(RejectReason::Version, 1), None);
+fn serial_frame_is_attributed_only_in_a_pair() {
+    let refused = senders(&["beta"]).attribute_serial_frame(RejectReason::Version, 1);
+    assert_eq!(
+        refused,
+        Some(RejectedFrame { node: name("beta"), why: RejectReason::Version, from_known_address: true })
+    );
+    assert_eq!(senders(&["beta", "gamma"]).attribute_serial_frame(RejectReason::Version, 1), None);
 }
 
 #[test]
 fn no_more_addresses_are_kept_than_a_node_has() {
     let mut senders = senders(&["beta"]);
     (0..100).for_each(|last| senders.learn(&name("beta"), ip(last)));
-    assert_eq!(senders.others[0].addresses.len(), ADDRESSES_MAX);
+    assert_eq!(senders.peers[0].addresses.len(), ADDRESSES_MAX);
 }
 
 #[test]

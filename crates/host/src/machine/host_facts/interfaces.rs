@@ -10,7 +10,7 @@ use systole_sys::netlink::Netlink;
 /// The sysfs directory that shows the hardware and lower interfaces behind each interface.
 const CLASS: &str = "/sys/class/net";
 /// `IFF_LOOPBACK | IFF_NOARP`: interfaces without neighbours, such as `lo`, `dummy0` and `ifb0`.
-const MUTE: u32 = 0x8 | 0x80;
+const NO_NEIGHBOUR_FLAGS: u32 = 0x8 | 0x80;
 
 /// Lists all interfaces, in the kernel's order.
 pub fn list() -> io::Result<Vec<InterfaceFact>> {
@@ -18,7 +18,7 @@ pub fn list() -> io::Result<Vec<InterfaceFact>> {
     let addresses = kernel.addresses()?;
     let fact = |link: systole_sys::netlink::Interface| InterfaceFact {
         networks: addresses.iter().filter(|a| a.index == link.index).map(|a| (a.ip, a.prefix)).collect(),
-        reaches_other_hosts: !link.no_arp && has_others(&Path::new(CLASS).join(&link.name), link.carrier),
+        reaches_other_hosts: !link.no_arp && reaches_other_hosts(&Path::new(CLASS).join(&link.name), link.carrier),
         has_broadcast: link.broadcast,
         name: link.name,
     };
@@ -27,20 +27,24 @@ pub fn list() -> io::Result<Vec<InterfaceFact>> {
 
 /// Returns whether the interface can reach other hosts. Falls back to `carrier` if /sys is missing or belongs to
 /// another network namespace.
-fn has_others(interface: &Path, carrier: bool) -> bool {
-    if interface.exists() { !is_mute(interface) && !is_port(interface) && leads_out(interface) } else { carrier }
+fn reaches_other_hosts(interface: &Path, carrier: bool) -> bool {
+    if interface.exists() {
+        !has_no_neighbours(interface) && !is_port(interface) && leads_out(interface)
+    } else {
+        carrier
+    }
 }
 
-fn is_mute(interface: &Path) -> bool {
+fn has_no_neighbours(interface: &Path) -> bool {
     let flags = fs::read_to_string(interface.join("flags")).unwrap_or_default();
-    u32::from_str_radix(flags.trim().trim_start_matches("0x"), 16).is_ok_and(|flags| flags & MUTE != 0)
+    u32::from_str_radix(flags.trim().trim_start_matches("0x"), 16).is_ok_and(|flags| flags & NO_NEIGHBOUR_FLAGS != 0)
 }
 
 /// Returns whether the interface is a bridge or bond port, whose traffic goes to its master. A VRF member keeps its
 /// traffic; a VRF master is recognised by `IFF_NOARP`.
 fn is_port(interface: &Path) -> bool {
     let master = interface.join("master");
-    master.exists() && !is_mute(&master)
+    master.exists() && !has_no_neighbours(&master)
 }
 
 /// Returns whether the interface is backed by hardware, or is a virtual link with carrier.
@@ -48,19 +52,19 @@ fn leads_out(interface: &Path) -> bool {
     if interface.join("device").exists() {
         return true;
     }
-    let beneath = beneath(interface);
+    let lower = lower_interfaces(interface);
     let is_bridge = interface.join("bridge").exists();
-    if beneath.is_empty() {
+    if lower.is_empty() {
         // A container's end of a veth pair, or a tunnel.
         let carrier = fs::read_to_string(interface.join("carrier")).unwrap_or_default();
         return !is_bridge && carrier.trim() == "1";
     }
     // Local VMs and containers attach to a bridge through ports with no hardware or lower interface.
-    let is_guest = |port: &Path| !port.join("device").exists() && self::beneath(port).is_empty();
-    beneath.iter().any(|port| !(is_bridge && is_guest(port)) && leads_out(port))
+    let is_guest = |port: &Path| !port.join("device").exists() && self::lower_interfaces(port).is_empty();
+    lower.iter().any(|port| !(is_bridge && is_guest(port)) && leads_out(port))
 }
 
-fn beneath(interface: &Path) -> Vec<PathBuf> {
+fn lower_interfaces(interface: &Path) -> Vec<PathBuf> {
     let is_lower = |path: &PathBuf| path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"lower_"));
     entries(interface).filter(is_lower).collect()
 }
@@ -92,7 +96,7 @@ mod tests {
                 ip(&format!("link set {bridge} up"));
             }
             ip("link set guest0 master virbr0");
-            let others = |name: &str| has_others(&sys.path().join("class/net").join(name), true);
+            let others = |name: &str| reaches_other_hosts(&sys.path().join("class/net").join(name), true);
             for (name, expected) in [
                 ("eth0", true),
                 ("lo", false),
@@ -133,8 +137,8 @@ mod tests {
         fs::write(at("ifb0/flags"), "0x82\n").unwrap();
         fs::write(at("ifb0/carrier"), "1\n").unwrap();
         for (name, expected) in [("br0", true), ("br0.7", true), ("eno1", false), ("red", true), ("ifb0", false)] {
-            assert_eq!(has_others(&at(name), true), expected, "{name}");
+            assert_eq!(reaches_other_hosts(&at(name), true), expected, "{name}");
         }
-        assert!(!has_others(&at("of-another-namespace"), false), "no cable, no bridge, no tunnel");
+        assert!(!reaches_other_hosts(&at("of-another-namespace"), false), "no cable, no bridge, no tunnel");
     }
 }

@@ -27,8 +27,8 @@ const SMTP: u16 = 25;
 /// Reads the files and the host facts. Facts that cannot be determined are left empty, which means "unknown".
 pub fn gather(paths: &Paths) -> (ConfigSources, HostFacts) {
     let sources = sources(paths);
-    let around = gather_facts(paths, &sources);
-    (sources, around)
+    let facts = gather_facts(paths, &sources);
+    (sources, facts)
 }
 
 /// Reads the three configuration files.
@@ -43,7 +43,7 @@ pub fn sources_in(directory: &Path) -> ConfigSources {
 }
 
 /// Returns host facts that contain only the host name and nodeinfo.
-pub fn named_in(directory: &Path) -> HostFacts {
+pub fn host_name_facts(directory: &Path) -> HostFacts {
     let uname = rustix::system::uname().nodename().to_string_lossy().into_owned();
     HostFacts { uname, nodeinfo: first_line(&directory.join("nodeinfo")), ..HostFacts::default() }
 }
@@ -52,9 +52,9 @@ pub fn named_in(directory: &Path) -> HostFacts {
 pub fn gather_facts(paths: &Paths, sources: &ConfigSources) -> HostFacts {
     let directory = paths.config();
     let plain = sources.plain();
-    let haresources = plain.haresources.as_ref().map_or(String::new(), |file| named(&file.text));
+    let haresources = plain.haresources.as_ref().map_or(String::new(), |file| resource_text(&file.text));
     let catalogue = services::catalogue(&directory, &haresources);
-    let HostFacts { uname, nodeinfo, .. } = named_in(&directory);
+    let HostFacts { uname, nodeinfo, .. } = host_name_facts(&directory);
     HostFacts {
         unresolved: names::needs_dns(&uname, Path::new("/etc")),
         local_names: Some(names::in_hosts_file(Path::new("/etc"))),
@@ -67,9 +67,9 @@ pub fn gather_facts(paths: &Paths, sources: &ConfigSources) -> HostFacts {
         catalogue,
         users: recipients(),
         mailer: Path::new("/usr/sbin/sendmail").exists() || listening::is_taken((Ipv4Addr::LOCALHOST, SMTP).into()),
-        silences: silences(paths),
+        longest_gaps: silences(paths),
         directory: fs::metadata(&directory).ok().map(|m| DirectoryFact { mode: m.mode() & 0o7777, uid: m.uid() }),
-        unread: paths.unread(),
+        ignored_files: paths.unread(),
         watchdogs: watchdogs(&plain),
         modes: systole_config::paths_of_fences(sources).into_iter().filter_map(mode).collect(),
         old_kernel: old_kernel(),
@@ -93,7 +93,7 @@ fn old_kernel() -> Option<String> {
 }
 
 /// Returns the resource part of all haresources lines.
-fn named(haresources: &[u8]) -> String {
+fn resource_text(haresources: &[u8]) -> String {
     let text = String::from_utf8_lossy(haresources).replace("\\\n", " ");
     let code = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim_start());
     code.filter_map(|line| Some(line.split_once(char::is_whitespace)?.1)).collect::<Vec<_>>().join(" ")
@@ -176,12 +176,12 @@ fn watchdogs(sources: &ConfigSources) -> BTreeMap<PathBuf, (String, String)> {
     let named = text.lines().filter_map(|line| line.trim_start().strip_prefix("watchdog"));
     let paths = named.flat_map(str::split_whitespace).filter(|word| word.starts_with('/')).map(PathBuf::from);
     // A missing device is fine if the daemon can load its driver.
-    let comes = |flaw: &WatchdogProblem| *flaw == WatchdogProblem::Missing && watchdog::can_be_loaded();
-    let flaw = |path: PathBuf| {
-        let flaw = watchdog::inspect(&path).filter(|flaw| !comes(flaw))?;
-        Some((path, (flaw.to_string(), flaw.advice().to_owned())))
+    let is_loadable = |problem: &WatchdogProblem| *problem == WatchdogProblem::Missing && watchdog::can_be_loaded();
+    let problem = |path: PathBuf| {
+        let problem = watchdog::inspect(&path).filter(|problem| !is_loadable(problem))?;
+        Some((path, (problem.to_string(), problem.advice().to_owned())))
     };
-    paths.filter_map(flaw).collect()
+    paths.filter_map(problem).collect()
 }
 
 /// The mail recipients that need no `@`: users and aliases.

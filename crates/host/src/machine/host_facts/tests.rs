@@ -39,11 +39,11 @@ fn this_machine_is_seen() {
     fs::write(root.path().join("nodeinfo"), "alpha\nrest\n").unwrap();
     fs::write(root.path().join("ha.cf"), "serial /dev/null /dev/missing\n").unwrap();
     let paths = Paths { config_dir: Some(root.path().to_owned()), state_dir: "/x".into(), run_dir: "/x".into() };
-    let (sources, around) = gather(&paths);
+    let (sources, facts) = gather(&paths);
     assert!(sources.ha_cf.is_ok() && sources.authkeys.is_err());
-    assert_eq!(around.nodeinfo.as_deref(), Some("alpha"));
-    assert!(!around.uname.is_empty());
-    assert!(around.interfaces.iter().any(|i| i.name == "lo"));
-    assert!(around.users.contains(&"root".to_owned()));
-    assert!(around.ttys.contains(&"/dev/null".into()) && !around.ttys.contains(&"/dev/missing".into()));
+    assert_eq!(facts.nodeinfo.as_deref(), Some("alpha"));
+    assert!(!facts.uname.is_empty());
+    assert!(facts.interfaces.iter().any(|i| i.name == "lo"));
+    assert!(facts.users.contains(&"root".to_owned()));
+    assert!(facts.ttys.contains(&"/dev/null".into()) && !facts.ttys.contains(&"/dev/missing".into()));
 }

@@ -31,12 +31,12 @@ pub fn uuid(bytes: &[u8]) -> Option<Uuid> {
 }
 
 /// Formats the identity backup: one line with UUID, generation and checksum.
-pub fn life_text(life: &StoredIdentity) -> String {
-    with_checksum(&format!("{} {}", life.uuid, life.generation.0))
+pub fn identity_text(identity: &StoredIdentity) -> String {
+    with_checksum(&format!("{} {}", identity.uuid, identity.generation.0))
 }
 
 /// Parses the identity backup. Returns `None` if it is damaged.
-pub fn life(bytes: &[u8]) -> Option<StoredIdentity> {
+pub fn parse_identity(bytes: &[u8]) -> Option<StoredIdentity> {
     let (uuid, generation) = verify_checksum(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?)?.split_once(' ')?;
     let digits = u128::from_str_radix(&uuid.replace('-', ""), 16).ok()?;
     Some(StoredIdentity { uuid: self::uuid(&digits.to_be_bytes())?, generation: number(generation)? })
@@ -49,8 +49,8 @@ pub fn with_checksum(text: &str) -> String {
 
 /// Returns a line without its checksum, if that is correct.
 pub fn verify_checksum(line: &str) -> Option<&str> {
-    let (text, seal) = line.rsplit_once(' ')?;
-    (format!("{:08x}", checksum(text.as_bytes())) == seal).then_some(text)
+    let (text, stored_checksum) = line.rsplit_once(' ')?;
+    (format!("{:08x}", checksum(text.as_bytes())) == stored_checksum).then_some(text)
 }
 
 /// Decimal digits only: `parse` alone would take a sign.

@@ -1,7 +1,9 @@
 //! Tests round trips, bit flips and truncation of the three formats.
 #![allow(clippy::unwrap_used)]
 
-use super::{StoredIdentity, checksum, generation, generation_text, life, life_text, uuid, verify_checksum};
+use super::{
+    StoredIdentity, checksum, generation, generation_text, identity_text, parse_identity, uuid, verify_checksum,
+};
 use systole_types::{Generation, Uuid};
 
 const KNOWN: StoredIdentity =
@@ -26,22 +28,22 @@ fn a_uuid_is_sixteen_bytes_and_not_nothing() {
 }
 
 #[test]
-fn a_life_with_any_bit_wrong_or_any_end_missing_is_none() {
-    let text = life_text(&KNOWN);
+fn corrupt_or_truncated_identity_is_rejected() {
+    let text = identity_text(&KNOWN);
     assert_eq!(checksum(b"123456789"), 0xcbf4_3926, "the check value of CRC-32");
-    assert_eq!(life(text.as_bytes()), Some(KNOWN), "{text}");
+    assert_eq!(parse_identity(text.as_bytes()), Some(KNOWN), "{text}");
     for bit in 0..text.len() * 8 {
         let mut bytes = text.clone().into_bytes();
         bytes[bit / 8] ^= 1 << (bit % 8);
-        assert_eq!(life(&bytes), None, "bit {bit}");
+        assert_eq!(parse_identity(&bytes), None, "bit {bit}");
     }
     for length in 0..text.len() {
-        assert_eq!(life(&text.as_bytes()[..length]), None, "{length} bytes");
+        assert_eq!(parse_identity(&text.as_bytes()[..length]), None, "{length} bytes");
     }
 }
 
 #[test]
-fn a_seal_in_other_letters_is_none() {
+fn upper_case_or_missing_checksum_is_rejected() {
     let line = super::with_checksum("beta 1 2");
     assert_eq!(verify_checksum(line.trim_end()), Some("beta 1 2"));
     assert_eq!(verify_checksum(&line.trim_end().to_uppercase()), None);

@@ -36,18 +36,18 @@ pub fn keepalive(bytes: &[u8]) -> Option<Duration> {
 }
 
 /// Converts the gaps to another keepalive, preserving how late the heartbeats were.
-pub fn change_keepalive(book: &mut DailyGaps, from: Duration, to: Duration) {
+pub fn change_keepalive(gaps: &mut DailyGaps, from: Duration, to: Duration) {
     if from == to {
         return;
     }
-    for day in book.values_mut().flat_map(BTreeMap::values_mut) {
+    for day in gaps.values_mut().flat_map(BTreeMap::values_mut) {
         day.worst_ms = day.worst_ms.saturating_sub(ms(from)).saturating_add(ms(to));
     }
 }
 
 /// Adds an observation to today's entry, and drops expired days.
-pub fn add(book: &mut DailyGaps, node: &NodeName, today: Day, observed: ObservedGaps) {
-    let days = book.entry(node.clone()).or_default();
+pub fn add(gaps: &mut DailyGaps, node: &NodeName, today: Day, observed: ObservedGaps) {
+    let days = gaps.entry(node.clone()).or_default();
     let day = days.entry(today).or_default();
     day.worst_ms = day.worst_ms.max(observed.worst_ms);
     day.probe_gap_ms = day.probe_gap_ms.max(observed.probe_gap_ms);
@@ -57,8 +57,8 @@ pub fn add(book: &mut DailyGaps, node: &NodeName, today: Day, observed: Observed
 }
 
 /// Summarises the last week for a node.
-pub fn week(book: &DailyGaps, node: &NodeName, today: Day) -> ObservedGaps {
-    let days = book.get(node).into_iter().flatten().filter(|(day, _)| today.abs_diff(**day) < DAYS);
+pub fn week(gaps: &DailyGaps, node: &NodeName, today: Day) -> ObservedGaps {
+    let days = gaps.get(node).into_iter().flatten().filter(|(day, _)| today.abs_diff(**day) < DAYS);
     days.fold(ObservedGaps::default(), |sum, (_, day)| ObservedGaps {
         worst_ms: sum.worst_ms.max(day.worst_ms),
         probe_gap_ms: sum.probe_gap_ms.max(day.probe_gap_ms),
@@ -77,34 +77,34 @@ pub fn weeks(bytes: &[u8], today: Day) -> BTreeMap<NodeName, u64> {
     let text = String::from_utf8_lossy(bytes);
     let names = text.lines().filter_map(|line| NodeName::new(line.split(' ').next()?).ok());
     let nodes: BTreeSet<NodeName> = names.take(NAMES_MAX).collect();
-    let book = parse(bytes, &nodes.iter().cloned().collect::<Vec<_>>());
+    let gaps = parse(bytes, &nodes.iter().cloned().collect::<Vec<_>>());
     nodes
         .into_iter()
-        .filter(|node| book.contains_key(node))
-        .map(|n| (n.clone(), week(&book, &n, today).worst_ms))
+        .filter(|node| gaps.contains_key(node))
+        .map(|n| (n.clone(), week(&gaps, &n, today).worst_ms))
         .collect()
 }
 
 /// Formats one line per node and day: name, day, longest gap (ms), time observed (s), longest host probe gap (ms) if
 /// any, and checksum.
-pub fn text(book: &DailyGaps) -> String {
+pub fn text(gaps: &DailyGaps) -> String {
     let line = |node: &NodeName, (day, seen): (&Day, &ObservedGaps)| {
         let host_probe = if seen.probe_gap_ms > 0 { format!(" {}", seen.probe_gap_ms) } else { String::new() };
         with_checksum(&format!("{node} {day} {} {}{host_probe}", seen.worst_ms, seen.for_s))
     };
-    book.iter().flat_map(|(node, days)| days.iter().map(move |day| line(node, day))).collect()
+    gaps.iter().flat_map(|(node, days)| days.iter().map(move |day| line(node, day))).collect()
 }
 
 /// Parses the entries of these nodes. One damaged line discards everything, because it may have held the longest gap.
 pub fn parse(bytes: &[u8], nodes: &[NodeName]) -> DailyGaps {
-    let mut book = DailyGaps::new();
+    let mut gaps = DailyGaps::new();
     for line in String::from_utf8_lossy(bytes).split_terminator('\n').take(nodes.len() * 16) {
         let Some((node, day, observed)) = parse_line(line) else { return DailyGaps::new() };
         if nodes.contains(&node) {
-            book.entry(node).or_default().insert(day, observed);
+            gaps.entry(node).or_default().insert(day, observed);
         }
     }
-    book
+    gaps
 }
 
 fn parse_line(line: &str) -> Option<(NodeName, Day, ObservedGaps)> {

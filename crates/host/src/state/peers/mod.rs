@@ -13,8 +13,8 @@ pub type StoredPeers = BTreeMap<NodeName, StoredPeer>;
 /// A peer's last generation and sequence number, and the groups that it had failed to stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredPeer {
-    pub life: Generation,
-    pub number: Sequence,
+    pub generation: Generation,
+    pub sequence: Sequence,
     pub unstopped: BTreeSet<GroupId>,
 }
 
@@ -29,19 +29,19 @@ pub fn load<D: StateDisk>(store: &StateStore<D>) -> (StoredPeers, Option<String>
 
 /// Formats one line per peer: name, decimal generation and sequence number, any groups, and checksum.
 pub fn text(peers: &StoredPeers) -> String {
-    let line = |(node, heard): (&NodeName, &StoredPeer)| {
-        let groups: Vec<String> = heard.unstopped.iter().map(|group| format!("{:08x}", group.0)).collect();
+    let line = |(node, peer): (&NodeName, &StoredPeer)| {
+        let groups: Vec<String> = peer.unstopped.iter().map(|group| format!("{:08x}", group.0)).collect();
         let blank = if groups.is_empty() { "" } else { " " };
-        with_checksum(&format!("{node} {} {}{blank}{}", heard.life.0, heard.number.0, groups.join(",")))
+        with_checksum(&format!("{node} {} {}{blank}{}", peer.generation.0, peer.sequence.0, groups.join(",")))
     };
     peers.iter().map(line).collect()
 }
 
 /// Merges `others` into `peers`, keeping the newer entry. On a tie, `others` wins.
 pub fn join(peers: &mut StoredPeers, others: StoredPeers) {
-    for (node, heard) in others {
-        if peers.get(&node).is_none_or(|known| (heard.life, heard.number) >= (known.life, known.number)) {
-            peers.insert(node, heard);
+    for (node, peer) in others {
+        if peers.get(&node).is_none_or(|known| (peer.generation, peer.sequence) >= (known.generation, known.sequence)) {
+            peers.insert(node, peer);
         }
     }
 }
@@ -53,7 +53,7 @@ fn parse(bytes: &[u8]) -> (StoredPeers, Option<String>) {
     // Invalid UTF-8 damages only its own line.
     for (index, line) in String::from_utf8_lossy(bytes).split_terminator('\n').enumerate() {
         match parse_line(line) {
-            Some((node, heard)) => join(&mut peers, [(node, heard)].into()),
+            Some((node, peer)) => join(&mut peers, [(node, peer)].into()),
             None => bad.push((index + 1).to_string()),
         }
     }
@@ -67,11 +67,11 @@ fn parse(bytes: &[u8]) -> (StoredPeers, Option<String>) {
 fn parse_line(line: &str) -> Option<(NodeName, StoredPeer)> {
     let mut words = verify_checksum(line)?.split(' ');
     let node = NodeName::new(words.next()?).ok()?;
-    let life = Generation(words.next()?.parse().ok()?);
-    let number = Sequence(words.next()?.parse().ok()?);
+    let generation = Generation(words.next()?.parse().ok()?);
+    let sequence = Sequence(words.next()?.parse().ok()?);
     let groups = words.next().into_iter().flat_map(|groups| groups.split(','));
     let unstopped = groups.map(|id| u32::from_str_radix(id, 16).ok().map(GroupId)).collect::<Option<_>>()?;
-    words.next().is_none().then_some((node, StoredPeer { life, number, unstopped }))
+    words.next().is_none().then_some((node, StoredPeer { generation, sequence, unstopped }))
 }
 
 #[cfg(test)]

@@ -4,9 +4,12 @@
 use super::{StoredPeer, StoredPeers, join, parse, text};
 use systole_types::{Generation, GroupId, NodeName, Sequence};
 
-fn entry(name: &str, life: u64, number: u64, unstopped: &[u32]) -> (NodeName, StoredPeer) {
+fn entry(name: &str, generation: u64, sequence: u64, unstopped: &[u32]) -> (NodeName, StoredPeer) {
     let unstopped = unstopped.iter().copied().map(GroupId).collect();
-    (NodeName::new(name).unwrap(), StoredPeer { life: Generation(life), number: Sequence(number), unstopped })
+    (
+        NodeName::new(name).unwrap(),
+        StoredPeer { generation: Generation(generation), sequence: Sequence(sequence), unstopped },
+    )
 }
 
 fn two() -> StoredPeers {

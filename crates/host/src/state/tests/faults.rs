@@ -1,13 +1,13 @@
 //! Tests transient errors, a dead disk and a full disk. Each value must be either written or reported as failed.
 
-use super::{CaseCount, DiskImage, DiskModel, GENERATION, InjectedFault, LIFE, NEW, OLD, PEERS, UUID};
-use super::{heard, known, lived, run, start, starts_above, with};
+use super::{CaseCount, DiskImage, DiskModel, GENERATION, IDENTITY_BACKUP, InjectedFault, NEW, OLD, PEERS, UUID};
+use super::{known, peers_at, run, start, starts_above, used_disk, with};
 use systole_types::Generation;
 
 #[test]
 fn one_failed_call_and_then_a_power_cut_anywhere() {
     let mut count = CaseCount::default();
-    let before = lived(1234);
+    let before = used_disk(1234);
     let whole = DiskModel::new(&before, InjectedFault::Nothing);
     start(&whole);
     run(&whole, 2000, 5678).unwrap();
@@ -17,17 +17,17 @@ fn one_failed_call_and_then_a_power_cut_anywhere() {
             let disk = DiskModel::new(&before, InjectedFault::Once(failing, cut));
             start(&disk);
             let begun = disk.calls() <= cut;
-            let kept = run(&disk, 2000, 5678).is_ok();
+            let saved = run(&disk, 2000, 5678).is_ok();
             count.points += 1;
             // A failed write was either retried successfully or reported.
-            for medium in disk.after_power_cut() {
+            for image in disk.after_power_cut() {
                 count.outcomes += 1;
-                let (identity, _) = start(&DiskModel::new(&medium, InjectedFault::Nothing));
-                assert_eq!(identity.uuid, OLD, "call {failing}, cut {cut}: {medium:?}");
-                let said = if kept { 2000 } else { 1000 + u64::from(begun) };
-                assert!(identity.generation.0 > said, "call {failing}, cut {cut}: {medium:?}");
-                let places = [known(&heard(1234)), known(&heard(5678))];
-                assert!(places.contains(&identity.known), "call {failing}, cut {cut}: {medium:?}");
+                let (identity, _) = start(&DiskModel::new(&image, InjectedFault::Nothing));
+                assert_eq!(identity.uuid, OLD, "call {failing}, cut {cut}: {image:?}");
+                let used_generation = if saved { 2000 } else { 1000 + u64::from(begun) };
+                assert!(identity.generation.0 > used_generation, "call {failing}, cut {cut}: {image:?}");
+                let allowed = [known(&peers_at(1234)), known(&peers_at(5678))];
+                assert!(allowed.contains(&identity.known), "call {failing}, cut {cut}: {image:?}");
             }
             if disk.calls() <= cut {
                 break;
@@ -41,15 +41,15 @@ fn one_failed_call_and_then_a_power_cut_anywhere() {
 
 #[test]
 fn a_failed_sync_is_followed_by_a_new_file_and_not_by_a_second_sync() {
-    let before = lived(1234);
+    let before = used_disk(1234);
     let calls = DiskModel::new(&before, InjectedFault::Nothing);
     run(&calls, 2000, 5678).unwrap();
     for call in 0..calls.calls() {
         let disk = DiskModel::new(&before, InjectedFault::Once(call, usize::MAX));
         if run(&disk, 2000, 5678).is_ok() {
-            for medium in disk.after_power_cut() {
-                let identity = starts_above(&with(medium, "peers.damaged", None), 2000);
-                assert!(identity.known == known(&heard(5678)), "call {call}: {:?}", identity.known);
+            for image in disk.after_power_cut() {
+                let identity = starts_above(&with(image, "peers.damaged", None), 2000);
+                assert!(identity.known == known(&peers_at(5678)), "call {call}: {:?}", identity.known);
             }
         }
     }
@@ -57,10 +57,10 @@ fn a_failed_sync_is_followed_by_a_new_file_and_not_by_a_second_sync() {
 
 #[test]
 fn a_disk_that_dies_anywhere_lets_the_node_start_and_says_so() {
-    let whole = DiskModel::new(&lived(1234), InjectedFault::Nothing);
+    let whole = DiskModel::new(&used_disk(1234), InjectedFault::Nothing);
     start(&whole);
     for call in 0..whole.calls() {
-        let disk = DiskModel::new(&lived(1234), InjectedFault::Dead(call));
+        let disk = DiskModel::new(&used_disk(1234), InjectedFault::Dead(call));
         let (identity, warnings) = start(&disk);
         assert!(warnings.iter().any(|text| text.contains("cannot write to /state: ")), "call {call}: {warnings:?}");
         let reads_were_good = call >= 5;
@@ -68,16 +68,16 @@ fn a_disk_that_dies_anywhere_lets_the_node_start_and_says_so() {
             assert_eq!((identity.uuid, identity.generation), (OLD, Generation(1001)), "call {call}");
         }
         assert!(run(&disk, 1001, 5678).is_err());
-        for medium in disk.after_power_cut() {
-            let next = starts_above(&medium, 1000);
-            assert_eq!(next.known, known(&heard(1234)));
+        for image in disk.after_power_cut() {
+            let next = starts_above(&image, 1000);
+            assert_eq!(next.known, known(&peers_at(1234)));
         }
     }
 }
 
 #[test]
 fn a_full_disk_is_a_warning_and_hands_writes_when_there_is_room() {
-    for before in [lived(1234), DiskImage::new(), with(lived(1234), UUID, Some(b"short"))] {
+    for before in [used_disk(1234), DiskImage::new(), with(used_disk(1234), UUID, Some(b"short"))] {
         let disk = DiskModel::new(&before, InjectedFault::Full);
         let (identity, warnings) = start(&disk);
         assert_eq!(identity.uuid, if before.is_empty() { NEW } else { OLD });
@@ -88,33 +88,33 @@ fn a_full_disk_is_a_warning_and_hands_writes_when_there_is_room() {
         assert_eq!(extra, None, "half a file takes the room that is missing");
         let room = DiskModel::new(&left, InjectedFault::Nothing);
         assert_eq!(run(&room, identity.generation.0, 5678).map(|names| names.contains(&GENERATION)), Ok(true));
-        for medium in room.after_power_cut() {
-            assert_eq!(starts_above(&medium, identity.generation.0).known, known(&heard(5678)));
+        for image in room.after_power_cut() {
+            assert_eq!(starts_above(&image, identity.generation.0).known, known(&peers_at(5678)));
         }
     }
 }
 
 #[test]
 fn what_is_there_already_is_not_written_again() {
-    let disk = DiskModel::new(&lived(1234), InjectedFault::Nothing);
+    let disk = DiskModel::new(&used_disk(1234), InjectedFault::Nothing);
     assert_eq!(run(&disk, 1000, 1234), Ok(vec![]));
     assert_eq!(run(&disk, 900, 1000), Ok(vec![]), "numbers only grow, also when a writer is late");
-    assert_eq!(disk.content(), lived(1234));
+    assert_eq!(disk.content(), used_disk(1234));
 }
 
 #[test]
 fn what_was_taken_away_or_set_back_is_put_back() {
-    for name in [GENERATION, LIFE, PEERS] {
-        let disk = DiskModel::new(&with(lived(1234), name, None), InjectedFault::Nothing);
+    for name in [GENERATION, IDENTITY_BACKUP, PEERS] {
+        let disk = DiskModel::new(&with(used_disk(1234), name, None), InjectedFault::Nothing);
         assert_eq!(run(&disk, 1000, 1234), Ok(vec![name]));
-        assert_eq!(disk.content(), lived(1234));
+        assert_eq!(disk.content(), used_disk(1234));
     }
-    let older = DiskModel::new(&with(lived(12), GENERATION, Some(b"            900\n")), InjectedFault::Nothing);
+    let older = DiskModel::new(&with(used_disk(12), GENERATION, Some(b"            900\n")), InjectedFault::Nothing);
     assert_eq!(run(&older, 1000, 1234), Ok(vec![GENERATION, PEERS]));
-    assert_eq!(older.content(), lived(1234));
-    let other = DiskModel::new(&with(lived(1234), UUID, None), InjectedFault::Nothing);
+    assert_eq!(older.content(), used_disk(1234));
+    let other = DiskModel::new(&with(used_disk(1234), UUID, None), InjectedFault::Nothing);
     assert_eq!(run(&other, 1000, 1234), Ok(vec![]), "somebody wants another identity at the next start");
     let nothing = DiskModel::new(&DiskImage::new(), InjectedFault::Nothing);
-    assert_eq!(run(&nothing, 1000, 1234), Ok(vec![GENERATION, UUID, LIFE, PEERS]));
-    assert_eq!(nothing.content(), lived(1234));
+    assert_eq!(run(&nothing, 1000, 1234), Ok(vec![GENERATION, UUID, IDENTITY_BACKUP, PEERS]));
+    assert_eq!(nothing.content(), used_disk(1234));
 }

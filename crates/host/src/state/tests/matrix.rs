@@ -1,7 +1,7 @@
 //! Tests recovery in a real directory from truncation, bit flips, garbage, wrong file types, old backups and a clock
 //! that was set back.
 
-use super::{DiskImage, GENERATION, LIFE, NEW, OLD, PEERS, UUID, heard, known, lived};
+use super::{DiskImage, GENERATION, IDENTITY_BACKUP, NEW, OLD, PEERS, UUID, known, peers_at, used_disk};
 use crate::state::{DiskDirectory, StateStore, WriterProcess, load};
 use std::path::Path;
 use systole_core::NodeIdentity;
@@ -26,8 +26,8 @@ fn quick_directory() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
-fn lay(dir: &Path, medium: &DiskImage) {
-    for (name, content) in medium {
+fn write_image(dir: &Path, image: &DiskImage) {
+    for (name, content) in image {
         std::fs::write(dir.join(name), content).unwrap();
     }
 }
@@ -38,20 +38,20 @@ fn start(dir: &Path, now_s: u64) -> (NodeIdentity, Vec<String>) {
 
 #[test]
 fn any_damage_of_any_one_file_loses_nothing_but_what_the_file_alone_knew() {
-    let before = lived(1234);
+    let before = used_disk(1234);
     let mut tried = 0;
     for (name, good) in &before {
         for (what, bad) in damages(good) {
             let dir = quick_directory();
-            lay(dir.path(), &before);
+            write_image(dir.path(), &before);
             std::fs::write(dir.path().join(name), &bad).unwrap();
             // Start with a useless clock and one damaged file.
             let (identity, warnings) = start(dir.path(), 0);
             assert_eq!(identity.uuid, OLD, "{name}, {what}: {warnings:?}");
             assert!(identity.generation > Generation(1000), "{name}, {what}: {warnings:?}");
-            let peers = known(&heard(1234));
-            let floors_were_heard = identity.known.iter().all(|floor| peers.contains(floor));
-            assert!(floors_were_heard && (name == PEERS || identity.known == peers), "{name}, {what}: {identity:?}");
+            let peers = known(&peers_at(1234));
+            let numbers_are_genuine = identity.known.iter().all(|floor| peers.contains(floor));
+            assert!(numbers_are_genuine && (name == PEERS || identity.known == peers), "{name}, {what}: {identity:?}");
             let aside = dir.path().join(format!("{name}.damaged"));
             for text in &warnings {
                 assert!(text.contains(&format!("/{name} is damaged (")) && text.contains("dmesg"), "{text}");
@@ -69,10 +69,10 @@ fn any_damage_of_any_one_file_loses_nothing_but_what_the_file_alone_knew() {
 
 #[test]
 fn what_is_no_file_is_moved_aside() {
-    for name in [UUID, GENERATION, LIFE, PEERS] {
+    for name in [UUID, GENERATION, IDENTITY_BACKUP, PEERS] {
         for kind in ["directory", "pipe"] {
             let dir = tempfile::tempdir().unwrap();
-            lay(dir.path(), &lived(1234));
+            write_image(dir.path(), &used_disk(1234));
             let path = dir.path().join(name);
             std::fs::remove_file(&path).unwrap();
             if kind == "directory" {
@@ -92,7 +92,7 @@ fn what_is_no_file_is_moved_aside() {
 #[test]
 fn everything_damaged_at_once_is_a_new_node_by_the_clock() {
     let dir = tempfile::tempdir().unwrap();
-    for name in [UUID, GENERATION, LIFE, PEERS] {
+    for name in [UUID, GENERATION, IDENTITY_BACKUP, PEERS] {
         std::fs::write(dir.path().join(name), b"garbage").unwrap();
     }
     let (identity, warnings) = start(dir.path(), 1_795_368_773);
@@ -106,7 +106,7 @@ fn a_clock_set_back_ten_years_does_not_set_the_generation_back() {
     let then = 1_795_368_773 - 10 * 365 * 86_400;
     let dir = tempfile::tempdir().unwrap();
     let mut last = start(dir.path(), now).0;
-    for lost in [None, Some(GENERATION), Some(LIFE), None] {
+    for lost in [None, Some(GENERATION), Some(IDENTITY_BACKUP), None] {
         if let Some(name) = lost {
             std::fs::remove_file(dir.path().join(name)).unwrap();
         }
@@ -120,19 +120,19 @@ fn a_clock_set_back_ten_years_does_not_set_the_generation_back() {
 #[test]
 fn a_backup_of_a_former_day_grows_by_the_clock() {
     let dir = tempfile::tempdir().unwrap();
-    lay(dir.path(), &lived(1234));
+    write_image(dir.path(), &used_disk(1234));
     let first = start(dir.path(), 1_795_368_773).0;
-    lay(dir.path(), &lived(12));
+    write_image(dir.path(), &used_disk(12));
     let (next, warnings) = start(dir.path(), 1_795_368_999);
     assert!(next.generation > first.generation);
     assert_eq!((next.uuid, warnings.len()), (OLD, 0));
-    assert_eq!(next.known, known(&heard(12)), "lower numbers refuse less, never a genuine frame");
+    assert_eq!(next.known, known(&peers_at(12)), "lower numbers refuse less, never a genuine frame");
 }
 
 #[test]
 fn an_identity_that_was_taken_away_is_a_new_one() {
     let dir = tempfile::tempdir().unwrap();
-    lay(dir.path(), &lived(1234));
+    write_image(dir.path(), &used_disk(1234));
     std::fs::remove_file(dir.path().join(UUID)).unwrap();
     let (identity, warnings) = start(dir.path(), 0);
     assert_eq!((identity.uuid, identity.generation), (NEW, Generation(1001)), "{warnings:?}");

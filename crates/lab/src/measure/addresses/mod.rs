@@ -24,10 +24,10 @@ pub struct AddressMonitor {
 #[derive(Debug)]
 struct AddressMonitorState {
     address: Ipv4Addr,
-    crowd: BTreeSet<Ipv4Addr>,
-    book: Mutex<AddressEvents>,
+    extra_addresses: BTreeSet<Ipv4Addr>,
+    history: Mutex<AddressEvents>,
     wake: OwnedFd,
-    asleep: OwnedFd,
+    wake_reader: OwnedFd,
 }
 
 #[derive(Debug, Default)]
@@ -35,8 +35,8 @@ struct AddressEvents {
     sockets: BTreeMap<String, Arc<OwnedFd>>,
     events: Vec<(Instant, String, bool)>,
     /// For each machine, the additional addresses that are up, and when each was added.
-    crowds: BTreeMap<String, ExtraAddresses>,
-    trouble: Option<String>,
+    extras: BTreeMap<String, ExtraAddresses>,
+    read_error: Option<String>,
     ending: bool,
 }
 
@@ -58,9 +58,10 @@ impl AddressMonitor {
     ///
     /// # Errors
     /// The pipe or thread cannot be created.
-    pub fn with_extra_addresses(address: Ipv4Addr, crowd: BTreeSet<Ipv4Addr>) -> Result<AddressMonitor> {
-        let (asleep, wake) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
-        let inner = Arc::new(AddressMonitorState { address, crowd, book: Mutex::default(), wake, asleep });
+    pub fn with_extra_addresses(address: Ipv4Addr, extra_addresses: BTreeSet<Ipv4Addr>) -> Result<AddressMonitor> {
+        let (wake_reader, wake) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
+        let inner =
+            Arc::new(AddressMonitorState { address, extra_addresses, history: Mutex::default(), wake, wake_reader });
         let worker = Arc::clone(&inner);
         let thread = std::thread::Builder::new().name("holders".into()).spawn(move || {
             priority::raise_thread_priority();
@@ -73,21 +74,21 @@ impl AddressMonitor {
     pub(crate) fn watch(&self, machine: &str, namespace: &Namespace) -> Result<()> {
         let socket = namespace.in_network(address_events)?;
         self.inner.lock().sockets.insert(machine.to_owned(), Arc::new(socket));
-        self.inner.nudge();
+        self.inner.wake_thread();
         Ok(())
     }
 
     /// Records that `machine` lost power at `at`. Closes its socket, which would keep its network namespace alive.
     pub(crate) fn forget(&self, machine: &str, at: Instant) {
-        let mut book = self.inner.lock();
-        book.sockets.remove(machine);
-        book.crowds.remove(machine);
+        let mut history = self.inner.lock();
+        history.sockets.remove(machine);
+        history.extras.remove(machine);
         // Discard events after the power failure, such as a refresh. Otherwise the machine would appear to hold the
         // address forever.
-        book.events.retain(|(said, who, _)| who != machine || *said <= at);
-        book.events.push((at, machine.to_owned(), false));
-        drop(book);
-        self.inner.nudge();
+        history.events.retain(|(event_at, who, _)| who != machine || *event_at <= at);
+        history.events.push((at, machine.to_owned(), false));
+        drop(history);
+        self.inner.wake_thread();
     }
 
     /// The machines that hold the address now.
@@ -141,18 +142,23 @@ impl AddressMonitor {
     /// Events were lost.
     pub fn extra_addresses_up(&self, machine: &str) -> Result<Option<(Instant, Instant)>> {
         self.events()?;
-        let book = self.inner.lock();
-        let all = book.crowds.get(machine).filter(|crowd| crowd.up.len() == self.inner.crowd.len());
-        Ok(all.and_then(|crowd| Some((*crowd.up.values().min()?, *crowd.up.values().max()?))))
+        let history = self.inner.lock();
+        let all = history
+            .extras
+            .get(machine)
+            .filter(|extra_addresses| extra_addresses.up.len() == self.inner.extra_addresses.len());
+        Ok(all.and_then(|extra_addresses| {
+            Some((*extra_addresses.up.values().min()?, *extra_addresses.up.values().max()?))
+        }))
     }
 
     fn events(&self) -> Result<Vec<(Instant, String, bool)>> {
         // The monitoring thread may not have been scheduled since the last event.
         self.inner.collect();
-        let book = self.inner.lock();
-        match &book.trouble {
-            Some(trouble) => bail!("{trouble}"),
-            None => Ok(book.events.clone()),
+        let history = self.inner.lock();
+        match &history.read_error {
+            Some(read_error) => bail!("{read_error}"),
+            None => Ok(history.events.clone()),
         }
     }
 }
@@ -160,7 +166,7 @@ impl AddressMonitor {
 impl Drop for AddressMonitor {
     fn drop(&mut self) {
         self.inner.lock().ending = true;
-        self.inner.nudge();
+        self.inner.wake_thread();
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -170,28 +176,28 @@ impl Drop for AddressMonitor {
 impl AddressMonitorState {
     fn lock(&self) -> MutexGuard<'_, AddressEvents> {
         // A panic in another thread leaves the recorded events valid.
-        self.book.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.history.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    fn nudge(&self) {
+    fn wake_thread(&self) {
         let _ = rustix::io::write(&self.wake, b"!");
     }
 
     fn run(&self) {
         loop {
             let sockets: Vec<Arc<OwnedFd>> = {
-                let book = self.lock();
-                if book.ending {
+                let history = self.lock();
+                if history.ending {
                     return;
                 }
-                book.sockets.values().map(Arc::clone).collect()
+                history.sockets.values().map(Arc::clone).collect()
             };
             let mut fds: Vec<PollFd<'_>> =
                 sockets.iter().map(|socket| PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::IN)).collect();
-            fds.push(PollFd::from_borrowed_fd(self.asleep.as_fd(), PollFlags::IN));
+            fds.push(PollFd::from_borrowed_fd(self.wake_reader.as_fd(), PollFlags::IN));
             let _ = poll(&mut fds, Some(&timespec(Duration::from_secs(1))));
             let mut rest = [0u8; 16];
-            while matches!(rustix::io::read(&self.asleep, &mut rest), Ok(n) if n > 0) {}
+            while matches!(rustix::io::read(&self.wake_reader, &mut rest), Ok(n) if n > 0) {}
             self.collect();
         }
     }
@@ -199,26 +205,26 @@ impl AddressMonitorState {
     /// Reads until no machine has more to report. After a single pass, a gain on the second machine could be recorded before the
     /// earlier loss on the first, which would look like a split brain.
     fn collect(&self) {
-        let mut book = self.lock();
+        let mut history = self.lock();
         let at = Instant::now();
         loop {
-            let known = book.events.len();
-            self.read_each(&mut book, at);
-            if book.events.len() == known {
+            let known = history.events.len();
+            self.read_each(&mut history, at);
+            if history.events.len() == known {
                 return;
             }
         }
     }
 
-    fn read_each(&self, book: &mut AddressEvents, at: Instant) {
-        let AddressEvents { sockets, events, crowds, trouble, .. } = book;
+    fn read_each(&self, history: &mut AddressEvents, at: Instant) {
+        let AddressEvents { sockets, events, extras, read_error, .. } = history;
         for (machine, socket) in sockets.iter() {
             match read_changes(socket) {
                 Ok(changes) => {
                     let ours = changes.iter().filter(|change| change.address == self.address);
                     events.extend(ours.map(|change| (at, machine.clone(), change.present)));
-                    for change in changes.iter().filter(|change| self.crowd.contains(&change.address)) {
-                        let up = &mut crowds.entry(machine.clone()).or_default().up;
+                    for change in changes.iter().filter(|change| self.extra_addresses.contains(&change.address)) {
+                        let up = &mut extras.entry(machine.clone()).or_default().up;
                         if change.present {
                             // Each lifetime refresh repeats the event, so keep the first time.
                             up.entry(change.address).or_insert(change.read);
@@ -227,7 +233,7 @@ impl AddressMonitorState {
                         }
                     }
                 }
-                Err(error) => *trouble = Some(format!("{machine}: {error:#}")),
+                Err(error) => *read_error = Some(format!("{machine}: {error:#}")),
             }
         }
     }

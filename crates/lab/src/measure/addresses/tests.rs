@@ -8,7 +8,7 @@ fn at(start: Instant, millis: u64, machine: &str, present: bool) -> (Instant, St
 }
 
 #[test]
-fn only_time_with_two_counts_and_only_between_the_moments() {
+fn overlap_counts_time_with_two_owners_within_the_interval() {
     let start = Instant::now();
     let moment = |millis| start + Duration::from_millis(millis);
     let events = [
@@ -36,20 +36,20 @@ fn a_power_cut_noted_late_counts_from_its_own_moment() {
 #[test]
 fn events_after_a_power_failure_are_ignored() {
     let start = Instant::now();
-    let holders = AddressMonitor::new(Ipv4Addr::LOCALHOST).unwrap();
+    let monitor = AddressMonitor::new(Ipv4Addr::LOCALHOST).unwrap();
     let refreshed = at(start, 7, "a", true);
-    holders.inner.lock().events.extend([at(start, 0, "a", true), refreshed, at(start, 9, "b", true)]);
-    holders.forget("a", start + Duration::from_millis(5));
-    assert_eq!(holders.split_brain_time(start, start + Duration::from_secs(9)).unwrap(), Duration::ZERO);
-    assert_eq!(holders.now().unwrap(), ["b"]);
+    monitor.inner.lock().events.extend([at(start, 0, "a", true), refreshed, at(start, 9, "b", true)]);
+    monitor.forget("a", start + Duration::from_millis(5));
+    assert_eq!(monitor.split_brain_time(start, start + Duration::from_secs(9)).unwrap(), Duration::ZERO);
+    assert_eq!(monitor.now().unwrap(), ["b"]);
 }
 
 #[test]
 fn a_renewal_is_no_change() {
     let start = Instant::now();
-    let holders = AddressMonitor::new(Ipv4Addr::LOCALHOST).unwrap();
+    let monitor = AddressMonitor::new(Ipv4Addr::LOCALHOST).unwrap();
     let events = [(0, "a", true), (5, "a", true), (6, "b", false), (7, "a", false), (8, "b", true), (9, "b", true)];
-    holders.inner.lock().events.extend(events.map(|(millis, machine, present)| at(start, millis, machine, present)));
-    assert_eq!(holders.changes(start).unwrap(), [("a".to_owned(), false), ("b".to_owned(), true)]);
-    assert_eq!(holders.gained(start, start + Duration::from_secs(1)).unwrap(), 1);
+    monitor.inner.lock().events.extend(events.map(|(millis, machine, present)| at(start, millis, machine, present)));
+    assert_eq!(monitor.changes(start).unwrap(), [("a".to_owned(), false), ("b".to_owned(), true)]);
+    assert_eq!(monitor.gained(start, start + Duration::from_secs(1)).unwrap(), 1);
 }

@@ -30,7 +30,7 @@ fn several_messages_in_one_datagram() {
 }
 
 #[test]
-fn anything_cut_short_is_passed_over() {
+fn truncated_messages_are_skipped() {
     let whole = message(NEW_ADDRESS, [10, 0, 0, 1]);
     for end in 0..whole.len() {
         assert_eq!(parse(&whole[..end], Instant::now()), [], "cut at {end}");

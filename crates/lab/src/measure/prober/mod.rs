@@ -25,7 +25,7 @@ pub const PERIOD: Duration = Duration::from_millis(10);
 pub const LIMIT: Duration = Duration::from_millis(250);
 /// A client that waits longer than [`LIMIT`] adds no request while this many are in flight. On a busy machine they would pile up,
 /// overflow the server's listen backlog, and take the processors from the daemons.
-const PATIENT_IN_FLIGHT: usize = 8;
+const IN_FLIGHT_MAX: usize = 8;
 /// The maximum response size. The lab's pages are much smaller.
 const PAGE_MAX: usize = 16 * 1024;
 const REQUEST: &[u8] = b"GET / HTTP/1.0\r\nHost: cluster\r\nConnection: close\r\n\r\n";
@@ -68,8 +68,8 @@ impl HttpProber {
     }
 
     /// Runs a query on the responses recorded so far.
-    pub fn look<T>(&self, question: impl FnOnce(&ResponseTimeline) -> T) -> T {
-        question(&self.shared.timeline())
+    pub fn query<T>(&self, query: impl FnOnce(&ResponseTimeline) -> T) -> T {
+        query(&self.shared.timeline())
     }
 }
 
@@ -86,7 +86,7 @@ impl Drop for HttpProber {
 #[derive(Debug)]
 struct PendingHttpRequest {
     socket: OwnedFd,
-    asked: Instant,
+    started_at: Instant,
     sent: bool,
     page: Vec<u8>,
 }
@@ -96,12 +96,12 @@ impl ProberState {
         self.timeline.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    fn note(&self, asked: Instant, who: Option<String>) {
-        self.timeline().answers.push(RequestResult { asked, done: Instant::now(), who });
+    fn note(&self, started_at: Instant, served_by: Option<String>) {
+        self.timeline().answers.push(RequestResult { started_at, done: Instant::now(), served_by });
     }
 
     fn run(&self, target: SocketAddr, period: Duration) {
-        let mut flying: Vec<PendingHttpRequest> = Vec::new();
+        let mut in_flight: Vec<PendingHttpRequest> = Vec::new();
         let mut next = Instant::now();
         while !self.ending.load(Ordering::SeqCst) {
             let now = Instant::now();
@@ -109,33 +109,33 @@ impl ProberState {
                 // Do not catch up after a delay. A thread that is always late would never sleep, and its real-time
                 // priority would starve all others.
                 next = if now - next < period { next + period } else { now + period };
-                if self.limit <= LIMIT || flying.len() < PATIENT_IN_FLIGHT {
-                    match ask(target) {
-                        Ok(request) => flying.push(request),
+                if self.limit <= LIMIT || in_flight.len() < IN_FLIGHT_MAX {
+                    match start_request(target) {
+                        Ok(request) => in_flight.push(request),
                         Err(_) => self.note(now, None),
                     }
                 }
             }
-            let ready = wait(&flying, next);
-            let each = flying.into_iter().zip(ready);
-            flying = each.filter_map(|(request, ready)| self.step(request, ready)).collect();
+            let ready = wait(&in_flight, next);
+            let each = in_flight.into_iter().zip(ready);
+            in_flight = each.filter_map(|(request, ready)| self.step(request, ready)).collect();
         }
     }
 
     /// Advances a request. Once it has finished, records the result and returns `None`.
     fn step(&self, mut request: PendingHttpRequest, ready: bool) -> Option<PendingHttpRequest> {
         match if ready { request.advance() } else { RequestProgress::Waiting } {
-            RequestProgress::Waiting if request.asked.elapsed() < self.limit => return Some(request),
-            RequestProgress::Waiting | RequestProgress::Failed => self.note(request.asked, None),
-            RequestProgress::Complete => self.note(request.asked, name_on(&request.page)),
+            RequestProgress::Waiting if request.started_at.elapsed() < self.limit => return Some(request),
+            RequestProgress::Waiting | RequestProgress::Failed => self.note(request.started_at, None),
+            RequestProgress::Complete => self.note(request.started_at, server_name(&request.page)),
         }
         None
     }
 }
 
 /// Waits until a socket is ready or the next request is due. Returns which sockets are ready.
-fn wait(flying: &[PendingHttpRequest], next: Instant) -> Vec<bool> {
-    let mut fds: Vec<PollFd<'_>> = flying
+fn wait(in_flight: &[PendingHttpRequest], next: Instant) -> Vec<bool> {
+    let mut fds: Vec<PollFd<'_>> = in_flight
         .iter()
         .map(|r| PollFd::from_borrowed_fd(r.socket.as_fd(), if r.sent { PollFlags::IN } else { PollFlags::OUT }))
         .collect();
@@ -144,7 +144,7 @@ fn wait(flying: &[PendingHttpRequest], next: Instant) -> Vec<bool> {
     fds.iter().map(|fd| !fd.revents().is_empty()).collect()
 }
 
-fn ask(target: SocketAddr) -> Result<PendingHttpRequest, Errno> {
+fn start_request(target: SocketAddr) -> Result<PendingHttpRequest, Errno> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let family = if target.is_ipv6() { AddressFamily::INET6 } else { AddressFamily::INET };
     let socket = socket_with(family, SocketType::STREAM, flags, None)?;
@@ -152,7 +152,7 @@ fn ask(target: SocketAddr) -> Result<PendingHttpRequest, Errno> {
     sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
     match connect(&socket, &target) {
         Ok(()) | Err(Errno::INPROGRESS) => {
-            Ok(PendingHttpRequest { socket, asked: Instant::now(), sent: false, page: Vec::new() })
+            Ok(PendingHttpRequest { socket, started_at: Instant::now(), sent: false, page: Vec::new() })
         }
         Err(error) => Err(error),
     }
@@ -192,7 +192,7 @@ impl PendingHttpRequest {
 }
 
 /// The machine's name on a page that came with status 200.
-fn name_on(page: &[u8]) -> Option<String> {
+fn server_name(page: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(page).ok()?;
     let (first, rest) = text.split_once("\r\n")?;
     if first.split(' ').nth(1) != Some("200") {

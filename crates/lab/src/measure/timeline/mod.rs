@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 /// The result of one request. `who` is the node that served it, or `None` if it failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestResult {
-    pub asked: Instant,
+    pub started_at: Instant,
     /// The time at which the request completed or failed.
     pub done: Instant,
-    pub who: Option<String>,
+    pub served_by: Option<String>,
 }
 
 /// The time from one successful response to the next, or to the end of the observation.
@@ -28,14 +28,14 @@ pub struct ResponseTimeline {
 }
 
 impl ResponseTimeline {
-    fn good(&self) -> impl DoubleEndedIterator<Item = (Instant, &str)> {
-        self.answers.iter().filter_map(|answer| Some((answer.done, answer.who.as_deref()?)))
+    fn successes(&self) -> impl DoubleEndedIterator<Item = (Instant, &str)> {
+        self.answers.iter().filter_map(|answer| Some((answer.done, answer.served_by.as_deref()?)))
     }
 
     /// Returns the longest gap between successful responses in the interval. A gap that started before `from` counts in
     /// full; one that is still open ends at `until`.
     pub fn longest_gap(&self, from: Instant, until: Instant) -> ResponseGap {
-        let last = self.good().rev().find(|(at, _)| *at <= from).map_or((from, None), |(at, who)| (at, Some(who)));
+        let last = self.successes().rev().find(|(at, _)| *at <= from).map_or((from, None), |(at, who)| (at, Some(who)));
         self.longest(last, from, until)
     }
 
@@ -46,7 +46,7 @@ impl ResponseTimeline {
 
     fn longest<'s>(&'s self, mut last: (Instant, Option<&'s str>), from: Instant, until: Instant) -> ResponseGap {
         let mut longest = ResponseGap { length: Duration::ZERO, before: None, after: None };
-        let within = self.good().filter(|(at, _)| *at > from && *at <= until).map(|(at, who)| (at, Some(who)));
+        let within = self.successes().filter(|(at, _)| *at > from && *at <= until).map(|(at, who)| (at, Some(who)));
         for (at, who) in within.chain([(until, None)]) {
             let length = at.saturating_duration_since(last.0);
             if length > longest.length {
@@ -59,7 +59,7 @@ impl ResponseTimeline {
 
     /// Sums the gaps in the interval, ignoring those shorter than `least`.
     pub fn total_outage(&self, from: Instant, until: Instant, least: Duration) -> Duration {
-        let within = self.good().map(|(at, _)| at).filter(|at| *at > from && *at <= until);
+        let within = self.successes().map(|(at, _)| at).filter(|at| *at > from && *at <= until);
         let mut last = from;
         let gaps = within.chain([until]).map(|at| at.saturating_duration_since(std::mem::replace(&mut last, at)));
         gaps.filter(|gap| *gap >= least).sum()
@@ -68,30 +68,30 @@ impl ResponseTimeline {
     /// Returns the time from the last response of any other node to the first response of `new` after `from`. `None` if
     /// `new` has not responded yet.
     pub fn moved(&self, from: Instant, new: &str) -> Option<Duration> {
-        let first = self.good().find(|(at, who)| *at > from && *who == new)?.0;
-        let last = self.good().rev().find(|(at, who)| *at <= first && *who != new).map_or(from, |(at, _)| at);
+        let first = self.successes().find(|(at, who)| *at > from && *who == new)?.0;
+        let last = self.successes().rev().find(|(at, who)| *at <= first && *who != new).map_or(from, |(at, _)| at);
         Some(first.saturating_duration_since(last))
     }
 
     /// Returns the time of the first successful response from `new` after `from`.
     pub fn first(&self, from: Instant, new: &str) -> Option<Instant> {
-        self.good().find(|(at, who)| *at > from && *who == new).map(|(at, _)| at)
+        self.successes().find(|(at, who)| *at > from && *who == new).map(|(at, _)| at)
     }
 
     /// Returns whether `who` served all of the last `count` requests since `from`.
     pub fn steady(&self, from: Instant, who: &str, count: usize) -> bool {
         let recent = self.answers.iter().rev().take_while(|answer| answer.done > from).take(count);
-        recent.filter(|answer| answer.who.as_deref() == Some(who)).count() == count
+        recent.filter(|answer| answer.served_by.as_deref() == Some(who)).count() == count
     }
 
     /// Counts the requests that failed in the interval.
     pub fn failed(&self, from: Instant, until: Instant) -> usize {
-        self.answers.iter().filter(|a| a.done > from && a.done <= until && a.who.is_none()).count()
+        self.answers.iter().filter(|a| a.done > from && a.done <= until && a.served_by.is_none()).count()
     }
 
     /// Returns the node that served the latest successful response.
     pub fn newest(&self) -> Option<&str> {
-        self.good().next_back().map(|(_, who)| who)
+        self.successes().next_back().map(|(_, who)| who)
     }
 }
 

@@ -5,9 +5,9 @@ use super::*;
 
 fn timeline(start: Instant, answers: &[(u64, Option<&str>)]) -> ResponseTimeline {
     let answer = |(at, who): &(u64, Option<&str>)| RequestResult {
-        asked: start + Duration::from_millis(*at),
+        started_at: start + Duration::from_millis(*at),
         done: start + Duration::from_millis(*at),
-        who: who.map(str::to_owned),
+        served_by: who.map(str::to_owned),
     };
     ResponseTimeline { answers: answers.iter().map(answer).collect() }
 }

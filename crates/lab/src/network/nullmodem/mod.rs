@@ -25,7 +25,7 @@ pub struct NullModem {
     wake: OwnedFd,
     thread: Option<JoinHandle<()>>,
     /// The pty masters. Bytes written to one are read by the machine at that end.
-    inlets: [OwnedFd; 2],
+    masters: [OwnedFd; 2],
 }
 
 #[derive(Debug, Default)]
@@ -50,10 +50,10 @@ impl NullModem {
         let (first_master, first) = PtyPort::new()?;
         let (second_master, second) = PtyPort::new()?;
         let state = Arc::new(NullModemState::default());
-        let (asleep, wake) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
-        let inlets = [first_master.try_clone()?, second_master.try_clone()?];
+        let (wake_reader, wake) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
+        let masters = [first_master.try_clone()?, second_master.try_clone()?];
         let relay = SerialRelay {
-            ways: [
+            directions: [
                 SerialDirection {
                     from: first_master.try_clone()?,
                     to: second_master.try_clone()?,
@@ -65,16 +65,16 @@ impl NullModem {
                     ends: [Arc::clone(&second), Arc::clone(&first)],
                 },
             ],
-            asleep,
+            wake_reader,
             state: Arc::clone(&state),
-            dice: 0x2545_F491,
+            random_state: 0x2545_F491,
         };
         let thread = std::thread::Builder::new().name("null-modem".into()).spawn(move || {
             priority::raise_thread_priority();
             relay.run();
         })?;
         let ends = [SerialEnd::new(&first, &second), SerialEnd::new(&second, &first)];
-        Ok(NullModem { ends, state, wake, thread: Some(thread), inlets })
+        Ok(NullModem { ends, state, wake, thread: Some(thread), masters })
     }
 
     /// Returns the two ends of the cable.
@@ -97,7 +97,7 @@ impl NullModem {
     /// Pauses or resumes transmission, like flow control. No bytes are lost.
     pub fn stall(&self, stalled: bool) {
         self.state.stalled.store(stalled, Ordering::SeqCst);
-        self.nudge();
+        self.wake_thread();
     }
 
     /// Damages about one byte in `every`; 0 for none.
@@ -121,10 +121,10 @@ impl NullModem {
     /// # Errors
     /// The line is gone.
     pub fn inject(&self, end: usize, bytes: &[u8]) -> Result<usize> {
-        let inlet = self.inlets.get(end).context("the cable end must be 0 or 1")?;
+        let master = self.masters.get(end).context("the cable end must be 0 or 1")?;
         let mut done = 0;
         while let Some(rest) = bytes.get(done..).filter(|rest| !rest.is_empty()) {
-            match write(inlet, rest) {
+            match write(master, rest) {
                 Ok(count) => done += count,
                 Err(Errno::INTR) => {}
                 Err(Errno::AGAIN) => break,
@@ -144,7 +144,7 @@ impl NullModem {
         self.state.tap.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default()
     }
 
-    fn nudge(&self) {
+    fn wake_thread(&self) {
         // If the pipe is full, a wakeup is already pending.
         let _ = write(&self.wake, b"!");
     }
@@ -153,7 +153,7 @@ impl NullModem {
 impl Drop for NullModem {
     fn drop(&mut self) {
         self.state.ending.store(true, Ordering::SeqCst);
-        self.nudge();
+        self.wake_thread();
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -170,10 +170,10 @@ struct SerialDirection {
 
 #[derive(Debug)]
 struct SerialRelay {
-    ways: [SerialDirection; 2],
-    asleep: OwnedFd,
+    directions: [SerialDirection; 2],
+    wake_reader: OwnedFd,
     state: Arc<NullModemState>,
-    dice: u32,
+    random_state: u32,
 }
 
 impl SerialRelay {
@@ -181,7 +181,7 @@ impl SerialRelay {
         let mut buffer = [0u8; 512];
         while !self.state.ending.load(Ordering::SeqCst) {
             let ready = self.wait();
-            while matches!(read(&self.asleep, &mut buffer), Ok(n) if n > 0) {}
+            while matches!(read(&self.wake_reader, &mut buffer), Ok(n) if n > 0) {}
             for (index, ready) in ready.into_iter().enumerate() {
                 if ready {
                     self.carry(index, &mut buffer);
@@ -193,11 +193,11 @@ impl SerialRelay {
     /// Waits for input, and returns which senders have data.
     fn wait(&self) -> [bool; 2] {
         let events = if self.state.stalled.load(Ordering::SeqCst) { PollFlags::empty() } else { PollFlags::IN };
-        let [first, second] = &self.ways;
+        let [first, second] = &self.directions;
         let mut fds = [
             PollFd::from_borrowed_fd(first.from.as_fd(), events),
             PollFd::from_borrowed_fd(second.from.as_fd(), events),
-            PollFd::from_borrowed_fd(self.asleep.as_fd(), PollFlags::IN),
+            PollFd::from_borrowed_fd(self.wake_reader.as_fd(), PollFlags::IN),
         ];
         match poll(&mut fds, Some(&timespec(Duration::from_secs(1)))) {
             Ok(_) => [0, 1].map(|i: usize| fds.get(i).is_some_and(|fd| fd.revents().contains(PollFlags::IN))),
@@ -211,9 +211,9 @@ impl SerialRelay {
             return;
         }
         let noise = self.state.noise.load(Ordering::SeqCst);
-        let Some(way) = self.ways.get(index) else { return };
-        let Ok(count) = read(&way.from, &mut *buffer) else { return };
-        let lost = self.state.cut.load(Ordering::SeqCst) || way.ends.iter().any(|end| !end.is_powered());
+        let Some(direction) = self.directions.get(index) else { return };
+        let Ok(count) = read(&direction.from, &mut *buffer) else { return };
+        let lost = self.state.cut.load(Ordering::SeqCst) || direction.ends.iter().any(|end| !end.is_powered());
         let Some(bytes) = buffer.get_mut(..count) else { return };
         // A power cut between here and the write is a race that a real cable has too.
         if lost {
@@ -222,28 +222,28 @@ impl SerialRelay {
         }
         if noise > 0 {
             for byte in bytes.iter_mut() {
-                self.dice ^= self.dice << 13;
-                self.dice ^= self.dice >> 17;
-                self.dice ^= self.dice << 5;
-                if self.dice.is_multiple_of(noise) {
-                    *byte ^= 1 << (self.dice >> 29);
+                self.random_state ^= self.random_state << 13;
+                self.random_state ^= self.random_state >> 17;
+                self.random_state ^= self.random_state << 5;
+                if self.random_state.is_multiple_of(noise) {
+                    *byte ^= 1 << (self.random_state >> 29);
                 }
             }
         }
-        let passed = self.pass_on(way, bytes);
+        let passed = self.pass_on(direction, bytes);
         if let Some(tap) = &mut *self.state.tap.lock().unwrap_or_else(PoisonError::into_inner)
-            && let Some(kept) = tap.get_mut(index)
+            && let Some(captured) = tap.get_mut(index)
         {
-            kept.extend_from_slice(bytes.get(..passed).unwrap_or_default());
+            captured.extend_from_slice(bytes.get(..passed).unwrap_or_default());
         }
         self.state.taken.fetch_add(count as u64, Ordering::SeqCst);
     }
 
     /// Writes to the receiver, and returns how many bytes it accepted.
-    fn pass_on(&self, way: &SerialDirection, bytes: &[u8]) -> usize {
+    fn pass_on(&self, direction: &SerialDirection, bytes: &[u8]) -> usize {
         let mut rest = bytes;
         while !rest.is_empty() {
-            match write(&way.to, rest) {
+            match write(&direction.to, rest) {
                 Ok(n) => {
                     self.state.carried.fetch_add(n as u64, Ordering::SeqCst);
                     rest = rest.get(n..).unwrap_or_default();

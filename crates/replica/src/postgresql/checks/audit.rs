@@ -100,7 +100,7 @@ pub fn durability_in_files(configuration: &PgConfiguration) -> Vec<PgFinding> {
     weak.map(|entry| PgFinding::NotDurable {
         name: entry.name.clone(),
         value: entry.value.clone(),
-        origin: entry.place.to_string(),
+        origin: entry.location.to_string(),
     })
     .collect()
 }

@@ -9,7 +9,7 @@ use crate::postgresql::observation::{Assessment, ReplicationObservation};
 use crate::postgresql::process::{self, PostmasterPhase};
 use crate::postgresql::recovery::{archive, replay, watermark};
 use crate::postgresql::role::ServerRole;
-use crate::postgresql::session::{PROMPT, SqlSession};
+use crate::postgresql::session::{HEALTH_CHECK_TIMEOUT, SqlSession};
 use crate::postgresql::settings::{self, STANDBY_NAMES};
 use crate::postgresql::{primary, server};
 use crate::protocol::{DriverReport, DriverSyncState, VerbEnvironment};
@@ -30,7 +30,8 @@ pub fn is_primary(cluster: &PgCluster) -> Result<bool> {
         return Ok(false);
     }
     watermark::verify_identity(cluster)?;
-    let answer = SqlSession::local(cluster, PROMPT).and_then(|session| session.value("NOT pg_is_in_recovery()"));
+    let answer =
+        SqlSession::local(cluster, HEALTH_CHECK_TIMEOUT).and_then(|session| session.value("NOT pg_is_in_recovery()"));
     let error = match answer {
         Ok(_) | Err(Error::Silent(_)) => return answer,
         Err(error) => error,
@@ -130,7 +131,7 @@ fn is_standalone(cluster: &PgCluster) -> bool {
 /// Observes once, or with `linger` until an in-sync pair changes.
 fn watch(cluster: &PgCluster, linger: bool) -> Result<(SqlSession, ReplicationObservation, Assessment)> {
     let started = Instant::now();
-    let session = SqlSession::local(cluster, PROMPT)?;
+    let session = SqlSession::local(cluster, HEALTH_CHECK_TIMEOUT)?;
     let standalone = is_standalone(cluster);
     let mut observation = ReplicationObservation::take(&session)?;
     let first = observation.assess(standalone);

@@ -26,11 +26,11 @@ pub fn files(cluster: &PgCluster, keeps_data: bool) -> Vec<PgFinding> {
     let planned = PgConfiguration::read(&roots, Some((cluster.settings_file(), settings::template(cluster))));
     findings.extend(settings::review(cluster, &planned));
     // Our setting would silently replace the user's synchronous replication to another standby.
-    let earlier = planned.entries.iter().take_while(|entry| entry.place.file != cluster.settings_file());
+    let earlier = planned.entries.iter().take_while(|entry| entry.location.file != cluster.settings_file());
     if let Some(entry) =
         earlier.filter(|entry| entry.name == STANDBY_NAMES).last().filter(|entry| !entry.value.is_empty())
     {
-        findings.push(PgFinding::Conflict { name: entry.name.clone(), place: entry.place.clone() });
+        findings.push(PgFinding::Conflict { name: entry.name.clone(), place: entry.location.clone() });
     }
     if planned.get("ssl").is_some_and(is_on) && keeps_data {
         let named = ["ssl_cert_file", "ssl_key_file"].into_iter().filter_map(|name| planned.entry(name));
@@ -38,7 +38,7 @@ pub fn files(cluster: &PgCluster, keeps_data: bool) -> Vec<PgFinding> {
             ExternalProgram::unprivileged("test").arg("-r").arg(cluster.data.join(&entry.value)).output().is_err()
         }) {
             findings.push(PgFinding::InvalidLine {
-                place: entry.place.clone(),
+                place: entry.location.clone(),
                 error: "the file cannot be read".to_owned(),
             });
         }

@@ -5,7 +5,7 @@ use crate::files;
 use crate::postgresql::cluster::PgCluster;
 use crate::postgresql::error::{Error, Result};
 use crate::postgresql::finding::PgFinding;
-use crate::postgresql::session::{PROMPT, SqlSession};
+use crate::postgresql::session::{HEALTH_CHECK_TIMEOUT, SqlSession};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -94,7 +94,7 @@ fn first_affected_database(cluster: &PgCluster, local: &SqlSession, primary: &Sq
     let ours = collation_versions(cluster, local)?;
     let theirs = collation_versions(cluster, primary)?;
     let examine = |database: String| -> Result<Option<PgFinding>> {
-        let session = match SqlSession::in_database(cluster, &database, PROMPT) {
+        let session = match SqlSession::in_database(cluster, &database, HEALTH_CHECK_TIMEOUT) {
             Err(Error::Server { code: SqlState::INTERNAL_ERROR | SqlState::INVALID_PARAMETER_VALUE, message }) => {
                 return Ok(Some(PgFinding::DatabaseUnusable { database, cause: message }));
             }

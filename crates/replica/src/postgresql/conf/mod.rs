@@ -41,7 +41,7 @@ impl fmt::Display for ConfLocation {
 pub struct ConfEntry {
     pub name: String,
     pub value: String,
-    pub place: ConfLocation,
+    pub location: ConfLocation,
 }
 
 /// The settings in a tree of configuration files.
@@ -89,15 +89,15 @@ impl PgConfiguration {
         };
         self.open.push(canonical);
         for (line, text) in (1..).zip(text.lines()) {
-            let place = || ConfLocation { file: file.to_owned(), line };
+            let location = || ConfLocation { file: file.to_owned(), line };
             if text.starts_with(DISABLED) {
-                self.disabled.push(place());
+                self.disabled.push(location());
             }
             let Some((name, value)) = assignment(text) else { continue };
             match name.to_ascii_lowercase().as_str() {
                 "include" | "include_if_exists" => self.include(&files::parent(file).join(value)),
                 "include_dir" => self.include_directory(&files::parent(file).join(value)),
-                name => self.entries.push(ConfEntry { name: name.to_owned(), value, place: place() }),
+                name => self.entries.push(ConfEntry { name: name.to_owned(), value, location: location() }),
             }
         }
         self.open.pop();
@@ -166,7 +166,7 @@ mod tests {
         }
         let read = || PgConfiguration::read(&[path("main")], Some((path("conf.d/m.conf"), "port = 3".to_owned())));
         assert_eq!(read().entries.iter().map(|entry| &*entry.value).collect::<String>(), "12345");
-        let last = read().entry("port").unwrap().place.clone();
+        let last = read().entry("port").unwrap().location.clone();
         last.disable().unwrap();
         assert_eq!((read().number("port"), read().disabled), (Some(4), vec![last]));
     }

@@ -11,7 +11,7 @@ use crate::postgresql::cluster::PgCluster;
 use crate::postgresql::conf::assignment;
 use crate::postgresql::error::Result;
 use crate::postgresql::finding::PgFinding;
-use crate::postgresql::session::{PATIENT, SqlSession};
+use crate::postgresql::session::{QUERY_TIMEOUT, SqlSession};
 use crate::postgresql::wal::Wal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -85,7 +85,7 @@ pub fn resume(cluster: &PgCluster) -> Result<()> {
 /// Passes the spooled WAL to `archive_command`.
 pub fn drain(cluster: &PgCluster) -> Result<()> {
     let _lock = as_root(|| files::lock(&cluster.runtime_file("archive.lock")))?;
-    let template = SqlSession::local(cluster, PATIENT)?.setting("archive_command")?;
+    let template = SqlSession::local(cluster, QUERY_TIMEOUT)?.setting("archive_command")?;
     let spool = spool(cluster);
     let report = |error: String| Ok(files::write(&spool.join(ERROR), error + "\n", 0o600)?);
     if matches!(template.as_str(), "" | "(disabled)") {

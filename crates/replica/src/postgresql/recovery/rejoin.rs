@@ -15,7 +15,7 @@ use crate::postgresql::peer::{self, PeerServer};
 use crate::postgresql::primary;
 use crate::postgresql::role::ServerRole;
 use crate::postgresql::server::{self, ServerLog, StartMode};
-use crate::postgresql::session::{PATIENT, PROMPT, SqlSession};
+use crate::postgresql::session::{HEALTH_CHECK_TIMEOUT, QUERY_TIMEOUT, SqlSession};
 use crate::postgresql::wal::{Lsn, Wal};
 use crate::protocol::{self, VerbEnvironment};
 use crate::store::DataMarker;
@@ -40,7 +40,7 @@ pub fn request_rebuild(cluster: &PgCluster) -> Result<()> {
         return Err(Error::IsPrimary);
     }
     cluster.data.set(DataMarker::RebuildRequested)?;
-    match SqlSession::local(cluster, PROMPT) {
+    match SqlSession::local(cluster, HEALTH_CHECK_TIMEOUT) {
         Ok(session) => ServerRole::Detached.apply(cluster, &session),
         Err(_) => ServerRole::Detached.write(cluster),
     }
@@ -52,7 +52,7 @@ pub fn rejoin(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     let is_intact = cluster.has_complete_data() && !cluster.data.has(DataMarker::RebuildRequested);
     let follows = is_intact
         && matches!(ServerRole::read(cluster), Some(ServerRole::Replica { .. }))
-        && SqlSession::local(cluster, PROMPT).and_then(|session| streams(&session)).unwrap_or(false);
+        && SqlSession::local(cluster, HEALTH_CHECK_TIMEOUT).and_then(|session| streams(&session)).unwrap_or(false);
     if !follows {
         let peer = PeerServer::find(cluster, request)?;
         if !peer.is_primary {
@@ -164,7 +164,7 @@ fn rewind(cluster: &PgCluster, mut session: SqlSession, wal: &Wal, peer: &PeerSe
     while !peer.has_checkpointed()? {
         deadline.pause()?;
     }
-    server::shut_down(cluster, PATIENT)?;
+    server::shut_down(cluster, QUERY_TIMEOUT)?;
     protocol::step("rewind");
     let source = format!("--source-server={}", peer::with_database(&peer.conninfo, cluster.version));
     let pg_rewind =
@@ -212,7 +212,7 @@ pub fn follow(cluster: &PgCluster, peer: &PeerServer) -> Result<()> {
     role.write(cluster)?;
     server::ensure_running(cluster, StartMode::HotStandby)?;
     cluster.data.clear(&[DataMarker::Incomplete, DataMarker::Rewound])?;
-    let session = SqlSession::local(cluster, PATIENT)?;
+    let session = SqlSession::local(cluster, QUERY_TIMEOUT)?;
     role.apply(cluster, &session)?;
     let mut deadline = Deadline::new("replication", STREAM_TIMEOUT);
     while !streams(&session)? {

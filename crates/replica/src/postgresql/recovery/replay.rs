@@ -7,7 +7,7 @@ use crate::postgresql::observation::{ReplayWait, ReplicaState, ReplicationObserv
 use crate::postgresql::process::{self, PostmasterPhase};
 use crate::postgresql::role::ServerRole;
 use crate::postgresql::server::{self, StartMode};
-use crate::postgresql::session::{PATIENT, SqlSession};
+use crate::postgresql::session::{QUERY_TIMEOUT, SqlSession};
 use crate::postgresql::settings;
 use crate::protocol::{Bytes, StepProgress};
 use crate::wait::Deadline;
@@ -51,7 +51,7 @@ pub fn finish(cluster: &PgCluster) -> Result<(SqlSession, ReplicaState)> {
 /// Returns `None` if only a restart lets replay continue.
 fn replay_all(cluster: &PgCluster) -> Result<Option<(SqlSession, ReplicaState)>> {
     let mut session = SqlSession::local(cluster, HUNG_AFTER)?;
-    session.timeout = PATIENT;
+    session.timeout = QUERY_TIMEOUT;
     ServerRole::Detached.apply(cluster, &session)?;
     let mut deadline = Deadline::new("replay to advance", server::RECOVERY_STALL);
     let mut rereading = Deadline::new("the last WAL records to be replayed", HUNG_AFTER);

@@ -31,12 +31,12 @@ impl RecordedResponses {
 
 impl SimWorld {
     /// Records a heartbeat for each recently started node that it acknowledges.
-    pub(crate) fn record_response(&mut self, said: &Message, recorded: &CapturedFrame) {
-        let MessageBody::Status { beat: Some(beat), .. } = &said.body else { return };
+    pub(crate) fn record_response(&mut self, message: &Message, recorded: &CapturedFrame) {
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
         for (answers, node) in self.answers.iter_mut().zip(&self.nodes) {
             if node.core.is_some() && self.now - node.booted_at < KEPT_NS {
-                let named = beat.acks.iter().find(|hears| hears.node == node.name);
-                answers.recorded.extend(named.map(|hears| (hears.sequence.0, recorded.clone())));
+                let acknowledged = beat.acks.iter().find(|ack| ack.node == node.name);
+                answers.recorded.extend(acknowledged.map(|ack| (ack.sequence.0, recorded.clone())));
             }
         }
     }
@@ -56,20 +56,20 @@ impl SimWorld {
         let node = &mut self.nodes[index];
         node.disk.generation = generation.saturating_sub(1);
         node.disk.peers.clear();
-        node.disk.pause = None;
+        node.disk.maintenance = None;
         let ahead = (wall + back_after / SECOND + 1).saturating_sub(generation);
         node.wall_error_s = node.wall_error_s.saturating_sub_unsigned(ahead);
     }
 
     /// Replays the recorded responses that match a message which the node has just sent.
-    pub(crate) fn replay_responses(&mut self, index: usize, said: &Message) {
-        let newest = said.sequence.map_or(0, |number| number.0);
-        let fits = |(named, _): &(u64, CapturedFrame)| *named <= newest || *named > newest + FAR;
+    pub(crate) fn replay_responses(&mut self, index: usize, message: &Message) {
+        let newest = message.sequence.map_or(0, |number| number.0);
+        let fits = |(acknowledged, _): &(u64, CapturedFrame)| *acknowledged <= newest || *acknowledged > newest + FAR;
         while self.answers[index].played.front().is_some_and(fits) {
-            let Some((_, CapturedFrame { from, link, parcel, .. })) = self.answers[index].played.pop_front() else {
+            let Some((_, CapturedFrame { from, link, frame, .. })) = self.answers[index].played.pop_front() else {
                 return;
             };
-            self.push(self.now + MS, ScheduledEvent::Arrive { from, to: index, link, parcel });
+            self.push(self.now + MS, ScheduledEvent::Arrive { from, to: index, link, parcel: frame });
         }
     }
 }

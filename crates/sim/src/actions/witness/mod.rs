@@ -20,16 +20,16 @@ use systole_types::{Generation, GroupId, Input, Message, Moment, ThirdVoter};
 #[derive(Debug, Clone)]
 pub(crate) struct SimWitness {
     machine: Option<WitnessVoter>,
-    lives: u64,
+    incarnations: u64,
     /// Idle time that was skipped. The clock of the witness machine does not count it.
     pub(crate) skipped: u64,
-    folder: SimStore,
+    store: SimStore,
     /// The cached view that the second node has instead of the store.
     cache: Option<SimStore>,
     backup: Option<SimStore>,
     faults: WitnessFaultCounts,
     /// When a fault of the witness last began or ended.
-    pub(crate) troubled_at: Option<u64>,
+    pub(crate) fault_changed_at: Option<u64>,
     /// A node has lost its quorum state, or the store has created an entry twice or lost a write. No quorum rule is
     /// safe then.
     pub(crate) misled: bool,
@@ -41,7 +41,7 @@ struct WitnessFaultCounts {
     down: u32,
     mute: u32,
     full: u32,
-    agreeable: u32,
+    not_atomic: u32,
     loses_writes: u32,
     shared: u32,
     slow_ms: u64,
@@ -62,24 +62,24 @@ pub(crate) enum WitnessTraffic {
 
 impl SimWitness {
     pub(crate) fn of(plan: &ClusterPlan) -> SimWitness {
-        let folder = SimStore::marked(1);
-        let ailments = WitnessFaultCounts::default();
+        let store = SimStore::with_identity(1);
+        let faults = WitnessFaultCounts::default();
         SimWitness {
             machine: machine(plan, 1, 0),
-            lives: 1,
+            incarnations: 1,
             skipped: 0,
-            folder,
+            store,
             cache: None,
             backup: None,
-            faults: ailments,
-            troubled_at: None,
+            faults,
+            fault_changed_at: None,
             misled: false,
         }
     }
 
     pub(crate) fn repair(&mut self, now: u64) {
         self.faults = WitnessFaultCounts::default();
-        self.troubled_at = Some(now);
+        self.fault_changed_at = Some(now);
         self.cache = None;
         self.backup = None;
     }
@@ -93,13 +93,18 @@ impl SimWitness {
     pub(crate) fn is_healthy_since(&self, since: u64) -> bool {
         self.faults == WitnessFaultCounts::default()
             && self.cache.is_none()
-            && self.troubled_at.is_none_or(|at| at < since)
+            && self.fault_changed_at.is_none_or(|at| at < since)
     }
 }
 
-fn machine(plan: &ClusterPlan, life: u64, now: u64) -> Option<WitnessVoter> {
+fn machine(plan: &ClusterPlan, generation: u64, now: u64) -> Option<WitnessVoter> {
     let ThirdVoter::Daemon(name) = plan.third()? else { return None };
-    Some(WitnessVoter::new(name.clone(), [plan.name(0).clone(), plan.name(1).clone()], Generation(life), clock(now)))
+    Some(WitnessVoter::new(
+        name.clone(),
+        [plan.name(0).clone(), plan.name(1).clone()],
+        Generation(generation),
+        clock(now),
+    ))
 }
 
 /// The witness's clock runs as fast as allowed, which is the worst case for a lease.
@@ -108,34 +113,34 @@ fn clock(now: u64) -> Moment {
 }
 
 impl SimWorld {
-    pub(crate) fn set_witness_fault(&mut self, trouble: LastingFault, on: bool) {
-        let ailments = &mut self.witness.faults;
-        let causes = match trouble {
-            LastingFault::Witness(SimWitnessFault::Down) => Some(&mut ailments.down),
-            LastingFault::Witness(SimWitnessFault::Mute) => Some(&mut ailments.mute),
-            LastingFault::Witness(SimWitnessFault::Full) => Some(&mut ailments.full),
-            LastingFault::Witness(SimWitnessFault::NotAtomic) => Some(&mut ailments.agreeable),
-            LastingFault::Witness(SimWitnessFault::LosesWrites) => Some(&mut ailments.loses_writes),
-            LastingFault::Witness(SimWitnessFault::Shared) => Some(&mut ailments.shared),
+    pub(crate) fn set_witness_fault(&mut self, fault: LastingFault, on: bool) {
+        let faults = &mut self.witness.faults;
+        let causes = match fault {
+            LastingFault::Witness(SimWitnessFault::Down) => Some(&mut faults.down),
+            LastingFault::Witness(SimWitnessFault::Mute) => Some(&mut faults.mute),
+            LastingFault::Witness(SimWitnessFault::Full) => Some(&mut faults.full),
+            LastingFault::Witness(SimWitnessFault::NotAtomic) => Some(&mut faults.not_atomic),
+            LastingFault::Witness(SimWitnessFault::LosesWrites) => Some(&mut faults.loses_writes),
+            LastingFault::Witness(SimWitnessFault::Shared) => Some(&mut faults.shared),
             LastingFault::Witness(SimWitnessFault::CutFrom { node }) | LastingFault::Alone { node } => {
-                ailments.cut.get_mut(node)
+                faults.cut.get_mut(node)
             }
-            LastingFault::Filtered { node } => ailments.filtered.get_mut(node),
+            LastingFault::Filtered { node } => faults.filtered.get_mut(node),
             LastingFault::Witness(SimWitnessFault::Slow { ms }) => {
-                ailments.slow_ms = if on { ms } else { 0 };
+                faults.slow_ms = if on { ms } else { 0 };
                 None
             }
             LastingFault::Witness(SimWitnessFault::Cached) => {
-                self.witness.cache = on.then(|| self.witness.folder.clone());
+                self.witness.cache = on.then(|| self.witness.store.clone());
                 self.witness.misled = true;
                 None
             }
             LastingFault::Witness(SimWitnessFault::Restored) => {
-                let backup = std::mem::replace(&mut self.witness.backup, on.then(|| self.witness.folder.clone()));
+                let backup = std::mem::replace(&mut self.witness.backup, on.then(|| self.witness.store.clone()));
                 if let Some(backup) = backup
                     && !on
                 {
-                    self.witness.folder = backup;
+                    self.witness.store = backup;
                     self.witness.misled = true;
                 }
                 None
@@ -145,22 +150,22 @@ impl SimWorld {
         if let Some(causes) = causes {
             count_cause(causes, on);
         }
-        self.witness.troubled_at = Some(self.now);
+        self.witness.fault_changed_at = Some(self.now);
     }
 
     pub(crate) fn witness_forgets(&mut self) {
         self.trace(|_| "the witness loses its state".into());
         let witness = &mut self.witness;
-        witness.lives += 1;
+        witness.incarnations += 1;
         // Every other time its disk is lost too.
         let stored = witness.machine.take().and_then(|machine| machine.grants);
-        let grants = if witness.lives.is_multiple_of(2) { stored } else { None };
-        witness.machine = machine(&self.plan, witness.lives, self.now - witness.skipped);
+        let grants = if witness.incarnations.is_multiple_of(2) { stored } else { None };
+        witness.machine = machine(&self.plan, witness.incarnations, self.now - witness.skipped);
         if let Some(machine) = &mut witness.machine {
             machine.grants = grants;
         }
-        witness.folder = SimStore::marked(witness.lives as u32);
-        witness.troubled_at = Some(self.now);
+        witness.store = SimStore::with_identity(witness.incarnations as u32);
+        witness.fault_changed_at = Some(self.now);
     }
 
     /// Is a witness machine timing the silence of a node? Its clock stops during a jump, so none is allowed then.
@@ -168,18 +173,18 @@ impl SimWorld {
     pub(crate) fn witness_is_counting(&self, round_trip: u64, restarts: bool) -> bool {
         let Some(machine) = &self.witness.machine else { return false };
         let over = nanos(self.plan.timing().deadtime()) + round_trip;
-        let since_trouble = self.now - self.witness.troubled_at.unwrap_or(0);
+        let since_fault = self.now - self.witness.fault_changed_at.unwrap_or(0);
         let counting = |node: &WitnessedNode| {
-            node.last_beat_ms.map_or(since_trouble < over, |ms| (round_trip / MS..over / MS).contains(&ms))
+            node.last_beat_ms.map_or(since_fault < over, |ms| (round_trip / MS..over / MS).contains(&ms))
         };
         restarts || machine.status(clock(self.now - self.witness.skipped)).iter().any(counting)
     }
 
     /// Does the node reach the witness, which is on the first network?
     fn reaches_witness(&self, node: usize) -> bool {
-        let network = self.links.iter().position(|(_, medium)| *medium == SimLinkKind::Lan);
-        let ailments = &self.witness.faults;
-        ailments.down == 0 && ailments.cut[node] == 0 && network.is_none_or(|link| self.is_reached(node, link))
+        let network = self.links.iter().position(|(_, link_kind)| *link_kind == SimLinkKind::Lan);
+        let faults = &self.witness.faults;
+        faults.down == 0 && faults.cut[node] == 0 && network.is_none_or(|link| self.is_reached(node, link))
     }
 
     fn witness_latency(&mut self) -> u64 {
@@ -194,28 +199,28 @@ impl SimWorld {
     fn send_frame(&mut self, node: usize, traffic: WitnessTraffic) {
         let passes = self.reaches_witness(node) && self.witness.faults.filtered[node] == 0;
         if passes && self.nodes[node].wrong_key == 0 && !self.random.chance(self.conditions.lost()) {
-            let way = self.witness_latency();
-            self.schedule_witness_traffic(node, way, traffic);
+            let latency = self.witness_latency();
+            self.schedule_witness_traffic(node, latency, traffic);
         }
     }
 
-    pub(crate) fn send_to_witness(&mut self, node: usize, said: &Message) {
+    pub(crate) fn send_to_witness(&mut self, node: usize, message: &Message) {
         if self.witness.machine.is_some() {
-            self.send_frame(node, WitnessTraffic::Beat(said.clone()));
+            self.send_frame(node, WitnessTraffic::Beat(message.clone()));
         }
     }
 
     pub(crate) fn deliver_witness_traffic(&mut self, node: usize, traffic: WitnessTraffic) {
         match traffic {
             WitnessTraffic::Beat(beat) => {
-                let SimWitness { machine, lives, faults: ailments, .. } = &mut self.witness;
+                let SimWitness { machine, incarnations, faults, .. } = &mut self.witness;
                 if let Some(machine) = machine.as_mut()
-                    && ailments.full == 0
+                    && faults.full == 0
                 {
-                    machine.grants = machine.next_grants(&beat, || *lives as u32).or(machine.grants.take());
+                    machine.grants = machine.next_grants(&beat, || *incarnations as u32).or(machine.grants.take());
                 }
                 if let Some(machine) = machine {
-                    machine.disk_failed = ailments.full > 0;
+                    machine.disk_failed = faults.full > 0;
                 }
                 let now = clock(self.now - self.witness.skipped);
                 let answer = self.witness.machine.as_mut().and_then(|machine| machine.receive(now, &beat));
@@ -229,7 +234,9 @@ impl SimWorld {
                 self.input(node, Input::Received { link: self.links[0].0.clone(), message });
             }
             WitnessTraffic::Request(request) => self.deliver_store_request(node, request),
-            WitnessTraffic::Reply(hands_life, input) if self.nodes[node].hands_incarnation == hands_life => {
+            WitnessTraffic::Reply(hands_incarnation, input)
+                if self.nodes[node].hands_incarnation == hands_incarnation =>
+            {
                 self.input(node, input);
             }
             WitnessTraffic::Answer(_) | WitnessTraffic::Reply(..) => {}

@@ -20,17 +20,17 @@ pub(super) struct SimStore {
     newest: StoreHead,
     /// The node that created the newest entry, and whether that entry votes its peer dead.
     maker: Option<(usize, bool)>,
-    lines: BTreeMap<GroupId, GrantTerm>,
+    terms: BTreeMap<GroupId, GrantTerm>,
     /// The newest challenge of each node.
     challenges: BTreeMap<usize, StoreChallenge>,
 }
 
 impl SimStore {
-    pub(super) fn marked(mark: u32) -> SimStore {
+    pub(super) fn with_identity(identity: u32) -> SimStore {
         SimStore {
-            newest: StoreHead { identity: mark, number: 0 },
+            newest: StoreHead { identity, number: 0 },
             maker: None,
-            lines: BTreeMap::new(),
+            terms: BTreeMap::new(),
             challenges: BTreeMap::new(),
         }
     }
@@ -38,16 +38,16 @@ impl SimStore {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SimStoreRequest {
-    hands_life: u64,
+    hands_incarnation: u64,
     until: u64,
-    wish: SimStoreOperation,
+    operation: SimStoreOperation,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum SimStoreOperation {
-    Row(Option<NewStoreEntry>),
+    Lease(Option<NewStoreEntry>),
     /// Requests the write grant of this replica for this term.
-    Right(GroupId, u64),
+    Grant(GroupId, u64),
     Challenge(ChallengeStep),
 }
 
@@ -62,34 +62,37 @@ enum SimStoreError {
 }
 
 impl SimWorld {
-    pub(crate) fn request_store(&mut self, node: usize, wish: SimStoreOperation) {
-        let request =
-            SimStoreRequest { hands_life: self.nodes[node].hands_incarnation, until: self.now + DEADLINE_NS, wish };
-        let way = MS + self.witness_latency();
-        self.schedule_witness_traffic(node, way, WitnessTraffic::Request(request));
+    pub(crate) fn request_store(&mut self, node: usize, operation: SimStoreOperation) {
+        let request = SimStoreRequest {
+            hands_incarnation: self.nodes[node].hands_incarnation,
+            until: self.now + DEADLINE_NS,
+            operation,
+        };
+        let latency = MS + self.witness_latency();
+        self.schedule_witness_traffic(node, latency, WitnessTraffic::Request(request));
     }
 
     pub(super) fn deliver_store_request(&mut self, node: usize, request: SimStoreRequest) {
-        let reply = |reply| WitnessTraffic::Reply(request.hands_life, Input::Reply(reply));
-        let failed = |why: &str| match request.wish {
-            SimStoreOperation::Row(_) => NetworkResponse::Store { answer: Err(why.into()) },
-            SimStoreOperation::Right(copy, _) => NetworkResponse::Grant { copy, line: None },
+        let reply = |reply| WitnessTraffic::Reply(request.hands_incarnation, Input::Reply(reply));
+        let failed = |why: &str| match request.operation {
+            SimStoreOperation::Lease(_) => NetworkResponse::Store { answer: Err(why.into()) },
+            SimStoreOperation::Grant(group, _) => NetworkResponse::Grant { copy: group, line: None },
             SimStoreOperation::Challenge(_) => {
                 NetworkResponse::Challenged { result: ChallengeResult::Error(why.into()) }
             }
         };
         if !self.reaches_witness(node) || self.random.chance(self.conditions.loss) {
-            let gives_up = self.now >= request.until || self.nodes[node].hands_incarnation != request.hands_life;
+            let gives_up = self.now >= request.until || self.nodes[node].hands_incarnation != request.hands_incarnation;
             let traffic = if gives_up { reply(failed("no response")) } else { WitnessTraffic::Request(request) };
             return self.schedule_witness_traffic(node, RETRANSMIT_NS, traffic);
         }
         self.swap_cache(node);
-        let answer = match request.wish {
-            SimStoreOperation::Row(create) => {
+        let answer = match request.operation {
+            SimStoreOperation::Lease(create) => {
                 NetworkResponse::Store { answer: self.store_lease(node, create).map_err(|error| error.to_string()) }
             }
-            SimStoreOperation::Right(copy, number) => {
-                NetworkResponse::Grant { copy, line: self.store_grant(node, copy, number) }
+            SimStoreOperation::Grant(group, number) => {
+                NetworkResponse::Grant { copy: group, line: self.store_grant(node, group, number) }
             }
             SimStoreOperation::Challenge(step) => {
                 NetworkResponse::Challenged { result: self.store_challenge(node, step) }
@@ -97,8 +100,12 @@ impl SimWorld {
         };
         self.swap_cache(node);
         let lost = self.witness.faults.mute > 0 && self.random.chance(500);
-        let way = MS + self.witness_latency();
-        self.schedule_witness_traffic(node, way, reply(if lost { failed("the connection was lost") } else { answer }));
+        let latency = MS + self.witness_latency();
+        self.schedule_witness_traffic(
+            node,
+            latency,
+            reply(if lost { failed("the connection was lost") } else { answer }),
+        );
     }
 
     /// Swaps the store with the second node's cached view. A second call swaps them back.
@@ -106,21 +113,21 @@ impl SimWorld {
         if node == 1
             && let Some(cache) = self.witness.cache.as_mut()
         {
-            std::mem::swap(cache, &mut self.witness.folder);
+            std::mem::swap(cache, &mut self.witness.store);
         }
     }
 
     fn store_challenge(&mut self, node: usize, step: ChallengeStep) -> ChallengeResult {
-        let ailments = &self.witness.faults;
-        let challenges = &mut self.witness.folder.challenges;
-        if ailments.full > 0 {
+        let faults = &self.witness.faults;
+        let challenges = &mut self.witness.store.challenges;
+        if faults.full > 0 {
             return ChallengeResult::Error(SimStoreError::Full.to_string());
         }
         let ChallengeStep::Verify(announced) = step else {
-            if ailments.loses_writes > 0 {
+            if faults.loses_writes > 0 {
                 return ChallengeResult::Failed(StoreFault::LostWrite);
             }
-            if ailments.shared > 0 {
+            if faults.shared > 0 {
                 return ChallengeResult::Failed(StoreFault::ForeignWriter);
             }
             let number = challenges.get(&node).map_or(0, |newest| newest.number) + 1;
@@ -130,23 +137,23 @@ impl SimWorld {
         };
         match challenges.iter().find(|(writer, _)| **writer != node).map(|(_, found)| *found) {
             Some(found) if found.number > announced.number => ChallengeResult::Superseded,
-            Some(found) if found == announced && ailments.agreeable == 0 => ChallengeResult::Verified,
+            Some(found) if found == announced && faults.not_atomic == 0 => ChallengeResult::Verified,
             _ => ChallengeResult::Failed(StoreFault::NotShared),
         }
     }
 
-    fn store_grant(&mut self, node: usize, copy: GroupId, number: u64) -> Option<(u32, GrantTerm)> {
-        let seat = NodeIndex::of(self.plan.name(node), &self.nodes[node].settings.nodes);
+    fn store_grant(&mut self, node: usize, group: GroupId, number: u64) -> Option<(u32, GrantTerm)> {
+        let node_index = NodeIndex::of(self.plan.name(node), &self.nodes[node].settings.nodes);
         let is_writable = self.witness.faults.full == 0 && self.witness.faults.loses_writes == 0;
         if !is_writable {
             return None;
         }
-        let folder = &mut self.witness.folder;
-        let line = folder.lines.entry(copy).or_insert(GrantTerm::UNKNOWN);
-        if line.number < number {
-            *line = GrantTerm { number, grant: WriteGrant::Of(seat) };
+        let store = &mut self.witness.store;
+        let term = store.terms.entry(group).or_insert(GrantTerm::UNKNOWN);
+        if term.number < number {
+            *term = GrantTerm { number, grant: WriteGrant::Of(node_index) };
         }
-        Some((folder.newest.identity, *line))
+        Some((store.newest.identity, *term))
     }
 
     fn store_lease(
@@ -155,29 +162,31 @@ impl SimWorld {
         create: Option<NewStoreEntry>,
     ) -> Result<(StoreHead, EntryOrigin), SimStoreError> {
         let witness = &mut self.witness;
-        let folder = &mut witness.folder;
-        let agreeable = witness.faults.agreeable > 0;
+        let store = &mut witness.store;
+        let not_atomic = witness.faults.not_atomic > 0;
         if witness.faults.full > 0 {
             return Err(SimStoreError::Full);
         }
         if witness.faults.shared > 0 {
-            folder.newest.number += 1;
-            folder.maker = None;
+            store.newest.number += 1;
+            store.maker = None;
             witness.misled = true;
         }
         match create {
             Some(_) if witness.faults.loses_writes > 0 => return Err(SimStoreError::Fault(StoreFault::LostWrite)),
             // Every check tries to create the same file twice.
-            None if agreeable => return Err(SimStoreError::NotAtomic),
-            Some(NewStoreEntry { number, out }) if number + u64::from(agreeable) > folder.newest.number => {
-                witness.misled |= number == folder.newest.number;
-                folder.newest.number = number;
-                folder.maker = Some((node, out));
-                return Ok((folder.newest, EntryOrigin::AsAsked));
+            None if not_atomic => return Err(SimStoreError::NotAtomic),
+            Some(NewStoreEntry { number, excludes_peer: out })
+                if number + u64::from(not_atomic) > store.newest.number =>
+            {
+                witness.misled |= number == store.newest.number;
+                store.newest.number = number;
+                store.maker = Some((node, out));
+                return Ok((store.newest, EntryOrigin::AsAsked));
             }
             _ => {}
         }
-        let against = folder.maker.is_some_and(|(maker, out)| maker != node && out);
-        Ok((folder.newest, if against { EntryOrigin::Against } else { EntryOrigin::Otherwise }))
+        let against = store.maker.is_some_and(|(maker, out)| maker != node && out);
+        Ok((store.newest, if against { EntryOrigin::Against } else { EntryOrigin::Otherwise }))
     }
 }

@@ -16,7 +16,7 @@ pub struct SimResource {
     /// When the address was added.
     pub(crate) held_since: u64,
     /// The end of the node's current ARP probe for the address.
-    pub(crate) asked_until: u64,
+    pub(crate) probing_until: u64,
     /// The job under way.
     pub job: Option<(JobId, JobKind)>,
     /// The newest job, with the incarnation of the hands process that received it.
@@ -27,11 +27,11 @@ pub struct SimResource {
     pub lied: bool,
     /// The number of the current failure, while the service is dead or hung.
     pub down: Option<u64>,
-    pub(crate) downs: u64,
+    pub(crate) failure_count: u64,
     /// The group's warm service runs on this node.
     pub warm: bool,
     /// The number of the failure that was last reported to the core.
-    pub(crate) told: Option<u64>,
+    pub(crate) reported_failure: Option<u64>,
     /// An operator has stopped the group by hand, and no job has changed it since.
     pub taken_away: bool,
     /// The address is removed until the node regains quorum.
@@ -80,15 +80,15 @@ impl SimResource {
             holds: false,
             found: GroupCondition::Stopped,
             held_since: 0,
-            asked_until: 0,
+            probing_until: 0,
             job: None,
             newest: None,
             faults: AgentFaultCounts::default(),
             lied: false,
             down: None,
-            downs: 0,
+            failure_count: 0,
             warm: false,
-            told: None,
+            reported_failure: None,
             taken_away: false,
             withheld: false,
             expired: None,
@@ -129,7 +129,7 @@ impl SimResource {
         self.taken_away = false;
         self.down = None;
         self.warm = false;
-        self.told = None;
+        self.reported_failure = None;
         self.lifetime = None;
         self.withheld = false;
     }

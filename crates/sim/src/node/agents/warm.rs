@@ -28,14 +28,14 @@ pub(crate) fn end_take(resource: &mut SimResource) -> JobOutcome {
 
 /// Completes the start of a warm service. A `bound` service listens only on the service address, and fails without it.
 pub(crate) fn end_warm(resource: &mut SimResource, bound: bool) -> JobOutcome {
-    let manners = resource.faults;
-    if bound && !resource.holds && manners.hangs == 0 {
+    let faults = resource.faults;
+    if bound && !resource.holds && faults.hangs == 0 {
         resource.warm = false;
         resource.down = None;
         return JobOutcome::Failed { why: "apache2: cannot assign requested address".into() };
     }
-    if manners.start_fails == 0 && manners.hangs == 0 {
-        resource.lied = manners.start_lies > 0;
+    if faults.start_fails == 0 && faults.hangs == 0 {
+        resource.lied = faults.start_lies > 0;
         resource.warm = !resource.lied;
         resource.down = None;
         return JobOutcome::Done;

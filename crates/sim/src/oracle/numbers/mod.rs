@@ -18,7 +18,7 @@ impl<T> Default for SequenceMap<T> {
 
 impl<T> SequenceMap<T> {
     /// Returns the index of a number, or the index at which to insert it.
-    fn place(&self, number: (Generation, Sequence)) -> Result<usize, usize> {
+    fn search(&self, number: (Generation, Sequence)) -> Result<usize, usize> {
         match self.0.back() {
             Some((newest, _)) if *newest == number => Ok(self.0.len() - 1),
             Some((newest, _)) if *newest > number => self.0.binary_search_by(|(known, _)| known.cmp(&number)),
@@ -28,8 +28,8 @@ impl<T> SequenceMap<T> {
 
     /// Inserts a number, unless it is present.
     pub(crate) fn note(&mut self, number: (Generation, Sequence), value: T) {
-        let Err(place) = self.place(number) else { return };
-        self.0.insert(place, (number, value));
+        let Err(index) = self.search(number) else { return };
+        self.0.insert(index, (number, value));
         if self.0.len() > NUMBERS_MAX {
             self.0.pop_front();
         }
@@ -37,14 +37,14 @@ impl<T> SequenceMap<T> {
 
     /// Inserts a number, replacing any previous value.
     pub(crate) fn overwrite(&mut self, number: (Generation, Sequence), value: T) {
-        if let Ok(place) = self.place(number) {
-            self.0.remove(place);
+        if let Ok(index) = self.search(number) {
+            self.0.remove(index);
         }
         self.note(number, value);
     }
 
     pub(crate) fn get(&self, number: (Generation, Sequence)) -> Option<&T> {
-        self.place(number).ok().map(|place| &self.0[place].1)
+        self.search(number).ok().map(|index| &self.0[index].1)
     }
 
     /// Returns the oldest number.
@@ -54,8 +54,8 @@ impl<T> SequenceMap<T> {
 
     /// Returns the preceding number of the same generation.
     pub(crate) fn before(&self, number: (Generation, Sequence)) -> Option<(Generation, Sequence)> {
-        let place = self.place(number).unwrap_or_else(|place| place);
-        let (before, _) = self.0.get(place.checked_sub(1)?)?;
+        let index = self.search(number).unwrap_or_else(|index| index);
+        let (before, _) = self.0.get(index.checked_sub(1)?)?;
         Some(*before).filter(|before| before.0 == number.0)
     }
 }

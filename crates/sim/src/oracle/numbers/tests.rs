@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn number(life: u64, number: u64) -> (Generation, Sequence) {
-    (Generation(life), Sequence(number))
+fn number(generation: u64, number: u64) -> (Generation, Sequence) {
+    (Generation(generation), Sequence(number))
 }
 
 #[test]

@@ -29,21 +29,21 @@ impl SimWorld {
     /// Checks that a node which stops a group because it is cut off really is cut off. Also records an operator's move
     /// to an unreachable node.
     pub(crate) fn check_cut_off(&mut self, index: usize, group: GroupId, cause: StopCause, to: Option<usize>) {
-        let Some(place) = self.plan.groups().iter().position(|g| g.id == group) else { return };
-        let Some(link) = self.link_of(place) else { return };
+        let Some(group_index) = self.plan.groups().iter().position(|g| g.id == group) else { return };
+        let Some(link) = self.link_of(group_index) else { return };
         if cause == StopCause::Operator
             && let Some(to) = to
             && !self.is_reached(to, link)
         {
-            self.oracle.watches[to].sent.insert(place);
+            self.oracle.observations[to].moved_while_unreachable.insert(group_index);
         }
         if cause != StopCause::CutOff {
             return;
         }
         // The node cannot know about a very recent change, and has had no time to repeat lost probes.
         let changed = self.oracle.ports_at.max(Some(self.conditions_changed_at).filter(|at| *at > 0));
-        let lately = changed.is_some_and(|at| self.now - at < 2 * SECOND);
-        if self.is_reached(index, link) && !lately && self.conditions == NetworkConditions::default() {
+        let just_changed = changed.is_some_and(|at| self.now - at < 2 * SECOND);
+        if self.is_reached(index, link) && !just_changed && self.conditions == NetworkConditions::default() {
             let what = format!("{} stops {group} as cut off, but clients reach it", self.nodes[index].name);
             self.oracle.violate(Invariant::W3, self.now, what);
         }
@@ -51,8 +51,10 @@ impl SimWorld {
 
     /// Checks that no group stays on an unreachable node while a reachable node could run it.
     pub(crate) fn check_clients(&mut self) {
-        if self.nodes.len() != 2 || self.nodes.iter().all(|node| node.view.shut.iter().all(|causes| *causes == 0)) {
-            return self.oracle.watches.iter_mut().for_each(|watch| watch.unreached.clear());
+        if self.nodes.len() != 2
+            || self.nodes.iter().all(|node| node.environment.blocked_ports.iter().all(|causes| *causes == 0))
+        {
+            return self.oracle.observations.iter_mut().for_each(|observed| observed.unreached.clear());
         }
         for group in 0..self.plan.groups().len() {
             let Some(link) = self.link_of(group) else { continue };
@@ -60,21 +62,21 @@ impl SimWorld {
                 let other = 1 - index;
                 let holds = self.nodes[index].resources[group].holds;
                 if self.is_reached(index, link) {
-                    self.oracle.watches[index].sent.remove(&group);
+                    self.oracle.observations[index].moved_while_unreachable.remove(&group);
                 }
                 // A group may stay on an unreachable node if an operator moved it there.
-                let dark = holds
+                let stranded = holds
                     && !self.is_in_maintenance(index)
-                    && !self.oracle.watches[index].sent.contains(&group)
+                    && !self.oracle.observations[index].moved_while_unreachable.contains(&group)
                     && !self.is_reached(index, link)
                     && self.is_reached(other, link)
                     && self.can_compare_connectivity(index, other, group);
-                if !dark {
-                    self.oracle.watches[index].unreached.remove(&group);
+                if !stranded {
+                    self.oracle.observations[index].unreached.remove(&group);
                     continue;
                 }
                 self.quiet = false;
-                let since = *self.oracle.watches[index].unreached.entry(group).or_insert(self.now);
+                let since = *self.oracle.observations[index].unreached.entry(group).or_insert(self.now);
                 // Allow for a missed heartbeat, five rounds of probes, and a round trip to the peer.
                 let timing = self.plan.timing();
                 let allowed = nanos(timing.deadtime()).max(3 * nanos(timing.keepalive()) + 6 * SECOND) + 2 * SECOND;
@@ -99,12 +101,12 @@ impl SimWorld {
             let claim = beat.claims.iter().find(|claim| claim.group == settings.id);
             !beat.leaving && claim.is_some_and(|claim| claim.fitness == Fitness::Fit && !claim.state.is_held())
         };
-        let whole = |node: &crate::node::SimNode| {
+        let healthy = |node: &crate::node::SimNode| {
             node.runs()
                 && node.hands_up
                 && !node.legacy
                 && node.pulled.iter().all(|causes| *causes == 0)
-                && node.files.is_none()
+                && node.next_settings.is_none()
         };
         // After an earlier move for connectivity, the core delays the next one.
         let first = self.cut_off == 0 && self.ping_moves == 0;
@@ -113,8 +115,8 @@ impl SimWorld {
             && self.plan.hosts().is_empty()
             && self.conditions == NetworkConditions::default()
             && self.lossy_at.is_none_or(|at| at < self.now)
-            && whole(holder)
-            && whole(taker)
+            && healthy(holder)
+            && healthy(taker)
             && holder.settings.digest == taker.settings.digest
             && !self.oracle.is_cloned(index, self.now)
             && !self.oracle.is_cloned(other, self.now)
@@ -123,6 +125,6 @@ impl SimWorld {
             && !self.is_stuck(index, group)
             // A stop takes as long as its agent.
             && holder.resources[group].job.is_none()
-            && self.oracle.watches[other].beat.as_ref().is_some_and(claim)
+            && self.oracle.observations[other].beat.as_ref().is_some_and(claim)
     }
 }

@@ -33,14 +33,14 @@ impl SimWorld {
     /// Can `other` run the group, according to its last heartbeat? `None` if the node need not trust that heartbeat.
     pub(crate) fn could_take(&self, index: usize, other: usize, group: GroupId) -> Option<bool> {
         // A new incarnation is not trusted at once.
-        let doubt = 2 * nanos(self.plan.timing().keepalive());
-        let known = self.oracle.life_heard_for(index, other).is_some_and(|span| span > doubt);
+        let trust_delay = 2 * nanos(self.plan.timing().keepalive());
+        let known = self.oracle.incarnation_heard_for(index, other).is_some_and(|span| span > trust_delay);
         if self.nodes[other].legacy || self.oracle.doubtful(other) || !known {
             return None;
         }
-        let words = &self.oracle.words[index];
-        let said = words.peer_claim(other, group)?;
-        let able = said.fitness == Fitness::Fit && said.state != ClaimState::Blocked && !words.is_leaving(other);
+        let history = &self.oracle.claims[index];
+        let claim = history.peer_claim(other, group)?;
+        let able = claim.fitness == Fitness::Fit && claim.state != ClaimState::Blocked && !history.is_leaving(other);
         Some(able)
     }
 }

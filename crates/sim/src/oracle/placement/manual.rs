@@ -30,7 +30,7 @@ impl SimWorld {
             _ => false,
         };
         let groups: BTreeSet<usize> = (0..node.resources.len()).filter(|group| is_meant(*group)).collect();
-        self.oracle.watches[index].moves.insert(id.0, groups);
+        self.oracle.observations[index].moves.insert(id.0, groups);
     }
 
     /// Records whether a starting group was handed over by a peer, and whether that was a switchover.
@@ -45,15 +45,15 @@ impl SimWorld {
         if let Some(GroupCause::Start(cause)) = cause
             && cause.is_release()
         {
-            self.oracle.given.insert(group, *cause == StartCause::Switchover);
+            self.oracle.handed_over.insert(group, *cause == StartCause::Switchover);
         } else {
-            self.oracle.given.remove(&group);
+            self.oracle.handed_over.remove(&group);
         }
     }
 
     /// Records where the groups run when a move is reported as done.
     pub(crate) fn note_moved(&mut self, index: usize, id: RequestId, answer: &ClusterResponse) {
-        let groups = self.oracle.watches[index].moves.remove(&id.0);
+        let groups = self.oracle.observations[index].moves.remove(&id.0);
         if !matches!(answer, ClusterResponse::Done { .. }) {
             return;
         }
@@ -63,7 +63,7 @@ impl SimWorld {
             // command.
             let pair = self.nodes.len() == 2;
             let sent = |node: usize| {
-                pair && node == index || self.oracle.given.get(&group).is_some_and(|planned| pair || *planned)
+                pair && node == index || self.oracle.handed_over.get(&group).is_some_and(|planned| pair || *planned)
             };
             if let (Some(node), None) = (holders.next().filter(|node| sent(*node)), holders.next()) {
                 // With more than two nodes, the response may be delayed by other groups.
@@ -78,7 +78,7 @@ impl SimWorld {
         let Some(ManualPlacement { node, at }) = self.oracle.placed.get(&group).copied() else { return false };
         let was_there = |node: usize| self.nodes[node].booted_at < at;
         // For this node, a peer that it declared dead is gone until it is heard again.
-        let died = self.oracle.watches[index].deaths.contains_key(&home);
+        let died = self.oracle.observations[index].deaths.contains_key(&home);
         node == index && was_there(index) && was_there(home) && !died
     }
 }

@@ -10,33 +10,33 @@ impl SimWorld {
     /// Records a reply from a ping node.
     pub(crate) fn note_pinged(&mut self, index: usize, host: usize) {
         let own = self.nodes[index].own_time(self.now);
-        self.oracle.watches[index].pinged.insert(host, own);
+        self.oracle.observations[index].pinged.insert(host, own);
     }
 
     /// Checks a handover to `other` because of ping nodes.
     pub(crate) fn check_reach(&mut self, index: usize, group: GroupId, other: usize) {
         self.ping_moves += 1;
         let settings = &self.nodes[index].settings;
-        let dead = nanos(settings.timing.deadtime());
+        let deadtime = nanos(settings.timing.deadtime());
         let deadping = nanos(settings.deadping);
         // A node cannot know that it was frozen until it receives a message sent after the freeze.
-        let said = self.oracle.last_heard_said(index, other);
-        if self.nodes[index].thawed_at.is_some_and(|at| said.is_none_or(|said| at >= said)) {
+        let sent_at = self.oracle.last_heard_sent_at(index, other);
+        if self.nodes[index].thawed_at.is_some_and(|at| sent_at.is_none_or(|sent_at| at >= sent_at)) {
             return;
         }
         // The peer has restarted since its last report, so the oracle no longer knows what it reached.
-        if said.is_some_and(|said| said < self.nodes[other].booted_at) {
+        if sent_at.is_some_and(|sent_at| sent_at < self.nodes[other].booted_at) {
             return;
         }
         // Use each node's own running time, because a stalled node sends no pings.
         let since = |node: usize, at: u64| self.nodes[node].own_time(self.now).saturating_sub(at);
-        let answered = |node: usize, host: usize| self.oracle.watches[node].pinged.get(&host).copied();
+        let answered = |node: usize, host: usize| self.oracle.observations[node].pinged.get(&host).copied();
         let lacks = |host: usize| answered(index, host).is_none_or(|at| since(index, at) >= deadping / 100 * 97);
         // A long stall restarts the timeout of every live ping node, and the peer's last heartbeat may be almost
         // deadtime old.
-        let woke = self.oracle.words[other].woke().unwrap_or(0);
+        let woke = self.oracle.claims[other].woke().unwrap_or(0);
         let has =
-            |host: usize| answered(other, host).is_some_and(|at| since(other, at.max(woke)) <= deadping + 2 * dead);
+            |host: usize| answered(other, host).is_some_and(|at| since(other, at.max(woke)) <= deadping + 2 * deadtime);
         if !(0..self.hosts.len()).any(|host| lacks(host) && has(host)) {
             let name = &self.nodes[index].name;
             let other = &self.nodes[other].name;
@@ -48,6 +48,6 @@ impl SimWorld {
     /// Has any host answered that node within that span of its own running time?
     pub(crate) fn pinged_within(&self, index: usize, span: u64) -> bool {
         let own = self.nodes[index].own_time(self.now);
-        self.oracle.watches[index].pinged.values().any(|at| own.saturating_sub(*at) <= span)
+        self.oracle.observations[index].pinged.values().any(|at| own.saturating_sub(*at) <= span)
     }
 }

@@ -30,25 +30,27 @@ impl InvariantOracle {
 
     /// Records the state about a peer that a booting node reads from disk.
     pub(crate) fn remembers(&mut self, node: usize, other: usize, known: &(Generation, Sequence, BTreeSet<GroupId>)) {
-        let (life, number, blocked) = known.clone();
-        self.watches[node].unstopped.insert(other, ObservedFailedStops::remembered(blocked.clone(), self.newest[node]));
-        self.latest[node][other] = LatestBeat { number: (life, number), blocked, beat: None };
+        let (generation, number, blocked) = known.clone();
+        self.observations[node]
+            .failed_stops
+            .insert(other, ObservedFailedStops::remembered(blocked.clone(), self.newest[node]));
+        self.latest[node][other] = LatestBeat { number: (generation, number), blocked, beat: None };
     }
 
     /// Returns the node's own running time at the last fresh message from `other`.
     pub(crate) fn last_heard_own(&self, node: usize, other: usize) -> Option<u64> {
-        self.heard[node][other].as_ref().map(|heard| heard.own)
+        self.heard[node][other].as_ref().map(|heard| heard.own_time)
     }
 
     /// Returns the time at which the last fresh message from `other` was sent.
-    pub(crate) fn last_heard_said(&self, node: usize, other: usize) -> Option<u64> {
-        self.heard[node][other].as_ref().and_then(|heard| self.said[other].get(heard.number).copied())
+    pub(crate) fn last_heard_sent_at(&self, node: usize, other: usize) -> Option<u64> {
+        self.heard[node][other].as_ref().and_then(|heard| self.sent_at[other].get(heard.number).copied())
     }
 
     /// Returns for how long the node has received the current incarnation of `other`. This is its own running time,
     /// because it learns nothing while stalled.
-    pub(crate) fn life_heard_for(&self, node: usize, other: usize) -> Option<u64> {
-        self.heard[node][other].as_ref().map(|heard| heard.own.saturating_sub(heard.life_own))
+    pub(crate) fn incarnation_heard_for(&self, node: usize, other: usize) -> Option<u64> {
+        self.heard[node][other].as_ref().map(|heard| heard.own_time.saturating_sub(heard.incarnation_since))
     }
 
     /// Returns the world time at which the node last received a fresh message from `other`.
@@ -58,8 +60,8 @@ impl InvariantOracle {
 
     /// Does the newest heartbeat from `other` report a failed stop of the group? A replay of an undelivered heartbeat
     /// counts too, unless `other` has since acknowledged a newer message of this node.
-    pub(crate) fn is_left(&self, node: usize, other: usize, group: GroupId) -> bool {
-        let unstopped = self.watches[node].unstopped.get(&other);
+    pub(crate) fn reports_failed_stop(&self, node: usize, other: usize, group: GroupId) -> bool {
+        let unstopped = self.observations[node].failed_stops.get(&other);
         self.latest[node][other].blocked.contains(&group) && unstopped.is_none_or(|known| known.contains(group))
     }
 
@@ -88,11 +90,11 @@ impl InvariantOracle {
         }
         let (me, holder) = names;
         let state = heard.and_then(|h| h.claims.iter().find(|(id, _)| *id == group)).map(|(_, state)| *state);
-        let silent_ns = heard.map(|h| own.saturating_sub(h.own));
+        let silent_ns = heard.map(|h| own.saturating_sub(h.own_time));
         // Stalls are reported in whole milliseconds, rounded up.
         let dead_ns = least.saturating_sub(5 * crate::clock::MS);
         let rule = match (state, silent_ns) {
-            (Some(ClaimState::Blocked) | None, _) if self.is_left(node, other, group) => Invariant::S9,
+            (Some(ClaimState::Blocked) | None, _) if self.reports_failed_stop(node, other, group) => Invariant::S9,
             (Some(state), Some(silent)) if state.is_held() && silent < dead_ns / 2 => Invariant::S4,
             (Some(state), Some(silent)) if state.is_held() && silent < dead_ns => Invariant::S5,
             (_, Some(silent)) if silent < dead_ns && !explained => Invariant::S7,

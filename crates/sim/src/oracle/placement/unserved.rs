@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use systole_types::{Beat, ClaimState, Generation, GroupId, NodeName, Sequence};
 
 /// The longest retry delay after a failure.
-const PAUSE_NS: u64 = 10 * SECOND;
+const RETRY_DELAY_NS: u64 = 10 * SECOND;
 /// After its cable is reconnected, a node that reaches no neighbour assumes for this long that its switch port is
 /// blocked.
 const PORT_BLOCKED_NS: u64 = 61 * SECOND;
@@ -24,17 +24,17 @@ pub(crate) struct ObservedFailedStops {
     /// The failed stops count until the peer acknowledges a message of this node above this number.
     above: (Generation, Sequence),
     /// The peer's newest generation.
-    life: Generation,
+    generation: Generation,
     /// This node has accepted that generation.
     begun: bool,
     /// That generation has acknowledged this node. The first acknowledgement only establishes trust.
-    believed: bool,
+    trusted: bool,
 }
 
 impl ObservedFailedStops {
     /// Restores the record from disk, given this node's own newest message number.
-    pub(crate) fn remembered(groups: BTreeSet<GroupId>, said: (Generation, Sequence)) -> ObservedFailedStops {
-        ObservedFailedStops { groups, above: said, ..ObservedFailedStops::default() }
+    pub(crate) fn remembered(groups: BTreeSet<GroupId>, own_newest: (Generation, Sequence)) -> ObservedFailedStops {
+        ObservedFailedStops { groups, above: own_newest, ..ObservedFailedStops::default() }
     }
 
     pub(crate) fn contains(&self, group: GroupId) -> bool {
@@ -48,17 +48,17 @@ impl SimWorld {
         for index in 0..self.nodes.len() {
             let could =
                 self.could_serve(index, group) && !self.is_in_maintenance(index) && !self.may_wait_for_silence(index);
-            let watch = &mut self.oracle.watches[index];
+            let observed = &mut self.oracle.observations[index];
             if !could {
-                watch.idle.remove(&group);
+                observed.idle.remove(&group);
                 continue;
             }
             self.quiet = false;
-            let since = *watch.idle.entry(group).or_insert(self.now);
+            let since = *observed.idle.entry(group).or_insert(self.now);
             // Allow for a request to the peers or an ARP probe, and for the start. Clocks may be one percent slow.
             let keepalive = nanos(self.plan.timing().keepalive());
             let allowed = 2 * keepalive + 3 * SECOND;
-            let failed = watch.failures.get(&group).map_or(0, |at| at + PAUSE_NS / 100 * 102);
+            let failed = observed.failures.get(&group).map_or(0, |at| at + RETRY_DELAY_NS / 100 * 102);
             if self.now > since.max(failed) + allowed {
                 let ms = (self.now - since) / MS;
                 let what = format!(
@@ -79,27 +79,27 @@ impl SimWorld {
     }
 
     /// Updates a peer's failed stops from one of its heartbeats.
-    pub(crate) fn note_unstopped(&mut self, to: usize, from: usize, life: Generation, beat: &Beat) {
+    pub(crate) fn note_failed_stops(&mut self, to: usize, from: usize, generation: Generation, beat: &Beat) {
         let newest = self.oracle.newest[to];
-        let unstopped = self.oracle.watches[to].unstopped.entry(from).or_default();
-        if life > unstopped.life {
-            unstopped.begun = unstopped.life == Generation::default();
-            unstopped.life = life;
-            unstopped.believed = false;
-            unstopped.above = newest;
+        let failed_stops = self.oracle.observations[to].failed_stops.entry(from).or_default();
+        if generation > failed_stops.generation {
+            failed_stops.begun = failed_stops.generation == Generation::default();
+            failed_stops.generation = generation;
+            failed_stops.trusted = false;
+            failed_stops.above = newest;
         }
-        let answer = beat.acks.iter().find(|hears| hears.node == self.nodes[to].name);
-        if answer.is_some_and(|hears| (hears.generation, hears.sequence) > unstopped.above) {
+        let answer = beat.acks.iter().find(|ack| ack.node == self.nodes[to].name);
+        if answer.is_some_and(|ack| (ack.generation, ack.sequence) > failed_stops.above) {
             // The earlier incarnation is still running, although a message named a newer one.
-            let goes_on = life < unstopped.life;
-            if std::mem::replace(&mut unstopped.believed, true) && unstopped.begun || goes_on {
-                unstopped.groups.clear();
+            let goes_on = generation < failed_stops.generation;
+            if std::mem::replace(&mut failed_stops.trusted, true) && failed_stops.begun || goes_on {
+                failed_stops.groups.clear();
             }
-            unstopped.above = newest;
+            failed_stops.above = newest;
         }
         for claim in beat.claims.iter().filter(|claim| claim.state == ClaimState::Blocked) {
-            unstopped.groups.insert(claim.group);
-            unstopped.above = newest;
+            failed_stops.groups.insert(claim.group);
+            failed_stops.above = newest;
         }
     }
 
@@ -107,24 +107,24 @@ impl SimWorld {
     pub(crate) fn note_incarnation(&mut self, of: &NodeName, by: usize) {
         let newest = self.oracle.newest[by];
         let of = self.nodes.iter().position(|node| node.name == *of);
-        if let Some(unstopped) = of.and_then(|of| self.oracle.watches[by].unstopped.get_mut(&of)) {
-            unstopped.begun = true;
-            unstopped.believed = true;
-            unstopped.above = newest;
+        if let Some(failed_stops) = of.and_then(|of| self.oracle.observations[by].failed_stops.get_mut(&of)) {
+            failed_stops.begun = true;
+            failed_stops.trusted = true;
+            failed_stops.above = newest;
         }
     }
 
     /// Records that a node has declared a peer dead. On its return, the peer must acknowledge a new message.
     pub(crate) fn note_death(&mut self, of: usize, by: usize) {
         let newest = self.oracle.newest[by];
-        self.oracle.watches[by].unstopped.entry(of).or_default().above = newest;
-        self.oracle.watches[by].deaths.insert(of, self.now);
+        self.oracle.observations[by].failed_stops.entry(of).or_default().above = newest;
+        self.oracle.observations[by].deaths.insert(of, self.now);
     }
 
     /// Resets the deadlines of a group that some node holds.
     pub(crate) fn note_served(&mut self, group: usize) {
-        for watch in &mut self.oracle.watches {
-            watch.idle.remove(&group);
+        for observed in &mut self.oracle.observations {
+            observed.idle.remove(&group);
         }
     }
 
@@ -139,10 +139,12 @@ impl SimWorld {
     /// Do all live nodes receive each other? Otherwise one may defer to a less connected peer, and no node starts the
     /// group.
     fn all_hear_each_other(&self) -> bool {
-        let lately = self.now.saturating_sub(nanos(self.plan.timing().keepalive()) * 3 / 2);
-        let lives = |node: &usize| self.nodes[*node].core.is_some();
-        let heard = |one: usize, other: usize| self.oracle.last_heard(one, other).is_some_and(|at| at >= lately);
-        pairs(self.nodes.len()).filter(|(one, other)| lives(one) && lives(other)).all(|(one, other)| heard(one, other))
+        let window_start = self.now.saturating_sub(nanos(self.plan.timing().keepalive()) * 3 / 2);
+        let is_alive = |node: &usize| self.nodes[*node].core.is_some();
+        let heard = |one: usize, other: usize| self.oracle.last_heard(one, other).is_some_and(|at| at >= window_start);
+        pairs(self.nodes.len())
+            .filter(|(one, other)| is_alive(one) && is_alive(other))
+            .all(|(one, other)| heard(one, other))
     }
 
     /// Are the node, its links and the group's agents healthy?
@@ -161,29 +163,30 @@ impl SimWorld {
             // An agent that is already hanging outlasts the end of the fault.
             && node.resources[group].job.is_none()
             && !self.is_stuck(index, group)
-            && self.oracle.watches[index].beat.as_ref().is_some_and(|beat| sound(beat))
+            && self.oracle.observations[index].beat.as_ref().is_some_and(|beat| sound(beat))
             && !self.oracle.doubtful(index)
     }
 
     /// Has the node run undisturbed for long enough to have rechecked everything?
     fn has_been_awake(&self, index: usize) -> bool {
-        let lately = self.now.saturating_sub(2 * nanos(self.plan.timing().deadtime()));
+        let window_start = self.now.saturating_sub(2 * nanos(self.plan.timing().deadtime()));
         let node = &self.nodes[index];
         let since = node.away_at.max(node.unplugged_at).max(node.thawed_at).max(self.oracle.forged_at[index]);
         // A node waits for deadtime after losing all carriers, and a direct cable has none while the peer is off.
-        let rewired = |wire: &LinkDirection| wire.broken_at.is_some_and(|at| at >= lately);
+        let rewired = |wire: &LinkDirection| wire.broken_at.is_some_and(|at| at >= window_start);
         !self.wires.iter().any(rewired)
-            && since.is_none_or(|at| at < lately)
-            && self.lossy_at.is_none_or(|at| at < lately)
-            && self.conditions_changed_at <= lately
+            && since.is_none_or(|at| at < window_start)
+            && self.lossy_at.is_none_or(|at| at < window_start)
+            && self.conditions_changed_at <= window_start
     }
 
     /// Is `other` no obstacle to the start? It must be connected and not hold the group, or have been dead for long
     /// enough.
     fn would_not_object(&self, index: usize, other: usize, group: usize) -> bool {
         let id = self.nodes[index].settings.groups[group].id;
-        let said = self.oracle.watches[index].unstopped.get(&other);
-        let blocked = said.is_some_and(|said| said.groups.contains(&id)) || self.is_stuck(other, group);
+        let failed_stops = self.oracle.observations[index].failed_stops.get(&other);
+        let blocked =
+            failed_stops.is_some_and(|failed_stops| failed_stops.groups.contains(&id)) || self.is_stuck(other, group);
         let alike = self.nodes[other].settings.digest == self.nodes[index].settings.digest;
         if blocked || !alike {
             return false;
@@ -195,16 +198,16 @@ impl SimWorld {
         }
         if self.nodes[other].core.is_none() {
             // A peer that has announced a restart is waited for.
-            let beat = self.oracle.watches[other].beat.as_ref();
+            let beat = self.oracle.observations[other].beat.as_ref();
             let away = beat.and_then(|beat| beat.back_within_ms).map_or(0, |ms| u64::from(ms) * MS);
-            let unread = self.oracle.watches[index].unread.get(&other).copied().unwrap_or_default();
+            let unread = self.oracle.observations[index].rejected_at.get(&other).copied().unwrap_or_default();
             // A peer of which only the shutdown message arrived is waited for as at start-up.
-            let known = self.oracle.words[index].peer_claim(other, id).is_some();
+            let known = self.oracle.claims[index].peer_claim(other, id).is_some();
             return known
                 && self.would_have_quorum(index, other)
                 && self.now - heard.max(unread) > dead.max(away) / 100 * 102;
         }
-        let held = self.oracle.words[index].peer_claim(other, id).is_none_or(|claim| claim.state.is_held());
+        let held = self.oracle.claims[index].peer_claim(other, id).is_none_or(|claim| claim.state.is_held());
         !held && self.has_been_awake(other) && self.nodes[other].hands_up
     }
 }

@@ -16,13 +16,13 @@ impl SimWorld {
         let resource = &self.nodes[index].resources[group];
         // After a stall, the report of the failure may still be queued behind other inputs.
         let wakes = self.nodes[index].away_at == Some(self.now);
-        let told = resource.down.is_some() && resource.down == resource.told && !wakes;
+        let failure_reported = resource.down.is_some() && resource.down == resource.reported_failure && !wakes;
         // Restarting a group that the node claims is no takeover, even if its address was removed by hand.
-        let said =
-            self.oracle.watches[index].beat.as_ref().and_then(|b| b.claims.iter().find(|c| c.group == job.group));
-        let holds = resource.holds || said.is_some_and(|claim| claim.state.runs());
+        let own_claim =
+            self.oracle.observations[index].beat.as_ref().and_then(|b| b.claims.iter().find(|c| c.group == job.group));
+        let holds = resource.holds || own_claim.is_some_and(|claim| claim.state.runs());
         let served = self.nodes.iter().enumerate().any(|(other, node)| other != index && node.resources[group].holds);
-        if job.kind == JobKind::Start && self.is_warm(group) && !holds && told && served {
+        if job.kind == JobKind::Start && self.is_warm(group) && !holds && failure_reported && served {
             let what =
                 format!("{} takes {}, and knows that its service there is dead", self.nodes[index].name, job.group);
             self.oracle.violate(Invariant::W1, self.now, what);
@@ -32,8 +32,8 @@ impl SimWorld {
     /// Checks that no warm service runs after a clean shutdown.
     pub(crate) fn check_warm_exit(&mut self, index: usize) {
         let node = &self.nodes[index];
-        let watch = &self.oracle.watches[index];
-        let stuck = |group: usize| watch.stuck.contains_key(&group) || watch.warm_stuck.contains(&group);
+        let observed = &self.oracle.observations[index];
+        let stuck = |group: usize| observed.stuck.contains_key(&group) || observed.warm_stuck.contains(&group);
         let left = (0..node.resources.len()).find(|g| self.is_warm(*g) && node.resources[*g].warm && !stuck(*g));
         if let Some(group) = left {
             let what = format!("{} exits and leaves the warm service of group {group} running", node.name);

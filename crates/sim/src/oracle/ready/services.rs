@@ -28,9 +28,9 @@ impl ServiceChecks {
     }
 
     fn probe(&mut self, world: &SimWorld, standby: usize, group: usize, active: usize) -> bool {
-        let manners = |node: usize| world.nodes[node].resources[group].faults;
-        let (address, port) = match manners(active) {
-            theirs if theirs.unreachable + manners(standby).unreachable > 0 => {
+        let faults = |node: usize| world.nodes[node].resources[group].faults;
+        let (address, port) = match faults(active) {
+            theirs if theirs.unreachable + faults(standby).unreachable > 0 => {
                 (ServiceResponse::Silent, ServiceResponse::Silent)
             }
             theirs if theirs.port_refuses > 0 => (ServiceResponse::Open, ServiceResponse::Refused),
@@ -76,8 +76,8 @@ pub(super) fn demand_service(world: &mut SimWorld) -> Result<(), InvariantViolat
     for (group, active) in active_nodes(world) {
         for node in 0..world.nodes.len() {
             let problem = match world.nodes[node].resources[group].faults {
-                manners if manners.unreachable > 0 => "is cut off from its clients",
-                manners if manners.port_refuses > 0 && node == active => "refuses its clients",
+                faults if faults.unreachable > 0 => "is cut off from its clients",
+                faults if faults.port_refuses > 0 && node == active => "refuses its clients",
                 _ if is_stray(world, node, group) => "runs a second time",
                 _ => continue,
             };

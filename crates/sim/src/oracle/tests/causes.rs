@@ -17,9 +17,9 @@ fn stop_with_a_false_cause_is_found() {
 #[test]
 fn switchover_is_recorded_as_planned() {
     let mut world = quiet(2);
-    assert_eq!(world.oracle.given.get(&0), None);
+    assert_eq!(world.oracle.handed_over.get(&0), None);
     move_away(&mut world).unwrap();
-    assert_eq!(world.oracle.given.get(&0), Some(&true));
+    assert_eq!(world.oracle.handed_over.get(&0), Some(&true));
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn takeover_from_a_silent_peer_is_recorded() {
     let mut world = quiet(2);
     world.stall(0, 60 * SECOND);
     world.run(30 * SECOND).unwrap();
-    assert!(world.oracle.watches[1].sleepers.contains_key(&0));
+    assert!(world.oracle.observations[1].taken_from_silent.contains_key(&0));
 }
 
 #[test]

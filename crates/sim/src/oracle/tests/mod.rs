@@ -45,7 +45,7 @@ fn move_away(world: &mut SimWorld) -> Result<(), InvariantViolation> {
 }
 
 #[test]
-fn a_move_in_an_honest_world_breaks_nothing() {
+fn a_switchover_without_faults_violates_nothing() {
     for nodes in [2, 3] {
         let mut world = quiet(nodes);
         move_away(&mut world).unwrap();
@@ -121,25 +121,25 @@ fn running_claim_after_address_expiry_is_found() {
 #[test]
 fn a_start_after_a_failure_is_found() {
     let mut world = quiet(2);
-    world.oracle.watches[1].failed.insert(0, world.now);
+    world.oracle.observations[1].failed.insert(0, world.now);
     assert_eq!(move_away(&mut world).unwrap_err().invariant, Invariant::S8);
     let mut world = quiet(2);
-    world.oracle.watches[1].stuck.insert(0, world.now);
+    world.oracle.observations[1].stuck.insert(0, world.now);
     assert!(matches!(move_away(&mut world).unwrap_err().invariant, Invariant::S8 | Invariant::S9));
 }
 
 #[test]
 fn a_failed_stop_that_is_not_shown_is_found() {
     let mut world = quiet(2);
-    world.oracle.watches[0].stuck.insert(0, world.now);
+    world.oracle.observations[0].stuck.insert(0, world.now);
     assert_eq!(broken(&mut world, 3 * SECOND), Invariant::S9);
 }
 
 #[test]
-fn a_message_that_nobody_said_is_found() {
+fn a_message_that_was_never_sent_is_found() {
     let mut world = quiet(2);
     let recorded = world.recorded.iter().find(|r| r.from == 0).unwrap().clone();
-    let mut message = world.reader.read(&recorded.parcel, &world.keys, false).unwrap();
+    let mut message = world.reader.read(&recorded.frame, &world.keys, false).unwrap();
     world.check_received(1, 0, 0, &message, world.now);
     assert_eq!(world.oracle.verdict(), Ok(()));
     message.sequence = message.sequence.map(|Sequence(number)| Sequence(number + 10_000));
@@ -151,11 +151,11 @@ fn a_message_that_nobody_said_is_found() {
 fn nodes_that_do_not_hear_each_other_are_found() {
     for rule in [Invariant::S14, Invariant::L3, Invariant::L4] {
         let mut world = quiet(3);
-        world.demand_one_view(&[0, 1, 2], rule);
+        world.check_membership_agrees(&[0, 1, 2], rule);
         assert_eq!(world.oracle.verdict(), Ok(()));
-        let beat = world.oracle.watches[0].beat.as_mut().unwrap();
+        let beat = world.oracle.observations[0].beat.as_mut().unwrap();
         std::sync::Arc::make_mut(beat).acks.clear();
-        world.demand_one_view(&[0, 1, 2], rule);
+        world.check_membership_agrees(&[0, 1, 2], rule);
         assert_eq!(now_broken(&world), rule);
     }
 }
@@ -172,7 +172,7 @@ fn exit_while_holding_a_group_is_found() {
 #[test]
 fn late_effect_of_a_refused_command_is_found() {
     let mut world = quiet(2);
-    world.oracle.watches[1].refused.insert(0);
+    world.oracle.observations[1].refused.insert(0);
     let group = world.nodes[1].settings.groups[0].id;
     world.check_handover_request(1, 0, group);
     assert_eq!(now_broken(&world), Invariant::S7);
@@ -208,9 +208,9 @@ fn a_slow_handover_is_found() {
 #[test]
 fn stuck_shutdown_is_found() {
     let mut world = quiet(2);
-    let mut beat = world.oracle.watches[0].beat.as_deref().unwrap().clone();
+    let mut beat = world.oracle.observations[0].beat.as_deref().unwrap().clone();
     beat.leaving = true;
-    world.oracle.watches[0].beat = Some(std::sync::Arc::new(beat));
+    world.oracle.observations[0].beat = Some(std::sync::Arc::new(beat));
     for _ in 0..2 {
         world.check_leaving();
         assert_eq!(world.oracle.verdict(), Ok(()));
@@ -221,7 +221,7 @@ fn stuck_shutdown_is_found() {
 }
 
 #[test]
-fn a_group_that_does_not_go_home_is_found() {
+fn a_missing_failback_is_found() {
     let mut world = quiet(2);
     // Only the oracle sees this setting, not the node that keeps the group.
     world.nodes[0].settings.failback = Failback::On;
@@ -232,12 +232,12 @@ fn a_group_that_does_not_go_home_is_found() {
 fn a_beat_that_comes_too_late_is_found() {
     let mut world = quiet(2);
     let own = world.nodes[0].own_time(world.now);
-    world.oracle.watches[0].beat_own = Some(own - 2 * SECOND);
+    world.oracle.observations[0].beat_own = Some(own - 2 * SECOND);
     assert_eq!(broken(&mut world, 2 * SECOND), Invariant::L9);
 }
 
 #[test]
-fn a_question_without_an_answer_is_found() {
+fn an_unanswered_status_request_is_found() {
     let mut world = quiet(2);
     world.ask_status(0);
     assert_eq!(world.oracle.verdict(), Ok(()));
@@ -255,7 +255,7 @@ fn frames_that_change_something_are_found() {
     world.run(3 * SECOND).unwrap();
     // These frames were never delivered, so they are new to the peer.
     let recorded: Vec<_> = world.recorded.iter().filter(|r| r.from == 0).cloned().collect();
-    let mut read = |r: CapturedFrame| Some((r.link, world.reader.read(&r.parcel, &world.keys, false).ok()?));
+    let mut read = |r: CapturedFrame| Some((r.link, world.reader.read(&r.frame, &world.keys, false).ok()?));
     let frames: Vec<_> = recorded.into_iter().filter_map(&mut read).collect();
     world.compare(1, &frames);
     assert_eq!(now_broken(&world), Invariant::S12);
@@ -282,9 +282,9 @@ fn a_group_without_a_cable_that_stays_is_found() {
 
 #[test]
 fn a_takeover_that_takes_too_long_is_found() {
-    let late = |dice| {
+    let late = |seed| {
         let mut world = quiet(2);
-        world.random = SeededRandom::new(dice);
+        world.random = SeededRandom::new(seed);
         // Without a neighbour the failure is detected only at deadtime, which leaves no time for a slow start.
         world.plan.neighbours = false;
         world.nodes.iter_mut().for_each(|node| node.resources[0].faults.slow = 1);
@@ -307,7 +307,7 @@ fn a_start_beside_a_dead_warm_service_and_one_that_is_left_behind_are_found() {
     assert_eq!(world.oracle.verdict(), Ok(()));
     for node in [0, 1] {
         world.nodes[node].resources[0].down = Some(3);
-        world.nodes[node].resources[0].told = Some(3);
+        world.nodes[node].resources[0].reported_failure = Some(3);
     }
     start(&mut world, 0);
     assert_eq!(world.oracle.verdict(), Ok(()), "the holder restarts what it holds");

@@ -36,12 +36,12 @@ impl ClusterPlan {
     ///
     /// # Errors
     /// The configuration has errors.
-    pub fn from_sources(sources: &ConfigSources, around: &HostFacts) -> Result<ClusterPlan, InvalidPlanFiles> {
-        let mut reading = read(sources, around);
-        if let Some(name) = first_node(&reading) {
-            reading = read(sources, &HostFacts { uname: name, nodeinfo: None, ..around.clone() });
+    pub fn from_sources(sources: &ConfigSources, host_facts: &HostFacts) -> Result<ClusterPlan, InvalidPlanFiles> {
+        let mut parsed = read(sources, host_facts);
+        if let Some(name) = first_node(&parsed) {
+            parsed = read(sources, &HostFacts { uname: name, nodeinfo: None, ..host_facts.clone() });
         }
-        let ParseResult { diagnostics, configuration, .. } = reading;
+        let ParseResult { diagnostics, configuration, .. } = parsed;
         let configuration = configuration.ok_or(InvalidPlanFiles { diagnostics })?;
         Ok(ClusterPlan::of(&configuration))
     }
@@ -51,12 +51,12 @@ impl ClusterPlan {
     /// All ha.cf lines for one interface form one link, because they share its cable.
     pub fn of(configuration: &Configuration) -> ClusterPlan {
         let mut links: Vec<(LinkName, SimLinkKind)> = Vec::new();
-        for medium in &configuration.links {
-            let kind = match medium {
+        for link in &configuration.links {
+            let kind = match link {
                 systole_config::LinkConfig::Serial { baud, .. } => SimLinkKind::Serial { baud: (*baud).into() },
                 _ => SimLinkKind::Lan,
             };
-            let name = medium.link();
+            let name = link.link();
             if !links.iter().any(|(known, _)| *known == name) {
                 links.push((name, kind));
             }
@@ -91,8 +91,8 @@ impl ClusterPlan {
 }
 
 /// Returns the node that the parser points at if this host is not among the nodes.
-fn first_node(reading: &ParseResult) -> Option<String> {
-    let missing = reading.diagnostics.iter().find(|d| d.code == "own-node-missing")?;
+fn first_node(parsed: &ParseResult) -> Option<String> {
+    let missing = parsed.diagnostics.iter().find(|d| d.code == "own-node-missing")?;
     let place = missing.place.as_ref()?;
     place.text.get(place.marked.clone()).map(str::to_owned)
 }

@@ -16,7 +16,7 @@ fn the_files_of_the_tutorial_become_a_cluster() {
     let plan = ClusterPlan::from_files(HA_CF, HARESOURCES).unwrap();
     let names: Vec<_> = plan.settings.iter().map(|s| s.me.as_str()).collect();
     assert_eq!(names, ["nico.test.local", "dracofeu"]);
-    let link = |name: &str, medium| (LinkName(name.into()), medium);
+    let link = |name: &str, link_kind| (LinkName(name.into()), link_kind);
     assert_eq!(
         plan.links,
         [
@@ -35,8 +35,8 @@ fn the_files_of_the_tutorial_become_a_cluster() {
 #[test]
 fn such_a_cluster_runs() {
     let plan = ClusterPlan::from_files(HA_CF, HARESOURCES).unwrap();
-    let acts = read_acts("0 boot nico.test.local\n1 boot dracofeu\n20 power-cut dracofeu", &plan).unwrap();
-    let report = play(&SimScript { dice: 1, plan, acts, ending: ScriptEnding::After { ms: 20_000 } }, true);
+    let actions = read_acts("0 boot nico.test.local\n1 boot dracofeu\n20 power-cut dracofeu", &plan).unwrap();
+    let report = play(&SimScript { seed: 1, plan, actions, ending: ScriptEnding::After { ms: 20_000 } }, true);
     assert_eq!(report.violation, None);
     assert_eq!(report.starts, 3, "{:#?}", report.trace);
 }
@@ -44,10 +44,10 @@ fn such_a_cluster_runs() {
 #[test]
 fn files_with_faults_are_refused_with_all_of_them() {
     let refused = ClusterPlan::from_files("node ada bob\nbcast eth0\ndeadtime x\n", "eve 10.0.0.9\n").unwrap_err();
-    let said = refused.to_string();
-    assert!(said.contains("ha.cf:3:10: "), "{said}");
-    assert!(said.contains("haresources:1:1: "), "{said}");
-    assert_eq!(said.lines().count(), 2, "{said}");
+    let message = refused.to_string();
+    assert!(message.contains("ha.cf:3:10: "), "{message}");
+    assert!(message.contains("haresources:1:1: "), "{message}");
+    assert_eq!(message.lines().count(), 2, "{message}");
 }
 
 #[test]

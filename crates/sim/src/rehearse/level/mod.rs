@@ -40,10 +40,11 @@ pub struct LevelProposal {
 
 impl RehearsedLevel {
     /// Derives the level from the results of single incidents.
-    pub fn of(plan: &ClusterPlan, rows: &[IncidentResult]) -> RehearsedLevel {
+    pub fn of(plan: &ClusterPlan, results: &[IncidentResult]) -> RehearsedLevel {
         let worst = |kinds: &[IncidentKind]| {
-            let guilty = rows.iter().filter(|row| kinds.contains(&row.incident.kind) && row.has_split_brain());
-            guilty.max_by_key(|row| row.doubled_ms())
+            let limiting =
+                results.iter().filter(|result| kinds.contains(&result.incident.kind) && result.has_split_brain());
+            limiting.max_by_key(|result| result.doubled_ms())
         };
         let classes: [(u8, &[IncidentKind]); 4] = [
             (0, &[IncidentKind::Path]),
@@ -51,23 +52,23 @@ impl RehearsedLevel {
             (1, &[IncidentKind::Other, IncidentKind::Planned]),
             (2, &[IncidentKind::Split]),
         ];
-        let guilty = classes.into_iter().find_map(|(number, kinds)| Some((number, worst(kinds)?)));
-        let (number, because) = match (guilty, lost_writes(plan, rows)) {
-            (Some((number, row)), _) => (number, describe_split_brain(plan, row)),
+        let limiting = classes.into_iter().find_map(|(number, kinds)| Some((number, worst(kinds)?)));
+        let (number, because) = match (limiting, lost_writes(plan, results)) {
+            (Some((number, result)), _) => (number, describe_split_brain(plan, result)),
             (None, Some(lost)) if plan.ceiling.level() >= 3 => (3, lost),
             (None, _) => (plan.ceiling.level(), text::because(&plan.ceiling)),
         };
         let lacks_witness = plan.count() == 2 && plan.third().is_none() && number < 3;
-        let fault = guilty.map(|(_, row)| row.incident.name.clone());
+        let fault = limiting.map(|(_, result)| result.incident.name.clone());
         RehearsedLevel { number, means: text::means(number), lacks_witness, fault, because }
     }
 }
 
 /// Names the first fault after which a committed write was missing.
-fn lost_writes(plan: &ClusterPlan, rows: &[IncidentResult]) -> Option<String> {
-    let lost = |row: &IncidentResult| row.runs.iter().find_map(|run| run.iter().position(|course| course.lost));
-    let (row, group) = rows.iter().find_map(|row| Some((row, lost(row)?)))?;
-    Some(format!("when {}, {} loses committed writes", row.incident.what, plan.groups()[group].label()))
+fn lost_writes(plan: &ClusterPlan, results: &[IncidentResult]) -> Option<String> {
+    let lost = |result: &IncidentResult| result.runs.iter().find_map(|run| run.iter().position(|outcome| outcome.lost));
+    let (result, group) = results.iter().find_map(|result| Some((result, lost(result)?)))?;
+    Some(format!("when {}, {} loses committed writes", result.incident.what, plan.groups()[group].label()))
 }
 
 /// Link faults are simulated first: if one of them causes a split brain, the level is 0 whatever the others do.
@@ -75,14 +76,14 @@ fn is_link_fault(incident: &RehearsedIncident) -> bool {
     matches!(incident.kind, IncidentKind::Path | IncidentKind::LinkWithoutDaemon)
 }
 
-fn describe_split_brain(plan: &ClusterPlan, row: &IncidentResult) -> String {
-    let longest = |group: &usize| row.of_group(*group).map(|course| course.doubled_ms).max();
+fn describe_split_brain(plan: &ClusterPlan, result: &IncidentResult) -> String {
+    let longest = |group: &usize| result.of_group(*group).map(|outcome| outcome.doubled_ms).max();
     let group = (0..plan.groups().len()).max_by_key(longest).unwrap_or(0);
     let label = plan.groups().get(group).map_or("", |group| group.label());
     let who = if plan.count() == 2 { "both nodes" } else { "several nodes" };
-    let held = row.of_group(group).any(|course| matches!(course.lasting, GroupLocation::Doubled(_)));
-    let long = if held { "until the fault is fixed".to_owned() } else { format!("for {}", span(row.doubled_ms())) };
-    format!("when {}, {label} is active on {who} {long}", row.incident.what)
+    let held = result.of_group(group).any(|outcome| matches!(outcome.lasting, GroupLocation::Doubled(_)));
+    let long = if held { "until the fault is fixed".to_owned() } else { format!("for {}", span(result.doubled_ms())) };
+    format!("when {}, {label} is active on {who} {long}", result.incident.what)
 }
 
 impl RehearsalCluster {
@@ -90,11 +91,11 @@ impl RehearsalCluster {
     pub fn level(&self, jobs: usize) -> RehearsedLevel {
         let (paths, others): (Vec<RehearsedIncident>, Vec<RehearsedIncident>) =
             self.catalogue().into_iter().partition(is_link_fault);
-        let mut rows = self.singles(paths, jobs, |_, _| {});
-        if RehearsedLevel::of(self.plan(), &rows).number > 0 {
-            rows.extend(self.singles(others, jobs, |_, _| {}));
+        let mut results = self.singles(paths, jobs, |_, _| {});
+        if RehearsedLevel::of(self.plan(), &results).number > 0 {
+            results.extend(self.singles(others, jobs, |_, _| {}));
         }
-        RehearsedLevel::of(self.plan(), &rows)
+        RehearsedLevel::of(self.plan(), &results)
     }
 
     /// Returns only the number of the level. Stops at the first split brain, and does not check for lost writes.
@@ -117,8 +118,9 @@ impl RehearsalCluster {
     fn any_split_brain(&self, incidents: &[RehearsedIncident], jobs: usize) -> bool {
         let found = AtomicBool::new(false);
         let doubles = |n: usize| {
-            let doubled = |die| self.play(&incidents[n], die).iter().any(|course| course.doubled_ms > SPLIT_BRAIN_MS);
-            if (1..=trial::RUNS_PER_INCIDENT).any(|die| !found.load(Ordering::Relaxed) && doubled(die)) {
+            let doubled =
+                |seed| self.play(&incidents[n], seed).iter().any(|outcome| outcome.doubled_ms > SPLIT_BRAIN_MS);
+            if (1..=trial::RUNS_PER_INCIDENT).any(|seed| !found.load(Ordering::Relaxed) && doubled(seed)) {
                 found.store(true, Ordering::Relaxed);
             }
         };
@@ -137,19 +139,19 @@ pub fn proposal(plan: &ClusterPlan, level: &RehearsedLevel, jobs: usize) -> Resu
         return Ok(None);
     }
     let (line, link) = second_network(plan);
-    for (medium, expire) in [(false, true), (true, false), (true, true)] {
+    for (add_link, expire) in [(false, true), (true, false), (true, true)] {
         if expire && plan.expire {
             continue;
         }
         let mut better = plan.clone();
         better.expire |= expire;
-        if medium {
+        if add_link {
             better.settings.iter_mut().for_each(|settings| settings.links.push(link.0.clone()));
             better.links.push(link.clone());
         }
         let found = RehearsalCluster::start(better)?.level_number(jobs);
         if found > level.number {
-            return Ok(Some(LevelProposal { line: medium.then_some(line), expire, level: found }));
+            return Ok(Some(LevelProposal { line: add_link.then_some(line), expire, level: found }));
         }
     }
     Ok(None)

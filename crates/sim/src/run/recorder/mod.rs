@@ -43,8 +43,8 @@ impl NodeRecorder {
     }
 
     pub(crate) fn record_input(&mut self, node: usize, at: Moment, input: &Input) {
-        if let (true, Some(life)) = (node == self.node, self.recordings.last_mut()) {
-            life.push(RecordingEntry::Turn(RecordedTurn { at, input: input.clone(), outputs: Vec::new() }));
+        if let (true, Some(recording)) = (node == self.node, self.recordings.last_mut()) {
+            recording.push(RecordingEntry::Turn(RecordedTurn { at, input: input.clone(), outputs: Vec::new() }));
         }
     }
 
@@ -52,7 +52,8 @@ impl NodeRecorder {
         if node != self.node {
             return;
         }
-        if let Some(RecordingEntry::Turn(turn)) = self.recordings.last_mut().and_then(|life| life.last_mut()) {
+        if let Some(RecordingEntry::Turn(turn)) = self.recordings.last_mut().and_then(|recording| recording.last_mut())
+        {
             turn.outputs.push(output.clone());
             if matches!(output, Output::Exit | Output::Restart { .. }) {
                 // The world does not poll a core after it has exited, but a replay does.
@@ -71,9 +72,9 @@ pub fn main(seed: &str, node: &str, dir: &Path) -> ExitCode {
     let (report, recordings) = play_recorded(&generate_script(seed), node);
     let save = || -> std::io::Result<()> {
         std::fs::create_dir(dir)?;
-        for (number, life) in (1..).zip(&recordings) {
+        for (number, recording) in (1..).zip(&recordings) {
             let file = std::fs::File::create_new(dir.join(format!("{number:08}.jsonl")))?;
-            systole_recording::write(life, std::io::BufWriter::new(file))?;
+            systole_recording::write(recording, std::io::BufWriter::new(file))?;
         }
         Ok(())
     };

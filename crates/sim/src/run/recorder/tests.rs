@@ -9,10 +9,10 @@ use systole_types::{Event, Output};
 
 /// Records a node of a seed, and returns one recording for each incarnation.
 fn recordings(seed: u64, node: usize) -> Vec<Vec<RecordingEntry>> {
-    let (report, lives) = play_recorded(&generate_script(seed), node);
+    let (report, recorded) = play_recorded(&generate_script(seed), node);
     assert_eq!(report.violation, None);
-    assert!(!lives.is_empty());
-    lives
+    assert!(!recorded.is_empty());
+    recorded
 }
 
 fn played(entries: &[RecordingEntry]) -> Result<ReplaySummary, ReplayError> {
@@ -29,9 +29,9 @@ fn text(entries: &[RecordingEntry]) -> Vec<u8> {
 fn every_incarnation_replays_identically() {
     for seed in 0..4 {
         for node in 0..2 {
-            for life in recordings(seed, node) {
-                let same = played(&life).unwrap_or_else(|e| panic!("seed {seed}, node {node}: {e}"));
-                assert_eq!(same.inputs, life.len() as u64 - 1);
+            for recording in recordings(seed, node) {
+                let same = played(&recording).unwrap_or_else(|e| panic!("seed {seed}, node {node}: {e}"));
+                assert_eq!(same.inputs, recording.len() as u64 - 1);
                 assert!(same.outputs >= same.inputs);
             }
         }
@@ -41,16 +41,16 @@ fn every_incarnation_replays_identically() {
 /// A recording may begin at any point, with a snapshot of the core.
 #[test]
 fn replay_from_a_snapshot_is_identical() {
-    let life = recordings(1, 0).into_iter().max_by_key(Vec::len).unwrap();
-    let Some(RecordingEntry::Head(head)) = life.first() else { panic!("no head") };
-    assert!(life.len() > 3 * 97, "{} entries are too few to begin in the middle", life.len());
+    let recording = recordings(1, 0).into_iter().max_by_key(Vec::len).unwrap();
+    let Some(RecordingEntry::Head(head)) = recording.first() else { panic!("no head") };
+    assert!(recording.len() > 3 * 97, "{} entries are too few to begin in the middle", recording.len());
     let mut cluster = head.origin.clone().cluster();
-    for (index, entry) in life.iter().enumerate().skip(1) {
+    for (index, entry) in recording.iter().enumerate().skip(1) {
         if index % 97 == 0 {
             let origin = RecordingOrigin::Middle { lost: 0, cluster: Box::new(cluster.clone()) };
             let head = RecordingHeader { format: FORMAT, program: head.program.clone(), at_ms: 0, origin };
             let mut rest = vec![RecordingEntry::Head(Box::new(head))];
-            rest.extend(life.iter().skip(index).take(300).cloned());
+            rest.extend(recording.iter().skip(index).take(300).cloned());
             assert_eq!(played(&rest).unwrap_or_else(|e| panic!("from {index}: {e}")).lost, Some(0));
         }
         let RecordingEntry::Turn(turn) = entry else { panic!("{entry:?}") };
@@ -60,14 +60,14 @@ fn replay_from_a_snapshot_is_identical() {
 
 #[test]
 fn the_first_difference_is_shown_with_its_line_and_what_was_before() {
-    let mut life = recordings(2, 0).remove(0);
-    let Some(RecordingEntry::Turn(turn)) = life.get_mut(20) else { panic!("short") };
+    let mut recording = recordings(2, 0).remove(0);
+    let Some(RecordingEntry::Turn(turn)) = recording.get_mut(20) else { panic!("short") };
     turn.outputs.insert(0, Output::Report(Event::ShutdownDone));
-    let Err(ReplayError::Differs(difference)) = played(&life) else { panic!("not found") };
+    let Err(ReplayError::Differs(difference)) = played(&recording) else { panic!("not found") };
     assert_eq!((difference.line, difference.before.len()), (21, 5));
-    let said = difference.to_string();
+    let message = difference.to_string();
     for part in ["line 20: at", "line 21: at", "output 1", "recorded: Tell(ShutdownDone)", "replayed: "] {
-        assert!(said.contains(part), "{part}:\n{said}");
+        assert!(message.contains(part), "{part}:\n{message}");
     }
 }
 

@@ -65,8 +65,8 @@ impl IdleTracker {
     }
 
     /// Polls are routine. If one finds anything new, its input to the core is the change.
-    pub(crate) fn note_happening(&mut self, happening: &ScheduledEvent, now: u64) {
-        match happening {
+    pub(crate) fn note_event(&mut self, event: &ScheduledEvent, now: u64) {
+        match event {
             ScheduledEvent::Arrive { .. }
             | ScheduledEvent::Witness { .. }
             | ScheduledEvent::Pings { .. }
@@ -125,12 +125,12 @@ fn repeats(message: &Message, before: &Message) -> bool {
         neighbours: reachability,
         maintenance,
         vote,
-        copies,
+        grants: copies,
         acks: hears,
         claims,
         ..
     } = new;
-    (claims, vote, reachability, copies) == (&old.claims, &old.vote, &old.neighbours, &old.copies)
+    (claims, vote, reachability, copies) == (&old.claims, &old.vote, &old.neighbours, &old.grants)
         && new.replicas == old.replicas
         && (leaving, pings, waits) == (&old.leaving, &old.pings, &old.waits)
         && (back_within_ms, maintenance) == (&old.back_within_ms, &old.maintenance)
@@ -148,11 +148,12 @@ impl SimWorld {
     /// The time in which a heartbeat is sent, and any answer to it has arrived.
     fn round_trip(&self) -> u64 {
         let longest = self.lengths.iter().map(|(_, bytes)| *bytes as u64).max().unwrap_or(0);
-        let latency = |medium: SimLinkKind| match medium {
+        let latency = |link_kind: SimLinkKind| match link_kind {
             SimLinkKind::Lan => LAN_LATENCY,
             SimLinkKind::Serial { baud } => crate::network::serial::QUEUE + longest * 10 * SECOND / baud,
         };
-        self.keepalive_ns() + 2 * self.links.iter().map(|(_, medium)| latency(*medium)).fold(LAN_LATENCY, u64::max)
+        self.keepalive_ns()
+            + 2 * self.links.iter().map(|(_, link_kind)| latency(*link_kind)).fold(LAN_LATENCY, u64::max)
     }
 
     /// Takes the next step towards a jump, and sets the time of the step after it.

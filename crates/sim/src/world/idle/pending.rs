@@ -31,25 +31,25 @@ impl SimWorld {
         }
         let since = self.idle.baseline.as_ref().map_or(self.now, |baseline| baseline.at);
         let queue = std::mem::replace(&mut self.queue, EventQueue::new());
-        let limits = queue.iter().filter(|(_, what)| matches!(self.treatment(what, since), Treatment::Limits));
+        let limits = queue.iter().filter(|(_, event)| matches!(self.treatment(event, since), Treatment::Limits));
         let next = limits.map(|(at, _)| at).min().unwrap_or(u64::MAX);
         self.queue = queue;
         self.nodes.iter().filter_map(|node| node.paused_until).fold(next, u64::min)
     }
 
     pub(super) fn next_lan_arrival(&self) -> Option<u64> {
-        let on_lan = |what: &ScheduledEvent| matches!(what, ScheduledEvent::Arrive { link, .. } if self.links[*link].1 == SimLinkKind::Lan);
-        self.queue.iter().filter(|(_, what)| on_lan(what)).map(|(at, _)| at).min()
+        let on_lan = |event: &ScheduledEvent| matches!(event, ScheduledEvent::Arrive { link, .. } if self.links[*link].1 == SimLinkKind::Lan);
+        self.queue.iter().filter(|(_, event)| on_lan(event)).map(|(at, _)| at).min()
     }
 
     /// Decides what a jump does to a pending event. `since` is the time of the baseline.
-    fn treatment(&mut self, happening: &ScheduledEvent, since: u64) -> Treatment {
+    fn treatment(&mut self, event: &ScheduledEvent, since: u64) -> Treatment {
         let repeats_if = |idle: bool, period: u64| if idle { Treatment::Repeats(period) } else { Treatment::Limits };
         let moves_if = |idle: bool| if idle { Treatment::Moves } else { Treatment::Limits };
-        match happening {
+        match event {
             // A frozen node's events are postponed anyway. The end of the freeze already limits the jump.
-            _ if self.held_up(happening).is_some() => Treatment::Repeats(1),
-            ScheduledEvent::Arrive { parcel, .. } => moves_if(matches!(parcel, InFlightFrame::Letter(..))),
+            _ if self.postponed_until(event).is_some() => Treatment::Repeats(1),
+            ScheduledEvent::Arrive { parcel: frame, .. } => moves_if(matches!(frame, InFlightFrame::Lazy(..))),
             ScheduledEvent::Witness { traffic, .. } => {
                 moves_if(matches!(**traffic, WitnessTraffic::Beat(_) | WitnessTraffic::Answer(_)))
             }
@@ -73,19 +73,19 @@ impl SimWorld {
     pub(super) fn shift_pending(&mut self, shift: Shift<'_>, since: u64) {
         let now = self.now;
         let target = self.now + shift.span;
-        for (at, mut happening) in self.queue.take_all() {
-            let at = match self.treatment(&happening, since) {
+        for (at, mut event) in self.queue.take_all() {
+            let at = match self.treatment(&event, since) {
                 Treatment::Limits => at,
                 Treatment::Repeats(period) => at + target.saturating_sub(at).next_multiple_of(period),
                 Treatment::Moves => {
-                    self.shift_contents(&mut happening, shift);
+                    self.shift_contents(&mut event, shift);
                     at + shift.span
                 }
             };
-            self.push(at, happening);
+            self.push(at, event);
         }
         for wire in &mut self.wires {
-            wire.delay(shift.span, |parcel| parcel.edit(|message| shift.message(message)));
+            wire.delay(shift.span, |frame| frame.edit(|message| shift.message(message)));
         }
         self.witness.skipped += shift.span;
         // Addresses are refreshed with the first heartbeat after a quarter of their lifetime.
@@ -96,9 +96,9 @@ impl SimWorld {
         }
     }
 
-    fn shift_contents(&mut self, happening: &mut ScheduledEvent, shift: Shift<'_>) {
-        match happening {
-            ScheduledEvent::Arrive { parcel, .. } => parcel.edit(|message| shift.message(message)),
+    fn shift_contents(&mut self, event: &mut ScheduledEvent, shift: Shift<'_>) {
+        match event {
+            ScheduledEvent::Arrive { parcel: frame, .. } => frame.edit(|message| shift.message(message)),
             ScheduledEvent::Witness { traffic, .. } => {
                 if let WitnessTraffic::Beat(message) | WitnessTraffic::Answer(message) = &mut **traffic {
                     shift.message(message);
@@ -108,7 +108,7 @@ impl SimWorld {
                 if let Some((at, _)) = &mut round.answer {
                     *at += shift.span;
                 }
-                self.nodes[round.node].resources[round.group].asked_until += shift.span;
+                self.nodes[round.node].resources[round.group].probing_until += shift.span;
             }
             _ => {}
         }

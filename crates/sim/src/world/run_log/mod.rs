@@ -106,7 +106,7 @@ impl GroupStatistics {
 impl SimWorld {
     /// Logs a core's events, jobs and responses to operators.
     pub(crate) fn note(&mut self, node: usize, output: &Output) {
-        let Some(chronicle) = &mut self.chronicle else { return };
+        let Some(run_log) = &mut self.run_log else { return };
         let what = match output {
             Output::Report(event) => RunEvent::Told { node, event: event.clone() },
             Output::Run(job) => RunEvent::Ordered { node, job: job.clone() },
@@ -115,21 +115,21 @@ impl SimWorld {
             }
             _ => return,
         };
-        chronicle.noted.push(RunLogEntry { at: self.now, what });
+        run_log.noted.push(RunLogEntry { at: self.now, what });
     }
 
     /// Logs the actual state of each group that has changed.
     pub(crate) fn log_placement(&mut self) {
-        let Some(mut chronicle) = self.chronicle.take() else { return };
-        chronicle.standing.resize(self.plan.groups().len(), None);
-        for (group, known) in chronicle.standing.iter_mut().enumerate() {
+        let Some(mut run_log) = self.run_log.take() else { return };
+        run_log.standing.resize(self.plan.groups().len(), None);
+        for (group, known) in run_log.standing.iter_mut().enumerate() {
             let standing = self.standing(group);
             if known.as_ref() != Some(&standing) {
                 *known = Some(standing.clone());
-                chronicle.noted.push(RunLogEntry { at: self.now, what: RunEvent::Stands { group, standing } });
+                run_log.noted.push(RunLogEntry { at: self.now, what: RunEvent::Stands { group, standing } });
             }
         }
-        self.chronicle = Some(chronicle);
+        self.run_log = Some(run_log);
     }
 
     /// Returns the actual state of a group.
@@ -145,7 +145,7 @@ impl SimWorld {
             let out =
                 |(link, _): &(LinkName, SimLinkKind), causes: u32| causes > 0 && needed.iter().any(|i| **i == *link.0);
             let pulled = cables.any(|(link, causes)| out(link, *causes));
-            let shut = self.links.iter().zip(&node.view.shut).any(|(link, causes)| out(link, *causes));
+            let shut = self.links.iter().zip(&node.environment.blocked_ports).any(|(link, causes)| out(link, *causes));
             let resource = &node.resources[group];
             let stops = matches!(resource.job, Some((_, JobKind::Stop | JobKind::Yield)));
             resource.found == GroupCondition::Running && !stops && !pulled && !shut

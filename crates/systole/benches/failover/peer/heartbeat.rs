@@ -27,7 +27,7 @@ impl Product for Heartbeat {
         Ok(active && matches!(holds.trim(), "all" | "none" | "local" | "foreign"))
     }
 
-    fn leave(&mut self, node: &LabNode) -> Result<()> {
+    fn switch_over(&mut self, node: &LabNode) -> Result<()> {
         LegacyHeartbeat::on(node).hb_standby("all")
     }
 
@@ -37,7 +37,7 @@ impl Product for Heartbeat {
 
     fn lost_power(&mut self) {}
 
-    fn words(&self, node: &LabNode) -> String {
+    fn log_tail(&self, node: &LabNode) -> String {
         last_lines(&LegacyHeartbeat::on(node).log(), 25)
     }
 }

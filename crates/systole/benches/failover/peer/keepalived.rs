@@ -37,7 +37,7 @@ impl Product for Keepalived {
     }
 
     /// Stops keepalived, because it has no switchover command.
-    fn leave(&mut self, _node: &LabNode) -> Result<()> {
+    fn switch_over(&mut self, _node: &LabNode) -> Result<()> {
         let mut daemon = self.daemon.take();
         let process = alive(&mut daemon, "keepalived")?;
         process.signal(Signal::TERM)?;
@@ -52,7 +52,7 @@ impl Product for Keepalived {
         self.daemon = None;
     }
 
-    fn words(&self, _node: &LabNode) -> String {
+    fn log_tail(&self, _node: &LabNode) -> String {
         tail(self.daemon.as_ref())
     }
 }

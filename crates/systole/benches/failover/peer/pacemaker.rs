@@ -76,11 +76,11 @@ impl Product for Pacemaker {
         Ok(state.matches("role=\"Started\"").count() >= 2)
     }
 
-    fn leave(&mut self, node: &LabNode) -> Result<()> {
+    fn switch_over(&mut self, node: &LabNode) -> Result<()> {
         standby(node, "on")
     }
 
-    fn welcome(&mut self, node: &LabNode) -> Result<()> {
+    fn end_standby(&mut self, node: &LabNode) -> Result<()> {
         standby(node, "off")
     }
 
@@ -94,7 +94,7 @@ impl Product for Pacemaker {
         self.corosync = None;
     }
 
-    fn words(&self, _node: &LabNode) -> String {
+    fn log_tail(&self, _node: &LabNode) -> String {
         format!("{}\n{}", tail(self.corosync.as_ref()), tail(self.pacemaker.as_ref()))
     }
 }
@@ -112,10 +112,10 @@ fn corosync(setup: &PairSetup) -> String {
          crypto_hash: none\n{token}}}\nquorum {{\n    provider: corosync_votequorum\n    two_node: 1\n    \
          wait_for_all: 0\n}}\nlogging {{\n    to_stderr: yes\n    to_syslog: no\n}}\nnodelist {{\n"
     );
-    for (number, (name, card)) in (1..).zip(NAMES.iter().zip(NODE_ADDRESSES)) {
+    for (number, (name, address)) in (1..).zip(NAMES.iter().zip(NODE_ADDRESSES)) {
         let _ = writeln!(
             text,
-            "    node {{\n        name: {name}\n        nodeid: {number}\n        ring0_addr: {card}\n    }}"
+            "    node {{\n        name: {name}\n        nodeid: {number}\n        ring0_addr: {address}\n    }}"
         );
     }
     text.push_str("}\n");

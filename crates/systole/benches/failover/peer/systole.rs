@@ -37,7 +37,7 @@ impl Product for Systole {
         Ok(status.is_settled() && status.node(other(node)).links.len() >= self.links)
     }
 
-    fn leave(&mut self, node: &LabNode) -> Result<()> {
+    fn switch_over(&mut self, node: &LabNode) -> Result<()> {
         node.run(&["systole", "standby"])?.ok("systole standby").map(drop)
     }
 
@@ -49,7 +49,7 @@ impl Product for Systole {
         self.daemon = None;
     }
 
-    fn words(&self, _node: &LabNode) -> String {
+    fn log_tail(&self, _node: &LabNode) -> String {
         tail(self.daemon.as_ref())
     }
 

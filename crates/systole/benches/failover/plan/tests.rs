@@ -17,7 +17,7 @@ fn options(short: bool, only: &[&str]) -> FailoverOptions {
 }
 
 #[test]
-fn words_of_one_kind_add_and_of_two_kinds_narrow() {
+fn filters_of_one_kind_add_and_of_two_kinds_intersect() {
     let plan = plan(&options(false, &["systole", "heartbeat", "fast", "power-cut"])).unwrap();
     let cases: Vec<(ProductKind, TimerProfile)> = plan.iter().map(|p| (p.case.peer, p.case.profile)).collect();
     assert_eq!(cases, [(ProductKind::Systole, TimerProfile::Fast), (ProductKind::Heartbeat, TimerProfile::Fast)]);
@@ -26,9 +26,9 @@ fn words_of_one_kind_add_and_of_two_kinds_narrow() {
 #[test]
 fn timed_cases_run_alone_and_start_each_set_up_once() {
     let plan = plan(&options(false, &[])).unwrap();
-    let (abreast, timed) = stages(&plan, 2).next().unwrap();
-    assert_eq!(abreast, 1);
-    assert!(timed.iter().any(|planned| planned.scenario.word == "power-cut"));
+    let (lab_count, timed) = stages(&plan, 2).next().unwrap();
+    assert_eq!(lab_count, 1);
+    assert!(timed.iter().any(|planned| planned.scenario.name == "power-cut"));
     let mut seen: Vec<PairSetup> = Vec::new();
     for planned in timed {
         if seen.last() != Some(&planned.setup) {
@@ -37,14 +37,14 @@ fn timed_cases_run_alone_and_start_each_set_up_once() {
         }
     }
     let mut later = stages(&plan, 2).skip(1).flat_map(|(_, stage)| stage);
-    assert!(later.all(|planned| planned.company() != Parallelism::Alone));
+    assert!(later.all(|planned| planned.parallelism() != Parallelism::Alone));
 }
 
 #[test]
 fn parallel_cases_run_by_profile_with_the_same_scenario_for_all_products() {
     let plan = plan(&options(false, &["stopped-5", "loss-20"])).unwrap();
     let found: Vec<_> = stages(&plan, 2).collect();
-    assert_eq!(found.iter().map(|(abreast, _)| *abreast).collect::<Vec<_>>(), [5, 5, 2]);
+    assert_eq!(found.iter().map(|(lab_count, _)| *lab_count).collect::<Vec<_>>(), [5, 5, 2]);
     let (_, default) = found[1];
     let mut waiting: Vec<&PlannedCase> = default.iter().collect();
     let first: Vec<&PlannedCase> = (0..4).map(|_| next(&mut waiting, None).unwrap()).collect();
@@ -52,11 +52,11 @@ fn parallel_cases_run_by_profile_with_the_same_scenario_for_all_products() {
         first.iter().map(|planned| planned.setup.peer).collect::<Vec<_>>(),
         [ProductKind::Systole, ProductKind::Heartbeat, ProductKind::Keepalived, ProductKind::Pacemaker]
     );
-    assert!(first.iter().all(|planned| planned.scenario.word == "stopped-5"));
+    assert!(first.iter().all(|planned| planned.scenario.name == "stopped-5"));
     // Each worker keeps its own lab, whichever finishes first.
     for planned in first.iter().rev() {
         let second = next(&mut waiting, Some(planned.setup)).unwrap();
-        assert_eq!((second.setup, second.scenario.word), (planned.setup, "loss-20"));
+        assert_eq!((second.setup, second.scenario.name), (planned.setup, "loss-20"));
     }
     assert!(next(&mut waiting, None).is_none());
 }
@@ -84,7 +84,7 @@ fn a_fast_profile_has_a_core_for_each_lab() {
 }
 
 #[test]
-fn the_time_left_is_shared_by_those_side_by_side_and_never_below_the_longest() {
+fn estimate_accounts_for_parallel_labs_and_the_longest_case() {
     let directory = tempfile::tempdir().unwrap();
     let results = ResultsFile::open(&directory.path().join("none.jsonl")).unwrap();
     let one = plan(&options(false, &["default", "systole", "one-way"])).unwrap();
@@ -103,13 +103,13 @@ fn the_whole_takes_below_two_hours_on_two_cores() {
 }
 
 #[test]
-fn a_product_without_a_serial_line_is_not_asked_about_two_media() {
+fn two_link_scenarios_skip_products_without_serial_support() {
     let error = plan(&options(false, &["keepalived", "loss-20-all"])).unwrap_err();
     assert!(error.to_string().contains("nothing to run"), "{error}");
 }
 
 #[test]
-fn an_unknown_word_is_answered_with_the_known_ones() {
+fn unknown_filter_lists_the_valid_names() {
     let error = plan(&options(false, &["pwoer-cut"])).unwrap_err().to_string();
     assert!(error.contains("pwoer-cut") && error.contains("power-cut"), "{error}");
 }

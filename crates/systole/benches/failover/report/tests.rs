@@ -41,7 +41,7 @@ fn a_table_shows_median_and_range_of_the_measured_products_only() {
 }
 
 #[test]
-fn what_ran_beside_others_is_marked_and_each_kind_has_its_own_load() {
+fn parallel_runs_are_marked_and_report_their_own_load() {
     let directory = tempfile::tempdir().unwrap();
     let mut results = results(&directory, &[0.020]);
     let mut record = results.records[0].clone();
@@ -57,7 +57,7 @@ fn what_ran_beside_others_is_marked_and_each_kind_has_its_own_load() {
 }
 
 #[test]
-fn what_has_no_figure_is_named() {
+fn cases_without_results_are_listed() {
     let directory = tempfile::tempdir().unwrap();
     let words = ["fast", "systole-warm", "power-cut", "planned"].map(str::to_owned).to_vec();
     let options = FailoverOptions {

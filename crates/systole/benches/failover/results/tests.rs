@@ -11,7 +11,7 @@ fn record(run: u32, error: Option<&str>) -> RunRecord {
 }
 
 #[test]
-fn what_is_added_is_read_again_and_failures_do_not_count() {
+fn records_are_reloaded_and_failed_runs_do_not_count() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("results.jsonl");
     let mut results = ResultsFile::open(&path).unwrap();

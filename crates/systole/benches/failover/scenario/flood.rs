@@ -11,42 +11,45 @@ const A_SECOND: u64 = 10_000;
 
 /// Measures an idle node during the flood. Each packet is a real heartbeat with one bit flipped, so it needs the full
 /// check.
-pub fn flood(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
-    let stranger = room.pair.lab.rogue_host("192.168.1.66/24")?;
+pub fn flood(fixture: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
+    let rogue = fixture.pair.lab.rogue_host("192.168.1.66/24")?;
     let from = Instant::now();
-    room.pair.idle(Duration::from_secs(1))?;
-    let mut bytes = stranger.received(from).pop().context("no heartbeat was captured")?.bytes;
+    fixture.pair.idle(Duration::from_secs(1))?;
+    let mut bytes = rogue.received(from).pop().context("no heartbeat was captured")?.bytes;
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     let ended = AtomicBool::new(false);
-    let logged = logged(room, owner);
+    let logged = logged(fixture, owner);
     let begun = Instant::now();
     let (values, sent) = std::thread::scope(|scope| {
-        let sender = scope.spawn(|| send(&stranger, &bytes, &ended));
-        let values = idle::idle(room, owner, form);
+        let sender = scope.spawn(|| send(&rogue, &bytes, &ended));
+        let values = idle::idle(fixture, owner, form);
         ended.store(true, Ordering::SeqCst);
         (values, sender.join())
     });
     let mut values = values?;
     let seconds = begun.elapsed().as_secs_f64();
     values.insert("bad_frames_per_s".into(), sent.ok().context("the sender thread panicked")?? as f64 / seconds);
-    values.insert("log_bytes_per_min".into(), self::logged(room, owner).saturating_sub(logged) as f64 / seconds * 60.0);
+    values.insert(
+        "log_bytes_per_min".into(),
+        self::logged(fixture, owner).saturating_sub(logged) as f64 / seconds * 60.0,
+    );
     Ok(values)
 }
 
 /// Sends packets until `ended` is set, and returns their number.
-fn send(stranger: &RogueHost, bytes: &[u8], ended: &AtomicBool) -> Result<u64> {
+fn send(rogue: &RogueHost, bytes: &[u8], ended: &AtomicBool) -> Result<u64> {
     let begun = Instant::now();
     let mut sent = 0;
     while !ended.load(Ordering::SeqCst) {
         let due = begun.elapsed().as_millis() as u64 * A_SECOND / 1000;
-        (sent..due).try_for_each(|_| stranger.broadcast(bytes))?;
+        (sent..due).try_for_each(|_| rogue.broadcast(bytes))?;
         sent = due;
         std::thread::sleep(Duration::from_micros(200));
     }
     Ok(sent)
 }
 
-fn logged(room: &ProductPair, who: PairSide) -> u64 {
-    room.pair.at(who).product.logged()
+fn logged(fixture: &ProductPair, who: PairSide) -> u64 {
+    fixture.pair.at(who).product.logged()
 }

@@ -15,57 +15,57 @@ const AWAY: Duration = Duration::from_secs(15);
 const BACK: Duration = Duration::from_secs(20);
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub fn cable(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
-    let at = room.pair.at_mut(owner).node.unplug()?;
-    room.pair.idle(AWAY)?;
+pub fn cable(fixture: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
+    let at = fixture.pair.at_mut(owner).node.unplug()?;
+    fixture.pair.idle(AWAY)?;
     let mut values = Measurements::new();
     let back = Instant::now();
-    count(room, "", at, back, &mut values)?;
-    room.pair.at_mut(owner).node.plug()?;
-    healed(room, back, values)
+    count(fixture, "", at, back, &mut values)?;
+    fixture.pair.at_mut(owner).node.plug()?;
+    healed(fixture, back, values)
 }
 
-pub fn silent(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
-    let at = room.pair.at_mut(owner).node.silence(true)?;
-    room.pair.idle(AWAY)?;
+pub fn silent(fixture: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
+    let at = fixture.pair.at_mut(owner).node.silence(true)?;
+    fixture.pair.idle(AWAY)?;
     let mut values = Measurements::new();
     let back = Instant::now();
-    count(room, "", at, back, &mut values)?;
-    room.pair.at_mut(owner).node.silence(false)?;
-    healed(room, back, values)
+    count(fixture, "", at, back, &mut values)?;
+    fixture.pair.at_mut(owner).node.silence(false)?;
+    healed(fixture, back, values)
 }
 
-pub fn stopped_5(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
-    stopped(room, owner, Duration::from_secs(5))
+pub fn stopped_5(fixture: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
+    stopped(fixture, owner, Duration::from_secs(5))
 }
 
-pub fn stopped_15(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
-    stopped(room, owner, Duration::from_secs(15))
+pub fn stopped_15(fixture: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
+    stopped(fixture, owner, Duration::from_secs(15))
 }
 
-fn stopped(room: &mut ProductPair, owner: PairSide, span: Duration) -> Result<Measurements> {
-    let pids = room.pids(owner)?;
+fn stopped(fixture: &mut ProductPair, owner: PairSide, span: Duration) -> Result<Measurements> {
+    let pids = fixture.pids(owner)?;
     let at = Instant::now();
     peer::signal(&pids, Signal::STOP)?;
-    room.pair.idle(span)?;
+    fixture.pair.idle(span)?;
     let mut values = Measurements::new();
     let back = Instant::now();
-    count(room, "", at, back, &mut values)?;
+    count(fixture, "", at, back, &mut values)?;
     peer::signal(&pids, Signal::CONT)?;
-    let values = healed(room, back, values)?;
+    let values = healed(fixture, back, values)?;
     // A product may exit after a stall, and rely on its supervisor to restart it.
-    if room.pids(owner)?.is_empty() {
-        room.power_cycle(owner)?;
+    if fixture.pids(owner)?.is_empty() {
+        fixture.power_cycle(owner)?;
     }
     Ok(values)
 }
 
 /// Measures the disruption that the repair itself causes.
-fn healed(room: &ProductPair, back: Instant, mut values: Measurements) -> Result<Measurements> {
-    room.pair.idle(BACK)?;
-    room.steady(back, None, TIMEOUT)?;
-    let two = |limit| room.pair.stop().until(limit, || Ok((room.pair.holders.now()?.len() <= 1).then_some(())));
+fn healed(fixture: &ProductPair, back: Instant, mut values: Measurements) -> Result<Measurements> {
+    fixture.pair.idle(BACK)?;
+    fixture.steady(back, None, TIMEOUT)?;
+    let two = |limit| fixture.pair.stop().until(limit, || Ok((fixture.pair.holders.now()?.len() <= 1).then_some(())));
     two(TIMEOUT)?;
-    count(room, "back_", back, Instant::now(), &mut values)?;
+    count(fixture, "back_", back, Instant::now(), &mut values)?;
     Ok(values)
 }

@@ -10,39 +10,39 @@ use systole_lab::PairSide;
 const TICK_NS: u64 = 10_000_000;
 
 /// Measures the active node and the standby.
-pub fn idle(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
+pub fn idle(fixture: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     let span = Duration::from_secs(if form == ObservationLength::Whole { 30 } else { 10 });
     let machines = [("", owner), ("standby_", owner.other())];
-    room.rest();
+    fixture.rest();
     let mut before = Vec::new();
     for (_, who) in machines {
-        before.push((busy(&room.pids(who)?), sent(room, who)?));
+        before.push((busy(&fixture.pids(who)?), sent(fixture, who)?));
     }
     let at = Instant::now();
-    room.pair.idle(span)?;
+    fixture.pair.idle(span)?;
     let mut values = Measurements::new();
     for ((prefix, who), (before, [packets, bytes])) in machines.into_iter().zip(before) {
-        let pids = room.pids(who)?;
+        let pids = fixture.pids(who)?;
         let used = busy(&pids).saturating_sub(before) as f64;
         let seconds = at.elapsed().as_secs_f64();
         values.insert(format!("{prefix}cpu_percent"), used / seconds / 1e9 * 100.0);
-        let [more_packets, more_bytes] = sent(room, who)?;
+        let [more_packets, more_bytes] = sent(fixture, who)?;
         values.insert(format!("{prefix}packets_per_s"), more_packets.saturating_sub(packets) as f64 / seconds);
         values.insert(format!("{prefix}bytes_per_s"), more_bytes.saturating_sub(bytes) as f64 / seconds);
         values.insert(format!("{prefix}memory_mib"), memory(&pids)? / 1024.0);
         values.insert(format!("{prefix}processes"), pids.len() as f64);
     }
     // A move means that the pair was not idle, and invalidates the other values.
-    values.insert("moves".into(), room.pair.holders.gained(at, Instant::now())? as f64);
+    values.insert("moves".into(), fixture.pair.holders.gained(at, Instant::now())? as f64);
     Ok(values)
 }
 
 /// Frames and bytes that the machine has sent on Ethernet.
-fn sent(room: &mut ProductPair, who: PairSide) -> Result<[u64; 2]> {
+fn sent(fixture: &mut ProductPair, who: PairSide) -> Result<[u64; 2]> {
     let directory = "/sys/class/net/eth0/statistics";
     let packets = format!("{directory}/tx_packets");
     let bytes = format!("{directory}/tx_bytes");
-    let out = room.pair.at_mut(who).node.run(&["cat", &packets, &bytes])?.ok("cat /sys/class/net")?.out;
+    let out = fixture.pair.at_mut(who).node.run(&["cat", &packets, &bytes])?.ok("cat /sys/class/net")?.out;
     let mut numbers = out.lines().map(|line| line.trim().parse().context("invalid interface counter"));
     let mut next = || numbers.next().context("missing interface counter")?;
     Ok([next()?, next()?])

@@ -23,7 +23,7 @@ pub struct SerialPortState {
 
 /// Inspects each serial link, in ha.cf order.
 pub fn inspect_serial_ports(configuration: &Configuration) -> Vec<SerialPortState> {
-    let serial = configuration.links.iter().filter_map(|medium| match medium {
+    let serial = configuration.links.iter().filter_map(|local_link| match local_link {
         LinkConfig::Serial { tty, .. } => Some(tty.clone()),
         _ => None,
     });
@@ -35,8 +35,8 @@ pub fn inspect_serial_ports(configuration: &Configuration) -> Vec<SerialPortStat
 }
 
 impl SerialPortState {
-    fn of(seen: Result<Option<ModemSignals>, impl ToString>, tty: PathBuf) -> SerialPortState {
-        let (signals, fault) = match seen {
+    fn of(result: Result<Option<ModemSignals>, impl ToString>, tty: PathBuf) -> SerialPortState {
+        let (signals, fault) = match result {
             Ok(signals) => (signals, None),
             Err(fault) => (None, Some(fault.to_string())),
         };
@@ -47,7 +47,7 @@ impl SerialPortState {
     }
 
     fn line(&self) -> String {
-        let said = match (&self.fault, self.dcd, self.dsr, self.cts) {
+        let message = match (&self.fault, self.dcd, self.dsr, self.cts) {
             (Some(fault), ..) => fault.clone(),
             (None, Some(dcd), Some(dsr), Some(cts)) => {
                 let word = |up| if up { "up" } else { "down" };
@@ -64,14 +64,14 @@ impl SerialPortState {
         let tty = self.tty.display();
         let other = self.others.first().map_or_else(String::new, |other| {
             let name = self.tty.file_name().unwrap_or_default().to_string_lossy();
-            let cure = if other.contains("getty") {
+            let fix = if other.contains("getty") {
                 format!("systemctl disable --now serial-getty@{name}")
             } else {
                 "stop that program".to_owned()
             };
-            format!("  cable   {tty}: {other} is also reading this port, which corrupts heartbeats. Fix: {cure}\n")
+            format!("  cable   {tty}: {other} is also reading this port, which corrupts heartbeats. Fix: {fix}\n")
         });
-        format!("  cable   {tty}: {said}\n{other}")
+        format!("  cable   {tty}: {message}\n{other}")
     }
 }
 
@@ -81,32 +81,34 @@ pub fn wake_on_lan_interfaces(configuration: &Configuration, interfaces: &[Inter
     let resources = || configuration.groups.iter().flat_map(|group| &group.resources);
     let serves =
         |interface: &InterfaceFact| resources().filter_map(|r| r.address()).any(|spec| interface.holds(spec.ip));
-    let media: BTreeSet<String> = configuration.links.iter().map(|medium| medium.link().0.to_string()).collect();
-    let cards = interfaces.iter().filter(|interface| media.contains(&interface.name) && !serves(interface));
+    let links: BTreeSet<String> =
+        configuration.links.iter().map(|local_link| local_link.link().0.to_string()).collect();
+    let candidates = interfaces.iter().filter(|interface| links.contains(&interface.name) && !serves(interface));
     // Only root can query Wake-on-LAN, so other users get no result.
-    cards
-        .filter(|card| matches!(ethtool::has_wake_on_lan(&card.name), Ok(Some(true))))
-        .map(|card| card.name.clone())
+    candidates
+        .filter(|interface| matches!(ethtool::has_wake_on_lan(&interface.name), Ok(Some(true))))
+        .map(|interface| interface.name.clone())
         .collect()
 }
 
-fn wake_on_lan_line(card: &String) -> String {
+fn wake_on_lan_line(interface: &String) -> String {
     format!(
-        "  cable   {card}: Wake-on-LAN keeps the link up while this node is off, so a directly connected peer \
-         cannot see the power failure. Fix: ethtool -s {card} wol d\n"
+        "  cable   {interface}: Wake-on-LAN keeps the link up while this node is off, so a directly connected peer \
+         cannot see the power failure. Fix: ethtool -s {interface} wol d\n"
     )
 }
 
 /// Formats the serial ports and Wake-on-LAN interfaces as lines of the summary.
-pub fn human(cables: &[SerialPortState], lit: &[String]) -> String {
-    let lines: String = cables.iter().map(SerialPortState::line).chain(lit.iter().map(wake_on_lan_line)).collect();
+pub fn human(cables: &[SerialPortState], wake_on_lan: &[String]) -> String {
+    let lines: String =
+        cables.iter().map(SerialPortState::line).chain(wake_on_lan.iter().map(wake_on_lan_line)).collect();
     if lines.is_empty() { lines } else { lines + "\n" }
 }
 
 #[cfg(test)]
 #[test]
 fn port_state_is_described_in_one_line() {
-    let line = |seen| SerialPortState::of(seen, "/dev/ttyS0".into()).line();
+    let line = |result| SerialPortState::of(result, "/dev/ttyS0".into()).line();
     let signals = |dcd| Ok(Some(ModemSignals { dcd, dsr: dcd, cts: true }));
     assert!(line(signals(true)).contains("DCD up, DSR up, CTS up: the cable appears to signal"));
     assert!(line(signals(false)).contains("DCD down, DSR down, CTS up: the peer is off"));

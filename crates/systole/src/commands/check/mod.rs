@@ -20,7 +20,7 @@ use std::process::ExitCode;
 use systole_config::{ConfigSources, FileKind, FixResult, HostFacts, ParseResult, Severity, fix, printable, read};
 use systole_host::machine::host_facts;
 use systole_host::paths::Paths;
-use systoled::diagnostics::rendered;
+use systoled::diagnostics::render_with;
 
 /// The options of `systole check`.
 #[derive(Debug, Args)]
@@ -46,36 +46,36 @@ pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
     if systoled::witness::configs::is_witness_host(paths) {
         return super::setup::witness::machine::check(paths, arguments.format == CheckFormat::Json, render);
     }
-    let (sources, around) = host_facts::gather(paths);
-    let mut outcome = CheckReport { reading: read(&sources, &around), applied: None, failed: None };
+    let (sources, facts) = host_facts::gather(paths);
+    let mut outcome = CheckReport { parsed: read(&sources, &facts), applied: None, failed: None };
     if arguments.fix {
-        let fixed = fix(&sources, &around);
+        let fixed = fix(&sources, &facts);
         match write::all(&fixed) {
             Ok(done) => {
                 // Read the files again, to report on what was actually written.
-                let (sources, around) = host_facts::gather(paths);
-                outcome.reading = read(&sources, &around);
+                let (sources, facts) = host_facts::gather(paths);
+                outcome.parsed = read(&sources, &facts);
                 outcome.applied = Some((done, fixed.assumptions));
             }
             Err(error) => outcome.failed = Some(format!("{error:#}")),
         }
     }
-    if let ParseResult { configuration: Some(configuration), diagnostics, .. } = &mut outcome.reading {
+    if let ParseResult { configuration: Some(configuration), diagnostics, .. } = &mut outcome.parsed {
         diagnostics.extend(super::setup::replica::findings(configuration));
         diagnostics.extend(super::ocf::findings(configuration));
         diagnostics.extend(programs::findings(configuration));
         diagnostics.extend(preflight::findings(configuration));
     }
     let text = match arguments.format {
-        CheckFormat::Human => outcome.human(&sources, &around, &renderer()),
-        CheckFormat::Json => outcome.json(&around),
+        CheckFormat::Human => outcome.human(&sources, &facts, &renderer()),
+        CheckFormat::Json => outcome.json(&facts),
     };
-    let bad = outcome.failed.is_some() || outcome.reading.count(Severity::Error) > 0;
-    output::print(&text, if bad { 2 } else { u8::from(outcome.reading.count(Severity::Warning) > 0) })
+    let bad = outcome.failed.is_some() || outcome.parsed.count(Severity::Error) > 0;
+    output::print(&text, if bad { 2 } else { u8::from(outcome.parsed.count(Severity::Warning) > 0) })
 }
 
 struct CheckReport {
-    reading: ParseResult,
+    parsed: ParseResult,
     /// The changes that `--fix` made, and its assumptions.
     applied: Option<(Vec<String>, Vec<String>)>,
     /// The error that prevented `--fix` from writing.
@@ -83,7 +83,7 @@ struct CheckReport {
 }
 
 impl CheckReport {
-    fn human(&self, sources: &ConfigSources, around: &HostFacts, renderer: &Renderer) -> String {
+    fn human(&self, sources: &ConfigSources, facts: &HostFacts, renderer: &Renderer) -> String {
         let mut text = String::new();
         if let Some((done, assumptions)) = &self.applied {
             if done.is_empty() {
@@ -93,17 +93,17 @@ impl CheckReport {
             assumptions.iter().for_each(|line| text.push_str(&format!("assumed: {line}\n")));
             text.push('\n');
         }
-        for diagnostic in &self.reading.diagnostics {
-            text.push_str(&rendered(diagnostic, renderer));
+        for diagnostic in &self.parsed.diagnostics {
+            text.push_str(&render_with(diagnostic, renderer));
             text.push_str("\n\n");
         }
-        if let Some(configuration) = &self.reading.configuration {
-            text.push_str(&summary::human(configuration, around.nodeinfo.as_ref().unwrap_or(&around.uname)));
-            let lit = cables::wake_on_lan_interfaces(configuration, &around.interfaces);
-            text.push_str(&cables::human(&cables::inspect_serial_ports(configuration), &lit));
-            text.push_str(&level::render_text(configuration, &around.unusable_links(&configuration.links)));
+        if let Some(configuration) = &self.parsed.configuration {
+            text.push_str(&summary::human(configuration, facts.nodeinfo.as_ref().unwrap_or(&facts.uname)));
+            let wake_on_lan = cables::wake_on_lan_interfaces(configuration, &facts.interfaces);
+            text.push_str(&cables::human(&cables::inspect_serial_ports(configuration), &wake_on_lan));
+            text.push_str(&level::render_text(configuration, &facts.unusable_links(&configuration.links)));
         } else if self.applied.is_none() {
-            text.push_str(&preview(&sources.plain(), &fix(sources, around)));
+            text.push_str(&preview(&sources.plain(), &fix(sources, facts)));
         }
         if let Some(why) = &self.failed {
             text.push_str(&format!("error: cannot apply the fixes: {why}\n"));
@@ -113,36 +113,36 @@ impl CheckReport {
     }
 
     fn count(&self) -> String {
-        let number = |severity, word: &str| match self.reading.count(severity) {
+        let number = |severity, word: &str| match self.parsed.count(severity) {
             1 => format!("1 {word}"),
             n => format!("{n} {word}s"),
         };
         let errors = number(Severity::Error, "error");
         let warnings = number(Severity::Warning, "warning");
-        let verdict = if self.reading.configuration.is_some() { "The node can start" } else { "The node cannot start" };
+        let verdict = if self.parsed.configuration.is_some() { "The node can start" } else { "The node cannot start" };
         format!("{verdict}: {errors}, {warnings}, {}.\n", number(Severity::Note, "note"))
     }
 
-    fn json(&self, around: &HostFacts) -> String {
+    fn json(&self, facts: &HostFacts) -> String {
         let mut text = String::new();
-        for diagnostic in &self.reading.diagnostics {
+        for diagnostic in &self.parsed.diagnostics {
             text.push_str(&json!(diagnostic).to_string());
             text.push('\n');
         }
         let (done, assumptions) = self.applied.clone().unwrap_or_default();
-        let level = |c| level::render_json(c, &around.unusable_links(&c.links));
-        let level = self.reading.configuration.as_ref().and_then(level);
+        let level = |c| level::render_json(c, &facts.unusable_links(&c.links));
+        let level = self.parsed.configuration.as_ref().and_then(level);
         let summary = json!({"summary": {
-            "errors": self.reading.count(Severity::Error),
-            "warnings": self.reading.count(Severity::Warning),
-            "notes": self.reading.count(Severity::Note),
+            "errors": self.parsed.count(Severity::Error),
+            "warnings": self.parsed.count(Severity::Warning),
+            "notes": self.parsed.count(Severity::Note),
             "fixed": done,
             "assumed": assumptions,
             "fix_failed": self.failed,
-            "configuration": self.reading.configuration.as_ref().map(systole_config::Configuration::without_secrets),
+            "configuration": self.parsed.configuration.as_ref().map(systole_config::Configuration::without_secrets),
             "level": level,
-            "cables": self.reading.configuration.as_ref().map(cables::inspect_serial_ports),
-            "wake_on_lan": self.reading.configuration.as_ref().map(|c| cables::wake_on_lan_interfaces(c, &around.interfaces)),
+            "cables": self.parsed.configuration.as_ref().map(cables::inspect_serial_ports),
+            "wake_on_lan": self.parsed.configuration.as_ref().map(|c| cables::wake_on_lan_interfaces(c, &facts.interfaces)),
         }});
         text.push_str(&format!("{summary}\n"));
         text

@@ -14,7 +14,7 @@ pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
         if !settings.nodes.contains(&configuration.core.me) {
             continue;
         }
-        let checks = group.resources.iter().filter_map(|resource| program(resource.watching.check.as_ref()));
+        let checks = group.resources.iter().filter_map(|resource| program(resource.options.check.as_ref()));
         let checks = checks.filter(|path| !is_on_disk_of(group, path)).map(|path| ("health check", path));
         let follow = program(group.follow.as_ref()).map(|path| ("`follow=` program", path));
         for (role, path) in checks.chain(follow) {

@@ -26,10 +26,10 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
     ];
     text.push_str(&format!("  timing  {}\n", times.join(", ")));
     if let Some(profile) = configuration.profile {
-        text.push_str(&format!("  profile {}: {}\n", profile.word(), profile.requirements()));
+        text.push_str(&format!("  profile {}: {}\n", profile.name(), profile.requirements()));
     }
-    for medium in &configuration.links {
-        text.push_str(&format!("  link    {medium}\n"));
+    for local_link in &configuration.links {
+        text.push_str(&format!("  link    {local_link}\n"));
     }
     if let Some(third) = &core.third {
         let lease = core.timing.lease().as_secs_f64();
@@ -63,7 +63,7 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
                 "          runs on the node where {follow} succeeds, regardless of its home node\n"
             ));
         }
-        if group.resources.iter().any(|r| r.watching.warm == Some(true)) {
+        if group.resources.iter().any(|r| r.options.warm == Some(true)) {
             text.push_str(
                 "          warm standby: services with warm=yes run on every node; only the other resources move\n",
             );
@@ -92,7 +92,7 @@ fn failover_time(core: &ClusterSettings, group: &GroupSettings) -> Option<String
 /// Describes what a switchover of a warm group does to open connections.
 fn switchover_effect(nodes: usize, resources: &[Resource]) -> String {
     let moved = |r: &&Resource| !matches!(r.kind, ResourceKind::Address | ResourceKind::MailTo);
-    let why = match resources.iter().filter(moved).find(|r| r.watching.warm != Some(true)) {
+    let why = match resources.iter().filter(moved).find(|r| r.options.warm != Some(true)) {
         Some(cold) => format!("{} does not have warm=yes, which would keep it running on both nodes", cold.word),
         None if nodes != 2 => "connection draining requires exactly two nodes".to_owned(),
         None => match can_hand_over() {

@@ -39,9 +39,9 @@ fn check(root: &Path, fix: bool) -> ExitCode {
 
 /// Returns the text output and the JSON output.
 fn output(root: &Path) -> (String, String) {
-    let (sources, around) = host_facts::gather(&paths(root));
-    let outcome = CheckReport { reading: read(&sources, &around), applied: None, failed: None };
-    (outcome.human(&sources, &around, &Renderer::plain()), outcome.json(&around))
+    let (sources, facts) = host_facts::gather(&paths(root));
+    let outcome = CheckReport { parsed: read(&sources, &facts), applied: None, failed: None };
+    (outcome.human(&sources, &facts, &Renderer::plain()), outcome.json(&facts))
 }
 
 #[test]
@@ -127,9 +127,9 @@ fn a_program_that_cannot_run_here_gets_a_warning() {
     ] {
         let haresources = format!("beta 192.0.2.9/24/lo apache {rest}\n");
         let root = directory("node alpha beta\nucast lo 192.0.2.7\n", &haresources, "auth 1\n1 crc\n", 0o600);
-        let (sources, mut around) = host_facts::gather(&paths(root.path()));
-        around.catalogue.ocf.insert(("heartbeat".into(), "Filesystem".into()));
-        let found = programs::findings(&read(&sources, &around).configuration.unwrap());
+        let (sources, mut facts) = host_facts::gather(&paths(root.path()));
+        facts.catalogue.ocf.insert(("heartbeat".into(), "Filesystem".into()));
+        let found = programs::findings(&read(&sources, &facts).configuration.unwrap());
         assert_eq!(found.len(), usize::from(expected.is_some()), "{rest}: {found:?}");
         for (warning, text) in found.iter().zip(expected) {
             assert!(warning.severity == Severity::Warning && warning.message.contains(text), "{warning:?}");

@@ -20,7 +20,7 @@ use systole_protocol::{ControlRequest, ControlResponse, NOT_UNDERSTOOD, RequestK
 use systole_types::{ClusterRequest, ClusterResponse};
 
 /// The size limit of a response. It leaves room for the latest decisions about a thousand groups.
-const ANSWER_MAX: u64 = 64 << 20;
+const RESPONSE_MAX: u64 = 64 << 20;
 
 /// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -63,8 +63,8 @@ impl<'a> ControlClient<'a> {
     }
 
     /// Overrides the default timeout of the query.
-    pub fn within(self, within: Duration) -> Self {
-        ControlClient { within: Some(within), ..self }
+    pub fn within(self, timeout: Duration) -> Self {
+        ControlClient { within: Some(timeout), ..self }
     }
 
     /// Sends the query and waits for the response.
@@ -72,18 +72,19 @@ impl<'a> ControlClient<'a> {
     /// # Errors
     /// Fails if the daemon does not respond or refuses the request.
     pub fn request<Q: ControlQuery>(self, query: Q) -> Result<Q::Answer, ClientError> {
-        let question = ControlRequest { level: query.with_level(), wanted: query.wanted() };
-        let of_status = matches!(question.wanted, RequestKind::Ask(ClusterRequest::Status) | RequestKind::Explain(_));
-        let mut told = exchange(self.paths, &question, self.within.unwrap_or(Q::WITHIN))?;
-        if let Some(pairs) = told.witnessing.take() {
+        let request = ControlRequest { level: query.with_level(), wanted: query.wanted() };
+        let of_status = matches!(request.wanted, RequestKind::Ask(ClusterRequest::Status) | RequestKind::Explain(_));
+        let mut response = exchange(self.paths, &request, self.within.unwrap_or(Q::WITHIN))?;
+        if let Some(pairs) = response.witnessing.take() {
             return Err(ClientError::Witness(pairs));
         }
-        let ClusterResponse::Refused { why } = &told.reply.answer else {
-            return Q::read(told).ok_or_else(|| ClientError::InvalidResponse("it does not match the request".into()));
+        let ClusterResponse::Refused { why } = &response.reply.answer else {
+            return Q::read(response)
+                .ok_or_else(|| ClientError::InvalidResponse("it does not match the request".into()));
         };
         Err(match clean(why, 4096) {
             why if why.starts_with(NOT_UNDERSTOOD) => ClientError::Outdated,
-            why if of_status => ClientError::NoStatus { why, silent: told.reply.age_ms > 0 },
+            why if of_status => ClientError::NoStatus { why, silent: response.reply.age_ms > 0 },
             why => ClientError::Refused(why),
         })
     }
@@ -98,24 +99,24 @@ impl<'a> ControlClient<'a> {
 }
 
 /// Sends one request line and reads the response.
-fn exchange(paths: &Paths, question: &ControlRequest, within: Duration) -> Result<ControlResponse, ClientError> {
-    let mut line = serde_json::to_vec(question).map_err(|error| ClientError::InvalidResponse(error.to_string()))?;
-    let begun = Instant::now();
-    let mut stream = connected(paths, within)?;
+fn exchange(paths: &Paths, request: &ControlRequest, timeout: Duration) -> Result<ControlResponse, ClientError> {
+    let mut line = serde_json::to_vec(request).map_err(|error| ClientError::InvalidResponse(error.to_string()))?;
+    let started_at = Instant::now();
+    let mut stream = connected(paths, timeout)?;
     line.push(b'\n');
     // A daemon that rejects the connection may close it before reading the request, but its response is still readable.
     let sent = stream.write_all(&line);
-    match read_line(&stream, begun, within) {
+    match read_line(&stream, started_at, timeout) {
         Err(ClientError::Closed) => sent.map_err(ClientError::Io).and(Err(ClientError::Closed)),
         Ok(line) => serde_json::from_slice(&line).map_err(|error| ClientError::InvalidResponse(error.to_string())),
         Err(error) => Err(error),
     }
 }
 
-fn connected(paths: &Paths, within: Duration) -> Result<UnixStream, ClientError> {
+fn connected(paths: &Paths, timeout: Duration) -> Result<UnixStream, ClientError> {
     let socket = paths.control();
-    connect(&socket, within).map_err(|error| match error.kind() {
-        io::ErrorKind::WouldBlock => ClientError::Timeout { after: within },
+    connect(&socket, timeout).map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => ClientError::Timeout { after: timeout },
         io::ErrorKind::PermissionDenied => ClientError::Forbidden { socket },
         _ => {
             // An unconfigured node exits quietly at boot, so explain that here.
@@ -125,29 +126,29 @@ fn connected(paths: &Paths, within: Duration) -> Result<UnixStream, ClientError>
     })
 }
 
-fn connect(socket: &Path, within: Duration) -> io::Result<UnixStream> {
+fn connect(socket: &Path, timeout: Duration) -> io::Result<UnixStream> {
     let stream = socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
     // Without a timeout, `connect` blocks forever if the backlog of a suspended daemon is full.
-    set_socket_timeout(&stream, Timeout::Send, Some(within))?;
+    set_socket_timeout(&stream, Timeout::Send, Some(timeout))?;
     let address = SocketAddrUnix::new(socket)?;
     // With a timeout set, even a stop and continue of this process interrupts the call.
     rustix::io::retry_on_intr(|| rustix::net::connect(&stream, &address))?;
     Ok(stream.into())
 }
 
-fn read_line(stream: &UnixStream, begun: Instant, within: Duration) -> Result<Vec<u8>, ClientError> {
+fn read_line(stream: &UnixStream, started_at: Instant, timeout: Duration) -> Result<Vec<u8>, ClientError> {
     let mut line = Vec::new();
-    let mut reader = BufReader::new(stream).take(ANSWER_MAX);
+    let mut reader = BufReader::new(stream).take(RESPONSE_MAX);
     loop {
-        let left = within.saturating_sub(begun.elapsed());
+        let left = timeout.saturating_sub(started_at.elapsed());
         if left.is_zero() {
-            return Err(ClientError::Timeout { after: within });
+            return Err(ClientError::Timeout { after: timeout });
         }
         stream.set_read_timeout(Some(left)).map_err(ClientError::Io)?;
         match reader.read_until(b'\n', &mut line) {
             Ok(_) if line.last() == Some(&b'\n') => return Ok(line),
             Ok(_) if reader.limit() == 0 => {
-                return Err(ClientError::InvalidResponse(format!("it is longer than {ANSWER_MAX} bytes")));
+                return Err(ClientError::InvalidResponse(format!("it is longer than {RESPONSE_MAX} bytes")));
             }
             Ok(_) => return Err(ClientError::Closed),
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
@@ -165,9 +166,9 @@ mod tests {
     #[test]
     fn requests_are_spelled_as_released_daemons_read_them() {
         fn spelled(query: impl ControlQuery, line: &str) {
-            let question = ControlRequest { level: query.with_level(), wanted: query.wanted() };
-            assert_eq!(serde_json::to_string(&question).unwrap(), line);
-            assert_eq!(systole_protocol::parse_request(line.as_bytes()), Ok(question));
+            let request = ControlRequest { level: query.with_level(), wanted: query.wanted() };
+            assert_eq!(serde_json::to_string(&request).unwrap(), line);
+            assert_eq!(systole_protocol::parse_request(line.as_bytes()), Ok(request));
         }
         spelled(StatusQuery, r#"{"ask":"status"}"#);
         spelled(ClusterRequest::Restart { within_ms: Some(5) }, r#"{"ask":{"restart":{"within_ms":5}}}"#);
@@ -181,8 +182,8 @@ mod tests {
 
     #[test]
     fn request_times_out_when_the_backlog_is_full() {
-        let room = tempfile::tempdir().unwrap();
-        let paths = Paths { config_dir: None, state_dir: "/nonexistent".into(), run_dir: room.path().into() };
+        let directory = tempfile::tempdir().unwrap();
+        let paths = Paths { config_dir: None, state_dir: "/nonexistent".into(), run_dir: directory.path().into() };
         let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None).unwrap();
         rustix::net::bind(&socket, &SocketAddrUnix::new(paths.control()).unwrap()).unwrap();
         rustix::net::listen(&socket, 0).unwrap();

@@ -15,7 +15,7 @@ pub trait ControlQuery {
     /// The default timeout. The hands process waits 2 s for the heart process, so this only expires if it hangs itself.
     const WITHIN: Duration = Duration::from_secs(5);
     fn wanted(self) -> RequestKind;
-    fn read(told: ControlResponse) -> Option<Self::Answer>;
+    fn read(response: ControlResponse) -> Option<Self::Answer>;
     fn with_level(&self) -> bool {
         false
     }
@@ -45,12 +45,12 @@ macro_rules! query {
 query!(StatusQuery -> StatusReport, 5 s, RequestKind::Ask(ClusterRequest::Status), ExplainQuery::read);
 query!(StatusWithLevelQuery -> StatusReport, 5 s, RequestKind::Ask(ClusterRequest::Status), ExplainQuery::read, level: true);
 query!(ReadKeys -> String, 12 s, RequestKind::Want(HandsRequest::Keys), ClusterRequest::read);
-query!(Probes -> Vec<ProbedAddress>, 5 s, RequestKind::Want(HandsRequest::Probes), |told| told.probes);
+query!(Probes -> Vec<ProbedAddress>, 5 s, RequestKind::Want(HandsRequest::Probes), |response| response.probes);
 // These two are slow, because the peers send their data in many parts.
-query!(History -> BTreeMap<NodeName, NodeHistory>, 60 s, RequestKind::Want(HandsRequest::History), |told| told.history);
-query!(Compare -> ConfigComparison, 60 s, RequestKind::Compare(true), |told| told.compared);
+query!(History -> BTreeMap<NodeName, NodeHistory>, 60 s, RequestKind::Want(HandsRequest::History), |response| response.history);
+query!(Compare -> ConfigComparison, 60 s, RequestKind::Compare(true), |response| response.compared);
 // Recipients are notified in parallel, with a timeout of 30 s each.
-query!(TestNotifications -> Vec<DeliveryReport>, 45 s, RequestKind::Want(HandsRequest::Notices), |told| told.notified);
+query!(TestNotifications -> Vec<DeliveryReport>, 45 s, RequestKind::Want(HandsRequest::TestNotification), |response| response.notified);
 
 /// Requests the status and the latest decisions about each group.
 pub struct ExplainQuery {
@@ -62,8 +62,8 @@ impl ControlQuery for ExplainQuery {
     fn wanted(self) -> RequestKind {
         RequestKind::Explain(true)
     }
-    fn read(told: ControlResponse) -> Option<StatusReport> {
-        StatusReport::of(told).ok()
+    fn read(response: ControlResponse) -> Option<StatusReport> {
+        StatusReport::of(response).ok()
     }
     fn with_level(&self) -> bool {
         self.level
@@ -76,7 +76,11 @@ impl ControlQuery for ClusterRequest {
     fn wanted(self) -> RequestKind {
         RequestKind::Ask(self)
     }
-    fn read(told: ControlResponse) -> Option<String> {
-        if let ClusterResponse::Done { said } = told.reply.answer { Some(clean(&said, 4096)) } else { None }
+    fn read(response: ControlResponse) -> Option<String> {
+        if let ClusterResponse::Done { said: message } = response.reply.answer {
+            Some(clean(&message, 4096))
+        } else {
+            None
+        }
     }
 }

@@ -17,7 +17,7 @@ use systole_protocol::health::FRESH_MS;
 use systole_types::ClusterStatus;
 
 /// Heartbeat's timeout for `cl_status` queries.
-const WITHIN: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the entry point of the Heartbeat tool with this name.
 pub fn by_name(name: &str) -> Option<fn() -> ExitCode> {
@@ -49,10 +49,10 @@ fn arguments() -> Vec<String> {
 
 /// Fetches the current status, waiting at most five seconds.
 fn status(paths: &Paths) -> Result<ClusterStatus, ClientError> {
-    match ControlClient::of(paths).within(WITHIN).request(StatusQuery) {
-        Ok(seen) if seen.age_ms < FRESH_MS => Ok(*seen.status),
+    match ControlClient::of(paths).within(QUERY_TIMEOUT).request(StatusQuery) {
+        Ok(status_report) if status_report.age_ms < FRESH_MS => Ok(*status_report.status),
         // Treat an unresponsive heart process as a timeout, so that a stale status is not reported as current.
-        Ok(_) | Err(ClientError::NoStatus { silent: true, .. }) => Err(ClientError::Timeout { after: WITHIN }),
+        Ok(_) | Err(ClientError::NoStatus { silent: true, .. }) => Err(ClientError::Timeout { after: QUERY_TIMEOUT }),
         Err(error) => Err(error),
     }
 }

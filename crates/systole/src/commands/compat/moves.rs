@@ -9,7 +9,7 @@ use systole_protocol::text::clean;
 use systole_types::{ClusterRequest, GroupSelection};
 
 /// Longer than the three minutes after which the core reports a move as failed.
-const WITHIN: Duration = Duration::from_secs(200);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(200);
 
 /// Called as `hb_standby`.
 pub fn standby() -> ExitCode {
@@ -21,8 +21,8 @@ pub fn takeover() -> ExitCode {
     run("hb_takeover", |which| ClusterRequest::Takeover { which })
 }
 
-fn run(tool: &str, ask: fn(GroupSelection) -> ClusterRequest) -> ExitCode {
-    let (word, which) = match word(&super::arguments()) {
+fn run(tool: &str, request: fn(GroupSelection) -> ClusterRequest) -> ExitCode {
+    let (word, which) = match parse_selector(&super::arguments()) {
         Ok(found) => found,
         Err(wrong) => {
             if let Some(wrong) = wrong {
@@ -32,20 +32,20 @@ fn run(tool: &str, ask: fn(GroupSelection) -> ClusterRequest) -> ExitCode {
             return ExitCode::from(1);
         }
     };
-    let ask = ask(which);
+    let request = request(which);
     // Fail early if the daemon is down or hangs, instead of waiting for the long timeout of a move.
     if let Err(why) = status(&super::paths()) {
         eprintln!("{tool}: {why}");
         return ExitCode::from(1);
     }
-    if matches!(ask, ClusterRequest::Standby { .. }) {
+    if matches!(request, ClusterRequest::Standby { .. }) {
         println!("{} Going standby [{word}].", log_line::stamp());
     }
-    let (code, said) = outcome(ControlClient::of(&super::paths()).within(WITHIN).request(ask));
+    let (code, message) = outcome(ControlClient::of(&super::paths()).within(MOVE_TIMEOUT).request(request));
     if code == 0 {
-        println!("{said}")
+        println!("{message}")
     } else {
-        eprintln!("{tool}: {said}")
+        eprintln!("{tool}: {message}")
     }
     ExitCode::from(code.min(1))
 }
@@ -54,7 +54,7 @@ fn run(tool: &str, ask: fn(GroupSelection) -> ClusterRequest) -> ExitCode {
 ///
 /// # Errors
 /// Returns the invalid argument, or `None` if help was requested.
-fn word(arguments: &[String]) -> Result<(&'static str, GroupSelection), Option<String>> {
+fn parse_selector(arguments: &[String]) -> Result<(&'static str, GroupSelection), Option<String>> {
     match arguments.first().map(String::as_str) {
         None | Some("all") => Ok(("all", GroupSelection::All)),
         Some("local") => Ok(("local", GroupSelection::Local)),
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn four_words_and_a_default() {
-        let word = |text: &str| word(&text.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
+        let word = |text: &str| parse_selector(&text.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
         assert_eq!(word(""), Ok(("all", GroupSelection::All)));
         assert_eq!(word("local"), Ok(("local", GroupSelection::Local)));
         assert_eq!(word("foreign"), Ok(("foreign", GroupSelection::Foreign)));

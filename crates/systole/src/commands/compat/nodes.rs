@@ -67,13 +67,13 @@ fn answer(tool: &str, usage: &str, least: usize, verdict: NodeToolHandler) -> Ex
         eprintln!("usage: {tool} {usage}");
         return ExitCode::from(1);
     }
-    let (sources, around) = systole_host::machine::host_facts::gather(&super::paths());
-    let known = systole_config::read(&sources, &around).configuration.map(|c| c.core.nodes).unwrap_or_default();
+    let (sources, facts) = systole_host::machine::host_facts::gather(&super::paths());
+    let known = systole_config::read(&sources, &facts).configuration.map(|c| c.core.nodes).unwrap_or_default();
     // The second argument of `hb_setweight` and `hb_setsite` is not a node name.
     let named = if least == 2 { words.get(..1).unwrap_or_default() } else { &words };
     match judge(named, &known, verdict) {
-        Ok(said) => {
-            println!("{tool}: {said}");
+        Ok(message) => {
+            println!("{tool}: {message}");
             ExitCode::SUCCESS
         }
         Err(why) => {

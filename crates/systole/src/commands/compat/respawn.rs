@@ -37,20 +37,20 @@ struct RespawnOptions {
 
 /// Called as `cl_respawn`.
 pub fn main() -> ExitCode {
-    let words = super::arguments();
-    if words.iter().take_while(|word| word.starts_with('-')).any(|word| matches!(word.as_str(), "-h" | "--help")) {
+    let args = super::arguments();
+    if args.iter().take_while(|word| word.starts_with('-')).any(|word| matches!(word.as_str(), "-h" | "--help")) {
         print!("{USAGE}");
         return ExitCode::SUCCESS;
     }
-    let task = match read(&words) {
-        Ok(task) => task,
+    let options = match read(&args) {
+        Ok(options) => options,
         Err(why) => {
             log_line::error("cl_respawn", &format!("{why:#}"));
             eprint!("{USAGE}");
             return ExitCode::from(2);
         }
     };
-    match run(&task) {
+    match run(&options) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             log_line::error("cl_respawn", &format!("{why:#}"));
@@ -60,59 +60,59 @@ pub fn main() -> ExitCode {
 }
 
 /// Parses options up to the first other argument. The remaining arguments belong to the program.
-fn read(words: &[String]) -> Result<RespawnOptions> {
-    let mut task = RespawnOptions { magic: MAGIC, pidfile: None, program: Vec::new() };
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        let mut value = || words.next().with_context(|| format!("{word} needs a value"));
+fn read(args: &[String]) -> Result<RespawnOptions> {
+    let mut options = RespawnOptions { magic: MAGIC, pidfile: None, program: Vec::new() };
+    let mut args = args.iter();
+    while let Some(word) = args.next() {
+        let mut value = || args.next().with_context(|| format!("{word} needs a value"));
         match word.as_str() {
             "-m" => {
                 let text = value()?;
-                task.magic = text.parse().map_err(|_| anyhow!("invalid exit status {text}: expected 0 to 255"))?;
+                options.magic = text.parse().map_err(|_| anyhow!("invalid exit status {text}: expected 0 to 255"))?;
             }
-            "-p" => task.pidfile = Some(value()?.into()),
+            "-p" => options.pidfile = Some(value()?.into()),
             "-i" | "-w" => {
                 let text = value()?;
                 text.parse::<u64>().map_err(|_| anyhow!("invalid interval {text}: expected milliseconds"))?;
             }
             "--" => {
-                task.program = words.cloned().collect();
+                options.program = args.cloned().collect();
                 break;
             }
             option if option.starts_with('-') => bail!("unknown option {option}"),
             program => {
-                task.program = std::iter::once(program.to_owned()).chain(words.cloned()).collect();
+                options.program = std::iter::once(program.to_owned()).chain(args.cloned()).collect();
                 break;
             }
         }
     }
-    if task.program.is_empty() { Err(anyhow!("no program was given")) } else { Ok(task) }
+    if options.program.is_empty() { Err(anyhow!("no program was given")) } else { Ok(options) }
 }
 
-fn run(task: &RespawnOptions) -> Result<()> {
+fn run(options: &RespawnOptions) -> Result<()> {
     let mut signals = SignalPipe::open(&[Signal::Terminate, Signal::Interrupt, Signal::HangUp, Signal::Child])
         .context("cannot set up signal handling")?;
-    let _pidfile = task.pidfile.as_deref().map(Pidfile::write).transpose()?;
+    let _pidfile = options.pidfile.as_deref().map(Pidfile::write).transpose()?;
     loop {
-        let begun = Instant::now();
-        let mut child = spawn(task)?;
+        let started_at = Instant::now();
+        let mut child = spawn(options)?;
         match wait(&mut child, &mut signals)? {
             ProgramExit::Terminated => return Ok(()),
-            ProgramExit::Itself(status) if status.code() == Some(task.magic.into()) => return Ok(()),
+            ProgramExit::Itself(status) if status.code() == Some(options.magic.into()) => return Ok(()),
             ProgramExit::Itself(status) => {
-                let name = task.program.first().map(String::as_str).unwrap_or_default();
+                let name = options.program.first().map(String::as_str).unwrap_or_default();
                 log_line::error("cl_respawn", &format!("{name} exited ({status}); restarting it"));
             }
         }
-        if begun.elapsed() < PAUSE && is_terminated_within(&mut signals, PAUSE)? {
+        if started_at.elapsed() < PAUSE && is_terminated_within(&mut signals, PAUSE)? {
             return Ok(());
         }
     }
 }
 
 /// Spawns the program in its own process group, so that signals also reach its children.
-fn spawn(task: &RespawnOptions) -> Result<Child> {
-    let Some((program, arguments)) = task.program.split_first() else { bail!("no program was given") };
+fn spawn(options: &RespawnOptions) -> Result<Child> {
+    let Some((program, arguments)) = options.program.split_first() else { bail!("no program was given") };
     Command::new(program).args(arguments).process_group(0).spawn().with_context(|| format!("cannot run {program}"))
 }
 
@@ -153,11 +153,11 @@ fn end(child: &mut Child, signals: &mut SignalPipe) {
 /// Waits up to `limit` for a signal. Returns true for a termination signal, and false for SIGCHLD or a timeout.
 fn wait_for_signal(signals: &mut SignalPipe, limit: Option<Duration>) -> Result<bool> {
     poll(&mut [PollFd::from_borrowed_fd(signals.as_fd(), PollFlags::IN)], limit)?;
-    let mut told = false;
+    let mut terminate = false;
     while let Some(signal) = signals.next() {
-        told |= signal != Signal::Child;
+        terminate |= signal != Signal::Child;
     }
-    Ok(told)
+    Ok(terminate)
 }
 
 /// Returns true if a termination signal arrives within `limit`.
@@ -206,10 +206,10 @@ mod tests {
 
     #[test]
     fn options_end_where_the_program_begins() {
-        let task = task("-m 7 -i 100 -w 200 -p /run/x.pid prog -m 9 -z").unwrap();
-        assert_eq!(task.magic, 7);
-        assert_eq!(task.pidfile.as_deref(), Some(Path::new("/run/x.pid")));
-        assert_eq!(task.program, ["prog", "-m", "9", "-z"]);
+        let options = task("-m 7 -i 100 -w 200 -p /run/x.pid prog -m 9 -z").unwrap();
+        assert_eq!(options.magic, 7);
+        assert_eq!(options.pidfile.as_deref(), Some(Path::new("/run/x.pid")));
+        assert_eq!(options.program, ["prog", "-m", "9", "-z"]);
         assert_eq!(self::task("prog").unwrap().magic, 100);
     }
 

@@ -46,9 +46,9 @@ fn differences(compared: &ConfigComparison) -> Vec<NodeDiff<'_>> {
     };
     let others = compared.nodes.iter().filter(|(node, _)| **node != compared.me);
     others
-        .map(|(name, told)| NodeDiff {
+        .map(|(name, config)| NodeDiff {
             name: name.as_str(),
-            lines: match told {
+            lines: match config {
                 NodeConfigLines::Lines(lines) => Ok((only(own, lines), only(lines, own))),
                 NodeConfigLines::Unknown { why } => Err(why.as_str()),
             },

@@ -21,17 +21,17 @@ pub struct RestartChanges {
 /// # Errors
 /// Fails if the configuration on disk has errors.
 pub fn of_restart(paths: &Paths) -> anyhow::Result<RestartChanges> {
-    let (sources, around) = host_facts::gather(paths);
-    let reading = systole_config::read(&sources, &around);
-    let denied = around.my_uid != 0;
-    match reading.configuration {
+    let (sources, facts) = host_facts::gather(paths);
+    let parsed = systole_config::read(&sources, &facts);
+    let denied = facts.my_uid != 0;
+    match parsed.configuration {
         Some(configuration) => Ok(between(reload::read(&paths.run_dir).as_deref(), &configuration.groups)),
         None if denied => {
             let why = "cannot list the changes, because only root can read authkeys; run this with sudo";
             Ok(RestartChanges { lines: vec![why.to_owned()], interrupts: Vec::new() })
         }
         None => {
-            let first = reading.diagnostics.into_iter().find(|found| found.severity == Severity::Error);
+            let first = parsed.diagnostics.into_iter().find(|found| found.severity == Severity::Error);
             let first = first.map_or_else(String::new, |found| format!(" ({})", found.message));
             Err(anyhow::anyhow!(
                 "refused: the configuration has errors{first}; see systole check. The daemon keeps running with \
@@ -44,7 +44,7 @@ pub fn of_restart(paths: &Paths) -> anyhow::Result<RestartChanges> {
 
 /// Compares two versions of haresources. `before` is `None` if the running version is unknown.
 fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> RestartChanges {
-    let mut said = Vec::new();
+    let mut lines = Vec::new();
     let mut interrupts = Vec::new();
     let known = before.is_some();
     let before = before.unwrap_or_default();
@@ -54,7 +54,7 @@ fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> Restart
         let key = &labels[&group.key];
         let Some(earlier) = group.earlier(before) else {
             if known {
-                said.push(format!("{key}: the group is new and will be started"));
+                lines.push(format!("{key}: the group is new and will be started"));
             }
             continue;
         };
@@ -62,7 +62,7 @@ fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> Restart
         for ended in &changes.ended {
             let word = &ended.resource.word;
             interrupts.extend(ended.restart_cause.is_some().then(|| earlier.key.clone()));
-            said.push(match &ended.restart_cause {
+            lines.push(match &ended.restart_cause {
                 None => {
                     let stays = stays_for(&ended.resource, after, group);
                     format!("{key}: {word} was removed from the group and will be stopped{stays}")
@@ -72,14 +72,14 @@ fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> Restart
                 ),
             });
         }
-        said.extend(changes.new.iter().map(|new| format!("{key}: {} is new and will be started", new.word)));
+        lines.extend(changes.new.iter().map(|new| format!("{key}: {} is new and will be started", new.word)));
     }
     let dropped = reload::dropped(before, after);
-    said.extend(dropped.iter().map(|old| {
+    lines.extend(dropped.iter().map(|old| {
         let stays: String = old.resources.iter().map(|resource| stays_for(resource, after, old)).collect();
         format!("{}: the group was removed and will be stopped if it runs here{stays}", old_labels[&old.key])
     }));
-    RestartChanges { lines: said, interrupts }
+    RestartChanges { lines, interrupts }
 }
 
 /// Returns a note if another group shares the service, because only the last group on the node stops it.

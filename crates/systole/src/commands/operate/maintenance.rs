@@ -55,20 +55,23 @@ pub fn run(arguments: &MaintenanceArgs, paths: &Paths) -> ExitCode {
         Some(MaintenanceSwitch::Off) => act(ClusterRequest::EndMaintenance, paths),
         None if more => fail(exit::REFUSED, "refused: these options require `on`: systole maintenance on"),
         None => match ControlClient::of(paths).request(StatusQuery) {
-            Ok(seen) => report(Ok(describe(&seen.status))),
+            Ok(status_report) => report(Ok(describe(&status_report.status))),
             Err(error) => fail(exit::NO_DAEMON, error),
         },
     }
 }
 
-fn act(ask: ClusterRequest, paths: &Paths) -> ExitCode {
+fn act(request: ClusterRequest, paths: &Paths) -> ExitCode {
     let client = ControlClient::of(paths).within(WITHIN);
-    let begins = matches!(ask, ClusterRequest::Maintain { .. });
-    match client.request(ask) {
-        Ok(said) => println!("{said}"),
+    let begins = matches!(request, ClusterRequest::Maintain { .. });
+    match client.request(request) {
+        Ok(message) => println!("{message}"),
         failed => return report(failed),
     }
-    if begins && let Some(maintenance) = client.request(StatusQuery).ok().and_then(|seen| seen.status.maintenance) {
+    if begins
+        && let Some(maintenance) =
+            client.request(StatusQuery).ok().and_then(|status_report| status_report.status.maintenance)
+    {
         println!("maintenance ends automatically at {}", clock(wall_ms(), maintenance.left_ms));
     }
     ExitCode::SUCCESS
@@ -76,10 +79,10 @@ fn act(ask: ClusterRequest, paths: &Paths) -> ExitCode {
 
 /// Describes the current state of maintenance.
 fn describe(status: &ClusterStatus) -> String {
-    let (Some(maintenance), Some(trouble)) = (&status.maintenance, maintenance_problem(status)) else {
+    let (Some(maintenance), Some(problem)) = (&status.maintenance, maintenance_problem(status)) else {
         return "maintenance is off; to start it, run: systole maintenance on --for 1h".into();
     };
-    format!("{}\nmaintenance ends automatically in {}", trouble.text, span(maintenance.left_ms))
+    format!("{}\nmaintenance ends automatically in {}", problem.text, span(maintenance.left_ms))
 }
 
 /// Parses a duration such as `90m`, `1h30m`, `1 h` or `1.5h`. A bare number means seconds.

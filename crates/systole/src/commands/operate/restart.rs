@@ -64,10 +64,10 @@ impl RestartPaths {
     /// # Errors
     /// Prints the reason and returns the exit status if no daemon is running, or the next one would not use
     /// `--config-dir`.
-    fn of(paths: &Paths, only_say: bool) -> Result<RestartPaths, ExitCode> {
+    fn of(paths: &Paths, dry_run: bool) -> Result<RestartPaths, ExitCode> {
         let now = directories::of_daemon(paths.clone());
         // Report an unreachable daemon before any configuration problem.
-        if let (false, Err(error)) = (only_say, ControlClient::of(&now).reach()) {
+        if let (false, Err(error)) = (dry_run, ControlClient::of(&now).reach()) {
             return Err(report(Err(error)));
         }
         if running::pid(&now.run_dir).and_then(ServiceManager::of) != Some(ServiceManager::Systemd) {
@@ -117,7 +117,7 @@ fn restart_witness(now: &Paths, next: &Paths) -> ExitCode {
         return refused("only root may restart this witness: run this with sudo");
     }
     let mut read = PairConfigs::below(next.config()).changes().into_iter();
-    if let Some((directory, _)) = read.find(|(_, duty)| matches!(duty, Some(Err(_)))) {
+    if let Some((directory, _)) = read.find(|(_, cluster)| matches!(cluster, Some(Err(_)))) {
         return refused(&format!(
             "refused: the configuration in {} has errors, so this witness would stop serving that cluster; see \
              systole check",
@@ -156,9 +156,9 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
             clean(&name, 100)
         ));
     }
-    let keys_alone = running::pid(&now.run_dir).is_some_and(|pid| running::changed_files(&next, pid) == [KEYS])
+    let only_keys = running::pid(&now.run_dir).is_some_and(|pid| running::changed_files(&next, pid) == [KEYS])
         && running::uses_current_configuration(&next) == Some(true);
-    if keys_alone {
+    if only_keys {
         println!("only {KEYS} has changed; the daemon reloads it without a restart");
     } else if work.lines.is_empty() {
         println!("no service will be started or stopped");
@@ -167,7 +167,7 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
     if arguments.dry_run {
         return ExitCode::SUCCESS;
     }
-    if keys_alone {
+    if only_keys {
         return report(ControlClient::of(&now).request(ReadKeys));
     }
     if !work.interrupts.is_empty() && !arguments.restart {
@@ -188,8 +188,9 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
 
 /// Returns true if the daemon confirms that none of these groups runs here or is about to.
 fn is_standby_for(keys: &[String], paths: &Paths) -> bool {
-    let Ok(seen) = ControlClient::of(paths).request(StatusQuery) else { return false };
-    keys.iter().all(|key| seen.status.groups.iter().any(|group| group.key == *key && group.here == ClaimState::Idle))
+    let Ok(status_report) = ControlClient::of(paths).request(StatusQuery) else { return false };
+    keys.iter()
+        .all(|key| status_report.status.groups.iter().any(|group| group.key == *key && group.here == ClaimState::Idle))
 }
 
 /// Returns the unknown node name in a newly added fence line. Such lines that are already in use do not block a reload.
@@ -214,23 +215,23 @@ fn refused(why: &str) -> ExitCode {
     output::fail(exit::REFUSED, why)
 }
 
-fn restart_daemon(within: Option<u32>, wait: bool, paths: &Paths) -> ExitCode {
+fn restart_daemon(timeout: Option<u32>, wait: bool, paths: &Paths) -> ExitCode {
     let manager = running::pid(&paths.run_dir).and_then(ServiceManager::of);
     let others = peers_receiving_us(paths);
-    let ask = ClusterRequest::Restart { within_ms: within.map(|s| u64::from(s) * 1000) };
-    let said = match ControlClient::of(paths).request(ask) {
-        Ok(said) => said,
+    let request = ClusterRequest::Restart { within_ms: timeout.map(|s| u64::from(s) * 1000) };
+    let message = match ControlClient::of(paths).request(request) {
+        Ok(message) => message,
         failed => return report(failed),
     };
-    println!("{}", exit_message(&said, manager));
+    println!("{}", exit_message(&message, manager));
     // Wait for the exit, because a calling script may start a new daemon next.
     wait_until(GONE_WITHIN, || !heart_lives(paths));
     if !wait {
         return ExitCode::SUCCESS;
     }
     let Some(manager) = manager else { return ExitCode::SUCCESS };
-    let within = within.map_or(BACK_WITHIN, |s| Duration::from_secs(s.into()));
-    if !wait_until(within, || is_daemon_ready(paths)) {
+    let timeout = timeout.map_or(BACK_WITHIN, |s| Duration::from_secs(s.into()));
+    if !wait_until(timeout, || is_daemon_ready(paths)) {
         return refused(&format!(
             "the daemon did not restart in time, so the peer will take over; see: {}",
             manager.command("status").join(" ")
@@ -248,17 +249,19 @@ fn peers_receiving_us(paths: &Paths) -> Vec<NodeName> {
 
 /// Returns the status of all nodes, or nothing if the daemon does not respond.
 fn nodes(paths: &Paths) -> impl Iterator<Item = NodeStatus> {
-    ControlClient::of(paths).request(StatusQuery).into_iter().flat_map(|seen| seen.status.nodes)
+    ControlClient::of(paths).request(StatusQuery).into_iter().flat_map(|status_report| status_report.status.nodes)
 }
 
 /// Returns true once the new daemon responds and has inspected every group.
 fn is_daemon_ready(paths: &Paths) -> bool {
-    let looked = |status: &ClusterStatus| status.groups.iter().all(|group| group.here != ClaimState::Stopping);
-    ControlClient::of(paths).request(StatusQuery).is_ok_and(|seen| seen.status.hands && looked(&seen.status))
+    let inspected = |status: &ClusterStatus| status.groups.iter().all(|group| group.here != ClaimState::Stopping);
+    ControlClient::of(paths)
+        .request(StatusQuery)
+        .is_ok_and(|status_report| status_report.status.hands && inspected(&status_report.status))
 }
 
-fn wait_until(within: Duration, condition: impl Fn() -> bool) -> bool {
-    let end = Instant::now() + within;
+fn wait_until(timeout: Duration, condition: impl Fn() -> bool) -> bool {
+    let end = Instant::now() + timeout;
     while Instant::now() < end {
         if condition() {
             return true;

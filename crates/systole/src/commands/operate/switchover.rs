@@ -118,14 +118,14 @@ pub fn cleanup(arguments: &CleanupArgs, paths: &Paths) -> ExitCode {
     act(ClusterRequest::Cleanup { group: arguments.group.clone() }, arguments.wait, paths)
 }
 
-fn act(ask: ClusterRequest, wait: TimeoutArgs, paths: &Paths) -> ExitCode {
+fn act(request: ClusterRequest, wait: TimeoutArgs, paths: &Paths) -> ExitCode {
     let client = ControlClient::of(paths);
-    let hurried = matches!(ask, ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss);
+    let forced = matches!(request, ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss);
     let (asking, answered) = mpsc::channel::<()>();
     let explain = move || {
         while answered.recv_timeout(EXPLAIN_AFTER) == Err(RecvTimeoutError::Timeout) {
-            let seen = client.within(EXPLAIN_AFTER).request(StatusQuery).ok();
-            if let Some(text) = seen.and_then(|seen| delay(&seen.status, hurried)) {
+            let status_report = client.within(EXPLAIN_AFTER).request(StatusQuery).ok();
+            if let Some(text) = status_report.and_then(|status_report| delay(&status_report.status, forced)) {
                 return eprint!("{}", terminal::fit(&(clean(&text, 1000) + "\n")));
             }
         }
@@ -133,26 +133,26 @@ fn act(ask: ClusterRequest, wait: TimeoutArgs, paths: &Paths) -> ExitCode {
     report(std::thread::scope(|scope| {
         // If no thread can be created, the request still goes ahead without the explanation.
         let _ = std::thread::Builder::new().spawn_scoped(scope, explain);
-        let answer = client.within(Duration::from_secs(wait.timeout.into())).request(ask);
+        let answer = client.within(Duration::from_secs(wait.timeout.into())).request(request);
         drop(asking);
         answer
     }))
 }
 
 /// Explains the delay of groups that this node wants to start and that run nowhere.
-fn delay(status: &ClusterStatus, hurried: bool) -> Option<String> {
+fn delay(status: &ClusterStatus, forced: bool) -> Option<String> {
     let wanted: Vec<_> = status.groups.iter().filter(|g| g.here == ClaimState::Want && g.owners.is_empty()).collect();
     let first = wanted.first()?;
     let name = several(wanted.iter().map(|group| group.label()));
     let Some(wait) = &first.waits else { return Some(format!("{name} is waiting to start: {}", first.why)) };
-    let shortcut = if hurried { None } else { health::shortcut(wait).map(|how| format!("; {how}")) };
+    let shortcut = if forced { None } else { health::shortcut(wait).map(|how| format!("; {how}")) };
     Some(format!("{name} is waiting to start: {}{}", health::waiting(wait, wall_ms()), shortcut.unwrap_or_default()))
 }
 
 /// Prints the result of a request and returns its exit status.
 pub fn report(answer: Result<String, ClientError>) -> ExitCode {
     match outcome(answer) {
-        (0, said) => println!("{said}"),
+        (0, message) => println!("{message}"),
         (code, why) => return output::fail(code, why),
     }
     ExitCode::SUCCESS
@@ -161,7 +161,7 @@ pub fn report(answer: Result<String, ClientError>) -> ExitCode {
 /// Returns the exit status and the message for the result of a request.
 pub fn outcome(answer: Result<String, ClientError>) -> (u8, String) {
     match answer {
-        Ok(said) => (0, said),
+        Ok(message) => (0, message),
         Err(ClientError::Timeout { after }) => {
             let seconds = after.as_secs();
             (

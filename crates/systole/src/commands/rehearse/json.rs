@@ -10,17 +10,17 @@ use systole_sim::rehearse::{
 
 /// Renders the rehearsal as one line of JSON.
 pub(super) fn text(rehearsal: &Rehearsal, all_pairs: bool) -> String {
-    let plan = rehearsal.stage.plan();
-    let faults: Vec<Value> = rehearsal.rows.iter().map(|row| fault(&rehearsal.stage, row)).collect();
+    let plan = rehearsal.cluster.plan();
+    let faults: Vec<Value> = rehearsal.results.iter().map(|result| fault(&rehearsal.cluster, result)).collect();
     let mut object = json!({
         "nodes": plan.settings.iter().map(|settings| settings.me.as_str()).collect::<Vec<_>>(),
         "media": plan.links.iter().map(|(link, _)| link.0.as_ref()).collect::<Vec<_>>(),
         "faults": faults,
         "seconds": rehearsal.seconds,
     });
-    if let (Some(whole), Some(object)) = (&rehearsal.whole, object.as_object_mut()) {
-        object.insert("pairs".to_owned(), pairs(rehearsal, whole, all_pairs));
-        object.insert("level".to_owned(), level(&whole.level, whole.proposal.as_ref()));
+    if let (Some(results), Some(object)) = (&rehearsal.full, object.as_object_mut()) {
+        object.insert("pairs".to_owned(), pairs(rehearsal, results, all_pairs));
+        object.insert("level".to_owned(), level(&results.level, results.proposal.as_ref()));
     }
     format!("{object}\n")
 }
@@ -38,26 +38,26 @@ pub(super) fn level(level: &RehearsedLevel, proposal: Option<&LevelProposal>) ->
 }
 
 /// Renders the result of one fault for every configured group.
-pub(super) fn fault(stage: &RehearsalCluster, row: &IncidentResult) -> Value {
-    let plan = stage.plan();
+pub(super) fn fault(cluster: &RehearsalCluster, result: &IncidentResult) -> Value {
+    let plan = cluster.plan();
     let group = |group: usize| {
-        let (median, worst) = row.outage_ms(group);
-        let course = row.worst(group)?;
-        let doubled = row.of_group(group).map(|course| course.doubled_ms).max();
-        let mut value = of_course(plan, course);
+        let (median, worst) = result.outage_ms(group);
+        let group_outcome = result.worst(group)?;
+        let doubled = result.of_group(group).map(|group_outcome| group_outcome.doubled_ms).max();
+        let mut value = outcome_json(plan, group_outcome);
         let object = value.as_object_mut()?;
         object.insert("outage_ms".to_owned(), json!({"median": median, "worst": worst}));
         object.insert("two_holders_ms".to_owned(), json!(doubled));
         Some(value)
     };
-    let kind = match row.incident.kind {
+    let kind = match result.incident.kind {
         IncidentKind::Path => "path",
         IncidentKind::LinkWithoutDaemon => "path without a daemon",
         IncidentKind::Other => "other",
         IncidentKind::Planned => "planned",
         IncidentKind::Split => "split",
     };
-    let verdict = match (row.has_split_brain(), row.is_down()) {
+    let verdict = match (result.has_split_brain(), result.is_down()) {
         (true, _) => "two masters", // An enumerated value of released versions.
         (false, true) => "not served",
         (false, false) => "fine",
@@ -68,27 +68,27 @@ pub(super) fn fault(stage: &RehearsalCluster, row: &IncidentResult) -> Value {
         value.as_object_mut()?.insert("group".to_owned(), json!(key));
         Some(value)
     };
-    let groups: Vec<Value> = stage.representatives().filter_map(named).collect();
-    json!({"fault": row.incident.name, "what": row.incident.what, "kind": kind, "verdict": verdict, "groups": groups})
+    let groups: Vec<Value> = cluster.representatives().filter_map(named).collect();
+    json!({"fault": result.incident.name, "what": result.incident.what, "kind": kind, "verdict": verdict, "groups": groups})
 }
 
-fn of_course(plan: &ClusterPlan, course: &GroupOutcome) -> Value {
+fn outcome_json(plan: &ClusterPlan, group_outcome: &GroupOutcome) -> Value {
     json!({
-        "story": describe_outcome(plan, course),
-        "served_while_it_lasts": matches!(course.lasting, GroupLocation::On(_)),
-        "a_machine_was_idle": course.idle_machine,
-        "outage_ms": course.outage_ms,
-        "two_holders_ms": course.doubled_ms,
-        "outage_on_the_way_back_ms": course.back_ms,
-        "moves": course.moves,
-        "needs_cleanup": course.cleanup,
+        "story": describe_outcome(plan, group_outcome),
+        "served_while_it_lasts": matches!(group_outcome.lasting, GroupLocation::On(_)),
+        "a_machine_was_idle": group_outcome.idle_machine,
+        "outage_ms": group_outcome.outage_ms,
+        "two_holders_ms": group_outcome.doubled_ms,
+        "outage_on_the_way_back_ms": group_outcome.back_ms,
+        "moves": group_outcome.moves,
+        "needs_cleanup": group_outcome.cleanup,
     })
 }
 
-fn pairs(rehearsal: &Rehearsal, whole: &FullResults, all: bool) -> Value {
-    let plan = rehearsal.stage.plan();
-    let summary = PairSummary::of(&whole.pairs);
-    let name = |place: usize| rehearsal.rows.get(place).map(|row| row.incident.name.as_str());
+fn pairs(rehearsal: &Rehearsal, results: &FullResults, all: bool) -> Value {
+    let plan = rehearsal.cluster.plan();
+    let summary = PairSummary::of(&results.pairs);
+    let name = |index: usize| rehearsal.results.get(index).map(|result| result.incident.name.as_str());
     let pair = |pair: &FaultPair| {
         let group = plan.groups().get(pair.group).map(|group| group.key.as_str());
         json!({
@@ -97,10 +97,10 @@ fn pairs(rehearsal: &Rehearsal, whole: &FullResults, all: bool) -> Value {
             "after_ms": pair.gap_ms,
             "group": group,
             "two_masters_by_one_alone": pair.expected,
-            "course": of_course(plan, &pair.course),
+            "course": outcome_json(plan, &pair.outcome),
         })
     };
-    let shown = whole.pairs.iter().filter(|pair| all || pair.has_split_brain() && !pair.expected);
+    let shown = results.pairs.iter().filter(|pair| all || pair.has_split_brain() && !pair.expected);
     let shown: Vec<Value> = shown.take(if all { usize::MAX } else { 10 }).map(pair).collect();
     json!({
         "count": summary.pairs,

@@ -81,10 +81,10 @@ fn of(safeguards: &Safeguards, idle: &BTreeSet<LinkName>) -> Option<(RehearsedLe
 /// # Errors
 /// The configuration is unreadable, differs from the daemon's, or has no working link.
 pub fn from_files(paths: &Paths, node: &NodeName, faults: LevelFaults) -> anyhow::Result<ProtectionLevel> {
-    let (sources, around) = host_facts::gather(paths);
-    let (sources, around) = without_host_facts(sources, around);
-    let reading = systole_config::read(&sources, &HostFacts { uname: node.to_string(), ..around });
-    let configuration = reading.configuration.context("the configuration cannot be read; run `systole check`")?;
+    let (sources, facts) = host_facts::gather(paths);
+    let (sources, facts) = without_host_facts(sources, facts);
+    let parsed = systole_config::read(&sources, &HostFacts { uname: node.to_string(), ..facts });
+    let configuration = parsed.configuration.context("the configuration cannot be read; run `systole check`")?;
     if running::uses_current_configuration(paths) == Some(false) {
         bail!("the configuration has changed since the daemon started");
     }

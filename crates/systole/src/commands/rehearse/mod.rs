@@ -63,10 +63,10 @@ pub enum RehearsalFormat {
 
 /// The results of a rehearsal, for both output formats.
 struct Rehearsal {
-    stage: RehearsalCluster,
-    rows: Vec<IncidentResult>,
+    cluster: RehearsalCluster,
+    results: Vec<IncidentResult>,
     /// `None` if `--fault` selected only some faults.
-    whole: Option<FullResults>,
+    full: Option<FullResults>,
     seconds: f64,
 }
 
@@ -79,12 +79,12 @@ struct FullResults {
 
 /// Runs `systole rehearse`.
 pub fn run(arguments: &RehearseArgs, paths: &Paths) -> ExitCode {
-    let stage = match stage(paths, arguments.fault.as_deref().unwrap_or_default()) {
-        Ok(stage) => stage,
+    let cluster = match start_cluster(paths, arguments.fault.as_deref().unwrap_or_default()) {
+        Ok(cluster) => cluster,
         Err(why) => return fail("rehearse", &why),
     };
-    let rehearsal = rehearse(stage, arguments.fault.as_deref(), &ProgressLine::on_stderr());
-    if rehearsal.rows.is_empty() {
+    let rehearsal = rehearse(cluster, arguments.fault.as_deref(), &ProgressLine::on_stderr());
+    if rehearsal.results.is_empty() {
         let word = arguments.fault.as_deref().unwrap_or_default();
         return fail("rehearse", &anyhow!("no fault name contains `{word}`; run `systole plan` to list the faults"));
     }
@@ -95,53 +95,53 @@ pub fn run(arguments: &RehearseArgs, paths: &Paths) -> ExitCode {
     show(&text)
 }
 
-fn rehearse(stage: RehearsalCluster, word: Option<&str>, progress: &ProgressLine) -> Rehearsal {
-    let begun = Instant::now();
+fn rehearse(cluster: RehearsalCluster, word: Option<&str>, progress: &ProgressLine) -> Rehearsal {
+    let started_at = Instant::now();
     let jobs = jobs();
-    let asked = stage.catalogue().into_iter().filter(|incident| word.is_none_or(|word| incident.name.contains(word)));
-    let rows = stage.singles(asked.collect(), jobs, progress.counted("single faults"));
+    let asked = cluster.catalogue().into_iter().filter(|incident| word.is_none_or(|word| incident.name.contains(word)));
+    let results = cluster.singles(asked.collect(), jobs, progress.counted("single faults"));
     let whole = word.is_none().then(|| {
-        let level = RehearsedLevel::of(stage.plan(), &rows);
+        let level = RehearsedLevel::of(cluster.plan(), &results);
         // If the changed cluster would not start its services, there is nothing to propose.
         let proposal = {
             let _phase = progress.phase("ways to raise the level");
-            proposal(stage.plan(), &level, jobs).ok().flatten()
+            proposal(cluster.plan(), &level, jobs).ok().flatten()
         };
-        FullResults { pairs: stage.pairs(&rows, jobs, progress.counted("pairs of faults")), level, proposal }
+        FullResults { pairs: cluster.pairs(&results, jobs, progress.counted("pairs of faults")), level, proposal }
     });
-    Rehearsal { stage, rows, whole, seconds: begun.elapsed().as_secs_f64() }
+    Rehearsal { cluster, results, full: whole, seconds: started_at.elapsed().as_secs_f64() }
 }
 
 /// Starts the configured cluster in the simulator. Similar groups may be simulated by one representative, except those
 /// named in `words`.
-fn stage(paths: &Paths, words: &str) -> Result<RehearsalCluster> {
+fn start_cluster(paths: &Paths, words: &str) -> Result<RehearsalCluster> {
     Ok(RehearsalCluster::with_representatives(plan(paths)?, words)?)
 }
 
 /// Reads the cluster from `ha.cf` and `haresources`. Interfaces and devices are not checked, because the configuration
 /// may be meant for other hosts. `authkeys` need not be readable.
 fn plan(paths: &Paths) -> Result<ClusterPlan> {
-    let (sources, around) = host_facts::gather(paths);
-    plan_of(sources, around)
+    let (sources, facts) = host_facts::gather(paths);
+    plan_of(sources, facts)
 }
 
-fn plan_of(sources: ConfigSources, around: HostFacts) -> Result<ClusterPlan> {
-    let (sources, around) = without_host_facts(sources, around);
-    ClusterPlan::from_sources(&sources, &around).map_err(|refused| {
+fn plan_of(sources: ConfigSources, facts: HostFacts) -> Result<ClusterPlan> {
+    let (sources, facts) = without_host_facts(sources, facts);
+    ClusterPlan::from_sources(&sources, &facts).map_err(|refused| {
         let errors = refused.diagnostics.iter().filter(|d| d.severity == Severity::Error);
         anyhow!(errors.map(render).collect::<Vec<_>>().join("\n\n"))
     })
 }
 
 /// Removes the keys and the host-specific facts, so that the configuration can be read on any host.
-fn without_host_facts(sources: ConfigSources, around: HostFacts) -> (ConfigSources, HostFacts) {
+fn without_host_facts(sources: ConfigSources, facts: HostFacts) -> (ConfigSources, HostFacts) {
     let text = b"auth 1\n1 sha1 keys-play-no-part-here\n".to_vec().into();
-    let keys = SourceFile { path: "authkeys".into(), text, mode: 0o600, uid: around.my_uid };
+    let keys = SourceFile { path: "authkeys".into(), text, mode: 0o600, uid: facts.my_uid };
     let sources = ConfigSources { authkeys: Ok(keys), ..sources };
     let unknown = HostFacts::default();
     // Keep the networks: as in `check`, they decide which addresses a link failure affects.
-    let interfaces = around.hiding(|_| true);
-    let HostFacts { catalogue, my_uid, uname, .. } = around;
+    let interfaces = facts.hiding(|_| true);
+    let HostFacts { catalogue, my_uid, uname, .. } = facts;
     (sources, HostFacts { catalogue, my_uid, uname, interfaces, ..unknown })
 }
 

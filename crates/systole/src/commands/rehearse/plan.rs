@@ -1,6 +1,6 @@
 //! `systole plan`: simulates the given faults and shows a timeline, or compares two configurations.
 
-use super::{ProgressLine, RehearsalFormat, fail, jobs, json, plan, show, stage, table};
+use super::{ProgressLine, RehearsalFormat, fail, jobs, json, plan, show, start_cluster, table};
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use serde_json::{Value, json};
@@ -32,14 +32,14 @@ pub struct PlanArgs {
 
 /// Runs `systole plan`.
 pub fn run(arguments: &PlanArgs, paths: &Paths) -> ExitCode {
-    let stage = match stage(paths, &arguments.words.join(" ")) {
-        Ok(stage) => stage,
+    let cluster = match start_cluster(paths, &arguments.words.join(" ")) {
+        Ok(cluster) => cluster,
         Err(why) => return fail("plan", &why),
     };
     let text = match (&arguments.against, arguments.words.as_slice()) {
-        (Some(directory), _) => change(&stage, directory, paths, arguments.format),
-        (None, []) => Ok(list(&stage, arguments.format)),
-        (None, words) => situation(&stage, &words.join(" "), arguments.format),
+        (Some(directory), _) => change(&cluster, directory, paths, arguments.format),
+        (None, []) => Ok(list(&cluster, arguments.format)),
+        (None, words) => situation(&cluster, &words.join(" "), arguments.format),
     };
     match text {
         Ok(text) => show(&text),
@@ -48,8 +48,8 @@ pub fn run(arguments: &PlanArgs, paths: &Paths) -> ExitCode {
 }
 
 /// Lists the faults and actions for this configuration.
-fn list(stage: &RehearsalCluster, format: RehearsalFormat) -> String {
-    let all = stage.catalogue();
+fn list(cluster: &RehearsalCluster, format: RehearsalFormat) -> String {
+    let all = cluster.catalogue();
     if format == RehearsalFormat::Json {
         let all = all.iter().map(|i| json!({"fault": i.name, "what": i.what}));
         return format!("{}\n", Value::from(all.collect::<Vec<_>>()));
@@ -60,60 +60,61 @@ fn list(stage: &RehearsalCluster, format: RehearsalFormat) -> String {
     for incident in &all {
         let _ = writeln!(text, "  {:<width$}  {}", clean(&incident.name, 200), clean(&incident.what, 400));
     }
-    for group in (0..stage.plan().groups().len()).filter(|group| stage.keys_of(*group).nth(1).is_some()) {
-        let key = &stage.plan().groups()[group].key;
-        let more = stage.keys_of(group).count() - 1;
+    for group in (0..cluster.plan().groups().len()).filter(|group| cluster.keys_of(*group).nth(1).is_some()) {
+        let key = &cluster.plan().groups()[group].key;
+        let more = cluster.keys_of(group).count() - 1;
         let _ =
             writeln!(text, "{} stands for {more} similar groups; you can name any of them instead.", clean(key, 200));
     }
     text
 }
 
-fn situation(stage: &RehearsalCluster, words: &str, format: RehearsalFormat) -> Result<String> {
-    let (name, acts) = stage
+fn situation(cluster: &RehearsalCluster, words: &str, format: RehearsalFormat) -> Result<String> {
+    let (name, acts) = cluster
         .read(words)
         .map_err(|why| anyhow!("{}; run `systole plan` to list the faults", clean(&why.to_string(), 400)))?;
-    let mut row = stage.situation(name, acts);
-    let RehearsalTimeline { lines: timeline, courses: shown } = stage.timeline(&row.incident.acts);
-    row.runs.push(shown.clone());
+    let mut result = cluster.situation(name, acts);
+    let RehearsalTimeline { lines: timeline, outcomes: shown } = cluster.timeline(&result.incident.actions);
+    result.runs.push(shown.clone());
     if format == RehearsalFormat::Json {
         let lines = timeline.iter().map(|(at, who, what)| json!({"seconds": at, "who": who, "what": what}));
         let lines: Vec<Value> = lines.collect();
-        return Ok(format!("{}\n", json!({"situation": json::fault(stage, &row), "timeline": lines})));
+        return Ok(format!("{}\n", json!({"situation": json::fault(cluster, &result), "timeline": lines})));
     }
-    let mut text = format!("{}\n\n", clean(&row.incident.name, 400));
+    let mut text = format!("{}\n\n", clean(&result.incident.name, 400));
     let width = timeline.iter().map(|(_, who, _)| who.chars().count()).max().unwrap_or(0);
     for (at, who, what) in &timeline {
         let _ = writeln!(text, "{at:>7.1} s  {who:<width$}  {}", clean(what, 400));
     }
     text.push('\n');
     for (group, shown) in shown.iter().enumerate() {
-        let name = clean(&stage.names(&[group]), 400);
-        let _ = write!(text, "{name}: {}", outcome(stage, &row, group, shown));
+        let name = clean(&cluster.names(&[group]), 400);
+        let _ = write!(text, "{name}: {}", outcome(cluster, &result, group, shown));
     }
     Ok(text)
 }
 
 /// The outcome of the run in the timeline, those of the runs that ended differently, and the figures of all runs.
-fn outcome(stage: &RehearsalCluster, row: &IncidentResult, group: usize, shown: &GroupOutcome) -> String {
-    let describe = |course: &GroupOutcome| clean(&describe_outcome(stage.plan(), course), 400);
+fn outcome(cluster: &RehearsalCluster, result: &IncidentResult, group: usize, shown: &GroupOutcome) -> String {
+    let describe = |group_outcome: &GroupOutcome| clean(&describe_outcome(cluster.plan(), group_outcome), 400);
     let mut text = describe(shown);
-    let others: BTreeSet<String> = row.of_group(group).map(describe).filter(|other| *other != text).collect();
+    let others: BTreeSet<String> = result.of_group(group).map(describe).filter(|other| *other != text).collect();
     if !others.is_empty() {
         text.push_str(" (the run shown above)");
     }
     for other in &others {
         let _ = write!(text, "\n  with different timing: {other}");
     }
-    let two = if row.of_group(group).any(|course| matches!(course.lasting, GroupLocation::Doubled(_))) {
-        "until fixed".to_owned()
-    } else {
-        span(row.of_group(group).map(|course| course.doubled_ms).max().unwrap_or(0))
-    };
+    let duplicate_time =
+        if result.of_group(group).any(|group_outcome| matches!(group_outcome.lasting, GroupLocation::Doubled(_))) {
+            "until fixed".to_owned()
+        } else {
+            span(result.of_group(group).map(|group_outcome| group_outcome.doubled_ms).max().unwrap_or(0))
+        };
     format!(
-        "{text}\n  outage {}, duplicate address {two} ({} simulated runs)\n",
-        table::outage(row, group),
-        row.runs.len()
+        "{text}\n  outage {}, duplicate address {duplicate_time} ({} simulated runs)\n",
+        table::outage(result, group),
+        result.runs.len()
     )
 }
 
@@ -128,7 +129,8 @@ fn change(
     let then =
         RehearsalCluster::with_representatives(plan(&theirs)?, "").with_context(|| directory.display().to_string())?;
     let progress = ProgressLine::on_stderr();
-    let rehearsed = |stage: &RehearsalCluster, phase| stage.singles(stage.catalogue(), jobs(), progress.counted(phase));
+    let rehearsed =
+        |cluster: &RehearsalCluster, phase| cluster.singles(cluster.catalogue(), jobs(), progress.counted(phase));
     let rows_now = rehearsed(now, "single faults, current configuration");
     let rows_then = rehearsed(&then, "single faults, new configuration");
     let levels = (RehearsedLevel::of(now.plan(), &rows_now), RehearsedLevel::of(then.plan(), &rows_then));
@@ -163,11 +165,12 @@ fn change(
 
 /// Describes where each group runs under the current and the new configuration.
 fn moves(now: &RehearsalCluster, then: &RehearsalCluster) -> Vec<String> {
-    let owner = |stage: &RehearsalCluster, key: &str| match stage.owner_of(key)? {
-        GroupLocation::On(node) => Some(stage.plan().name(node).to_string()),
+    let owner = |cluster: &RehearsalCluster, key: &str| match cluster.owner_of(key)? {
+        GroupLocation::On(node) => Some(cluster.plan().name(node).to_string()),
         GroupLocation::Nowhere | GroupLocation::Doubled(_) => None,
     };
-    let keys = |stage: &RehearsalCluster| stage.representatives().map(|(key, _)| key.to_owned()).collect::<Vec<_>>();
+    let keys =
+        |cluster: &RehearsalCluster| cluster.representatives().map(|(key, _)| key.to_owned()).collect::<Vec<_>>();
     let old = keys(now);
     let new = keys(then);
     let added = new.iter().filter(|key| !old.contains(key));
@@ -189,36 +192,39 @@ fn differences(
     now: (&RehearsalCluster, &[IncidentResult]),
     then: (&RehearsalCluster, &[IncidentResult]),
 ) -> Vec<(String, String, String)> {
-    let told = |(stage, rows): (&RehearsalCluster, &[IncidentResult]), name: &str| {
-        let row = rows.iter().find(|row| row.incident.name == name)?;
-        let groups = (0..stage.plan().groups().len()).filter_map(|group| {
-            let course = row.worst(group)?;
-            let two = span(row.of_group(group).map(|course| course.doubled_ms).max().unwrap_or(0));
-            let label = stage.plan().groups()[group].label();
+    let told = |(cluster, results): (&RehearsalCluster, &[IncidentResult]), name: &str| {
+        let result = results.iter().find(|result| result.incident.name == name)?;
+        let groups = (0..cluster.plan().groups().len()).filter_map(|group| {
+            let group_outcome = result.worst(group)?;
+            let duplicate_time =
+                span(result.of_group(group).map(|group_outcome| group_outcome.doubled_ms).max().unwrap_or(0));
+            let label = cluster.plan().groups()[group].label();
             Some(format!(
-                "{label}: {}, outage {}, duplicate address {two}",
-                describe_outcome(stage.plan(), course),
-                table::outage(row, group)
+                "{label}: {}, outage {}, duplicate address {duplicate_time}",
+                describe_outcome(cluster.plan(), group_outcome),
+                table::outage(result, group)
             ))
         });
         Some(groups.collect::<Vec<_>>().join("; "))
     };
     let alike = |name: &str| {
-        let rows = [now.1, then.1].map(|rows| rows.iter().find(|row| row.incident.name == name));
-        let [Some(one), Some(other)] = rows else { return false };
-        let key = |(stage, row): (&RehearsalCluster, &IncidentResult)| {
-            let story = |group| row.worst(group).map(|course| describe_outcome(stage.plan(), course));
-            (0..stage.plan().groups().len()).map(story).collect::<Vec<_>>()
+        let results = [now.1, then.1].map(|results| results.iter().find(|result| result.incident.name == name));
+        let [Some(one), Some(other)] = results else { return false };
+        let key = |(cluster, result): (&RehearsalCluster, &IncidentResult)| {
+            let description =
+                |group| result.worst(group).map(|group_outcome| describe_outcome(cluster.plan(), group_outcome));
+            (0..cluster.plan().groups().len()).map(description).collect::<Vec<_>>()
         };
         // Random timing varies the figures slightly, so report only differences that users would notice.
         let close = |a: u64, b: u64| a.abs_diff(b) <= 1000 + a.max(b) / 4;
-        let outage =
-            |row: &IncidentResult| (0..now.0.plan().groups().len()).map(|g| row.outage_ms(g).1).max().unwrap_or(0);
+        let outage = |result: &IncidentResult| {
+            (0..now.0.plan().groups().len()).map(|g| result.outage_ms(g).1).max().unwrap_or(0)
+        };
         key((now.0, one)) == key((then.0, other))
             && close(one.doubled_ms(), other.doubled_ms())
             && close(outage(one), outage(other))
     };
-    let names = now.1.iter().chain(then.1).map(|row| row.incident.name.as_str());
+    let names = now.1.iter().chain(then.1).map(|result| result.incident.name.as_str());
     let mut found: Vec<(String, String, String)> = Vec::new();
     for name in names.filter(|name| !alike(name)) {
         if found.iter().all(|(known, ..)| known != name) {
@@ -238,11 +244,11 @@ pub(super) mod tests_only {
 
     /// Returns the human-readable plan for the described situation.
     pub fn situation(paths: &Paths, words: &str) -> Result<String> {
-        super::situation(&stage(paths, words)?, words, RehearsalFormat::Human)
+        super::situation(&start_cluster(paths, words)?, words, RehearsalFormat::Human)
     }
 
     /// Returns the human-readable plan for changing to the configuration in `directory`.
     pub fn change(paths: &Paths, directory: &std::path::Path) -> Result<String> {
-        super::change(&stage(paths, "")?, directory, paths, RehearsalFormat::Human)
+        super::change(&start_cluster(paths, "")?, directory, paths, RehearsalFormat::Human)
     }
 }

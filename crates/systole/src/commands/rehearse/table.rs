@@ -27,25 +27,26 @@ const HEADINGS: [(IncidentKind, &str); 5] = [
 pub(super) fn page(rehearsal: &Rehearsal, all_pairs: bool) -> String {
     let mut text = String::new();
     for (kind, heading) in HEADINGS {
-        let mut rows: Vec<&IncidentResult> = rehearsal.rows.iter().filter(|row| row.incident.kind == kind).collect();
-        rows.sort_by_key(|row| std::cmp::Reverse(row.badness()));
-        let lines: Vec<[String; 5]> = rows.iter().flat_map(|row| lines(rehearsal, row)).collect();
+        let mut results: Vec<&IncidentResult> =
+            rehearsal.results.iter().filter(|result| result.incident.kind == kind).collect();
+        results.sort_by_key(|result| std::cmp::Reverse(result.badness()));
+        let lines: Vec<[String; 5]> = results.iter().flat_map(|result| lines(rehearsal, result)).collect();
         if !lines.is_empty() {
             text.push_str(&format!("{heading}\n{}\n", columns(&lines)));
         }
     }
     text.push_str(&legend(rehearsal));
-    if let Some(FullResults { pairs, level, proposal }) = &rehearsal.whole {
+    if let Some(FullResults { pairs, level, proposal }) = &rehearsal.full {
         text.push_str(&of_pairs(rehearsal, pairs, all_pairs));
         text.push_str(&of_level(level, proposal.as_ref()));
     }
-    let faults = if rehearsal.rows.len() == 1 { "fault" } else { "faults" };
-    let _ = writeln!(text, "\n{} single {faults} rehearsed in {:.1} s.", rehearsal.rows.len(), rehearsal.seconds);
+    let faults = if rehearsal.results.len() == 1 { "fault" } else { "faults" };
+    let _ = writeln!(text, "\n{} single {faults} rehearsed in {:.1} s.", rehearsal.results.len(), rehearsal.seconds);
     text
 }
 
 /// Explains each kind of fault by its first example.
-fn legend(Rehearsal { stage, rows, .. }: &Rehearsal) -> String {
+fn legend(Rehearsal { cluster: stage, results, .. }: &Rehearsal) -> String {
     let plan = stage.plan();
     let is_argument = |word: &str| {
         word.starts_with(|letter: char| letter.is_ascii_digit())
@@ -54,7 +55,7 @@ fn legend(Rehearsal { stage, rows, .. }: &Rehearsal) -> String {
     };
     let mut kinds = BTreeSet::new();
     let mut text = String::from("What the faults mean\n");
-    for IncidentResult { incident, .. } in rows {
+    for IncidentResult { incident, .. } in results {
         if kinds.insert(incident.name.split(' ').filter(|word| !is_argument(word)).collect::<Vec<_>>()) {
             let _ = writeln!(text, "  {}: {}", clean(&incident.name, 200), clean(&incident.what, 400));
         }
@@ -63,48 +64,56 @@ fn legend(Rehearsal { stage, rows, .. }: &Rehearsal) -> String {
 }
 
 /// Returns one table row for each distinct outcome among the groups. Usually all groups have the same outcome.
-fn lines(Rehearsal { stage, .. }: &Rehearsal, row: &IncidentResult) -> Vec<[String; 5]> {
+fn lines(Rehearsal { cluster: stage, .. }: &Rehearsal, result: &IncidentResult) -> Vec<[String; 5]> {
     let mut ways: Vec<(String, Vec<usize>)> = Vec::new();
     for group in 0..stage.plan().groups().len() {
-        let Some(course) = row.worst(group) else { continue };
-        let story = describe_outcome(stage.plan(), course);
-        match ways.iter_mut().find(|(known, _)| *known == story) {
+        let Some(group_outcome) = result.worst(group) else { continue };
+        let description = describe_outcome(stage.plan(), group_outcome);
+        match ways.iter_mut().find(|(known, _)| *known == description) {
             Some((_, groups)) => groups.push(group),
-            None => ways.push((story, vec![group])),
+            None => ways.push((description, vec![group])),
         }
     }
     let several = ways.len() > 1;
-    let line = |(story, groups): (String, Vec<usize>)| {
-        let story = if several { format!("{}: {story}", stage.names(&groups)) } else { story };
+    let line = |(description, groups): (String, Vec<usize>)| {
+        let description = if several { format!("{}: {description}", stage.names(&groups)) } else { description };
         let worst =
-            groups.iter().max_by_key(|group| row.worst(**group).map(GroupOutcome::badness)).copied().unwrap_or(0);
-        let doubled = groups.iter().flat_map(|group| row.of_group(*group)).map(|course| course.doubled_ms).max();
-        let until = row.worst(worst);
-        if row.incident.is_latent() && row.outage_ms(worst).1 == 0 && verdict(until).is_empty() {
-            let story = format!("{}; no effect until the next start or stop on that node", clean(&story, 400));
-            return [clean(&row.incident.name, 200), story, "-".to_owned(), "-".to_owned(), String::new()];
+            groups.iter().max_by_key(|group| result.worst(**group).map(GroupOutcome::badness)).copied().unwrap_or(0);
+        let doubled =
+            groups.iter().flat_map(|group| result.of_group(*group)).map(|group_outcome| group_outcome.doubled_ms).max();
+        let until = result.worst(worst);
+        if result.incident.is_latent() && result.outage_ms(worst).1 == 0 && verdict(until).is_empty() {
+            let description =
+                format!("{}; no effect until the next start or stop on that node", clean(&description, 400));
+            return [clean(&result.incident.name, 200), description, "-".to_owned(), "-".to_owned(), String::new()];
         }
-        let held = until.is_some_and(|course| matches!(course.lasting, GroupLocation::Doubled(_)));
-        let two = if held { "until fixed".to_owned() } else { span(doubled.unwrap_or(0)) };
-        [clean(&row.incident.name, 200), clean(&story, 400), outage(row, worst), two, verdict(until).to_owned()]
+        let held = until.is_some_and(|group_outcome| matches!(group_outcome.lasting, GroupLocation::Doubled(_)));
+        let duplicate_time = if held { "until fixed".to_owned() } else { span(doubled.unwrap_or(0)) };
+        [
+            clean(&result.incident.name, 200),
+            clean(&description, 400),
+            outage(result, worst),
+            duplicate_time,
+            verdict(until).to_owned(),
+        ]
     };
     ways.into_iter().map(line).collect()
 }
 
 /// Formats the median outage, followed by the worst one if that is clearly longer: `9.7 s (10.3 s)`.
-pub(super) fn outage(row: &IncidentResult, group: usize) -> String {
-    if row.of_group(group).any(|course| course.lasting == GroupLocation::Nowhere) {
+pub(super) fn outage(result: &IncidentResult, group: usize) -> String {
+    if result.of_group(group).any(|group_outcome| group_outcome.lasting == GroupLocation::Nowhere) {
         return "until fixed".to_owned();
     }
-    let (median, worst) = row.outage_ms(group);
+    let (median, worst) = result.outage_ms(group);
     if worst > median + median / 10 { format!("{} ({})", span(median), span(worst)) } else { span(worst) }
 }
 
-fn verdict(course: Option<&GroupOutcome>) -> &'static str {
-    match course {
-        Some(course) if course.badness().0 => "SPLIT BRAIN",
-        Some(course) if course.lasting == GroupLocation::Nowhere => "SERVICE DOWN",
-        Some(course) if course.cleanup => "needs cleanup",
+fn verdict(group_outcome: Option<&GroupOutcome>) -> &'static str {
+    match group_outcome {
+        Some(group_outcome) if group_outcome.badness().0 => "SPLIT BRAIN",
+        Some(group_outcome) if group_outcome.lasting == GroupLocation::Nowhere => "SERVICE DOWN",
+        Some(group_outcome) if group_outcome.cleanup => "needs cleanup",
         _ => "",
     }
 }
@@ -124,18 +133,25 @@ fn of_pairs(rehearsal: &Rehearsal, pairs: &[FaultPair], all: bool) -> String {
         share(summary.down),
         summary.needlessly,
     );
-    let plan = rehearsal.stage.plan();
+    let plan = rehearsal.cluster.plan();
     let shown = pairs.iter().filter(|pair| all || pair.has_split_brain() && !pair.expected);
     let shown = shown.take(if all { usize::MAX } else { PAIRS_SHOWN });
-    let name = |place: usize| rehearsal.rows.get(place).map_or("", |row| row.incident.name.as_str());
+    let name = |place: usize| rehearsal.results.get(place).map_or("", |result| result.incident.name.as_str());
     let line = |pair: &FaultPair| {
         let later = if pair.gap_ms == 0 { "and".to_owned() } else { format!("and {} later", span(pair.gap_ms)) };
         let both = format!("{} {later} {}", name(pair.first), name(pair.second));
-        let course = &pair.course;
+        let group_outcome = &pair.outcome;
         let until = |ends: bool, ms: u64| if ends { span(ms) } else { "until fixed".to_owned() };
-        let outage = until(course.lasting != GroupLocation::Nowhere, course.outage_ms);
-        let two = until(!matches!(course.lasting, GroupLocation::Doubled(_)), course.doubled_ms);
-        [clean(&both, 400), clean(&describe_outcome(plan, course), 400), outage, two, verdict(Some(course)).to_owned()]
+        let outage = until(group_outcome.lasting != GroupLocation::Nowhere, group_outcome.outage_ms);
+        let duplicate_time =
+            until(!matches!(group_outcome.lasting, GroupLocation::Doubled(_)), group_outcome.doubled_ms);
+        [
+            clean(&both, 400),
+            clean(&describe_outcome(plan, group_outcome), 400),
+            outage,
+            duplicate_time,
+            verdict(Some(group_outcome)).to_owned(),
+        ]
     };
     let lines: Vec<[String; 5]> = shown.map(line).collect();
     if !lines.is_empty() {
@@ -152,7 +168,7 @@ fn of_pairs(rehearsal: &Rehearsal, pairs: &[FaultPair], all: bool) -> String {
 
 /// Formats one of the delays between the two faults of a pair.
 fn gap(rehearsal: &Rehearsal, number: usize) -> String {
-    span(rehearsal.stage.gaps_ms().get(number).copied().unwrap_or(0))
+    span(rehearsal.cluster.gaps_ms().get(number).copied().unwrap_or(0))
 }
 
 /// Describes the level, the risk that limits it, and how to raise it.
@@ -186,9 +202,9 @@ fn raise(LevelProposal { line, expire, level }: &LevelProposal) -> String {
              `{line}` in ha.cf on all nodes)"
         )
     };
-    let medium = line.as_ref().map(second);
+    let local_link = line.as_ref().map(second);
     let expire = expire.then(|| "enable address expiry (`#@ expire on`, the default)".to_owned());
-    let both: Vec<String> = expire.into_iter().chain(medium).collect();
+    let both: Vec<String> = expire.into_iter().chain(local_link).collect();
     format!("To raise it: {}. That gives level {level}.\n", both.join(", and "))
 }
 
@@ -198,11 +214,11 @@ fn columns(lines: &[[String; 5]]) -> String {
     let widths: Vec<usize> = (0..5).map(wide).collect();
     let mut text = String::new();
     for line in [&head].into_iter().chain(lines) {
-        let mut row = String::from(" ");
+        let mut result = String::from(" ");
         for (cell, width) in line.iter().zip(&widths) {
-            let _ = write!(row, " {cell:<width$} ");
+            let _ = write!(result, " {cell:<width$} ");
         }
-        text.push_str(row.trim_end());
+        text.push_str(result.trim_end());
         text.push('\n');
     }
     text

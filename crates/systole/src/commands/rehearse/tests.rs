@@ -16,16 +16,16 @@ use tempfile::TempDir;
 const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\n";
 
 /// Writes the tutorial's configuration with these links. There is no authkeys, because the commands must not need it.
-fn directory(media: &str, haresources: &str) -> TempDir {
+fn directory(link_lines: &str, haresources: &str) -> TempDir {
     let root = tempfile::tempdir().unwrap();
     let head = "keepalive 2\nwarntime 6\ndeadtime 10\ninitdead 60\nauto_failback on\nnode alpha beta\n";
-    fs::write(root.path().join("ha.cf"), format!("{head}{media}")).unwrap();
+    fs::write(root.path().join("ha.cf"), format!("{head}{link_lines}")).unwrap();
     fs::write(root.path().join("haresources"), haresources).unwrap();
     root
 }
 
-fn pair(media: &str) -> TempDir {
-    directory(media, "alpha IPaddr2::192.168.1.236/24/eth0:0 IPaddr2::192.168.1.237/24/eth0\n")
+fn pair(link_lines: &str) -> TempDir {
+    directory(link_lines, "alpha IPaddr2::192.168.1.236/24/eth0:0 IPaddr2::192.168.1.237/24/eth0\n")
 }
 
 fn paths(root: &Path) -> Paths {
@@ -35,7 +35,8 @@ fn paths(root: &Path) -> Paths {
 #[test]
 fn table_lists_the_faults_of_a_serial_link() {
     let root = pair(MEDIA);
-    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("/dev/ttyS0"), &ProgressLine::default());
+    let rehearsal =
+        rehearse(start_cluster(&paths(root.path()), "").unwrap(), Some("/dev/ttyS0"), &ProgressLine::default());
     let page = table::page(&rehearsal, false);
     let (table, _) = page.rsplit_once("\n\n").unwrap();
     let expected = "\
@@ -55,7 +56,7 @@ What the faults mean
 #[test]
 fn split_brain_is_listed_first_and_flagged() {
     let root = pair("bcast eth0\n");
-    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("eth0"), &ProgressLine::default());
+    let rehearsal = rehearse(start_cluster(&paths(root.path()), "").unwrap(), Some("eth0"), &ProgressLine::default());
     let page = table::page(&rehearsal, false);
     let first = page.lines().nth(2).unwrap();
     assert!(first.contains("active on both nodes until fixed") && first.ends_with("SPLIT BRAIN"), "{page}");
@@ -65,7 +66,7 @@ fn split_brain_is_listed_first_and_flagged() {
 fn the_json_is_one_object() {
     let root = pair(MEDIA);
     let rehearsal =
-        rehearse(stage(&paths(root.path()), "").unwrap(), Some("power-cut alpha"), &ProgressLine::default());
+        rehearse(start_cluster(&paths(root.path()), "").unwrap(), Some("power-cut alpha"), &ProgressLine::default());
     let value: serde_json::Value = serde_json::from_str(&json::text(&rehearsal, false)).unwrap();
     assert_eq!(value["faults"][0]["fault"], "power-cut alpha");
     assert_eq!(value["faults"][0]["verdict"], "fine");
@@ -83,7 +84,7 @@ fn progress_written(output: fs::File, mut input: fs::File) -> String {
     });
     let root = directory("bcast eth0\n", "alpha 192.168.1.236\n");
     fs::write(root.path().join("ha.cf"), "bcast eth0\nnode alpha\n").unwrap();
-    rehearse(stage(&paths(root.path()), "").unwrap(), None, &ProgressLine::on(&output));
+    rehearse(start_cluster(&paths(root.path()), "").unwrap(), None, &ProgressLine::on(&output));
     std::io::Write::write_all(&mut &output, &[0]).unwrap();
     reader.join().unwrap()
 }
@@ -117,7 +118,7 @@ fn no_progress_is_written_to_a_pipe() {
 #[test]
 fn files_with_errors_are_shown_as_check_shows_them() {
     let root = directory(MEDIA, "alpah IPaddr2::192.168.1.236/24/eth0\n");
-    let why = stage(&paths(root.path()), "").unwrap_err().to_string();
+    let why = start_cluster(&paths(root.path()), "").unwrap_err().to_string();
     assert!(why.contains("haresources:1:1"), "{why}");
 }
 
@@ -167,7 +168,10 @@ fn the_level_in_force_follows_the_links() {
     for part in 0..2 {
         let mut lame = status.clone();
         if part == 0 {
-            lame.media.iter_mut().filter(|medium| medium.link == serial).for_each(|medium| medium.open = false);
+            lame.media
+                .iter_mut()
+                .filter(|local_link| local_link.link == serial)
+                .for_each(|local_link| local_link.open = false);
         } else {
             let links = lame.nodes.iter_mut().flat_map(|node| &mut node.links);
             links.filter(|link| link.link == serial).for_each(|link| link.up = false);
@@ -221,14 +225,14 @@ fn the_level_in_force_follows_the_links() {
 fn while_an_address_does_not_expire_the_level_is_that_of_expire_off() {
     let haresources = "alpha IPaddr2::192.168.1.236/24/eth0:0\n";
     let address: std::net::IpAddr = "192.168.1.236".parse().unwrap();
-    for (level, media) in [(2, MEDIA.to_owned()), (1, format!("{MEDIA}#@ probe off\n"))] {
-        let root = directory(&media, haresources);
+    for (level, link_lines) in [(2, MEDIA.to_owned()), (1, format!("{MEDIA}#@ probe off\n"))] {
+        let root = directory(&link_lines, haresources);
         let reached = in_force(&samples::status(), &[address], &paths(root.path()));
         let derived = reached.detail.unwrap();
         let now = derived.now.clone().unwrap();
-        assert_eq!((derived.level, derived.in_force()), (level, 0), "{media}");
+        assert_eq!((derived.level, derived.in_force()), (level, 0), "{link_lines}");
         assert_eq!((now.level, now.faults.without.len(), &now.faults.fixed), (0, 0, &vec![address]));
-        let off = directory(&format!("{media}#@ expire off\n"), haresources);
+        let off = directory(&format!("{link_lines}#@ expire off\n"), haresources);
         let by_files = in_force(&samples::status(), &[], &paths(off.path()));
         let by_files = by_files.detail.unwrap();
         assert_eq!((by_files.level, &by_files.means), (now.level, &now.means));
@@ -252,10 +256,10 @@ fn check_says_what_expire_off_costs() {
     let root = pair(&format!("{MEDIA}#@ expire off\n"));
     fs::write(root.path().join("authkeys"), "auth 1\n1 sha1 correct-horse-battery\n").unwrap();
     fs::set_permissions(root.path().join("authkeys"), fs::Permissions::from_mode(0o600)).unwrap();
-    let (sources, around) = host_facts::gather(&paths(root.path()));
+    let (sources, facts) = host_facts::gather(&paths(root.path()));
     // Ignore the interfaces and ports of the test host.
-    let around = HostFacts { uname: "alpha".into(), my_uid: around.my_uid, ..HostFacts::default() };
-    let text = level::render_text(&systole_config::read(&sources, &around).configuration.unwrap(), &Default::default());
+    let facts = HostFacts { uname: "alpha".into(), my_uid: facts.my_uid, ..HostFacts::default() };
+    let text = level::render_text(&systole_config::read(&sources, &facts).configuration.unwrap(), &Default::default());
     assert!(text.starts_with("Protection level 0 of 4: a network fault can cause"), "{text}");
     assert!(text.contains("Risk: if the daemon on alpha is killed, the address of"), "{text}");
     assert!(text.contains("To raise it: enable address expiry (`#@ expire on`"), "{text}");
@@ -264,11 +268,11 @@ fn check_says_what_expire_off_costs() {
 #[test]
 fn check_advises_to_repair_a_link_rather_than_to_add_one() {
     let root = pair(MEDIA);
-    let (sources, around) = host_facts::gather(&paths(root.path()));
-    let (sources, around) = without_host_facts(sources, around);
-    let reading = systole_config::read(&sources, &HostFacts { uname: "alpha".into(), ..around });
+    let (sources, facts) = host_facts::gather(&paths(root.path()));
+    let (sources, facts) = without_host_facts(sources, facts);
+    let parsed = systole_config::read(&sources, &HostFacts { uname: "alpha".into(), ..facts });
     let down = [systole_types::LinkName("/dev/ttyS0".into())].into();
-    let text = level::render_text(&reading.configuration.unwrap(), &down);
+    let text = level::render_text(&parsed.configuration.unwrap(), &down);
     assert!(text.starts_with("Protection level 0 of 4") && !text.contains("bcast"), "{text}");
     assert!(text.contains("/dev/ttyS0. Once that is fixed, the level is 2."), "{text}");
 }
@@ -276,13 +280,13 @@ fn check_advises_to_repair_a_link_rather_than_to_add_one() {
 #[test]
 fn check_and_rehearse_print_the_same_level_for_programs() {
     let root = pair("bcast eth0\n");
-    let stage = stage(&paths(root.path()), "").unwrap();
-    let (sources, around) = host_facts::gather(&paths(root.path()));
-    let (sources, around) = without_host_facts(sources, around);
-    let reading = systole_config::read(&sources, &HostFacts { uname: "alpha".into(), ..around });
-    let mut checked = level::render_json(&reading.configuration.unwrap(), &Default::default()).unwrap();
-    let found = rehearse(stage, Some("silent eth0"), &ProgressLine::default());
-    let level = RehearsedLevel::of(found.stage.plan(), &found.rows);
+    let cluster = start_cluster(&paths(root.path()), "").unwrap();
+    let (sources, facts) = host_facts::gather(&paths(root.path()));
+    let (sources, facts) = without_host_facts(sources, facts);
+    let parsed = systole_config::read(&sources, &HostFacts { uname: "alpha".into(), ..facts });
+    let mut checked = level::render_json(&parsed.configuration.unwrap(), &Default::default()).unwrap();
+    let found = rehearse(cluster, Some("silent eth0"), &ProgressLine::default());
+    let level = RehearsedLevel::of(found.cluster.plan(), &found.results);
     let raise = LevelProposal { line: Some("bcast eth1".into()), expire: false, level: 2 };
     // Only a rehearsal knows how long a split brain lasts.
     checked["because"] = level.because.as_str().into();
@@ -293,9 +297,9 @@ fn check_and_rehearse_print_the_same_level_for_programs() {
 fn similar_groups_share_a_representative_unless_named() {
     let line = |n: usize| format!("{} 192.168.2.{n}\n", if n == 7 { "beta" } else { "alpha" });
     let root = directory(MEDIA, &(1..=40).map(line).collect::<String>());
-    let set = |words: &str| stage(&paths(root.path()), words).unwrap();
+    let set = |words: &str| start_cluster(&paths(root.path()), words).unwrap();
     let names =
-        |stage: &RehearsalCluster| stage.plan().groups().iter().map(|group| group.key.clone()).collect::<Vec<_>>();
+        |cluster: &RehearsalCluster| cluster.plan().groups().iter().map(|group| group.key.clone()).collect::<Vec<_>>();
     assert_eq!(names(&set("")), ["192.168.2.1", "192.168.2.7"]);
     let named = set("agent-start-fails alpha 192.168.2.33");
     assert_eq!(names(&named), ["192.168.2.1", "192.168.2.7", "192.168.2.33"]);
@@ -334,9 +338,12 @@ fn the_summary_of_a_plan_agrees_with_its_timeline_and_names_other_outcomes() {
 #[test]
 fn a_rehearsal_waits_until_the_loss_of_an_object_store_is_noticed() {
     let root = pair(OBJECT_STORE);
-    let stage = stage(&paths(root.path()), "").unwrap();
-    let words = format!("witness-down and after {} silent eth0", stage.gaps_ms()[2] / 1000);
-    let (name, acts) = stage.read(&words).unwrap();
-    let row = stage.situation(name, acts);
-    assert!(row.of_group(0).all(|course| course.doubled_ms > systole_sim::rehearse::SPLIT_BRAIN_MS), "{row:?}");
+    let cluster = start_cluster(&paths(root.path()), "").unwrap();
+    let words = format!("witness-down and after {} silent eth0", cluster.gaps_ms()[2] / 1000);
+    let (name, acts) = cluster.read(&words).unwrap();
+    let result = cluster.situation(name, acts);
+    assert!(
+        result.of_group(0).all(|group_outcome| group_outcome.doubled_ms > systole_sim::rehearse::SPLIT_BRAIN_MS),
+        "{result:?}"
+    );
 }

@@ -57,22 +57,22 @@ struct FenceTestRun<'a> {
 pub fn run(arguments: &FenceArgs, paths: &Paths) -> ExitCode {
     let FenceCommand::Test { node, yes, ask_only } = &arguments.command;
     match test(node, (!ask_only).then_some(*yes), paths) {
-        Ok(said) => output::print(&format!("{said}\n"), 0),
+        Ok(message) => output::print(&format!("{message}\n"), 0),
         Err(why) => output::fail(exit::REFUSED, why),
     }
 }
 
-/// Runs the test. `agreed` is `None` for `--ask-only`, and otherwise the value of `--yes`.
-fn test(name: &str, agreed: Option<bool>, paths: &Paths) -> Result<String> {
+/// Runs the test. `confirmed` is `None` for `--ask-only`, and otherwise the value of `--yes`.
+fn test(name: &str, confirmed: Option<bool>, paths: &Paths) -> Result<String> {
     let configuration = load_configuration(paths)?;
-    let (node, switches) = chosen(&configuration, name)?;
+    let (node, devices) = chosen(&configuration, name)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let beat = 2 * configuration.core.timing.keepalive() + Duration::from_secs(1);
     let trial = FenceTestRun { node: node.clone(), paths, beat, runtime };
-    let asked: Vec<(&FenceDriver, bool)> = switches.iter().filter_map(|one| Some((one, trial.query(one)?))).collect();
-    let good: Vec<&FenceDriver> = asked.iter().filter(|(_, good)| *good).map(|(switch, _)| *switch).collect();
+    let asked: Vec<(&FenceDriver, bool)> = devices.iter().filter_map(|one| Some((one, trial.query(one)?))).collect();
+    let good: Vec<&FenceDriver> = asked.iter().filter(|(_, good)| *good).map(|(device, _)| *device).collect();
     let mut failed = asked.len() - good.len();
-    match agreed {
+    match confirmed {
         _ if good.is_empty() => {
             return Err(anyhow!("no working fence device was found for {node}; nothing was switched"));
         }
@@ -85,7 +85,7 @@ fn test(name: &str, agreed: Option<bool>, paths: &Paths) -> Result<String> {
         Some(false) if !drill::confirm(&trial.question()) => bail!("cancelled; nothing was switched"),
         Some(_) => failed += trial.switch_each(&good)?,
     }
-    match (failed, agreed) {
+    match (failed, confirmed) {
         (0, None) => Ok("Nothing was switched.".to_owned()),
         (0, Some(_)) => Ok(format!(
             "Passed. To test the other direction, run on {node}: systole fence test {}",
@@ -96,11 +96,11 @@ fn test(name: &str, agreed: Option<bool>, paths: &Paths) -> Result<String> {
 }
 
 fn load_configuration(paths: &Paths) -> Result<Configuration> {
-    let LoadOutcome { found, files } = config_files::load(paths);
-    let told = found.iter().filter(|found| found.severity == Severity::Error || found.code.starts_with("fence-"));
-    told.for_each(|found| eprintln!("{}", systoled::diagnostics::render(found)));
+    let LoadOutcome { diagnostics: found, files } = config_files::load(paths);
+    let relevant = found.iter().filter(|found| found.severity == Severity::Error || found.code.starts_with("fence-"));
+    relevant.for_each(|found| eprintln!("{}", systoled::diagnostics::render(found)));
     let files = files?;
-    ensure!(files.instead.is_none(), "fix the configuration errors first");
+    ensure!(files.fallback_reason.is_none(), "fix the configuration errors first");
     Ok(files.configuration)
 }
 
@@ -114,22 +114,22 @@ fn chosen<'c>(configuration: &'c Configuration, name: &str) -> Result<(&'c NodeN
             "refused: {node} is this machine, which could not switch itself on again; run this on another node"
         ));
     }
-    let switches = FenceDriver::all_of(configuration, node);
-    if switches.is_empty() {
+    let devices = FenceDriver::all_of(configuration, node);
+    if devices.is_empty() {
         return Err(anyhow!("ha.cf has no fence device for {node}; add `#@ fence {node} ...`"));
     }
-    Ok((node, switches))
+    Ok((node, devices))
 }
 
 impl FenceTestRun<'_> {
     /// Queries a device and returns whether it works, or `None` if it does not control this node.
-    fn query(&self, switch: &FenceDriver) -> Option<bool> {
+    fn query(&self, device: &FenceDriver) -> Option<bool> {
         let node = &self.node;
-        let begun = Instant::now();
-        let power = self.runtime.block_on(switch.power_state());
-        let took = span(ms(begun.elapsed()));
+        let started_at = Instant::now();
+        let power = self.runtime.block_on(device.power_state());
+        let took = span(ms(started_at.elapsed()));
         let is_foreign = matches!(power, Ok(PowerState::Foreign));
-        let said = match power {
+        let message = match power {
             Ok(PowerState::On) => Ok(format!("answers in {took}: {node} is on")),
             Ok(PowerState::Unknown) => Ok(format!("answers in {took}, and can reset {node}")),
             Ok(PowerState::Off) if self.still_beats() == Some(true) => Err(anyhow!(
@@ -140,7 +140,7 @@ impl FenceTestRun<'_> {
             Ok(PowerState::Foreign) => Ok(format!("skipped: {FOREIGN}")),
             Err(error) => Err(error.into()),
         };
-        let works = print_result(switch, said);
+        let works = print_result(device, message);
         if is_foreign { None } else { Some(works) }
     }
 
@@ -167,30 +167,30 @@ impl FenceTestRun<'_> {
         };
         let mut failed = 0;
         let mut was_heard = false;
-        for switch in all {
+        for device in all {
             // The test watches the heartbeats stop, so the node must first boot after the previous device's test.
             if was_heard {
                 let node = &self.node;
-                let begun = Instant::now();
+                let started_at = Instant::now();
                 let limit = span(ms(BOOTS_WITHIN));
-                print_result(switch, Ok(format!("waiting up to {limit} for {node} to boot; Ctrl-C ends the test")));
-                while begun.elapsed() < BOOTS_WITHIN && self.still_beats() == Some(false) {
+                print_result(device, Ok(format!("waiting up to {limit} for {node} to boot; Ctrl-C ends the test")));
+                while started_at.elapsed() < BOOTS_WITHIN && self.still_beats() == Some(false) {
                     go_on()?;
                 }
             }
             was_heard = self.still_beats() == Some(true);
             go_on()?;
-            failed += usize::from(!self.switch(switch, was_heard));
+            failed += usize::from(!self.switch(device, was_heard));
         }
         go_on()?;
         Ok(failed)
     }
 
-    fn switch(&self, switch: &FenceDriver, heard: bool) -> bool {
+    fn switch(&self, device: &FenceDriver, heard: bool) -> bool {
         let node = &self.node;
-        let begun = Instant::now();
-        let off = self.runtime.block_on(switch.off());
-        let took = span(ms(begun.elapsed()));
+        let started_at = Instant::now();
+        let off = self.runtime.block_on(device.off());
+        let took = span(ms(started_at.elapsed()));
         let rest = Instant::now() + POWER_CYCLE_DELAY;
         let result = match off.map(|()| heard.then(|| self.still_beats()).flatten()) {
             Err(error) => FenceTestResult::Failed(error.to_string()),
@@ -201,7 +201,7 @@ impl FenceTestRun<'_> {
             Ok(Some(false)) => FenceTestResult::Passed,
             Ok(None) => FenceTestResult::Never,
         };
-        let said = match &result {
+        let message = match &result {
             FenceTestResult::Failed(why) => Err(anyhow!("{why}")),
             FenceTestResult::Passed => Ok(format!("{node} is off after {took}, and its heartbeats have stopped")),
             FenceTestResult::Never => Ok(format!(
@@ -209,21 +209,21 @@ impl FenceTestRun<'_> {
                  lost power. The test is only recorded while systoled runs on both nodes"
             )),
         };
-        let off = print_result(switch, said) & self.record(switch, result);
+        let off = print_result(device, message) & self.record(device, result);
         std::thread::sleep(rest.saturating_duration_since(Instant::now()));
         // Power on even after a failure, because the device may have switched something off.
-        let on = self.runtime.block_on(switch.on()).map_err(|why| anyhow!("{node} may still be off: {why}"));
-        print_result(switch, on.map(|said| format!("{node} {said}"))) && off
+        let on = self.runtime.block_on(device.on()).map_err(|why| anyhow!("{node} may still be off: {why}"));
+        print_result(device, on.map(|message| format!("{node} {message}"))) && off
     }
 
     /// Persists the result for the daemon. A test that has verified nothing leaves the previous result.
-    fn record(&self, switch: &FenceDriver, result: FenceTestResult) -> bool {
+    fn record(&self, device: &FenceDriver, result: FenceTestResult) -> bool {
         let state_dir = &self.paths.state_dir;
         if result != FenceTestResult::Never
-            && let Err(error) = fences::record(state_dir, switch.fingerprint(), result)
+            && let Err(error) = fences::record(state_dir, device.fingerprint(), result)
         {
             let why = anyhow!("cannot save the test result in {}: {error}", state_dir.display());
-            return print_result(switch, Err(why));
+            return print_result(device, Err(why));
         }
         true
     }
@@ -234,8 +234,11 @@ impl FenceTestRun<'_> {
         let from = Instant::now() + Duration::from_millis(500);
         loop {
             let since = ms(from.elapsed());
-            let seen = ControlClient::of(self.paths).request(StatusQuery).ok().filter(|seen| seen.age_ms == 0)?;
-            let age = seen.status.nodes.iter().find(|node| node.name == self.node)?.last_beat_ms;
+            let status_report = ControlClient::of(self.paths)
+                .request(StatusQuery)
+                .ok()
+                .filter(|status_report| status_report.age_ms == 0)?;
+            let age = status_report.status.nodes.iter().find(|node| node.name == self.node)?.last_beat_ms;
             if age.is_some_and(|age| age < since) {
                 return Some(true);
             } else if age.is_none() || since > ms(self.beat) {
@@ -248,8 +251,8 @@ impl FenceTestRun<'_> {
 
 /// Prints a device's result and returns true for success. Output errors are ignored, so a lost terminal does not abort
 /// the test.
-fn print_result(switch: &FenceDriver, said: Result<String>) -> bool {
-    let good = said.is_ok();
-    let _ = output::print(&format!("{switch}: {}\n", said.unwrap_or_else(|why| format!("FAILED: {why}"))), 0);
+fn print_result(device: &FenceDriver, message: Result<String>) -> bool {
+    let good = message.is_ok();
+    let _ = output::print(&format!("{device}: {}\n", message.unwrap_or_else(|why| format!("FAILED: {why}"))), 0);
     good
 }

@@ -25,16 +25,23 @@ pub struct StatusStyle {
 }
 
 /// Renders the verdict, the problems and all sections except the fence devices.
-pub fn page(seen: &StatusReport, troubles: &[StatusProblem], style: StatusStyle) -> String {
-    let status = &*seen.status;
-    let age_ms = seen.age_ms;
+pub fn page(status_report: &StatusReport, problems: &[StatusProblem], style: StatusStyle) -> String {
+    let status = &*status_report.status;
+    let age_ms = status_report.age_ms;
     let colour = style.colour;
     let mut out = String::new();
     let age =
         if age_ms < FRESH_MS { "(updated just now)".to_owned() } else { format!("(updated {} ago)", span(age_ms)) };
-    let _ = writeln!(out, "{}   {}", verdict_line(status, troubles, colour), paint(&age, DIM, colour));
-    warnings(&mut out, seen, troubles, style);
-    groups(&mut out, status, &seen.services, &seen.found.findings, wall_ms().saturating_sub(age_ms), colour);
+    let _ = writeln!(out, "{}   {}", verdict_line(status, problems, colour), paint(&age, DIM, colour));
+    warnings(&mut out, status_report, problems, style);
+    groups(
+        &mut out,
+        status,
+        &status_report.services,
+        &status_report.node_findings.findings,
+        wall_ms().saturating_sub(age_ms),
+        colour,
+    );
     table(&mut out, "Nodes", status.nodes.iter().map(|n| node(n, status)).collect(), colour);
     for node in &status.nodes {
         failure_detection(&mut out, node, style);
@@ -49,10 +56,10 @@ pub fn page(seen: &StatusReport, troubles: &[StatusProblem], style: StatusStyle)
     }
     table(&mut out, "Safeguards", status.safeguards.iter().map(|check| safeguard(check, status)).collect(), colour);
     table(&mut out, "Links", status.nodes.iter().flat_map(links).collect(), colour);
-    let media = status.media.iter().map(|medium| {
-        let state = if medium.open { plain("open", GREEN) } else { plain("not open", RED) };
-        let power = medium.power.map(|power| describe_power(power, medium.proven)).unwrap_or_default();
-        vec![plain(&medium.link.0, ""), state, plain(&[&medium.detail, power].concat(), DIM)]
+    let media = status.media.iter().map(|local_link| {
+        let state = if local_link.open { plain("open", GREEN) } else { plain("not open", RED) };
+        let power = local_link.power.map(|power| describe_power(power, local_link.proven)).unwrap_or_default();
+        vec![plain(&local_link.link.0, ""), state, plain(&[&local_link.detail, power].concat(), DIM)]
     });
     table(&mut out, "Links of this node", media.collect(), colour);
     table(&mut out, "Ping nodes", status.pings.iter().map(ping).collect(), colour);
@@ -60,9 +67,9 @@ pub fn page(seen: &StatusReport, troubles: &[StatusProblem], style: StatusStyle)
 }
 
 /// Returns the first line of the status, without a newline.
-pub fn verdict_line(status: &ClusterStatus, troubles: &[StatusProblem], colour: bool) -> String {
-    let tone = match worst(troubles) {
-        0 if !troubles.iter().any(StatusProblem::is_unmonitored) => GREEN,
+pub fn verdict_line(status: &ClusterStatus, problems: &[StatusProblem], colour: bool) -> String {
+    let tone = match worst(problems) {
+        0 if !problems.iter().any(StatusProblem::is_unmonitored) => GREEN,
         0 | exit::DEGRADED => YELLOW,
         _ => RED,
     };
@@ -70,26 +77,26 @@ pub fn verdict_line(status: &ClusterStatus, troubles: &[StatusProblem], colour: 
         "{} {}: {}",
         paint(if terminal::is_utf8() { "●" } else { "*" }, tone, colour),
         paint(status.node.as_str(), BOLD, colour),
-        paint(headline(troubles), tone, colour),
+        paint(headline(problems), tone, colour),
     )
 }
 
 /// Appends one line for each problem, including an insecure key and an unfinished key rotation.
 pub fn warnings(
     out: &mut String,
-    seen: &StatusReport,
-    troubles: &[StatusProblem],
+    status_report: &StatusReport,
+    problems: &[StatusProblem],
     StatusStyle { colour, verbose }: StatusStyle,
 ) {
-    for trouble in troubles {
-        let tone = if trouble.code >= exit::DOWN { RED } else { YELLOW };
-        let _ = writeln!(out, "  {} {}", paint("!", tone, colour), clean(&trouble.text, 1000));
+    for problem in problems {
+        let tone = if problem.code >= exit::DOWN { RED } else { YELLOW };
+        let _ = writeln!(out, "  {} {}", paint("!", tone, colour), clean(&problem.text, 1000));
     }
-    if let Some(protection) = seen.protection.as_ref().filter(|keys| verbose || keys.crc_warning().is_some()) {
+    if let Some(protection) = status_report.protection.as_ref().filter(|keys| verbose || keys.crc_warning().is_some()) {
         key_protection(out, protection, colour);
     }
-    if keys::next(&seen.status).is_some() {
-        let nodes = keys::nodes(&seen.status).join("; ");
+    if keys::next(&status_report.status).is_some() {
+        let nodes = keys::nodes(&status_report.status).join("; ");
         let text = format!("the key is being changed ({nodes}); to continue, run: systole keys rotate");
         let _ = writeln!(out, "  {} {text}", paint("!", YELLOW, colour));
     }
@@ -118,36 +125,38 @@ fn node(node: &NodeStatus, status: &ClusterStatus) -> Vec<TableCell> {
         (Some(false), _) => "Heartbeat",
         (None, _) => "not seen yet",
     };
-    let mut said = Vec::new();
+    let mut message = Vec::new();
     if node.me {
-        said.push(format!("this node, up for {}", span(status.uptime_ms)));
+        message.push(format!("this node, up for {}", span(status.uptime_ms)));
     } else if let Some(age) = node.last_beat_ms {
-        said.push(format!("last heartbeat {} ago", span(age)));
+        message.push(format!("last heartbeat {} ago", span(age)));
     }
     match node.hears_us {
-        Some(true) => said.push("receives our heartbeats".into()),
-        Some(false) => said.push("does NOT receive our heartbeats".into()),
+        Some(true) => message.push("receives our heartbeats".into()),
+        Some(false) => message.push("does NOT receive our heartbeats".into()),
         None => {}
     }
     match node.problems.first() {
         Some(PeerProblem::WrongKey { last_ms, .. }) => {
-            said.push(format!("used a different KEY {} ago", span(*last_ms)))
+            message.push(format!("used a different KEY {} ago", span(*last_ms)))
         }
-        Some(PeerProblem::Restarting { left_ms }) => said.push(format!("restarting, back within {}", span(*left_ms))),
-        Some(PeerProblem::NoDaemon) => said.push("host is up, but systoled is not running".into()),
+        Some(PeerProblem::Restarting { left_ms }) => {
+            message.push(format!("restarting, back within {}", span(*left_ms)))
+        }
+        Some(PeerProblem::NoDaemon) => message.push("host is up, but systoled is not running".into()),
         Some(PeerProblem::WrongVersion { last_ms, .. }) => {
-            said.push(format!("used an incompatible VERSION {} ago", span(*last_ms)))
+            message.push(format!("used an incompatible VERSION {} ago", span(*last_ms)))
         }
         _ => {}
     }
     if node.same_configuration == Some(false) {
-        said.push("configuration differs".into());
+        message.push("configuration differs".into());
     }
     vec![
         plain(node.name.as_str(), BOLD),
         plain(node.state.as_str(), tone),
         plain(speaks, ""),
-        plain(&said.join(", "), ""),
+        plain(&message.join(", "), ""),
     ]
 }
 
@@ -211,16 +220,16 @@ fn failure_detection(out: &mut String, node: &NodeStatus, StatusStyle { colour, 
     // Before the first heartbeat, `initdead` applies and there are no statistics.
     let (Some(silence), Some(_)) = (&node.silence, node.last_beat_ms) else { return };
     let why = describe_timeout(silence.verdict);
-    let mut said = format!("{}: failure timeout {} ({why})", node.name, exact(silence.verdict_ms));
+    let mut message = format!("{}: failure timeout {} ({why})", node.name, exact(silence.verdict_ms));
     if verbose {
-        let _ = write!(said, "; worst gap {} in {}", exact(silence.worst_gap_ms), span(silence.watched_s * 1000));
-        let _ = write!(said, ", {} heartbeats lost, {} near timeouts", silence.lost, silence.near_misses);
+        let _ = write!(message, "; worst gap {} in {}", exact(silence.worst_gap_ms), span(silence.watched_s * 1000));
+        let _ = write!(message, ", {} heartbeats lost, {} near timeouts", silence.lost, silence.near_misses);
     }
     if verbose && silence.own_stalls > 0 {
         let _ =
-            write!(said, ", {} stalls of this node (longest {})", silence.own_stalls, exact(silence.worst_stall_ms));
+            write!(message, ", {} stalls of this node (longest {})", silence.own_stalls, exact(silence.worst_stall_ms));
     }
-    let _ = writeln!(out, "    {}", paint(&said, DIM, colour));
+    let _ = writeln!(out, "    {}", paint(&message, DIM, colour));
     if let Some(host_probe) = silence.host_probe {
         let _ = writeln!(
             out,

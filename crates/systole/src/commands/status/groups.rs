@@ -132,9 +132,12 @@ fn cells(group: &GroupStatus, status: &ClusterStatus, unready: bool) -> [TableCe
         _ if group.follows.as_ref().is_some_and(|follows| follows.lead == LeaderState::NotHere) => {
             plain("not the leader", DIM)
         }
-        _ if group.replica.as_ref().is_some_and(|copy| copy.outdated.is_some()) => plain("replica stale here", YELLOW),
-        _ if group.replica.as_ref().is_some_and(|copy| copy.blocked || !copy.complete || copy.trouble.is_some())
-            && group.fitness != Fitness::Failed
+        _ if group.replica.as_ref().is_some_and(|replication| replication.outdated.is_some()) => {
+            plain("replica stale here", YELLOW)
+        }
+        _ if group.replica.as_ref().is_some_and(|replication| {
+            replication.blocked || !replication.complete || replication.trouble.is_some()
+        }) && group.fitness != Fitness::Failed
             && !group.owners.contains(&status.node) =>
         {
             plain("replica not ready here", YELLOW)
@@ -172,28 +175,29 @@ fn warm(out: &mut String, group: &GroupStatus, status: &ClusterStatus, colour: b
 
 /// Appends the state of the group's replica.
 fn replica(out: &mut String, group: &GroupStatus, colour: bool) {
-    let Some(copy) = &group.replica else { return };
-    let stands = match (copy.complete, copy.behind_bytes) {
+    let Some(replication) = &group.replica else { return };
+    let sync_state = match (replication.complete, replication.behind_bytes) {
         (true, _) => paint("in sync", GREEN, colour),
         (false, Some(bytes @ 1..)) => paint(&format!("{} kB behind", bytes.div_ceil(1000)), YELLOW, colour),
-        (false, _) => paint(replica_state(copy), RED, colour),
+        (false, _) => paint(replica_state(replication), RED, colour),
     };
-    let right = match (&copy.right, copy.arbiter) {
+    let grant = match (&replication.right, replication.arbiter) {
         (Some(node), _) => format!("{node} may run standalone"),
         (None, GrantArbiter::Witness(_)) => "running standalone requires the witness's approval".to_owned(),
         (None, GrantArbiter::Fence) => "running standalone requires fencing the peer".to_owned(),
         (None, GrantArbiter::Silence) => "either node may run standalone".to_owned(),
         (None, GrantArbiter::Nobody) => "neither node may run standalone".to_owned(),
     };
-    let trouble = copy.trouble.as_ref().map(|why| format!("; {}", clean(why, 700))).unwrap_or_default();
+    let problem = replication.trouble.as_ref().map(|why| format!("; {}", clean(why, 700))).unwrap_or_default();
     let _ = writeln!(
         out,
-        "    {} {stands}; {right} (write grant {}){trouble}",
+        "    {} {sync_state}; {grant} (write grant {}){problem}",
         paint("replica:", DIM, colour),
-        copy.number
+        replication.number
     );
     // Blockers and risks are listed with the verdict.
-    for detail in copy.details.iter().filter(|detail| matches!(detail.kind, DetailKind::Step | DetailKind::Note)) {
+    for detail in replication.details.iter().filter(|detail| matches!(detail.kind, DetailKind::Step | DetailKind::Note))
+    {
         let stalled = detail.unchanged_ms.filter(|ms| *ms >= STALLED_MS);
         let age = stalled.map(|ms| format!(" (for {})", span(ms))).unwrap_or_default();
         let _ = writeln!(out, "      {}: {}{age}", detail.node, clean(&detail.text, 700));

@@ -39,16 +39,16 @@ pub struct StatusArgs {
 
 /// Runs `systole status`.
 pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
-    let seen = match ControlClient::of(paths).request(StatusWithLevelQuery) {
-        Ok(seen) => seen,
+    let status_report = match ControlClient::of(paths).request(StatusWithLevelQuery) {
+        Ok(status_report) => status_report,
         Err(ClientError::Witness(pairs)) => return super::setup::witness::machine::status(&pairs, arguments.json),
         Err(error) => return no_status(arguments, &error.to_string()),
     };
-    let troubles = seen.problems();
-    let level = level(&seen, paths);
-    let code = worst(&troubles);
+    let problems = status_report.problems();
+    let level = level(&status_report, paths);
+    let code = worst(&problems);
     let text = if arguments.json {
-        seen.json(&troubles, level.ok().and_then(|level| level.detail).as_ref())
+        status_report.json(&problems, level.ok().and_then(|level| level.detail).as_ref())
     } else {
         let level = match level {
             Ok(level) if arguments.verbose => level.text,
@@ -57,9 +57,9 @@ pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
         };
         let colour = terminal::colour();
         let page = if arguments.verbose {
-            page_of(&seen, StatusStyle { colour, verbose: true }) + "\n"
+            page_of(&status_report, StatusStyle { colour, verbose: true }) + "\n"
         } else {
-            summary::summary(&seen, colour)
+            summary::summary(&status_report, colour)
         };
         terminal::fit(&format!("{page}{level}\n"))
     };
@@ -67,21 +67,26 @@ pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
 }
 
 /// Returns the protection level from the daemon, or derives it from the configuration if the daemon sent none.
-fn level(seen: &StatusReport, paths: &Paths) -> anyhow::Result<ProtectionLevel> {
-    match (&seen.level, &seen.no_level) {
+fn level(status_report: &StatusReport, paths: &Paths) -> anyhow::Result<ProtectionLevel> {
+    match (&status_report.level, &status_report.no_level) {
         (Some(level), _) => Ok(level.clone()),
         (None, Some(why)) => Err(anyhow!(clean(why, 1000))),
-        _ => from_files(paths, &seen.status.node, LevelFaults::of(&seen.status, &seen.found, &seen.fences)),
+        _ => from_files(
+            paths,
+            &status_report.status.node,
+            LevelFaults::of(&status_report.status, &status_report.node_findings, &status_report.fences),
+        ),
     }
 }
 
 /// Renders the detailed status for `systole top`, without statistics or the protection level.
-pub fn for_people(seen: &StatusReport, colour: bool) -> String {
-    page_of(seen, StatusStyle { colour, verbose: false })
+pub fn render_for_top(status_report: &StatusReport, colour: bool) -> String {
+    page_of(status_report, StatusStyle { colour, verbose: false })
 }
 
-fn page_of(seen: &StatusReport, style: StatusStyle) -> String {
-    detailed::page(seen, &seen.problems(), style) + &fences::lines(&seen.fences, style.colour)
+fn page_of(status_report: &StatusReport, style: StatusStyle) -> String {
+    detailed::page(status_report, &status_report.problems(), style)
+        + &fences::lines(&status_report.fences, style.colour)
 }
 
 fn no_status(arguments: &StatusArgs, why: &str) -> ExitCode {

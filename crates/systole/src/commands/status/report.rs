@@ -21,7 +21,7 @@ pub struct StatusReport {
     pub status: Box<ClusterStatus>,
     pub age_ms: u64,
     pub protection: Option<KeySummary>,
-    pub found: NodeFindings,
+    pub node_findings: NodeFindings,
     pub fences: Vec<FenceDeviceStatus>,
     /// The latest decisions, if they were requested.
     pub decisions: Vec<GroupDecisions>,
@@ -43,7 +43,7 @@ impl StatusReport {
     ///
     /// # Errors
     /// Returns the reply if it is not a status.
-    pub fn of(told: ControlResponse) -> Result<StatusReport, ControlReply> {
+    pub fn of(response: ControlResponse) -> Result<StatusReport, ControlReply> {
         let ControlResponse {
             reply,
             protection,
@@ -57,7 +57,7 @@ impl StatusReport {
             services,
             version,
             ..
-        } = told;
+        } = response;
         match reply {
             ControlReply { age_ms, answer: ClusterResponse::Status(status) } => {
                 let decisions = decisions.unwrap_or_default();
@@ -65,7 +65,7 @@ impl StatusReport {
                     status,
                     age_ms,
                     protection,
-                    found,
+                    node_findings: found,
                     fences,
                     decisions,
                     level,
@@ -82,7 +82,7 @@ impl StatusReport {
 
     /// Returns all problems, worst first.
     pub fn problems(&self) -> Vec<StatusProblem> {
-        let mut all = all_problems(&self.status, self.age_ms, &self.found);
+        let mut all = all_problems(&self.status, self.age_ms, &self.node_findings);
         all.extend(self.outdated());
         all
     }
@@ -102,14 +102,14 @@ impl StatusReport {
     }
 
     /// Returns the JSON form. Keys may be added, but never changed or removed.
-    pub fn object<'a>(&'a self, troubles: &'a [StatusProblem], level: Option<&'a LevelDetail>) -> StatusJson<'a> {
-        let exit = worst(troubles);
-        let found = self.found.by_kind();
+    pub fn object<'a>(&'a self, problems: &'a [StatusProblem], level: Option<&'a LevelDetail>) -> StatusJson<'a> {
+        let exit = worst(problems);
+        let found = self.node_findings.by_kind();
         StatusJson {
             verdict: health::json_verdict(exit),
             exit,
             age_ms: self.age_ms,
-            troubles: troubles.iter().map(|t| t.text.as_str()).collect(),
+            troubles: problems.iter().map(|t| t.text.as_str()).collect(),
             protection: self.protection.as_ref().map(|keys| ProtectionJson { keys, open: keys.crc_warning() }),
             address_conflicts: found.address_conflicts,
             lost_routes: found.routes,
@@ -125,15 +125,15 @@ impl StatusReport {
 
     /// Returns the services that are not monitored.
     pub fn not_watched(&self) -> impl Iterator<Item = &ServiceFinding> {
-        self.found
+        self.node_findings
             .findings
             .iter()
             .filter_map(Finding::service)
             .filter(|service| service.state == ServiceState::NotWatched)
     }
 
-    pub(super) fn json(&self, troubles: &[StatusProblem], level: Option<&LevelDetail>) -> String {
-        serde_json::to_string_pretty(&self.object(troubles, level)).unwrap_or_default() + "\n"
+    pub(super) fn json(&self, problems: &[StatusProblem], level: Option<&LevelDetail>) -> String {
+        serde_json::to_string_pretty(&self.object(problems, level)).unwrap_or_default() + "\n"
     }
 }
 

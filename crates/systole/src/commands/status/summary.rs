@@ -17,29 +17,29 @@ use systole_types::{ClaimState, NodeState};
 const MAX_GROUP_LINES: usize = 4;
 
 /// Renders the summary, without the protection level.
-pub fn summary(seen: &StatusReport, colour: bool) -> String {
-    let status = &*seen.status;
-    let troubles = seen.problems();
-    let failover = readiness(status, seen.age_ms, &seen.found);
-    let now_ms = wall_ms().saturating_sub(seen.age_ms);
+pub fn summary(status_report: &StatusReport, colour: bool) -> String {
+    let status = &*status_report.status;
+    let problems = status_report.problems();
+    let failover = readiness(status, status_report.age_ms, &status_report.node_findings);
+    let now_ms = wall_ms().saturating_sub(status_report.age_ms);
     let line = |label: &str, text: &str, tone: &str| {
         format!("{}{}\n", paint(&format!("{label:<11}"), BOLD, colour), paint(&clean(text, 20_000), tone, colour))
     };
 
-    let mut out = detailed::verdict_line(status, &troubles, colour) + "\n";
-    detailed::warnings(&mut out, seen, &troubles, StatusStyle { colour, verbose: false });
+    let mut out = detailed::verdict_line(status, &problems, colour) + "\n";
+    detailed::warnings(&mut out, status_report, &problems, StatusStyle { colour, verbose: false });
     for advice in status.nodes.iter().filter_map(detailed::deadtime_advice) {
         out += &format!("  {} {advice}\n", paint("!", YELLOW, colour));
     }
-    if worst(&troubles) > 0 || status.groups.iter().any(needs_detail) {
-        groups(&mut out, status, &seen.services, &seen.found.findings, now_ms, colour);
+    if worst(&problems) > 0 || status.groups.iter().any(needs_detail) {
+        groups(&mut out, status, &status_report.services, &status_report.node_findings.findings, now_ms, colour);
         out.push('\n');
     } else if status.groups.len() > MAX_GROUP_LINES {
         out.push('\n');
-        out.extend(groups_by_node(seen).iter().map(|text| line("Groups:", text, "")));
+        out.extend(groups_by_node(status_report).iter().map(|text| line("Groups:", text, "")));
     } else {
         out.push('\n');
-        out.extend(status.groups.iter().map(|one| line("Group:", &group(one, seen, now_ms), "")));
+        out.extend(status.groups.iter().map(|one| line("Group:", &group(one, status_report, now_ms), "")));
     }
     let nodes: Vec<String> = status.nodes.iter().filter(|one| one.state != NodeState::Ping).map(node).collect();
     out += &line("Nodes:", &nodes.join(", "), "");
@@ -64,27 +64,27 @@ fn needs_detail(group: &GroupStatus) -> bool {
     has_cold_peer || group.here == ClaimState::Stopping
 }
 
-fn group(group: &GroupStatus, seen: &StatusReport, now_ms: u64) -> String {
+fn group(group: &GroupStatus, status_report: &StatusReport, now_ms: u64) -> String {
     let mut text = format!("{} runs on {}", group.label(), joined(&group.owners));
     text.extend(since(group, now_ms).map(|since| format!(" {since}")));
-    text.extend(services(group, seen).map(|services| format!("; services: {services}")));
+    text.extend(services(group, status_report).map(|services| format!("; services: {services}")));
     if group.replica.as_ref().is_some_and(|replica| replica.complete) {
         text += "; replica in sync";
     }
     text
 }
 
-fn groups_by_node(seen: &StatusReport) -> Vec<String> {
+fn groups_by_node(status_report: &StatusReport) -> Vec<String> {
     let mut by_node = BTreeMap::<String, Vec<String>>::new();
-    for group in &seen.status.groups {
-        let services = services(group, seen).map(|services| format!(" ({services})")).unwrap_or_default();
+    for group in &status_report.status.groups {
+        let services = services(group, status_report).map(|services| format!(" ({services})")).unwrap_or_default();
         by_node.entry(joined(&group.owners)).or_default().push(format!("{}{services}", group.label()));
     }
     by_node.iter().map(|(node, groups)| format!("{} on {node}: {}", groups.len(), groups.join(", "))).collect()
 }
 
-fn services(group: &GroupStatus, seen: &StatusReport) -> Option<String> {
-    seen.services.get(&group.key).filter(|names| !names.is_empty()).map(|names| names.join(", "))
+fn services(group: &GroupStatus, status_report: &StatusReport) -> Option<String> {
+    status_report.services.get(&group.key).filter(|names| !names.is_empty()).map(|names| names.join(", "))
 }
 
 fn node(node: &NodeStatus) -> String {

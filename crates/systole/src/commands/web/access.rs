@@ -23,11 +23,11 @@ pub enum AccessPolicy {
 /// The access decision for one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AccessDecision {
-    Welcome,
+    Allow,
     /// The URL has the right token. Set this cookie and redirect to the URL without it.
-    Remember(String),
+    SetCookie(String),
     /// A browser without the token gets a form for it.
-    Ask,
+    ShowTokenForm,
     Refused(&'static str),
 }
 
@@ -36,9 +36,9 @@ impl AccessPolicy {
     ///
     /// # Errors
     /// Fails if a token is required but missing, unreadable or invalid.
-    pub fn of(places: &[SocketAddr], file: Option<&Path>, names: &[String]) -> anyhow::Result<AccessPolicy> {
+    pub fn of(listen_addresses: &[SocketAddr], file: Option<&Path>, names: &[String]) -> anyhow::Result<AccessPolicy> {
         let Some(file) = file else {
-            let Some(listen) = places.iter().find(|place| !place.ip().is_loopback()) else {
+            let Some(listen) = listen_addresses.iter().find(|listen_address| !listen_address.ip().is_loopback()) else {
                 return Ok(AccessPolicy::Local(names.to_vec()));
             };
             return Err(anyhow!(
@@ -50,23 +50,23 @@ impl AccessPolicy {
         let named = |why: String| anyhow!("{}: {why}", file.display());
         let bytes = std::fs::read(file).map_err(|error| named(error.to_string()))?;
         let text = systole_config::plain_text(&bytes).unwrap_or_default();
-        let word = text.trim();
+        let token = text.trim();
         // Allow only characters that need no escaping in a cookie or URL.
-        let plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte));
-        if !plain || !(SHORTEST..=LONGEST).contains(&word.len()) {
+        let plain = token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte));
+        if !plain || !(SHORTEST..=LONGEST).contains(&token.len()) {
             return Err(named(format!(
                 "the token must consist of {SHORTEST} to {LONGEST} letters and digits (to generate one: openssl \
                  rand -hex 16)"
             )));
         }
-        Ok(AccessPolicy::Token(word.to_owned()))
+        Ok(AccessPolicy::Token(token.to_owned()))
     }
 
     /// Decides whether a request may be served.
-    pub fn judge(&self, uri: &Uri, headers: &HeaderMap) -> AccessDecision {
-        let word = match self {
-            AccessPolicy::Token(word) => word,
-            AccessPolicy::Local(names) if is_this_machine(headers, names) => return AccessDecision::Welcome,
+    pub fn authorise(&self, uri: &Uri, headers: &HeaderMap) -> AccessDecision {
+        let token = match self {
+            AccessPolicy::Token(token) => token,
+            AccessPolicy::Local(names) if is_this_machine(headers, names) => return AccessDecision::Allow,
             // Otherwise another website could read the status through DNS rebinding.
             AccessPolicy::Local(_) => {
                 return AccessDecision::Refused(
@@ -77,27 +77,27 @@ impl AccessPolicy {
         };
         // The token form needs the stylesheet.
         if uri.path() == "/page.css" {
-            return AccessDecision::Welcome;
+            return AccessDecision::Allow;
         }
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let bearer = text(AUTHORIZATION).strip_prefix("Bearer ").unwrap_or_default();
         let mut cookies = text(COOKIE).split(';').filter_map(|pair| pair.trim().split_once('='));
         let cookie = cookies.find_map(|(name, value)| (name == NAME).then_some(value)).unwrap_or_default();
-        if same(bearer, word) || same(cookie, word) {
-            return AccessDecision::Welcome;
+        if constant_time_eq(bearer, token) || constant_time_eq(cookie, token) {
+            return AccessDecision::Allow;
         }
         let mut asked = uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
         // A form escapes the tilde, and encodes spaces pasted around the token as plus signs.
         let typed = |value: &str| value.trim_matches('+').replace("%7E", "~");
         match asked.find_map(|(name, value)| (name == "token").then_some(value)).map(typed).as_deref() {
             // Do not redirect programs: they send the token every time, and some treat a redirect as success.
-            Some(value) if same(value, word) && uri.path() != "/" => AccessDecision::Welcome,
-            Some(value) if same(value, word) => {
+            Some(value) if constant_time_eq(value, token) && uri.path() != "/" => AccessDecision::Allow,
+            Some(value) if constant_time_eq(value, token) => {
                 // SameSite=Strict would omit the cookie when following a link from a chat. Lax is safe, because the
                 // server is read-only.
-                AccessDecision::Remember(format!("{NAME}={word}; Path=/; HttpOnly; SameSite=Lax; Max-Age=31536000"))
+                AccessDecision::SetCookie(format!("{NAME}={token}; Path=/; HttpOnly; SameSite=Lax; Max-Age=31536000"))
             }
-            _ if uri.path() == "/" => AccessDecision::Ask,
+            _ if uri.path() == "/" => AccessDecision::ShowTokenForm,
             _ => AccessDecision::Refused(
                 "an access token is required: append ?token=TOKEN to the URL, or send Authorization: Bearer TOKEN",
             ),
@@ -117,7 +117,7 @@ fn is_this_machine(headers: &HeaderMap, names: &[String]) -> bool {
 }
 
 /// Compares in constant time, so that timing does not reveal how much of a token is right.
-fn same(one: &str, other: &str) -> bool {
+fn constant_time_eq(one: &str, other: &str) -> bool {
     let different = one.bytes().zip(other.bytes()).fold(0, |sum, (a, b)| sum | (a ^ b));
     one.len() == other.len() && different == 0
 }

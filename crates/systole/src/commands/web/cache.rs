@@ -25,7 +25,7 @@ const GRACE: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub struct ViewCache {
     view: Option<(Instant, Bytes)>,
-    stories: BackgroundValue<NodeHistories>,
+    histories: BackgroundValue<NodeHistories>,
     others: BackgroundValue<Vec<NodePageLink>>,
 }
 
@@ -38,19 +38,21 @@ impl ViewCache {
     /// Builds and caches the view for a new status.
     pub async fn renew(
         &mut self,
-        seen: Result<StatusReport, snapshot::StatusError>,
+        status_report: Result<StatusReport, snapshot::StatusError>,
         paths: &Paths,
-        places: &[SocketAddr],
+        listen_addresses: &[SocketAddr],
     ) -> Bytes {
-        let view = match seen {
-            Ok(seen) => {
+        let view = match status_report {
+            Ok(status_report) => {
                 let paths = paths.clone();
-                let places = places.to_vec();
-                let copy = seen.clone();
-                let state = snapshot::without_ages(&snapshot::object(&seen));
-                self.stories.renew(state, move || ControlClient::of(&paths).request(History).unwrap_or_default()).await;
-                self.others.renew(Value::Null, move || node_links::find(&places, &copy)).await;
-                view::of(&seen, &self.stories.value)
+                let listen_addresses = listen_addresses.to_vec();
+                let copy = status_report.clone();
+                let state = snapshot::without_ages(&snapshot::object(&status_report));
+                self.histories
+                    .renew(state, move || ControlClient::of(&paths).request(History).unwrap_or_default())
+                    .await;
+                self.others.renew(Value::Null, move || node_links::find(&listen_addresses, &copy)).await;
+                view::of(&status_report, &self.histories.value)
             }
             Err(why) => view::without_daemon(why.to_string()),
         };
@@ -65,15 +67,15 @@ impl ViewCache {
 struct BackgroundValue<T> {
     value: T,
     /// The time of the last fetch, and the cluster state at that time.
-    asked: Option<(Instant, Value)>,
+    last_fetch: Option<(Instant, Value)>,
     fetching: Option<JoinHandle<T>>,
 }
 
 impl<T: Default + Send + 'static> BackgroundValue<T> {
     async fn renew(&mut self, state: Value, fetch: impl FnOnce() -> T + Send + 'static) {
         let due = |(at, then): &(Instant, Value)| at.elapsed() >= if *then == state { LATEST } else { SOONEST };
-        if self.fetching.is_none() && self.asked.as_ref().is_none_or(due) {
-            self.asked = Some((Instant::now(), state));
+        if self.fetching.is_none() && self.last_fetch.as_ref().is_none_or(due) {
+            self.last_fetch = Some((Instant::now(), state));
             self.fetching = Some(spawn_blocking(fetch));
         }
         if let Some(fetching) = &mut self.fetching

@@ -13,7 +13,7 @@ use systole_types::{ClaimState, ClusterStatus, NodeState, QuorumRule};
 pub const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Renders all metrics.
-pub fn text(seen: &StatusReport) -> String {
+pub fn text(status_report: &StatusReport) -> String {
     let mut page = MetricsWriter::default();
     page.gauge(
         "systole_build_info",
@@ -23,13 +23,13 @@ pub fn text(seen: &StatusReport) -> String {
     page.gauge(
         "systole_status",
         "The exit status of systole status: 0 fine, 1 degraded, 2 a group is down",
-        [(vec![], worst(&seen.problems()))],
+        [(vec![], worst(&status_report.problems()))],
     );
-    groups(&mut page, seen);
-    durations(&mut page, &seen.status);
-    tallies(&mut page, seen);
-    peers(&mut page, seen);
-    let level = seen.level.iter().map(|level| (vec![], level.number));
+    groups(&mut page, status_report);
+    durations(&mut page, &status_report.status);
+    tallies(&mut page, status_report);
+    peers(&mut page, status_report);
+    let level = status_report.level.iter().map(|level| (vec![], level.number));
     page.gauge(
         "systole_protection_level",
         "The protection level, from 0 (a network fault can cause a split brain) to 4 (no split brain, no lost \
@@ -37,43 +37,48 @@ pub fn text(seen: &StatusReport) -> String {
         level,
     );
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-    let end = seen.status.maintenance.iter().map(|maintenance| (vec![], (now + seconds(maintenance.left_ms)).round()));
+    let end = status_report
+        .status
+        .maintenance
+        .iter()
+        .map(|maintenance| (vec![], (now + seconds(maintenance.left_ms)).round()));
     page.gauge("systole_maintenance_end_timestamp_seconds", "The time when maintenance ends and failover resumes", end);
     let address =
         |conflicting: &AddressConflict| Some((conflicting.address?.to_string(), u8::from(!conflicting.unanswered)));
-    let conflicts: Vec<(String, u8)> = seen.found.by_kind().address_conflicts.iter().filter_map(address).collect();
+    let conflicts: Vec<(String, u8)> =
+        status_report.node_findings.by_kind().address_conflicts.iter().filter_map(address).collect();
     page.gauge(
         "systole_address_rival",
         "1 for each service address on this node that another machine also answers for",
         conflicts.iter().map(|(address, there)| (vec![("address", address.as_str())], *there)),
     );
-    findings(&mut page, seen);
-    fences(&mut page, seen);
-    safeguards(&mut page, seen);
+    findings(&mut page, status_report);
+    fences(&mut page, status_report);
+    safeguards(&mut page, status_report);
     page.text
 }
 
-fn findings(page: &mut MetricsWriter, seen: &StatusReport) {
+fn findings(page: &mut MetricsWriter, status_report: &StatusReport) {
     // Prometheus refuses two samples with the same labels.
     let mut all = std::collections::BTreeMap::<String, u8>::new();
-    for finding in &seen.found.findings {
+    for finding in &status_report.node_findings.findings {
         *all.entry(finding.about.identifier()).or_default() |= u8::from(!finding.remark);
     }
     let all = all.iter().map(|(about, weight)| (vec![("about", about.as_str())], *weight));
     page.gauge("systole_finding", "A problem found on this node: 1 needs attention, 0 is informational", all);
 }
 
-fn fences(page: &mut MetricsWriter, seen: &StatusReport) {
-    let numbers: Vec<String> = seen.fences.iter().map(|one| one.number.to_string()).collect();
-    let ages = seen.fences.iter().zip(&numbers).map(|(one, number)| {
+fn fences(page: &mut MetricsWriter, status_report: &StatusReport) {
+    let numbers: Vec<String> = status_report.fences.iter().map(|one| one.number.to_string()).collect();
+    let ages = status_report.fences.iter().zip(&numbers).map(|(one, number)| {
         let age = one.tested_ms.map_or_else(|| "+Inf".to_owned(), |age| seconds(age).to_string());
         (vec![("node", one.node.as_str()), ("number", number), ("device", &one.device)], age)
     });
     page.gauge("systole_fence_test_age_seconds", "Time since the last successful check of this fence device", ages);
 }
 
-fn safeguards(page: &mut MetricsWriter, seen: &StatusReport) {
-    let all = seen.status.safeguards.iter().map(|check| {
+fn safeguards(page: &mut MetricsWriter, status_report: &StatusReport) {
+    let all = status_report.status.safeguards.iter().map(|check| {
         (vec![("kind", check.safeguard.as_str()), ("subject", check.subject.as_str())], u8::from(check.is_healthy()))
     });
     page.gauge(
@@ -83,18 +88,19 @@ fn safeguards(page: &mut MetricsWriter, seen: &StatusReport) {
     );
 }
 
-fn groups(page: &mut MetricsWriter, seen: &StatusReport) {
-    let groups = || seen.status.groups.iter().map(|group| (vec![("group", group.key.as_str())], group));
+fn groups(page: &mut MetricsWriter, status_report: &StatusReport) {
+    let groups = || status_report.status.groups.iter().map(|group| (vec![("group", group.key.as_str())], group));
     page.gauge(
         "systole_group_held",
         "1 while this node runs the group",
         groups().map(|(labels, group)| (labels, u8::from(group.here == ClaimState::Running))),
     );
-    let copies = groups().filter_map(|(labels, group)| Some((labels, u8::from(group.replica.as_ref()?.complete))));
-    page.gauge("systole_group_copy_complete", "1 while the replica of the group has every committed write", copies);
-    let key = |id| seen.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str());
-    let blind =
-        seen.not_watched().filter_map(|one| Some((vec![("group", key(one.group)?), ("service", &one.service)], 1)));
+    let replicas = groups().filter_map(|(labels, group)| Some((labels, u8::from(group.replica.as_ref()?.complete))));
+    page.gauge("systole_group_copy_complete", "1 while the replica of the group has every committed write", replicas);
+    let key = |id| status_report.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str());
+    let blind = status_report
+        .not_watched()
+        .filter_map(|one| Some((vec![("group", key(one.group)?), ("service", &one.service)], 1)));
     page.gauge("systole_service_not_watched", "1 for each service that is not monitored", blind);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
     page.gauge(
@@ -134,8 +140,8 @@ fn durations(page: &mut MetricsWriter, status: &ClusterStatus) {
     page.gauge("systole_group_held_seconds", "How long this node has run the group without a break", each(&held));
 }
 
-fn peers(page: &mut MetricsWriter, seen: &StatusReport) {
-    let nodes = seen.status.nodes.iter().filter(|node| !node.me && node.state != NodeState::Ping);
+fn peers(page: &mut MetricsWriter, status_report: &StatusReport) {
+    let nodes = status_report.status.nodes.iter().filter(|node| !node.me && node.state != NodeState::Ping);
     let peers = || nodes.clone().map(|node| (vec![("node", node.name.as_str())], node));
     page.gauge(
         "systole_node_heard",
@@ -153,7 +159,8 @@ fn peers(page: &mut MetricsWriter, seen: &StatusReport) {
         "The longest gap between heartbeats of the running peer in the last seven days",
         peers().filter_map(|(labels, node)| Some((labels, seconds(node.silence.as_ref()?.worst_gap_ms)))),
     );
-    let counts = seen.status.quorum.iter().map(|quorum| (Vec::new(), u8::from(quorum.rule == QuorumRule::Majority)));
+    let counts =
+        status_report.status.quorum.iter().map(|quorum| (Vec::new(), u8::from(quorum.rule == QuorumRule::Majority)));
     page.gauge(
         "systole_third_voice_counts",
         "1 while the quorum is active; absent without a witness or third node",
@@ -167,19 +174,19 @@ fn peers(page: &mut MetricsWriter, seen: &StatusReport) {
 }
 
 /// Adds the counters, which are reset when the machine boots.
-fn tallies(page: &mut MetricsWriter, seen: &StatusReport) {
-    let key = |id| seen.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str());
+fn tallies(page: &mut MetricsWriter, status_report: &StatusReport) {
+    let key = |id| status_report.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str());
     let known: Vec<(&str, &GroupCounters)> =
-        seen.decisions.iter().filter_map(|of| Some((key(of.group)?, &of.tally))).collect();
+        status_report.decisions.iter().filter_map(|of| Some((key(of.group)?, &of.tally))).collect();
     page.kind("systole_takeovers_total", "counter", "Takeovers of the group by this node, by reason");
-    for (group, tally) in &known {
-        for (ground, count) in &tally.takeovers {
-            page.line("systole_takeovers_total", &[("group", group), ("ground", ground.word())], count);
+    for (group, counters) in &known {
+        for (ground, count) in &counters.takeovers {
+            page.line("systole_takeovers_total", &[("group", group), ("ground", ground.label())], count);
         }
     }
     page.kind("systole_failures_total", "counter", "Start, stop and service failures of the group on this node");
-    for (group, tally) in &known {
-        page.line("systole_failures_total", &[("group", group)], tally.failures);
+    for (group, counters) in &known {
+        page.line("systole_failures_total", &[("group", group)], counters.failures);
     }
     let name = "systole_takeover_duration_seconds";
     page.kind(
@@ -188,14 +195,14 @@ fn tallies(page: &mut MetricsWriter, seen: &StatusReport) {
         "Duration of takeovers by this node: from the failed node's last heartbeat (in a switchover, from the \
          decision to start) until the group ran",
     );
-    for (group, tally) in &known {
+    for (group, counters) in &known {
         let mut sum = 0;
-        for (limit, count) in tally.took.buckets() {
+        for (limit, count) in counters.took.buckets() {
             sum += count;
             let limit = limit.map_or_else(|| "+Inf".to_owned(), |ms| seconds(ms).to_string());
             page.line(&format!("{name}_bucket"), &[("group", group), ("le", &limit)], sum);
         }
-        page.line(&format!("{name}_sum"), &[("group", group)], seconds(tally.took.sum_ms));
+        page.line(&format!("{name}_sum"), &[("group", group)], seconds(counters.took.sum_ms));
         page.line(&format!("{name}_count"), &[("group", group)], sum);
     }
 }

@@ -50,23 +50,23 @@ pub fn run(arguments: &WebArgs, paths: &Paths) -> ExitCode {
 }
 
 fn serve(arguments: &WebArgs, paths: &Paths) -> anyhow::Result<()> {
-    let said = match arguments.listen {
+    let configured = match arguments.listen {
         Some(_) => Vec::new(),
         None => web_unit::listen_addresses(&paths.run_dir).map_err(|error| {
             anyhow::anyhow!("cannot read the listen addresses from {}: {error}", paths.run_dir.display())
         })?,
     };
-    let (places, by_files) = match arguments.listen {
-        Some(place) => (vec![place], false),
-        None if said.is_empty() => (vec![DEFAULT_ADDRESS.into()], false),
-        None => (said, true),
+    let (listen_addresses, by_files) = match arguments.listen {
+        Some(listen_address) => (vec![listen_address], false),
+        None if configured.is_empty() => (vec![DEFAULT_ADDRESS.into()], false),
+        None => (configured, true),
     };
-    let word = arguments
+    let token_file = arguments
         .token_file
         .clone()
-        .or_else(|| if web_unit::is_open(&places) { default_token_file(paths) } else { None });
-    let access = AccessPolicy::of(&places, word.as_deref(), &arguments.host)?;
-    server::run(&places, by_files, access, paths.clone())
+        .or_else(|| if web_unit::is_open(&listen_addresses) { default_token_file(paths) } else { None });
+    let access = AccessPolicy::of(&listen_addresses, token_file.as_deref(), &arguments.host)?;
+    server::run(&listen_addresses, by_files, access, paths.clone())
 }
 
 /// Returns the token file next to ha.cf or, if that is unreadable, the daemon's copy.

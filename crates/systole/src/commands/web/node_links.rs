@@ -13,18 +13,22 @@ pub struct NodePageLink {
     pub url: String,
 }
 
-/// Returns the URLs, assuming that all nodes listen on the same `places`. May block on DNS.
-pub fn find(places: &[SocketAddr], seen: &StatusReport) -> Vec<NodePageLink> {
-    let nodes = seen.status.nodes.iter().filter(|node| node.state != NodeState::Ping);
+/// Returns the URLs, assuming that all nodes listen on the same `listen_addresses`. May block on DNS.
+pub fn find(listen_addresses: &[SocketAddr], status_report: &StatusReport) -> Vec<NodePageLink> {
+    let nodes = status_report.status.nodes.iter().filter(|node| node.state != NodeState::Ping);
     let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
-    let moves = |place: &SocketAddr| seen.group_aliases.contains_key(&place.ip().to_string());
-    let places: Vec<SocketAddr> = places.iter().copied().filter(|place| !moves(place)).collect();
+    let moves =
+        |listen_address: &SocketAddr| status_report.group_aliases.contains_key(&listen_address.ip().to_string());
+    let listen_addresses: Vec<SocketAddr> =
+        listen_addresses.iter().copied().filter(|listen_address| !moves(listen_address)).collect();
     let resolve =
         |name: &str, port| addresses(name).into_iter().find(|ip| !ip.is_loopback()).map(|ip| SocketAddr::new(ip, port));
     // Debian resolves the local host name to loopback. In that case, use the source address of the route to a peer.
     let own = |port| source(names.iter().find_map(|name| resolve(name, port))?);
-    let me = seen.status.node.as_str();
-    choose(&places, &names, |name, port| resolve(name, port).or_else(|| if name == me { own(port) } else { None }))
+    let me = status_report.status.node.as_str();
+    choose(&listen_addresses, &names, |name, port| {
+        resolve(name, port).or_else(|| if name == me { own(port) } else { None })
+    })
 }
 
 /// Returns the source address of the route to `to`, without sending anything.
@@ -35,29 +39,31 @@ fn source(to: SocketAddr) -> Option<SocketAddr> {
 }
 
 fn choose(
-    places: &[SocketAddr],
+    listen_addresses: &[SocketAddr],
     names: &[&str],
     resolve: impl Fn(&str, u16) -> Option<SocketAddr>,
 ) -> Vec<NodePageLink> {
     let other = |name: &str, at: String| NodePageLink { name: name.to_owned(), url: format!("http://{at}/") };
-    if let Some(port) = places.iter().find(|place| place.ip().is_unspecified()).map(SocketAddr::port) {
+    if let Some(port) =
+        listen_addresses.iter().find(|listen_address| listen_address.ip().is_unspecified()).map(SocketAddr::port)
+    {
         // Prefer an address, because the name may exist only in the nodes' /etc/hosts.
         let at = |name| resolve(name, port).map_or_else(|| format!("{name}:{port}"), |at| at.to_string());
         return names.iter().map(|name| other(name, at(name))).collect();
     }
-    let listed = |place: &SocketAddr| {
-        let name = names.iter().find(|name| resolve(name, place.port()) == Some(*place));
-        other(name.unwrap_or(&place.ip().to_string().as_str()), place.to_string())
+    let listed = |listen_address: &SocketAddr| {
+        let name = names.iter().find(|name| resolve(name, listen_address.port()) == Some(*listen_address));
+        other(name.unwrap_or(&listen_address.ip().to_string().as_str()), listen_address.to_string())
     };
-    places.iter().filter(|place| !place.ip().is_loopback()).map(listed).collect()
+    listen_addresses.iter().filter(|listen_address| !listen_address.ip().is_loopback()).map(listed).collect()
 }
 
 #[cfg(test)]
 #[test]
 fn a_page_is_at_its_listed_address_or_at_its_name() {
-    let urls = |places: &str, resolved: &str| {
-        let places: Vec<SocketAddr> = places.split(' ').flat_map(str::parse).collect();
-        let all = choose(&places, &["beta"], |_, _| resolved.parse().ok());
+    let urls = |listen_addresses: &str, resolved: &str| {
+        let listen_addresses: Vec<SocketAddr> = listen_addresses.split(' ').flat_map(str::parse).collect();
+        let all = choose(&listen_addresses, &["beta"], |_, _| resolved.parse().ok());
         all.into_iter().map(|other| other.url).collect::<String>()
     };
     assert_eq!(urls("192.0.2.2:81 127.0.0.1:80", ""), "http://192.0.2.2:81/");

@@ -62,9 +62,9 @@ impl Body for ResponseBody {
 pub async fn answer<B>(server: &Arc<WebServer>, request: &Request<B>) -> HttpResponse {
     let path = request.uri().path();
     let query = request.uri().query().unwrap_or_default();
-    match server.access.judge(request.uri(), request.headers()) {
-        AccessDecision::Welcome => {}
-        AccessDecision::Remember(cookie) => {
+    match server.access.authorise(request.uri(), request.headers()) {
+        AccessDecision::Allow => {}
+        AccessDecision::SetCookie(cookie) => {
             let mut reply = text(StatusCode::SEE_OTHER, TEXT, "");
             reply.headers_mut().insert(header::LOCATION, header::HeaderValue::from_static("./"));
             if let Ok(cookie) = cookie.parse() {
@@ -72,7 +72,7 @@ pub async fn answer<B>(server: &Arc<WebServer>, request: &Request<B>) -> HttpRes
             }
             return reply;
         }
-        AccessDecision::Ask => return text(StatusCode::FORBIDDEN, HTML, include_str!("page/token.html")),
+        AccessDecision::ShowTokenForm => return text(StatusCode::FORBIDDEN, HTML, include_str!("page/token.html")),
         AccessDecision::Refused(why) => return text(StatusCode::FORBIDDEN, TEXT, format!("{why}\n")),
     }
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
@@ -89,10 +89,15 @@ pub async fn answer<B>(server: &Arc<WebServer>, request: &Request<B>) -> HttpRes
         "/view.json" => text(StatusCode::OK, JSON, server.view().await),
         "/events" => events(server),
         "/status.json" => {
-            with_status(server, JSON, |seen| (StatusCode::OK, snapshot::object(seen).to_string() + "\n")).await
+            with_status(server, JSON, |status_report| {
+                (StatusCode::OK, snapshot::object(status_report).to_string() + "\n")
+            })
+            .await
         }
-        "/metrics" => with_status(server, metrics::TYPE, |seen| (StatusCode::OK, metrics::text(seen))).await,
-        "/owner" => with_status(server, TEXT, |seen| owner(seen, query)).await,
+        "/metrics" => {
+            with_status(server, metrics::TYPE, |status_report| (StatusCode::OK, metrics::text(status_report))).await
+        }
+        "/owner" => with_status(server, TEXT, |status_report| owner(status_report, query)).await,
         _ => text(StatusCode::NOT_FOUND, TEXT, "not found; available paths: / /status.json /events /metrics /owner\n"),
     }
 }
@@ -104,22 +109,23 @@ async fn with_status(
     make: impl FnOnce(&StatusReport) -> (StatusCode, String),
 ) -> HttpResponse {
     match server.fetch_status().await {
-        Ok(seen) => {
-            let (status, said) = make(&seen);
-            text(status, kind, said)
+        Ok(status_report) => {
+            let (status, message) = make(&status_report);
+            text(status, kind, message)
         }
         Err(why) => text(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{why}\n")),
     }
 }
 
 /// Returns 200 if this node runs the named group or, without a name, any group.
-fn owner(seen: &StatusReport, query: &str) -> (StatusCode, String) {
-    let keys: Vec<&str> = seen.status.groups.iter().map(|group| group.key.as_str()).collect();
+fn owner(status_report: &StatusReport, query: &str) -> (StatusCode, String) {
+    let keys: Vec<&str> = status_report.status.groups.iter().map(|group| group.key.as_str()).collect();
     let named = query.split('&').find_map(|pair| pair.strip_prefix("group=")).map(unescaped);
-    let wanted = named.map(|word| resolve_group(&word, &keys, &seen.group_aliases));
-    let mut groups = seen.status.groups.iter().filter(|group| wanted.as_ref().is_none_or(|name| *name == group.key));
+    let wanted = named.map(|word| resolve_group(&word, &keys, &status_report.group_aliases));
+    let mut groups =
+        status_report.status.groups.iter().filter(|group| wanted.as_ref().is_none_or(|name| *name == group.key));
     let runs = |group: &systole_types::status::GroupStatus| group.here == ClaimState::Running;
-    let node = &seen.status.node;
+    let node = &status_report.status.node;
     match &wanted {
         Some(name) if groups.clone().next().is_none() => {
             (StatusCode::NOT_FOUND, format!("no group is called {name:?}\n"))
@@ -157,7 +163,7 @@ fn unescaped(text: &str) -> String {
 fn events(server: &WebServer) -> HttpResponse {
     let (sender, receiver) = mpsc::channel(1);
     let mut snapshots = server.snapshots();
-    let turns = Arc::clone(&server.turns);
+    let turns = Arc::clone(&server.pacer);
     tokio::spawn(async move {
         loop {
             let news = tokio::time::timeout(KEEP_ALIVE, snapshots.changed()).await;
@@ -166,7 +172,7 @@ fn events(server: &WebServer) -> HttpResponse {
                 Ok(Err(_)) => return,
                 Ok(Ok(())) => match &*snapshots.borrow_and_update() {
                     none if none.is_empty() => continue,
-                    picture => format!("data: {picture}\n\n"),
+                    snapshot => format!("data: {snapshot}\n\n"),
                 },
                 Err(_) => ":\n\n".to_owned(),
             };
@@ -180,8 +186,8 @@ fn events(server: &WebServer) -> HttpResponse {
     reply(StatusCode::OK, "text/event-stream", ResponseBody::Events(receiver))
 }
 
-fn text(status: StatusCode, kind: &'static str, said: impl Into<Bytes>) -> HttpResponse {
-    reply(status, kind, ResponseBody::Whole(Some(said.into())))
+fn text(status: StatusCode, kind: &'static str, message: impl Into<Bytes>) -> HttpResponse {
+    reply(status, kind, ResponseBody::Whole(Some(message.into())))
 }
 
 fn reply(status: StatusCode, kind: &'static str, content: ResponseBody) -> HttpResponse {

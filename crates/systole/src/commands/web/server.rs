@@ -41,12 +41,12 @@ const STREAM_SPACING: Duration = Duration::from_millis(1);
 pub struct WebServer {
     pub access: AccessPolicy,
     paths: Paths,
-    places: Vec<SocketAddr>,
+    listen_addresses: Vec<SocketAddr>,
     cache: Mutex<ViewCache>,
-    questions: Semaphore,
+    request_permits: Semaphore,
     /// The latest snapshot for event streams; empty until the first poll.
     snapshots: watch::Sender<Arc<str>>,
-    pub turns: Arc<StreamPacer>,
+    pub pacer: Arc<StreamPacer>,
 }
 
 /// Spaces out writes to event streams. Hundreds of writes at once could delay this node's heartbeats in the kernel.
@@ -140,16 +140,16 @@ async fn serve(stream: TcpStream, server: Arc<WebServer>) {
 impl WebServer {
     /// Creates the shared state of a server that listens on `places`.
     pub fn new(access: AccessPolicy, paths: Paths, places: &[SocketAddr]) -> WebServer {
-        let questions = Semaphore::new(DAEMON_REQUESTS);
+        let request_permits = Semaphore::new(DAEMON_REQUESTS);
         let snapshots = watch::Sender::new("".into());
         WebServer {
             access,
             paths,
-            places: places.to_vec(),
+            listen_addresses: places.to_vec(),
             cache: Mutex::default(),
-            questions,
+            request_permits,
             snapshots,
-            turns: Arc::default(),
+            pacer: Arc::default(),
         }
     }
 
@@ -159,11 +159,11 @@ impl WebServer {
     /// Fails if the daemon does not respond in time.
     pub async fn fetch_status(&self) -> Result<StatusReport, StatusError> {
         let asked = async {
-            let place = self.questions.acquire().await.map_err(|_| StatusError::Aborted)?;
+            let place = self.request_permits.acquire().await.map_err(|_| StatusError::Aborted)?;
             let paths = self.paths.clone();
-            let seen = tokio::task::spawn_blocking(move || snapshot::fetch(&paths)).await;
+            let status_report = tokio::task::spawn_blocking(move || snapshot::fetch(&paths)).await;
             drop(place);
-            seen.map_err(|_| StatusError::Aborted)?
+            status_report.map_err(|_| StatusError::Aborted)?
         };
         tokio::time::timeout(2 * POLL_INTERVAL, asked).await.unwrap_or(Err(StatusError::Timeout))
     }
@@ -173,7 +173,7 @@ impl WebServer {
         let mut cache = self.cache.lock().await;
         match cache.fresh() {
             Some(view) => view,
-            None => cache.renew(self.fetch_status().await, &self.paths, &self.places).await,
+            None => cache.renew(self.fetch_status().await, &self.paths, &self.listen_addresses).await,
         }
     }
 
@@ -188,24 +188,24 @@ impl WebServer {
     /// update.
     async fn watch(self: Arc<Self>) {
         let mut known = Value::Null;
-        let mut said = tokio::time::Instant::now();
+        let mut sent_at = tokio::time::Instant::now();
         loop {
             if self.snapshots.receiver_count() == 0 {
                 // The next stream must not start with a stale snapshot.
                 self.snapshots.send_replace("".into());
                 known = Value::Null;
             } else {
-                let picture = match self.fetch_status().await {
-                    Ok(seen) => snapshot::object(&seen),
+                let snapshot = match self.fetch_status().await {
+                    Ok(status_report) => snapshot::object(&status_report),
                     Err(why) => {
                         serde_json::json!({ "verdict": "no daemon", "exit": systole_protocol::exit::NO_DAEMON, "why": why.to_string() })
                     }
                 };
-                let lasting = snapshot::without_ages(&picture);
-                if lasting != known || said.elapsed() >= MAX_SNAPSHOT_INTERVAL {
+                let lasting = snapshot::without_ages(&snapshot);
+                if lasting != known || sent_at.elapsed() >= MAX_SNAPSHOT_INTERVAL {
                     known = lasting;
-                    said = tokio::time::Instant::now();
-                    self.snapshots.send_replace(picture.to_string().into());
+                    sent_at = tokio::time::Instant::now();
+                    self.snapshots.send_replace(snapshot.to_string().into());
                 }
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -42,7 +42,7 @@ pub enum StatusError {
 /// Fails if the daemon does not respond, or only has a stale status.
 pub fn fetch(paths: &Paths) -> Result<StatusReport, StatusError> {
     match ControlClient::of(paths).within(WITHIN).request(ExplainQuery { level: true }) {
-        Ok(seen) if seen.age_ms == 0 => Ok(seen),
+        Ok(status_report) if status_report.age_ms == 0 => Ok(status_report),
         Ok(_) => Err(StatusError::Stale),
         Err(ClientError::Timeout { .. }) => Err(StatusError::Timeout),
         Err(error) => Err(StatusError::Client(error)),
@@ -50,14 +50,14 @@ pub fn fetch(paths: &Paths) -> Result<StatusReport, StatusError> {
 }
 
 /// Returns the output of `systole status --json`, extended with the latest events.
-pub fn object(seen: &StatusReport) -> Value {
-    let troubles = seen.problems();
-    let mut object = json!(seen.object(&troubles, None));
-    object["events"] = json!(events(&seen.decisions, |id| {
-        seen.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str())
+pub fn object(status_report: &StatusReport) -> Value {
+    let problems = status_report.problems();
+    let mut object = json!(status_report.object(&problems, None));
+    object["events"] = json!(events(&status_report.decisions, |id| {
+        status_report.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str())
     }));
-    object["names"] = json!(seen.names);
-    if let Some(level) = &seen.level {
+    object["names"] = json!(status_report.names);
+    if let Some(level) = &status_report.level {
         object["level"] = json!(level.number);
         object["level_text"] = json!(level.text);
     }
@@ -77,8 +77,8 @@ fn events<'a>(decisions: &'a [GroupDecisions], key: impl Fn(GroupId) -> Option<&
 }
 
 /// Strips ages and other constantly changing values, so that snapshots can be compared.
-pub fn without_ages(picture: &Value) -> Value {
-    match picture {
+pub fn without_ages(snapshot: &Value) -> Value {
+    match snapshot {
         Value::Object(fields) => {
             let moving = |key: &str| (key.ends_with("_ms") && key != "at_ms") || matches!(key, "watched_s" | "silence");
             // These messages contain durations.

@@ -80,49 +80,51 @@ pub fn without_daemon(why: String) -> PageView {
 }
 
 /// Builds the view from the status and the history.
-pub fn of(seen: &StatusReport, stories: &NodeHistories) -> PageView {
-    let status = &*seen.status;
+pub fn of(status_report: &StatusReport, histories: &NodeHistories) -> PageView {
+    let status = &*status_report.status;
     let now_ms = wall_ms();
-    let (mut troubles, remarks): (Vec<_>, Vec<_>) =
-        seen.problems().into_iter().partition(|one| one.code > 0 || one.is_unmonitored());
-    troubles.sort_by_key(|one| std::cmp::Reverse(one.code));
+    let (mut problems, remarks): (Vec<_>, Vec<_>) =
+        status_report.problems().into_iter().partition(|one| one.code > 0 || one.is_unmonitored());
+    problems.sort_by_key(|one| std::cmp::Reverse(one.code));
     let tone = |one: &StatusProblem| if one.code == exit::DOWN { ViewSeverity::Down } else { ViewSeverity::Degraded };
-    let maintained = status.maintenance.is_some() && health::worst(&troubles) < exit::DOWN;
+    let maintained = status.maintenance.is_some() && health::worst(&problems) < exit::DOWN;
     let mut groups: Vec<ViewRow> = status.groups.iter().map(|one| group(one, status, now_ms)).collect();
     groups.sort_by_key(|row| row.tone);
-    let remarks =
-        remarks.into_iter().map(|one| one.text).chain(history::remarks(stories).map(|text| format!("History: {text}")));
+    let remarks = remarks
+        .into_iter()
+        .map(|one| one.text)
+        .chain(history::remarks(histories).map(|text| format!("History: {text}")));
     let nodes = status.nodes.iter().filter(|one| one.state != NodeState::Ping);
     let view = PageView {
-        tone: troubles.first().map_or(ViewSeverity::Fine, tone),
-        word: if maintained { "maintenance" } else { health::headline(&troubles) },
+        tone: problems.first().map_or(ViewSeverity::Fine, tone),
+        word: if maintained { "maintenance" } else { health::headline(&problems) },
         node: status.node.to_string(),
         time: LocalTimestamp::at(now_ms).time(),
-        troubles: troubles.iter().map(|one| ViewMessage { tone: tone(one), text: one.text.clone() }).collect(),
+        troubles: problems.iter().map(|one| ViewMessage { tone: tone(one), text: one.text.clone() }).collect(),
         nodes: nodes.map(|one| node(one, status)).chain(status.quorum.iter().flat_map(witness)).collect(),
         groups,
         safeguards: status.safeguards.iter().map(|check| safeguard(check, status)).collect(),
-        history: days(stories, now_ms),
+        history: days(histories, now_ms),
         remarks: remarks
             .chain(status.quorum.iter().map(|_| format!("Quorum: {}", quorum::quorum(status))))
-            .chain(seen.level.iter().map(|level| level.text.replace("\n  ", "; ")))
+            .chain(status_report.level.iter().map(|level| level.text.replace("\n  ", "; ")))
             .collect(),
         ..PageView::default()
     };
-    with_headline(view, seen, now_ms)
+    with_headline(view, status_report, now_ms)
 }
 
 /// Adds the headline, which names the groups in the worst state.
-fn with_headline(mut view: PageView, seen: &StatusReport, now_ms: u64) -> PageView {
-    let status = &*seen.status;
-    let me = &seen.status.node;
-    let conflicts = seen.found.by_kind().address_conflicts;
+fn with_headline(mut view: PageView, status_report: &StatusReport, now_ms: u64) -> PageView {
+    let status = &*status_report.status;
+    let me = &status_report.status.node;
+    let conflicts = status_report.node_findings.by_kind().address_conflicts;
     // While all nodes are reachable, an address conflict comes from a third machine or a split brain that has ended.
     let apart = status.nodes.iter().any(|node| matches!(node.state, NodeState::Dead | NodeState::Init));
     let contested = conflicts
         .iter()
         .filter(|conflicting| apart && !conflicting.unanswered)
-        .filter_map(|conflicting| seen.group_aliases.get(&conflicting.address?.to_string()));
+        .filter_map(|conflicting| status_report.group_aliases.get(&conflicting.address?.to_string()));
     let contested: Vec<&String> = contested.collect();
     let those = |test: &dyn Fn(&GroupStatus) -> bool| status.groups.iter().filter(|one| test(one)).collect::<Vec<_>>();
     let say = |groups: &[&GroupStatus], one: &str, many: &str| match groups {
@@ -136,7 +138,7 @@ fn with_headline(mut view: PageView, seen: &StatusReport, now_ms: u64) -> PageVi
     let twice = those(&|one| one.serving(me).count() > 1 || contested.contains(&&one.key));
     let unseen = those(&|one| one.serving(me).next().is_none());
     if !down.is_empty() {
-        view.troubles.splice(0..0, down.iter().find_map(|one| last_failure(one, seen)));
+        view.troubles.splice(0..0, down.iter().find_map(|one| last_failure(one, status_report)));
         let why = match down[..] {
             [one] => why_down(one, status, &BTreeMap::new()),
             _ => several(down.iter().map(|one| one.label())),
@@ -163,8 +165,8 @@ fn with_headline(mut view: PageView, seen: &StatusReport, now_ms: u64) -> PageVi
 }
 
 /// Returns the error of the group's last operation on this node, if it failed.
-fn last_failure(group: &GroupStatus, seen: &StatusReport) -> Option<ViewMessage> {
-    let records = &seen.decisions.iter().find(|of| of.group == group.group)?.records;
+fn last_failure(group: &GroupStatus, status_report: &StatusReport) -> Option<ViewMessage> {
+    let records = &status_report.decisions.iter().find(|of| of.group == group.group)?.records;
     let last = records.iter().filter(|record| record.outcome.is_some()).max_by_key(|record| record.at_ms)?;
     let Some(DecisionOutcome::Failed { why }) = &last.outcome else { return None };
     let at = LocalTimestamp::at(last.at_ms).time();
@@ -267,8 +269,8 @@ fn witness(all: &QuorumStatus) -> Option<ViewRow> {
 }
 
 /// Groups the history of all nodes by day, newest first.
-fn days(stories: &NodeHistories, now_ms: u64) -> Vec<Value> {
-    let lines = history::newest(stories, None).into_iter().rev().map(|line| {
+fn days(histories: &NodeHistories, now_ms: u64) -> Vec<Value> {
+    let lines = history::newest(histories, None).into_iter().rev().map(|line| {
         let at = LocalTimestamp::at(line.entry.at_ms);
         (at.date(), json!({ "time": at.time(), "node": line.node, "text": clean(&line.entry.text, 1000) }))
     });

@@ -1,6 +1,6 @@
 //! The faults of the chaos test, and how to inject and repair each.
 
-use crate::failover::stalls::Dice;
+use crate::failover::stalls::SeededRng;
 use crate::pair::{TestNode, TestPair, signal};
 use rustix::process::Signal;
 use std::fmt;
@@ -50,9 +50,9 @@ const FILTER: &str = "nft 'add table inet nobeats; add chain inet nobeats in { t
                       add rule inet nobeats in udp dport 694 drop'";
 
 impl ChaosFault {
-    pub fn roll(dice: &mut Dice) -> ChaosFault {
-        let kind = KINDS[usize::try_from(dice.next() % KINDS.len() as u64).unwrap()];
-        ChaosFault { kind, alpha: dice.next().is_multiple_of(2) }
+    pub fn roll(rng: &mut SeededRng) -> ChaosFault {
+        let kind = KINDS[usize::try_from(rng.next() % KINDS.len() as u64).unwrap()];
+        ChaosFault { kind, alpha: rng.next().is_multiple_of(2) }
     }
 
     pub fn inject(self, pair: &mut TestPair, router: &LabClient) {

@@ -2,9 +2,9 @@
 //! chaos` runs it and prints the seed; `CHAOS_SEED=7` repeats a run.
 mod fault;
 
-use crate::failover::stalls::{Dice, number};
-use crate::pair::{MEDIA, TestNode, TestPair, pair_with};
-use crate::witness::{THIRD, three};
+use crate::failover::stalls::{SeededRng, number};
+use crate::pair::{LINKS, TestNode, TestPair, pair_with};
+use crate::witness::{THIRD, pair_and_third_host};
 use fault::ChaosFault;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -49,9 +49,9 @@ fn line(what: &str, cost: &FaultCost) -> String {
 /// witness.
 fn usual() -> (TestPair, Option<TestNode>) {
     if number("CHAOS_SERIAL", 1) != 0 {
-        return (pair_with(&format!("#@ profile default\n{MEDIA}auto_failback on\nnode alpha beta\n")), None);
+        return (pair_with(&format!("#@ profile default\n{LINKS}auto_failback on\nnode alpha beta\n")), None);
     }
-    let (pair, mut witness) = three("#@ profile default\n", &format!("#@ witness pi {THIRD}"));
+    let (pair, mut witness) = pair_and_third_host("#@ profile default\n", &format!("#@ witness pi {THIRD}"));
     pair.edit(|text| text.replace("auto_failback off", "auto_failback on"));
     witness.start();
     (pair, Some(witness))
@@ -71,16 +71,16 @@ fn run(seed: u64, span: Duration) {
         if start.elapsed() >= span {
             break;
         }
-        let mut dice = Dice::new(seed, turn);
-        let one = ChaosFault::roll(&mut dice);
+        let mut rng = SeededRng::new(seed, turn);
+        let one = ChaosFault::roll(&mut rng);
         let from = Instant::now();
-        let lasts = Duration::from_millis(1000 + dice.next() % (LONGEST * 1000 - 1000));
+        let lasts = Duration::from_millis(1000 + rng.next() % (LONGEST * 1000 - 1000));
         one.inject(&mut pair, &router);
         std::thread::sleep(lasts.saturating_sub(from.elapsed()));
         one.repair(&mut pair, &router);
         std::thread::sleep(PERIOD.saturating_sub(from.elapsed()));
         let until = Instant::now();
-        let dark = pair.prober.look(|seen| seen.total_outage(from, until, HITCH));
+        let dark = pair.prober.query(|seen| seen.total_outage(from, until, HITCH));
         let two = pair.holders.split_brain_time(from, until).unwrap();
         println!(
             "{:>5.0} s  {one} for {:.1} s: outage {:.3} s, split brain {:.3} s",
@@ -107,7 +107,7 @@ fn run(seed: u64, span: Duration) {
     assert!(all.worst <= MAX_OUTAGE, "an outage was too long although a node could have served");
     assert!(all.two <= MAX_SPLIT_BRAIN, "both nodes had the service address");
     // The cluster must end up healthy.
-    pair.settled(&pair.sole_holder());
+    pair.wait_until_serving(&pair.sole_holder());
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn lines_that_differ_are_shown_on_both_nodes() {
     pair.wait("alpha to answer", |pair| Ok(pair.alpha.status().node == "alpha"));
     assert_eq!(diff(&pair.alpha).0, Some(2), "nobody is there yet");
     pair.beta.start();
-    pair.both_active();
+    pair.wait_until_both_active();
     let (code, text) = diff(&pair.alpha);
     let wanted = "beta: differs from alpha (-: only on alpha, +: only on beta)\n  - ha.cf: deadtime 2\n  + ha.cf: deadtime 3\n  \
                   + haresources: 2: beta 192.168.1.237\n";
@@ -49,30 +49,30 @@ fn compare_long_files() -> (TestPair, QuietPeriod) {
     let mut pair = pair("on", &haresources);
     pair.alpha.start();
     pair.beta.start();
-    pair.both_active();
-    pair.settled("alpha");
-    let calm = QuietPeriod::from_now(&pair);
+    pair.wait_until_both_active();
+    pair.wait_until_serving("alpha");
+    let quiet_period = QuietPeriod::from_now(&pair);
     for _ in 0..5 {
         let (code, text) = diff(&pair.alpha);
         assert!(code == Some(0) && text == "beta: same configuration as alpha\n", "{code:?} {text}");
     }
-    calm.holds(&pair, "alpha", "comparisons");
-    (pair, calm)
+    quiet_period.holds(&pair, "alpha", "comparisons");
+    (pair, quiet_period)
 }
 
 #[test]
 #[ignore = "make bench-lab"]
 fn comparing_long_files_delays_no_heartbeat() {
     let _alone = TestPermit::alone();
-    let (pair, calm) = compare_long_files();
-    calm.no_heartbeat_was_late(&pair);
+    let (pair, quiet_period) = compare_long_files();
+    quiet_period.no_heartbeat_was_late(&pair);
 }
 
 #[test]
 fn long_comparison_disturbs_nothing_and_dead_peer_is_reported() {
     let (mut pair, _) = compare_long_files();
     pair.beta.power_cut();
-    pair.wait("beta to be dead", |pair| Ok(pair.alpha.sees("beta") == "dead"));
+    pair.wait("beta to be dead", |pair| Ok(pair.alpha.peer_state("beta") == "dead"));
     let (code, text) = diff(&pair.alpha);
     assert!(
         code == Some(2) && text.contains("beta: cannot compare: beta does not answer on any network"),

@@ -89,12 +89,12 @@ fn parses(words: &[String]) -> Result<(), String> {
         arguments.push("--help".to_owned());
     }
     let output = systole(&arguments);
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     // 101 is a panic.
-    if output.status.code().is_some_and(|code| code != 101) && !said.contains("For more information, try '--help'") {
+    if output.status.code().is_some_and(|code| code != 101) && !printed.contains("For more information, try '--help'") {
         Ok(())
     } else {
-        Err(said)
+        Err(printed)
     }
 }
 
@@ -103,7 +103,7 @@ fn every_command_of_the_documents_is_understood() {
     let mut all = 0;
     for name in documents() {
         for words in commands(&document(&name)) {
-            parses(&words).unwrap_or_else(|said| panic!("{name}: `{}` is refused:\n{said}", words.join(" ")));
+            parses(&words).unwrap_or_else(|printed| panic!("{name}: `{}` is refused:\n{printed}", words.join(" ")));
             all += 1;
         }
     }
@@ -132,16 +132,16 @@ fn the_three_files_of_each_document_pass_the_check() {
             fs::write(&path, &found[0]).unwrap();
             fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).unwrap();
         }
-        let (code, said) = check_as("nico.test.local", directory.path());
-        assert!(matches!(code, Some(0 | 1)), "{name}: systole check ends with {code:?}:\n{said}");
-        assert!(said.contains("nico.test.local") && said.contains("The node can start"), "{name}:\n{said}");
+        let (code, printed) = check_as("nico.test.local", directory.path());
+        assert!(matches!(code, Some(0 | 1)), "{name}: systole check ends with {code:?}:\n{printed}");
+        assert!(printed.contains("nico.test.local") && printed.contains("The node can start"), "{name}:\n{printed}");
     }
 }
 
 #[test]
-fn the_reference_is_what_the_program_says() {
-    let said = systole(&["definitions".to_owned()]).stdout;
-    let program = systole_manual::CliDefinitions::read(&said).unwrap();
+fn reference_matches_the_command_definitions() {
+    let printed = systole(&["definitions".to_owned()]).stdout;
+    let program = systole_manual::CliDefinitions::read(&printed).unwrap();
     let page = document(systole_manual::PAGE);
     let generated = systole_manual::regenerate_tables(&page, &program).unwrap();
     assert!(generated == page, "{} is not what the program says: cargo xtask manual", systole_manual::PAGE);
@@ -169,6 +169,6 @@ fn check_as(host: &str, directory: &Path) -> (Option<i32>, String) {
     let mut command = Command::new("unshare");
     command.args(["--uts", "sh", "-c", script, env!("CARGO_BIN_EXE_systole")]).arg(directory).arg(host);
     let output = command.output().expect("unshare (util-linux) and root are needed");
-    let said = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    (output.status.code(), said)
+    let printed = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    (output.status.code(), printed)
 }

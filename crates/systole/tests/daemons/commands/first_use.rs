@@ -1,6 +1,6 @@
 //! Checks output that a new user sees before reading the manual.
 
-use crate::pair::{HARESOURCES, pair_over, patient_pair};
+use crate::pair::{HARESOURCES, pair_with_links, relaxed_pair};
 
 #[test]
 fn an_unknown_command_suggests_no_hidden_one() {
@@ -13,7 +13,7 @@ fn an_unknown_command_suggests_no_hidden_one() {
 
 #[test]
 fn status_lists_the_services_and_leaves_key_and_statistics_to_verbose() {
-    let mut pair = patient_pair("on", HARESOURCES);
+    let mut pair = relaxed_pair("on", HARESOURCES);
     pair.up();
     pair.wait_until_healthy(&pair.beta);
     let short = pair.beta.systole(&["status"]).out;
@@ -26,7 +26,7 @@ fn status_lists_the_services_and_leaves_key_and_statistics_to_verbose() {
 
 #[test]
 fn rehearse_explains_its_faults() {
-    let pair = pair_over("bcast eth0\n", "on", HARESOURCES);
+    let pair = pair_with_links("bcast eth0\n", "on", HARESOURCES);
     for (fault, expected) in [
         ("deaf alpha", "deaf alpha: a firewall drops the heartbeats"),
         ("kill-hands", "kill-hands alpha: the hands process (which starts and stops services) on alpha is killed"),

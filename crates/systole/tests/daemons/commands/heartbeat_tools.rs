@@ -9,44 +9,44 @@ use systole_lab::{LabOutput, LegacyHeartbeat};
 const OURS: &str = "/opt/systole/bin";
 
 /// Exit status, standard output, standard error.
-fn ask(member: &TestNode, line: &str) -> (Option<i32>, String, String) {
+fn run_tool(member: &TestNode, line: &str) -> (Option<i32>, String, String) {
     let line = format!("{OURS}/{line}");
     let ended: LabOutput = member.node.run(&line.split_whitespace().collect::<Vec<_>>()).unwrap();
     (ended.code(), ended.out, ended.err)
 }
 
-fn says(pair: &TestPair, line: &str, code: i32, out: &str) {
-    let (got, said, error) = ask(&pair.alpha, line);
-    assert_eq!((got, said.as_str()), (Some(code), out), "{line}: {error}\n{}", pair.logs());
+fn assert_output(pair: &TestPair, line: &str, code: i32, out: &str) {
+    let (got, output, error) = run_tool(&pair.alpha, line);
+    assert_eq!((got, output.as_str()), (Some(code), out), "{line}: {error}\n{}", pair.logs());
 }
 
 /// Asserts that a command exits with `code`, prints nothing on stdout, and prints `words` on stderr.
-fn refuses(pair: &TestPair, line: &str, code: i32, words: &str) {
-    let (got, said, error) = ask(&pair.alpha, line);
-    assert_eq!((got, said.as_str()), (Some(code), ""), "{line}: {error}\n{}", pair.logs());
+fn assert_refused(pair: &TestPair, line: &str, code: i32, words: &str) {
+    let (got, output, error) = run_tool(&pair.alpha, line);
+    assert_eq!((got, output.as_str()), (Some(code), ""), "{line}: {error}\n{}", pair.logs());
     assert!(error.contains(words), "{line}: {error}");
 }
 
 #[test]
 fn cl_status_answers_as_it_always_did() {
     let mut pair = pair("on", HARESOURCES);
-    says(&pair, "cl_status hbstatus", 1, "Heartbeat is stopped on this machine.\n");
-    refuses(&pair, "cl_status rscstatus", 1, "Cannot signon with heartbeat");
-    refuses(&pair, "cl_status nonsense", 11, "nonsense: invalid sub-command.");
+    assert_output(&pair, "cl_status hbstatus", 1, "Heartbeat is stopped on this machine.\n");
+    assert_refused(&pair, "cl_status rscstatus", 1, "Cannot signon with heartbeat");
+    assert_refused(&pair, "cl_status nonsense", 11, "nonsense: invalid sub-command.");
     pair.up();
     running(&pair);
-    says(&pair, "cl_status rscstatus", 0, "local\n");
-    assert_eq!(ask(&pair.beta, "cl_status rscstatus"), (Some(0), "none\n".into(), String::new()));
+    assert_output(&pair, "cl_status rscstatus", 0, "local\n");
+    assert_eq!(run_tool(&pair.beta, "cl_status rscstatus"), (Some(0), "none\n".into(), String::new()));
 
     // While the heart process is frozen, a cached status must not be presented as current.
-    stands_still(&mut pair);
+    check_frozen_daemon(&mut pair);
 
     pair.alpha.daemon().signal(Signal::TERM).unwrap();
     pair.alpha.daemon().wait(Duration::from_secs(60)).unwrap().expect("a clean stop");
-    says(&pair, "cl_status hbstatus", 1, "Heartbeat is stopped on this machine.\n");
-    pair.settled("beta");
-    assert_eq!(ask(&pair.beta, "cl_status rscstatus").1, "all\n", "all there is runs on beta");
-    assert_eq!(ask(&pair.beta, "cl_status nodestatus alpha"), (Some(1), "dead\n".into(), String::new()));
+    assert_output(&pair, "cl_status hbstatus", 1, "Heartbeat is stopped on this machine.\n");
+    pair.wait_until_serving("beta");
+    assert_eq!(run_tool(&pair.beta, "cl_status rscstatus").1, "all\n", "all there is runs on beta");
+    assert_eq!(run_tool(&pair.beta, "cl_status nodestatus alpha"), (Some(1), "dead\n".into(), String::new()));
 }
 
 fn running(pair: &TestPair) {
@@ -56,130 +56,135 @@ fn running(pair: &TestPair) {
     pair.wait("both links of beta", |pair| {
         Ok(["eth0", "/dev/ttyS0"].iter().all(|link| pair.alpha.link_up("beta", link)))
     });
-    says(pair, "cl_status hbstatus", 0, "Heartbeat is running on this machine.\n");
-    says(
+    assert_output(pair, "cl_status hbstatus", 0, "Heartbeat is running on this machine.\n");
+    assert_output(
         pair,
         "cl_status hbstatus -v",
         0,
         &format!("version:\tsystole {version}\nmanaged by:\t\"haresources\"\n{nodes}"),
     );
-    says(pair, "cl_status listnodes", 0, "beta\nalpha\n");
-    says(pair, "cl_status listnodes -v", 0, nodes);
-    says(pair, "cl_status listnodes -p", 0, "");
-    says(pair, "cl_status nodestatus beta", 0, "active\n");
-    says(pair, "cl_status nodestatus -m beta", 0, "The cluster node beta is active\n");
-    says(pair, "cl_status nodetype beta", 0, "normal\n");
-    says(pair, "cl_status nodeweight beta", 0, "100\n");
-    says(pair, "cl_status nodesite beta", 0, "\n");
-    says(pair, "cl_status listhblinks beta", 0, "\t/dev/ttyS0\n\teth0\n");
-    says(pair, "cl_status hblinkstatus beta eth0", 0, "up\n");
-    says(pair, "cl_status clientstatus beta ipfail", 1, "offline\n");
-    says(pair, "cl_status rscstatus -m", 0, "This node is holding local resources.\n");
-    says(pair, "cl_status hbparameter -p keepalive", 0, "200ms\n");
-    says(pair, "cl_status hbparameter -p udpport", 0, "694\n");
-    refuses(pair, "cl_status hbparameter -p watchdog", 1, "Cannot get parameter watchdog's value");
-    refuses(pair, "cl_status nodestatus", 11, "Not enough parameters.");
-    refuses(pair, "cl_status nodestatus gamma", 11, "incorrect node name");
-    refuses(pair, "cl_status hblinkstatus beta eth9", 13, "Cannot get heartbeat link status");
+    assert_output(pair, "cl_status listnodes", 0, "beta\nalpha\n");
+    assert_output(pair, "cl_status listnodes -v", 0, nodes);
+    assert_output(pair, "cl_status listnodes -p", 0, "");
+    assert_output(pair, "cl_status nodestatus beta", 0, "active\n");
+    assert_output(pair, "cl_status nodestatus -m beta", 0, "The cluster node beta is active\n");
+    assert_output(pair, "cl_status nodetype beta", 0, "normal\n");
+    assert_output(pair, "cl_status nodeweight beta", 0, "100\n");
+    assert_output(pair, "cl_status nodesite beta", 0, "\n");
+    assert_output(pair, "cl_status listhblinks beta", 0, "\t/dev/ttyS0\n\teth0\n");
+    assert_output(pair, "cl_status hblinkstatus beta eth0", 0, "up\n");
+    assert_output(pair, "cl_status clientstatus beta ipfail", 1, "offline\n");
+    assert_output(pair, "cl_status rscstatus -m", 0, "This node is holding local resources.\n");
+    assert_output(pair, "cl_status hbparameter -p keepalive", 0, "200ms\n");
+    assert_output(pair, "cl_status hbparameter -p udpport", 0, "694\n");
+    assert_refused(pair, "cl_status hbparameter -p watchdog", 1, "Cannot get parameter watchdog's value");
+    assert_refused(pair, "cl_status nodestatus", 11, "Not enough parameters.");
+    assert_refused(pair, "cl_status nodestatus gamma", 11, "incorrect node name");
+    assert_refused(pair, "cl_status hblinkstatus beta eth9", 13, "Cannot get heartbeat link status");
 }
 
-fn stands_still(pair: &mut TestPair) {
+fn check_frozen_daemon(pair: &mut TestPair) {
     pair.alpha.daemon().signal(Signal::STOP).unwrap();
-    refuses(pair, "cl_status rscstatus", 12, "does not answer within 5 s");
+    assert_refused(pair, "cl_status rscstatus", 12, "does not answer within 5 s");
     pair.alpha.daemon().signal(Signal::CONT).unwrap();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
 
     // A hung hands process is replaced, and its pending request fails with an error.
     for (tool, code) in [("cl_status hbstatus", 13), ("hb_standby", 1)] {
         let hands = pair.alpha.hands()[0];
         assert!(signal(&[hands], Signal::STOP));
-        refuses(pair, tool, code, "closed the connection before it answered");
-        pair.wait("an answer of the next one", |pair| Ok(ask(&pair.alpha, "cl_status hbstatus").0 == Some(0)));
+        assert_refused(pair, tool, code, "closed the connection before it answered");
+        pair.wait("an answer of the next one", |pair| Ok(run_tool(&pair.alpha, "cl_status hbstatus").0 == Some(0)));
     }
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
 }
 
 #[test]
 fn moves_wait_for_their_result() {
     let mut pair = pair("on", HARESOURCES);
     for tool in ["hb_standby", "hb_takeover all"] {
-        refuses(&pair, tool, 1, "systoled is not running");
+        assert_refused(&pair, tool, 1, "systoled is not running");
     }
-    refuses(&pair, "hb_standby everything", 1, "wrong resources(everything).");
+    assert_refused(&pair, "hb_standby everything", 1, "wrong resources(everything).");
     pair.up();
     let from = Instant::now();
-    let (code, out, error) = ask(&pair.alpha, "hb_standby");
+    let (code, out, error) = run_tool(&pair.alpha, "hb_standby");
     assert_eq!(code, Some(0), "{error}");
     assert!(out.contains("Going standby [all].\n"), "{out}");
     // The switchover is complete when the tool returns.
     assert_eq!(pair.holders.now().unwrap(), ["beta"], "{}", pair.logs());
-    pair.settled("beta");
-    let (code, _, error) = ask(&pair.alpha, "hb_takeover local");
+    pair.wait_until_serving("beta");
+    let (code, _, error) = run_tool(&pair.alpha, "hb_takeover local");
     assert_eq!(code, Some(0), "{error}");
     assert_eq!(pair.holders.now().unwrap(), ["alpha"], "{}", pair.logs());
-    pair.settled("alpha");
-    pair.never_two(from);
+    pair.wait_until_serving("alpha");
+    pair.assert_single_holder(from);
 
-    refuses(&pair, "hb_addnode", 1, "usage: hb_addnode <node> <node> ...");
-    refuses(&pair, "hb_addnode gamma", 1, "node gamma");
-    says(&pair, "hb_addnode beta", 0, "hb_addnode: beta is already in ha.cf; nothing to do\n");
-    refuses(&pair, "hb_delnode gamma", 1, "ha.cf has no node gamma");
-    refuses(&pair, "hb_delnode beta", 1, "Stop systoled on beta");
-    refuses(&pair, "hb_setweight alpha 200", 1, "nothing was set");
-    refuses(&pair, "hb_setsite alpha here/there", 1, "nothing was set");
-    says(&pair, "cl_status listnodes", 0, "beta\nalpha\n");
-    assert_eq!(pair.beta.sees("alpha"), "active", "none of this was heard by anybody");
+    assert_refused(&pair, "hb_addnode", 1, "usage: hb_addnode <node> <node> ...");
+    assert_refused(&pair, "hb_addnode gamma", 1, "node gamma");
+    assert_output(&pair, "hb_addnode beta", 0, "hb_addnode: beta is already in ha.cf; nothing to do\n");
+    assert_refused(&pair, "hb_delnode gamma", 1, "ha.cf has no node gamma");
+    assert_refused(&pair, "hb_delnode beta", 1, "Stop systoled on beta");
+    assert_refused(&pair, "hb_setweight alpha 200", 1, "nothing was set");
+    assert_refused(&pair, "hb_setsite alpha here/there", 1, "nothing was set");
+    assert_output(&pair, "cl_status listnodes", 0, "beta\nalpha\n");
+    assert_eq!(pair.beta.peer_state("alpha"), "active", "none of this was heard by anybody");
 }
 
 #[test]
 fn heartbeat_starts_and_stops_the_node() {
     let pair = pair("on", HARESOURCES);
-    says(&pair, "heartbeat -s", 3, "heartbeat is stopped. No process\n");
-    says(&pair, "heartbeat -k", 0, "INFO: Heartbeat already stopped.\n");
-    refuses(&pair, "heartbeat -r", 1, "run `heartbeat` to start it");
-    refuses(&pair, "heartbeat -z", 2, "unknown option -z");
+    assert_output(&pair, "heartbeat -s", 3, "heartbeat is stopped. No process\n");
+    assert_output(&pair, "heartbeat -k", 0, "INFO: Heartbeat already stopped.\n");
+    assert_refused(&pair, "heartbeat -r", 1, "run `heartbeat` to start it");
+    assert_refused(&pair, "heartbeat -z", 2, "unknown option -z");
     write(&pair.alpha.node, "haresources", "nobody apache2\n", 0o644);
-    refuses(&pair, "heartbeat", 6, "nobody");
-    says(&pair, "heartbeat -s", 3, "heartbeat is stopped. No process\n");
+    assert_refused(&pair, "heartbeat", 6, "nobody");
+    assert_output(&pair, "heartbeat -s", 3, "heartbeat is stopped. No process\n");
     write(&pair.alpha.node, "haresources", HARESOURCES, 0o644);
 
-    let (code, out, error) = ask(&pair.alpha, "heartbeat");
+    let (code, out, error) = run_tool(&pair.alpha, "heartbeat");
     assert_eq!(code, Some(0), "{error}");
     let pid = out.trim().strip_prefix("heartbeat: started [pid ").and_then(|rest| rest.strip_suffix("].")).unwrap();
-    says(&pair, "heartbeat -s", 0, &format!("heartbeat OK [pid {pid} et al] is running on alpha [alpha]...\n"));
-    says(&pair, "heartbeat", 0, &format!("heartbeat: already running [pid {pid}].\n"));
-    says(&pair, "cl_status hbstatus", 0, "Heartbeat is running on this machine.\n");
-    says(&pair, "heartbeat -r", 0, "heartbeat: Configuration unchanged.\n");
-    pair.settled("alpha");
+    assert_output(
+        &pair,
+        "heartbeat -s",
+        0,
+        &format!("heartbeat OK [pid {pid} et al] is running on alpha [alpha]...\n"),
+    );
+    assert_output(&pair, "heartbeat", 0, &format!("heartbeat: already running [pid {pid}].\n"));
+    assert_output(&pair, "cl_status hbstatus", 0, "Heartbeat is running on this machine.\n");
+    assert_output(&pair, "heartbeat -r", 0, "heartbeat: Configuration unchanged.\n");
+    pair.wait_until_serving("alpha");
 
     write(&pair.alpha.node, "haresources", HARESOURCES, 0o644);
-    says(&pair, "heartbeat -r", 0, "heartbeat: Configuration unchanged.\n");
+    assert_output(&pair, "heartbeat -r", 0, "heartbeat: Configuration unchanged.\n");
     write(&pair.alpha.node, "haresources", &format!("{HARESOURCES}alpha 192.168.1.237/24/eth0\n"), 0o644);
-    refuses(&pair, "heartbeat -r", 1, "changed since the daemon started: haresources");
+    assert_refused(&pair, "heartbeat -r", 1, "changed since the daemon started: haresources");
     write(&pair.alpha.node, "authkeys", "auth 1\n", 0o600);
-    refuses(&pair, "heartbeat -r", 6, "the daemon keeps running with its previous configuration");
+    assert_refused(&pair, "heartbeat -r", 6, "the daemon keeps running with its previous configuration");
 
     let seen = pair.alpha.node.processes().unwrap();
-    let heart = seen.iter().find(|p| p.line == "systoled --log syslog").expect("started under its own name");
+    let heart = seen.iter().find(|p| p.command_line == "systoled --log syslog").expect("started under its own name");
     let heart = heart.pid;
     assert!(signal(&[heart], Signal::STOP));
-    refuses(&pair, "heartbeat -k", 1, "is suspended (SIGSTOP)");
+    assert_refused(&pair, "heartbeat -k", 1, "is suspended (SIGSTOP)");
     assert!(signal(&[heart], Signal::CONT));
 
-    says(&pair, "heartbeat -k", 0, "");
-    says(&pair, "heartbeat -s", 3, "heartbeat is stopped. No process\n");
+    assert_output(&pair, "heartbeat -k", 0, "");
+    assert_output(&pair, "heartbeat -s", 3, "heartbeat is stopped. No process\n");
     assert_eq!(pair.holders.now().unwrap(), Vec::<String>::new());
     assert_eq!(pair.alpha.apache(), Vec::<u32>::new());
 
     // Errors after the configuration was read are reported too.
     write(&pair.alpha.node, "authkeys", "auth 1\n1 sha1 a-secret-of-the-test\n", 0o600);
     pair.alpha.node.sh("rm -r /run/systole && touch /run/systole").unwrap().ok("a file there").unwrap();
-    refuses(&pair, "heartbeat", 1, "cannot create directory /run/systole");
-    says(&pair, "heartbeat -s", 3, "heartbeat is stopped. No process\n");
+    assert_refused(&pair, "heartbeat", 1, "cannot create directory /run/systole");
+    assert_output(&pair, "heartbeat -s", 3, "heartbeat is stopped. No process\n");
 }
 
 #[test]
-fn cl_respawn_starts_its_program_again_until_it_ends_as_agreed() {
+fn cl_respawn_restarts_until_the_magic_exit_status() {
     let pair = pair("on", HARESOURCES);
     let program = "echo again >>/tmp/runs; exit $((99 + $(wc -l </tmp/runs)))";
     let line = format!("{OURS}/cl_respawn -m 101 -p /tmp/pid sh -c '{program}'");
@@ -191,17 +196,17 @@ fn cl_respawn_starts_its_program_again_until_it_ends_as_agreed() {
 
     // On SIGTERM it stops its child as well.
     let mut respawn = pair.alpha.node.spawn("respawn", &["/opt/systole/bin/cl_respawn", "sleep", "1000"]).unwrap();
-    let sleeps = |pair: &TestPair| pair.alpha.node.processes().unwrap().iter().any(|p| p.line == "sleep 1000");
+    let sleeps = |pair: &TestPair| pair.alpha.node.processes().unwrap().iter().any(|p| p.command_line == "sleep 1000");
     pair.wait("the program to run", |pair| Ok(sleeps(pair)));
     respawn.signal(Signal::TERM).unwrap();
     assert_eq!(respawn.wait(Duration::from_secs(60)).unwrap().and_then(|status| status.code()), Some(0));
     assert!(!sleeps(&pair));
-    refuses(&pair, "cl_respawn -m many true", 2, "invalid exit status many");
-    refuses(&pair, "cl_respawn /nonexistent", 1, "cannot run /nonexistent");
+    assert_refused(&pair, "cl_respawn -m many true", 2, "invalid exit status many");
+    assert_refused(&pair, "cl_respawn /nonexistent", 1, "cannot run /nonexistent");
 }
 
 #[test]
-fn scripts_of_rc_d_hear_of_the_other_node() {
+fn rc_d_scripts_run_when_the_peer_changes_state() {
     let mut pair = pair("on", HARESOURCES);
     let script = "#!/bin/sh\necho \"$1 $HA_t $HA_src $HA_st $HA_OSTATUS $HA_CURHOST\" >>/var/log/hook\n";
     write(&pair.alpha.node, "rc.d/status", script, 0o755);
@@ -263,7 +268,7 @@ const ALIKE: [&str; 31] = [
 ];
 
 #[test]
-fn heartbeat_s_own_cl_status_says_the_same() {
+fn cl_status_output_matches_heartbeat() {
     LegacyHeartbeat::require();
     let mut pair = pair("on", HARESOURCES);
     LegacyHeartbeat::install(&pair.alpha.node).unwrap();
@@ -280,14 +285,14 @@ fn heartbeat_s_own_cl_status_says_the_same() {
             let serial = format!("hblinkstatus {other} /dev/ttyS0");
             let answer = |question: &String| match line {
                 "theirs" => theirs(pair, question).0,
-                _ => ask(&pair.beta, &format!("cl_status {question}")).0,
+                _ => run_tool(&pair.beta, &format!("cl_status {question}")).0,
             };
             questions.iter().chain([&serial]).all(|question| answer(question) == Some(0))
         };
         Ok(well("ours", "alpha") && well("theirs", "beta"))
     });
     for line in ALIKE {
-        let (code, out, error) = ask(&pair.beta, &format!("cl_status {line}"));
+        let (code, out, error) = run_tool(&pair.beta, &format!("cl_status {line}"));
         assert_eq!((code, out), theirs(&pair, line), "cl_status {line}: {error}");
     }
     LegacyHeartbeat::on(&pair.alpha.node).stop().unwrap();
@@ -295,7 +300,7 @@ fn heartbeat_s_own_cl_status_says_the_same() {
     pair.beta.daemon().signal(Signal::TERM).unwrap();
     pair.beta.daemon().wait(Duration::from_secs(60)).unwrap().expect("a clean stop");
     for line in ["hbstatus", "rscstatus", "nodestatus", "hbparameter -p keepalive", "nonsense"] {
-        let (code, out, error) = ask(&pair.beta, &format!("cl_status {line}"));
+        let (code, out, error) = run_tool(&pair.beta, &format!("cl_status {line}"));
         assert_eq!((code, out), theirs(&pair, line), "cl_status {line}: {error}");
     }
 }

@@ -1,5 +1,5 @@
 //! Kills commands after the daemon has received them. The operation must still finish, leaving one active node.
-use crate::pair::{HARESOURCES, TIMEOUT, TestPair, patient_pair};
+use crate::pair::{HARESOURCES, TIMEOUT, TestPair, relaxed_pair};
 use rustix::process::Signal;
 use std::time::Instant;
 
@@ -18,7 +18,7 @@ const COMMANDS: [(&str, &str); 9] = [
 
 #[test]
 fn killed_commands_leave_a_working_pair() {
-    let mut pair = patient_pair("off", HARESOURCES);
+    let mut pair = relaxed_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
     let asked = |pair: &TestPair| pair.alpha.daemon_log().matches("Request from").count();
@@ -35,13 +35,13 @@ fn killed_commands_leave_a_working_pair() {
             assert!(ended.is_some(), "{command}\n{}", pair.logs());
             pair.alpha.start();
         }
-        pair.settled(active);
+        pair.wait_until_serving(active);
         pair.wait(&format!("one node that serves after {command}"), |pair| {
             let groups = [&pair.alpha, &pair.beta].map(|member| member.status().group());
             let still = groups.iter().all(|group| group.is_still());
-            Ok(still && pair.alpha.sees("beta") == "active" && pair.holders.now()?.len() == 1)
+            Ok(still && pair.alpha.peer_state("beta") == "active" && pair.holders.now()?.len() == 1)
         });
     }
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     pair.wait_until_healthy(&pair.alpha);
 }

@@ -16,7 +16,7 @@ fn began(member: &TestNode) -> Option<(Instant, Instant)> {
 }
 
 /// Waits until that node dates the present period no earlier than `earliest`, and before the later event `before`.
-fn knows(pair: &TestPair, member: &TestNode, earliest: Instant, before: Instant) {
+fn wait_for_period_start(pair: &TestPair, member: &TestNode, earliest: Instant, before: Instant) {
     let rounding = Duration::from_millis(500);
     pair.wait("the true beginning", |_| {
         Ok(began(member).is_some_and(|(_, latest)| earliest < latest + rounding && latest < before))
@@ -24,33 +24,33 @@ fn knows(pair: &TestPair, member: &TestNode, earliest: Instant, before: Instant)
 }
 
 #[test]
-fn since_when_outlives_the_daemon_and_reaches_a_node_that_comes_later() {
+fn uptime_survives_a_restart_and_reaches_a_joining_node() {
     let mut pair = pair("off", &format!("{HARESOURCES}#@ name=Büro Süd\n"));
     pair.alpha.start();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     let (start, _) = began(&pair.alpha).unwrap();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     let restarted = Instant::now();
     assert_eq!(pair.alpha.systole(&["restart"]).code(), Some(0));
     pair.alpha.daemon().wait(Duration::from_secs(60)).unwrap().expect("the old daemon ends");
     pair.alpha.start();
-    knows(&pair, &pair.alpha, start, restarted);
+    wait_for_period_start(&pair, &pair.alpha, start, restarted);
     let joined = Instant::now();
     pair.beta.start();
-    knows(&pair, &pair.beta, start, joined);
-    pair.both_active();
-    let shown = pair.beta.shown();
+    wait_for_period_start(&pair, &pair.beta, start, joined);
+    pair.wait_until_both_active();
+    let shown = pair.beta.cli_status();
     assert_eq!(shown["groups"][0]["name"], "Büro Süd");
     assert_eq!(shown["nodes"][0]["version"].as_str().unwrap(), shown["version"]);
     assert_eq!(pair.beta.systole(&["move", "BÜRO SÜD", "beta"]).out, "Büro Süd runs on beta\n");
-    let page = says(&pair, &pair.beta, "Büro Süd runs on beta since");
+    let page = wait_for_status(&pair, &pair.beta, "Büro Süd runs on beta since");
     let verbose = pair.beta.systole(&["status", "--verbose"]).out;
     assert!(verbose.contains("  Büro Süd  on beta  home node alpha  since "), "{verbose}");
     assert!(!page.contains("IPaddr2") && !verbose.contains("IPaddr2"), "{page}{verbose}");
 }
 
 /// Waits until `status` has these words, and gives the page.
-pub fn says(pair: &TestPair, member: &TestNode, words: &str) -> String {
+pub fn wait_for_status(pair: &TestPair, member: &TestNode, words: &str) -> String {
     let mut page = String::new();
     pair.wait(words, |_| {
         page = member.systole(&["status"]).out;
@@ -66,25 +66,25 @@ fn a_node_that_starts_alone_says_what_it_waits_for_and_need_not_wait() {
     pair.edit(|ha_cf| ha_cf.replace("initdead 4", "initdead 600").replace("serial /dev/ttyS0\n", ""));
     pair.beta.start();
     let until = ", unless alpha responds first; if you know that alpha is off, run: systole takeover --now";
-    assert!(says(&pair, &pair.beta, until).contains("down for at least"));
+    assert!(wait_for_status(&pair, &pair.beta, until).contains("down for at least"));
     let waited = pair.beta.systole(&["takeover", "--timeout", "3"]);
     assert!(
         waited.err.starts_with("shop is waiting to start: this node will start it at") && waited.err.contains(until),
         "{waited:?}"
     );
     assert_eq!(pair.beta.systole(&["takeover", "--now"]).out, "shop runs on beta\n");
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
 
     // Here the operator is wrong: beta is up, and only its heartbeats are lost.
     let from = Instant::now();
     pair.edit(|ha_cf| ha_cf.replace("udpport 694", "udpport 695"));
     pair.alpha.start();
-    says(&pair, &pair.alpha, "unless beta responds first");
+    wait_for_status(&pair, &pair.alpha, "unless beta responds first");
     let refused = pair.alpha.systole(&["takeover", "--now"]);
     // The message depends on whether the ARP reply arrived before the command.
     let causes = ["another host has the service address", "answers for 192.168.1.236"];
     assert!(refused.code() == Some(1) && causes.iter().any(|cause| refused.err.contains(cause)), "{refused:?}");
-    pair.undisturbed("beta", from);
+    pair.assert_undisturbed("beta", from);
 }
 
 /// Each start succeeds. While /run/broken exists, the third check after a start fails.
@@ -97,7 +97,7 @@ fn a_service_that_fails_in_a_loop_is_down_until_it_stays_up() {
     let mut pair = pair("off", "alpha 192.168.1.236/24/eth0 flaky\n#@ name=web shop\n#@ flaky: monitor=1s\n");
     pair.write("resource.d/flaky", FLAKY, 0o755);
     pair.alpha.start();
-    says(&pair, &pair.alpha, "web shop  on alpha");
+    wait_for_status(&pair, &pair.alpha, "web shop  on alpha");
     pair.alpha.sh("touch /run/broken");
     let runs = || pair.alpha.daemon_log().matches("acquisition completed. (192").count();
     pair.wait("a loop", |_| Ok(runs() >= 4));
@@ -108,10 +108,10 @@ fn a_service_that_fails_in_a_loop_is_down_until_it_stays_up() {
         assert!(status.code() == Some(2) && status.out.contains("down for"), "{status:?}");
         Ok(runs() >= 6)
     });
-    knows(&pair, &pair.alpha, down, looping);
-    assert!(says(&pair, &pair.alpha, "this node tries again at ").contains("systole cleanup 'web shop'"));
+    wait_for_period_start(&pair, &pair.alpha, down, looping);
+    assert!(wait_for_status(&pair, &pair.alpha, "this node tries again at ").contains("systole cleanup 'web shop'"));
     pair.alpha.sh("rm /run/broken; systole cleanup 'web shop'");
-    says(&pair, &pair.alpha, "web shop  on alpha");
+    wait_for_status(&pair, &pair.alpha, "web shop  on alpha");
     let history = pair.alpha.systole(&["history"]).out;
     println!("{history}");
     assert!(history.contains(" times so far)"));
@@ -124,17 +124,17 @@ fn fifty_groups_fit_a_screen_and_their_takeover_a_few_lines() {
     let mut pair = pair("off", &lines);
     pair.edit(|ha_cf| ha_cf.replace("serial /dev/ttyS0\n", ""));
     pair.alpha.start();
-    says(&pair, &pair.alpha, "50 groups  on alpha");
+    wait_for_status(&pair, &pair.alpha, "50 groups  on alpha");
     pair.beta.start();
-    let page = says(&pair, &pair.beta, "Groups:    50 on alpha:");
+    let page = wait_for_status(&pair, &pair.beta, "Groups:    50 on alpha:");
     assert!(page.lines().count() < 24 && page.matches("site142").count() == 1);
-    pair.both_active();
+    pair.wait_until_both_active();
     pair.alpha.power_cut();
-    says(&pair, &pair.beta, "50 groups  on beta");
+    wait_for_status(&pair, &pair.beta, "50 groups  on beta");
     let history = pair.beta.systole(&["history", "--last", "5"]).out;
     println!("{history}");
-    let story = ["alpha is dead: ", "47 more) runs on beta", "alpha is dead or unreachable"];
-    assert!(story.map(|words| history.find(words).unwrap()).is_sorted());
+    let scenario = ["alpha is dead: ", "47 more) runs on beta", "alpha is dead or unreachable"];
+    assert!(scenario.map(|words| history.find(words).unwrap()).is_sorted());
 
     let on_a_phone = |keys: &str, command: &str| {
         let typed = format!("rm -f /run/keys; mkfifo /run/keys; exec 3<>/run/keys; printf '{keys}' >&3");
@@ -150,7 +150,7 @@ fn fifty_groups_fit_a_screen_and_their_takeover_a_few_lines() {
 }
 
 #[test]
-fn a_web_server_that_lives_and_answers_nothing_is_degraded_and_stays() {
+fn unresponsive_web_server_degrades_the_status_without_failover() {
     let mut pair = pair("off", &format!("{HARESOURCES}#@ apache2: monitor=200ms timeout=3s\n"));
     // Longer than two timeouts, after which a server that has not run at all is restarted.
     pair.set_timer("web-server-slow", Duration::from_secs(7));
@@ -161,9 +161,9 @@ fn a_web_server_that_lives_and_answers_nothing_is_degraded_and_stays() {
     let main = pair.alpha.apache_main();
     let workers: Vec<u32> = pair.alpha.apache().into_iter().filter(|pid| *pid != main).collect();
     assert!(signal(&workers, Signal::STOP));
-    let page = says(&pair, &pair.alpha, "apache2 is running but unhealthy: no answer from ");
+    let page = wait_for_status(&pair, &pair.alpha, "apache2 is running but unhealthy: no answer from ");
     assert!(page.contains("alpha: degraded"));
     assert!(signal(&workers, Signal::CONT));
-    says(&pair, &pair.alpha, "everything is fine");
+    wait_for_status(&pair, &pair.alpha, "everything is fine");
     assert_eq!(pair.alpha.apache_main(), main, "{}", pair.logs());
 }

@@ -7,8 +7,8 @@ const KEY: &str = "IPaddr2::192.168.1.236/24/eth0:0";
 
 /// The newest decision of that kind.
 fn decision(member: &TestNode, key: &str, what: &str) -> Value {
-    let told: Value = serde_json::from_str(&member.systole(&["why", key, "--json"]).out).unwrap_or_default();
-    let all = told["groups"][0]["decisions"].as_array().cloned().unwrap_or_default();
+    let reported: Value = serde_json::from_str(&member.systole(&["why", key, "--json"]).out).unwrap_or_default();
+    let all = reported["groups"][0]["decisions"].as_array().cloned().unwrap_or_default();
     all.into_iter().find(|decision| decision["what"] == what).unwrap_or_default()
 }
 
@@ -36,7 +36,7 @@ fn silence(pair: &TestPair) -> Option<Duration> {
 }
 
 #[test]
-fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
+fn failover_stages_are_reported_in_order() {
     let mut pair = pair("off", HARESOURCES);
     // Cut the serial link, which would signal the power failure.
     pair.cable.cut();
@@ -46,7 +46,7 @@ fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
     let mut survived = Duration::ZERO;
     pair.wait("the verdict", |pair| Ok(silence(pair).map(|silence| survived = silence).is_none()));
     let latest_verdict = earliest_beat.elapsed();
-    pair.page("beta", cut);
+    pair.wait_for_response("beta", cut);
     pair.wait("the first good answer", |pair| Ok(answered(&pair.beta, KEY)));
     let latest_answer = earliest_beat.elapsed();
     let taken = decision(&pair.beta, KEY, "taken");
@@ -59,20 +59,20 @@ fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
     let sum = taken["verdict_to_answer_ms"].as_f64().unwrap() + at(&taken, "verdict");
     assert!((sum - at(&taken, "answered")).abs() < 0.01, "{taken:#}");
     // The times count from the last heartbeat, and lie between the moments at which the test saw the states before and after.
-    let told = |stage| Duration::from_secs_f64(at(&taken, stage) / 1000.0);
+    let reported = |stage| Duration::from_secs_f64(at(&taken, stage) / 1000.0);
     let rounding = Duration::from_millis(2);
-    assert!(survived <= told("verdict") + rounding, "alive after {survived:?}\n{taken:#}");
-    assert!(told("verdict") <= latest_verdict + rounding, "dead after {latest_verdict:?}\n{taken:#}");
+    assert!(survived <= reported("verdict") + rounding, "alive after {survived:?}\n{taken:#}");
+    assert!(reported("verdict") <= latest_verdict + rounding, "dead after {latest_verdict:?}\n{taken:#}");
     assert!(
-        told("verdict") < told("answered") && told("answered") <= latest_answer + rounding,
+        reported("verdict") < reported("answered") && reported("answered") <= latest_answer + rounding,
         "{latest_answer:?}\n{taken:#}"
     );
 
     let text = pair.beta.systole(&["why"]);
     println!("{}", text.out);
     assert_eq!(text.code(), Some(0), "{}", text.err);
-    for said in ["runs here, on beta", "Taken over from alpha on 2", "alpha declared dead", "apache2 started, in "] {
-        assert!(text.out.contains(said), "{said}\n{}", text.out);
+    for output in ["runs here, on beta", "Taken over from alpha on 2", "alpha declared dead", "apache2 started, in "] {
+        assert!(text.out.contains(output), "{output}\n{}", text.out);
     }
     let unknown = pair.beta.systole(&["why", "web"]);
     assert!(unknown.code() == Some(1) && unknown.err.contains("the groups are 192.168.1.236"), "{}", unknown.err);
@@ -88,12 +88,12 @@ fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
 }
 
 #[test]
-fn a_planned_move_is_told_on_both_sides() {
+fn switchover_is_reported_on_both_nodes() {
     let mut pair = pair("off", HARESOURCES);
     pair.up();
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}", moved.out, moved.err);
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     pair.wait("the first good answer", |pair| Ok(answered(&pair.beta, KEY)));
     let gave = decision(&pair.alpha, KEY, "released");
     let took = decision(&pair.beta, KEY, "taken");
@@ -109,7 +109,7 @@ fn a_planned_move_is_told_on_both_sides() {
 }
 
 #[test]
-fn groups_are_taken_side_by_side_and_their_addresses_in_one_write() {
+fn groups_start_in_parallel_and_addresses_are_batched() {
     let more = "alpha 192.168.1.237/24/eth0 both::one\nalpha 192.168.1.238/24/eth0 both::two\n";
     let mut pair = pair("off", &format!("{HARESOURCES}{more}"));
     // Each start waits until the other one has begun: one after the other they would wait for ever.
@@ -120,7 +120,7 @@ fn groups_are_taken_side_by_side_and_their_addresses_in_one_write() {
     pair.write("resource.d/both", script, 0o755);
     pair.up();
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
+    pair.wait_for_response("beta", cut);
     let keys = [KEY, "192.168.1.237/24/eth0", "192.168.1.238/24/eth0"];
     pair.wait("an answer of each", |pair| Ok(keys.iter().all(|key| answered(&pair.beta, key))));
     let taken = keys.map(|key| decision(&pair.beta, key, "taken"));
@@ -139,7 +139,7 @@ fn a_group_is_called_by_its_name_its_address_or_its_service_and_top_draws_it() {
     for (word, node) in [("shop", "beta"), ("192.168.1.236", "alpha"), ("apache2", "beta")] {
         let moved = pair.alpha.systole(&["move", word, node]);
         assert_eq!(moved.code(), Some(0), "{word}: {moved:?}");
-        pair.settled(node);
+        pair.wait_until_serving(node);
         let why = pair.alpha.systole(&["why", word]);
         assert!(why.code() == Some(0) && why.out.starts_with("IPaddr2::192.168.1.236/24/eth0:0"), "{word}: {why:?}");
     }

@@ -1,6 +1,6 @@
 //! Power failure detection through direct cables: a power failure causes an immediate failover, and similar faults do
 //! not.
-use crate::pair::{HARESOURCES, TestPair, pair, pair_over, signal};
+use crate::pair::{HARESOURCES, TestPair, pair, pair_with_links, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
@@ -29,8 +29,8 @@ fn fails_over_by_cable(pair: &mut TestPair, cable: &str) {
     pair.idle(KEEPALIVE).unwrap();
     pair.wait_for_heartbeat("eth0");
     let from = pair.alpha.power_cut();
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
     let why = pair.beta.systole(&["why"]).out;
     assert!(why.contains(&format!("alpha has lost power: the signal on {cable} dropped")), "{why}");
 }
@@ -47,13 +47,13 @@ fn a_power_cut_is_answered_at_once() {
 /// Checks that alpha stays active and is not declared dead for another second, five times as long as the probe after a
 /// lost signal. See scenarios/null-modem-pulled* for longer periods.
 fn nothing_follows(pair: &TestPair, from: Instant) {
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
     assert!(!pair.logs().contains(": is dead"), "{}", pair.logs());
 }
 
 #[test]
-fn a_pulled_null_modem_a_killed_daemon_and_a_machine_that_stands_still_are_no_power_cut() {
+fn unplugged_cable_killed_daemon_and_stall_are_not_power_failures() {
     let mut pair = slow(pair("on", HARESOURCES), 120);
     pair.up();
     powered(&pair);
@@ -79,8 +79,8 @@ fn a_pulled_null_modem_a_killed_daemon_and_a_machine_that_stands_still_are_no_po
 }
 
 #[test]
-fn an_ethernet_cable_from_machine_to_machine_tells_the_same() {
-    let mut pair = slow(pair_over("bcast eth0\nbcast eth1\n", "on", HARESOURCES), 10);
+fn direct_ethernet_cable_detects_a_power_failure() {
+    let mut pair = slow(pair_with_links("bcast eth0\nbcast eth1\n", "on", HARESOURCES), 10);
     let cable = pair.lab.direct_cable().unwrap();
     pair.alpha.node.connect_direct(cable.end(0, "10.0.0.1/24")).unwrap();
     pair.beta.node.connect_direct(cable.end(1, "10.0.0.2/24")).unwrap();

@@ -1,5 +1,5 @@
 //! With unicast links, a host without a daemon rejects heartbeats with ICMP, so its peer need not wait for deadtime.
-use crate::pair::{HARESOURCES, kill, pair_over, signal};
+use crate::pair::{HARESOURCES, kill, pair_with_links, signal};
 use rustix::process::Signal;
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ const ENOUGH: Duration = Duration::from_millis(1500);
 #[test]
 fn a_machine_that_is_back_without_its_daemon_is_not_waited_for() {
     // Neither deadtime nor the expiry of the address comes in time for the test.
-    let media = "ucast eth0 192.168.1.1\nucast eth0 192.168.1.2\n";
-    let mut pair = pair_over(media, "off", HARESOURCES).with_times(120, 120);
+    let link_config = "ucast eth0 192.168.1.1\nucast eth0 192.168.1.2\n";
+    let mut pair = pair_with_links(link_config, "off", HARESOURCES).with_times(120, 120);
     pair.up();
     // Remove the heart process, the hands process and the address in turn. A rebooted host has none of them.
     let hands = pair.alpha.hands();
@@ -24,6 +24,6 @@ fn a_machine_that_is_back_without_its_daemon_is_not_waited_for() {
     assert_eq!(alpha().state, "active", "its address answers\n{}", pair.logs());
     pair.alpha.sh("ip address delete 192.168.1.236/24 dev eth0");
     pair.wait("beta to declare alpha dead", |_| Ok(alpha().state == "dead"));
-    let status = pair.beta.shown().to_string();
+    let status = pair.beta.cli_status().to_string();
     assert!(status.contains("no-daemon") && status.contains("systoled is not running there"), "{status}");
 }

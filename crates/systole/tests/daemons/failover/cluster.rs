@@ -1,7 +1,7 @@
 //! Basic behaviour of real daemons on two lab machines: starts, stops, stalls, partitions and failures. Cases that
 //! `systole demo` covers are not repeated.
 use crate::pair::{
-    HARESOURCES, INITDEAD, TIMEOUT, TestNode, TestPair, kill, pair, pair_over, patient_pair, signal, write,
+    HARESOURCES, INITDEAD, TIMEOUT, TestNode, TestPair, kill, pair, pair_with_links, relaxed_pair, signal, write,
 };
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, Signal, pidfd_getfd, pidfd_open};
 use std::time::{Duration, Instant};
@@ -11,23 +11,23 @@ const NONE: [u32; 0] = [];
 
 #[test]
 fn started_together_the_home_node_serves_and_the_other_does_not() {
-    let mut pair = patient_pair("on", HARESOURCES);
+    let mut pair = relaxed_pair("on", HARESOURCES);
     let from = Instant::now();
     pair.up();
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     assert_eq!(pair.beta.apache(), NONE);
     pair.wait_until_healthy(&pair.alpha);
 }
 
 #[test]
-fn alone_it_serves_after_initdead_and_not_before() {
+fn lone_node_serves_only_after_initdead() {
     let mut pair = pair("on", HARESOURCES);
     let from = Instant::now();
     pair.beta.start();
-    pair.page("beta", from);
-    let first = pair.prober.look(|seen| seen.first(from, "beta")).unwrap();
+    pair.wait_for_response("beta", from);
+    let first = pair.prober.query(|seen| seen.first(from, "beta")).unwrap();
     assert!(first - from >= INITDEAD, "served after {:?}\n{}", first - from, pair.logs());
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
 }
 
 #[test]
@@ -36,93 +36,93 @@ fn a_stalled_standby_does_not_declare_its_healthy_peer_dead() {
     pair.up();
     let from = Instant::now();
     pair.beta.daemon().signal(Signal::STOP).unwrap();
-    pair.wait("alpha to declare beta dead", |pair| Ok(pair.alpha.sees("beta") == "dead"));
+    pair.wait("alpha to declare beta dead", |pair| Ok(pair.alpha.peer_state("beta") == "dead"));
     pair.beta.daemon().signal(Signal::CONT).unwrap();
-    pair.wait("alpha to see beta again", |pair| Ok(pair.alpha.sees("beta") == "active"));
-    pair.settled("alpha");
+    pair.wait("alpha to see beta again", |pair| Ok(pair.alpha.peer_state("beta") == "active"));
+    pair.wait_until_serving("alpha");
     assert!(!pair.beta.daemon_log().contains("node alpha: is dead"), "{}", pair.logs());
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     assert_eq!(pair.beta.apache(), NONE, "{}", pair.logs());
 }
 
 #[test]
-fn a_stalled_owner_that_wakes_up_ends_with_one_holder_and_one_service() {
+fn one_node_serves_after_a_stalled_active_node_resumes() {
     let mut pair = pair("off", HARESOURCES).with_times(5, 60);
     pair.up();
     let from = Instant::now();
     pair.alpha.daemon().signal(Signal::STOP).unwrap();
     // The daemon is suspended, so the kernel must remove the address when it expires.
-    pair.page("beta", from);
+    pair.wait_for_response("beta", from);
     assert_eq!(pair.holders.now().unwrap(), ["beta"], "{}", pair.logs());
     pair.wait_until_started(&pair.beta);
     pair.alpha.daemon().signal(Signal::CONT).unwrap();
-    pair.both_active();
+    pair.wait_until_both_active();
     let winner = pair.sole_holder();
-    pair.settled(&winner);
+    pair.wait_until_serving(&winner);
     let loser = if winner == "alpha" { &pair.beta } else { &pair.alpha };
     pair.wait("the loser to stop Apache", |_| Ok(loser.apache().is_empty()));
-    pair.never_two(from);
+    pair.assert_single_holder(from);
 }
 
 #[test]
-fn the_only_cable_of_the_owner_pulled_is_answered_as_a_power_cut() {
+fn unplugging_the_only_link_of_the_active_node_causes_failover() {
     // A failover that waited for initdead would come too late for the test.
-    let mut pair = pair_over("bcast eth0\n", "off", HARESOURCES).with_times(5, 600);
+    let mut pair = pair_with_links("bcast eth0\n", "off", HARESOURCES).with_times(5, 600);
     pair.up();
     let from = pair.alpha.node.unplug().unwrap();
-    pair.page("beta", from);
+    pair.wait_for_response("beta", from);
     pair.wait_for_log(&pair.beta, "alpha is silent on all links, and no host answers for the service address");
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     pair.wait_until_started(&pair.beta);
     let back = pair.alpha.node.plug().unwrap();
-    pair.both_active();
-    pair.settled("beta");
-    pair.undisturbed("beta", back);
-    pair.never_two(from);
+    pair.wait_until_both_active();
+    pair.wait_until_serving("beta");
+    pair.assert_undisturbed("beta", back);
+    pair.assert_single_holder(from);
 }
 
 #[test]
 fn a_clean_stop_hands_over_without_waiting_for_deadtime() {
-    let mut pair = patient_pair("on", HARESOURCES);
+    let mut pair = relaxed_pair("on", HARESOURCES);
     pair.up();
     let from = Instant::now();
     pair.alpha.daemon().signal(Signal::TERM).unwrap();
-    pair.page("beta", from);
+    pair.wait_for_response("beta", from);
     let status = pair.alpha.daemon().wait(TIMEOUT).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", pair.logs());
     assert!(!pair.beta.daemon_log().contains("node alpha: is dead"), "{}", pair.logs());
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
     assert_eq!(pair.alpha.apache(), NONE);
 
     // With `auto_failback on`, the group fails back once when its home node returns.
     let back = Instant::now();
     pair.alpha.start();
-    pair.page("alpha", back);
-    pair.settled("alpha");
-    pair.never_two(from);
+    pair.wait_for_response("alpha", back);
+    pair.wait_until_serving("alpha");
+    pair.assert_single_holder(from);
     assert_eq!(pair.beta.apache(), NONE, "{}", pair.logs());
 }
 
 #[test]
 fn standby_and_takeover_wait_for_the_result() {
-    let mut pair = patient_pair("off", HARESOURCES);
+    let mut pair = relaxed_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
     for (words, owner) in [("standby", "beta"), ("takeover", "alpha")] {
         let done = pair.alpha.systole(&[words]);
         assert_eq!(done.code(), Some(0), "{}{}\n{}", done.out, done.err, pair.logs());
         assert_eq!(pair.holders.now().unwrap(), [owner], "when {words} has returned it is done");
-        pair.settled(owner);
+        pair.wait_until_serving(owner);
     }
-    pair.never_two(from);
+    pair.assert_single_holder(from);
 }
 
 #[test]
-fn killed_hands_are_replaced_and_the_page_is_not_interrupted() {
+fn killed_hands_process_is_replaced_without_an_outage() {
     let mut pair = pair("on", HARESOURCES).with_times(20, 60);
     pair.up();
-    let from = pair.browse_patiently();
+    let from = pair.use_tolerant_client();
     let apache = pair.alpha.apache_main();
     let hands = pair.alpha.hands();
     assert_eq!(hands.len(), 1, "{:?}", pair.alpha.node.processes());
@@ -133,25 +133,26 @@ fn killed_hands_are_replaced_and_the_page_is_not_interrupted() {
     hands.iter().copied().for_each(kill);
     pair.wait("new hands that answer", |pair| {
         let now = pair.alpha.hands();
-        Ok(now.len() == 1 && now != hands && pair.alpha.sees("beta") == "active")
+        Ok(now.len() == 1 && now != hands && pair.alpha.peer_state("beta") == "active")
     });
     pair.wait_for_renewal(&pair.alpha);
-    pair.uninterrupted("alpha", from);
+    pair.assert_uninterrupted("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
 }
 
 #[test]
 fn hands_process_has_its_own_name_and_keeps_its_command_line() {
-    let mut pair = patient_pair("on", HARESOURCES);
+    let mut pair = relaxed_pair("on", HARESOURCES);
     pair.up();
     let processes = pair.alpha.node.processes().unwrap();
     // A child between fork and exec has the same command line, but the name of the thread that started it.
-    let found = processes.iter().any(|process| process.name == "systole-hands" && process.line == "systole hands");
+    let found =
+        processes.iter().any(|process| process.name == "systole-hands" && process.command_line == "systole hands");
     assert!(found, "{processes:?}");
 }
 
 #[test]
-fn hands_that_hang_are_replaced_and_the_service_comes_back_where_it_was() {
+fn hung_hands_process_is_replaced_without_failover() {
     let mut pair = pair("on", HARESOURCES).with_times(5, 60);
     pair.up();
     let from = Instant::now();
@@ -160,18 +161,18 @@ fn hands_that_hang_are_replaced_and_the_service_comes_back_where_it_was() {
     assert!(signal(&[hands[0]], Signal::STOP));
     pair.wait("new hands that answer", |pair| {
         let now = pair.alpha.hands();
-        Ok(now.len() == 1 && now != hands && pair.alpha.sees("beta") == "active")
+        Ok(now.len() == 1 && now != hands && pair.alpha.peer_state("beta") == "active")
     });
     pair.wait("the address again", |pair| Ok(pair.holders.now()? == ["alpha"]));
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "Apache was not touched\n{}", pair.logs());
     pair.wait_for_log(&pair.alpha, "The process that runs the resources did not answer for ");
 }
 
 /// Simulates a dead disk: the heart process keeps sending heartbeats from memory, but no program can start.
 #[test]
-fn a_machine_on_which_nothing_can_be_started_any_more_gives_way() {
+fn node_that_cannot_execute_programs_fails_over() {
     let mut pair = pair("off", HARESOURCES).with_times(5, 60);
     pair.set_timer("hands-missing", Duration::from_secs(8));
     pair.up();
@@ -183,12 +184,12 @@ fn a_machine_on_which_nothing_can_be_started_any_more_gives_way() {
     disk(&pair, "noexec");
     pair.alpha.hands().into_iter().for_each(kill);
     pair.wait("beta to take over", |pair| Ok(pair.holders.now()? == ["beta"]));
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     disk(&pair, "exec");
-    pair.wait("alpha to be one of them", |pair| Ok(pair.beta.sees("alpha") == "active"));
+    pair.wait("alpha to be one of them", |pair| Ok(pair.beta.peer_state("alpha") == "active"));
     pair.wait("nothing left on alpha", |pair| Ok(pair.alpha.apache().is_empty()));
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
 }
 
 #[test]
@@ -197,18 +198,18 @@ fn after_a_split_one_side_stops_and_the_winner_is_not_touched() {
     pair.up();
     pair.cable.cut();
     pair.alpha.node.silence(true).unwrap();
-    pair.both_dead();
+    pair.wait_until_both_dead();
     pair.wait("beta in service", |pair| Ok(!pair.beta.apache().is_empty()));
-    pair.answering("beta");
+    pair.wait_until_responding("beta");
     pair.wait_until_started(&pair.beta);
     let before = pair.both().map(TestNode::apache_main);
     let healed = Instant::now();
     pair.cable.restore();
     pair.alpha.node.silence(false).unwrap();
-    pair.both_active();
+    pair.wait_until_both_active();
     let winner = pair.sole_holder();
-    pair.page(&winner, healed);
-    pair.settled(&winner);
+    pair.wait_for_response(&winner, healed);
+    pair.wait_until_serving(&winner);
     let (won, lost, old) =
         if winner == "alpha" { (&pair.alpha, &pair.beta, before[0]) } else { (&pair.beta, &pair.alpha, before[1]) };
     pair.wait("the loser to stop Apache", |_| Ok(lost.apache().is_empty()));
@@ -217,7 +218,7 @@ fn after_a_split_one_side_stops_and_the_winner_is_not_touched() {
 
 #[test]
 fn a_group_that_cannot_start_at_home_goes_to_the_peer_and_stays_there() {
-    let mut pair = patient_pair("on", "alpha IPaddr2::192.168.1.236/24/eth0:0 fragile apache2\n");
+    let mut pair = relaxed_pair("on", "alpha IPaddr2::192.168.1.236/24/eth0:0 fragile apache2\n");
     let script = |start: &str| {
         format!(
             "#!/bin/sh\ncase $1 in\nstart) echo x >>/var/log/fragile; {start};;\n\
@@ -232,27 +233,27 @@ fn a_group_that_cannot_start_at_home_goes_to_the_peer_and_stays_there() {
     let from = Instant::now();
     pair.alpha.start();
     pair.beta.start();
-    pair.page("beta", from);
-    pair.settled("beta");
+    pair.wait_for_response("beta", from);
+    pair.wait_until_serving("beta");
     let tried = attempts(&pair);
     assert!(tried > 0, "alpha is its home and had to try first\n{}", pair.logs());
     // See scenarios/start-fails-at-home for longer periods.
     assert_eq!(pair.alpha.live_status().group().fitness, "failed");
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     assert_eq!(attempts(&pair), tried, "it wanders\n{}", pair.logs());
     assert_eq!(pair.alpha.apache(), NONE);
-    pair.never_two(from);
+    pair.assert_single_holder(from);
 }
 
 #[test]
-fn hands_says_goodbye_for_a_heart_that_was_killed() {
-    let mut pair = patient_pair("off", HARESOURCES);
+fn hands_process_notifies_the_peer_when_heart_is_killed() {
+    let mut pair = relaxed_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
     kill(pair.alpha.daemon().pid());
-    pair.page("beta", from);
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_for_response("beta", from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
     // The failover must follow from the shutdown notice, not from a timeout.
     assert_eq!(pair.alpha.apache(), NONE);
     pair.wait_for_log(&pair.alpha, "Notified the peers that all resources on this node are stopped.");
@@ -266,22 +267,22 @@ fn what_a_killed_daemon_left_running_is_cleaned_at_its_next_start() {
     pair.up();
     let from = Instant::now();
     pair.alpha.kill_daemon();
-    pair.page("beta", from);
+    pair.wait_for_response("beta", from);
     assert_eq!(pair.holders.now().unwrap(), ["beta"], "the address has expired on alpha\n{}", pair.logs());
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     assert_ne!(pair.alpha.apache(), NONE, "nothing was left to clean");
     pair.alpha.start();
     pair.wait("alpha without Apache", |pair| Ok(pair.alpha.apache().is_empty()));
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     let from = Instant::now();
-    pair.both_active();
-    pair.undisturbed("beta", from);
+    pair.wait_until_both_active();
+    pair.assert_undisturbed("beta", from);
 }
 
 #[test]
-fn a_group_of_every_kind_of_word_moves_as_a_whole_and_in_order() {
+fn group_with_every_resource_kind_moves_in_order() {
     let line = "alpha 192.168.1.236/24/eth0 IPv6addr::fd00::99/64/eth0 marker::one::two apache2\n";
-    let mut pair = patient_pair("off", line);
+    let mut pair = relaxed_pair("off", line);
     for member in [&pair.alpha, &pair.beta] {
         let script = "#!/bin/sh\n\
             case $3 in\n\
@@ -292,14 +293,14 @@ fn a_group_of_every_kind_of_word_moves_as_a_whole_and_in_order() {
         write(&member.node, "resource.d/marker", script, 0o755);
     }
     pair.up();
-    let said = |member: &TestNode| member.node.run(&["cat", "/var/marker"]).unwrap().out;
+    let output = |member: &TestNode| member.node.run(&["cat", "/var/marker"]).unwrap().out;
     // Both addresses must be up while the script starts and stops.
-    assert_eq!(said(&pair.alpha), "start one two 2\n", "{}", pair.logs());
+    assert_eq!(output(&pair.alpha), "start one two 2\n", "{}", pair.logs());
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}", moved.out, pair.logs());
-    pair.settled("beta");
-    assert_eq!(said(&pair.alpha), "start one two 2\nstop one two 2\n", "{}", pair.logs());
-    assert_eq!(said(&pair.beta), "start one two 2\n", "{}", pair.logs());
+    pair.wait_until_serving("beta");
+    assert_eq!(output(&pair.alpha), "start one two 2\nstop one two 2\n", "{}", pair.logs());
+    assert_eq!(output(&pair.beta), "start one two 2\n", "{}", pair.logs());
     let addresses = |member: &TestNode| member.sh("ip addr show eth0");
     assert!(addresses(&pair.beta).contains("fd00::99/64"), "{}", addresses(&pair.beta));
     assert!(!addresses(&pair.alpha).contains("fd00::99/64"), "{}", addresses(&pair.alpha));
@@ -307,11 +308,11 @@ fn a_group_of_every_kind_of_word_moves_as_a_whole_and_in_order() {
 
 #[test]
 fn an_address_that_somebody_removes_is_put_back() {
-    let mut pair = patient_pair("off", HARESOURCES);
+    let mut pair = relaxed_pair("off", HARESOURCES);
     pair.up();
     pair.alpha.node.sh("ip addr del 192.168.1.236/24 dev eth0").unwrap().ok("del").unwrap();
     pair.wait_for_log(&pair.alpha, "192.168.1.236 was removed by another program; restored it");
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     let addresses = pair.alpha.node.run(&["ip", "addr", "show", "eth0"]).unwrap().out;
     assert!(addresses.contains("eth0:0"), "with its label\n{addresses}");
 }

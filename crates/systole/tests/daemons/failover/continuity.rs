@@ -2,7 +2,7 @@
 
 use crate::failover::host_probe::{host_probe_status, paused};
 use crate::pair::{Lifetime, TestPair, pair_with};
-use crate::witness::{says, shows};
+use crate::witness::{assert_command, wait_for_status};
 use std::time::Instant;
 
 /// A service that is still starting for as long as the file /run/slow exists.
@@ -36,7 +36,7 @@ fn pause_cancels_the_failover(pair: &TestPair, is_long_enough: impl Fn(&TestPair
     });
     pair.wait_for_log(&pair.beta, "the failover is cancelled");
     pair.beta.sh("rm /run/slow");
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     assert_eq!(pair.alpha.apache_main(), apache, "{}", pair.logs());
     pair.both().into_iter().for_each(|member| pair.wait_until_healthy(member));
 }
@@ -54,15 +54,15 @@ fn a_pause_that_outlasts_the_address_costs_no_restart() {
 #[test]
 fn a_replugged_standby_starts_nothing_while_its_port_is_blocked() {
     let mut pair = one_link(5);
-    let from = pair.browse_patiently();
+    let from = pair.use_tolerant_client();
     pair.beta.node.unplug().unwrap();
     pair.wait_for_log(&pair.beta, "Interface eth0 has no carrier");
     pair.beta.node.silence(true).unwrap();
     pair.lab.on_switch(&["ip", "link", "set", pair.beta.node.port().unwrap(), "up"]).unwrap().ok("ip").unwrap();
     pair.wait_for_reason(&pair.beta, "the switch port may be blocked");
     pair.beta.node.silence(false).unwrap();
-    pair.both_active();
-    pair.uninterrupted("alpha", from);
+    pair.wait_until_both_active();
+    pair.assert_uninterrupted("alpha", from);
 }
 
 #[test]
@@ -71,38 +71,38 @@ fn a_node_that_reached_no_neighbour_loses_the_split_brain() {
     let apache = pair.alpha.apache_main();
     pair.beta.node.silence(true).unwrap();
     pair.wait_until_started(&pair.beta);
-    shows(&pair, &pair.beta, 1, "no neighbour answers this node");
+    wait_for_status(&pair, &pair.beta, 1, "no neighbour answers this node");
     pair.beta.node.silence(false).unwrap();
     pair.wait_for_log(&pair.beta, "split brain resolved: ");
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     assert_eq!(pair.alpha.apache_main(), apache, "{}", pair.logs());
 }
 
 #[test]
-fn a_switch_that_is_dark_for_a_moment_restarts_nothing() {
+fn brief_switch_outage_restarts_nothing() {
     let mut pair = one_link(120);
     let apache = pair.alpha.apache_main();
     pair.beta.node.unplug().unwrap();
     pair.alpha.node.unplug().unwrap();
-    shows(&pair, &pair.alpha, 2, "without its addresses");
+    wait_for_status(&pair, &pair.alpha, 2, "without its addresses");
     pair.alpha.node.plug().unwrap();
     pair.beta.node.plug().unwrap();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     assert_eq!(pair.alpha.apache_main(), apache, "{}", pair.logs());
 }
 
 #[test]
 fn a_group_that_nobody_took_returns_to_its_last_node() {
     let mut pair = one_link(8);
-    says(&pair.alpha, &["standby"], 0, "");
-    pair.settled("beta");
+    assert_command(&pair.alpha, &["standby"], 0, "");
+    pair.wait_until_serving("beta");
     let from = pair.alpha.node.unplug().unwrap();
     pair.beta.node.unplug().unwrap();
     pair.wait("beta to stop the group", |pair| Ok(pair.beta.status().group().here == "idle"));
     pair.beta.node.plug().unwrap();
     pair.wait_for_log(&pair.beta, "Interface eth0 has a carrier again");
     pair.alpha.node.plug().unwrap();
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     assert_eq!(pair.moves("beta", from), Vec::<String>::new(), "{}", pair.logs());
 }
 
@@ -116,7 +116,7 @@ fn fastdead_also_holds_for_a_lost_carrier_with_two_links() {
     pair.wait_for_log(&pair.alpha, "Interface eth0 has no carrier");
     (0..5).for_each(|_| pair.wait_for_heartbeat("/dev/ttyS0"));
     pair.alpha.node.plug().unwrap();
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "{}", pair.logs());
 }

@@ -2,7 +2,7 @@
 
 use crate::failover::host_probe::{host_probe_status, taken_over};
 use crate::pair::{ADDRESS, CLIENT, TestNode, TestPair, pair_with};
-use crate::witness::{output, says, shows};
+use crate::witness::{assert_command, output, wait_for_status};
 use std::time::Instant;
 
 /// With these timeouts, a test can only pass through fast failure detection.
@@ -40,14 +40,14 @@ fn behind_arp_suppression_a_dead_node_is_replaced_at_deadtime() {
     let mut pair = pair_on_one_link("keepalive 500ms\ndeadtime 6\n");
     suppress_arp(&pair);
     pair.up();
-    shows(
+    wait_for_status(
         &pair,
         &pair.beta,
         0,
         "within 6 s of a power failure (deadtime, because the network answers ARP from a cache)",
     );
     let from = die_with_carrier(&mut pair);
-    pair.page("beta", from);
+    pair.wait_for_response("beta", from);
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn a_takeover_that_a_cached_answer_prevents_names_the_way_out() {
     suppress_arp(&pair);
     pair.beta.start();
     pair.wait_for_reason(&pair.beta, "answers for");
-    says(&pair.beta, &["takeover", "--now"], 1, "#@ probe off");
+    assert_command(&pair.beta, &["takeover", "--now"], 1, "#@ probe off");
 }
 
 #[test]
@@ -66,11 +66,11 @@ fn after_arp_suppression_has_ended_a_filtered_peer_is_respected_and_named() {
     suppress_arp(&pair);
     pair.up();
     let filter = "nft 'add table ip f; add chain ip f i { type filter hook input priority 0; }; add rule ip f i udp dport 694 drop'";
-    shows(&pair, &pair.beta, 0, "ARP suppression");
+    wait_for_status(&pair, &pair.beta, 0, "ARP suppression");
     on_switch(&pair, &format!("bridge link set dev {} neigh_suppress off", pair.alpha.node.port().unwrap()));
     pair.wait("the host probe", |pair| Ok(host_probe_status(pair)["answers"] == "icmp"));
     pair.beta.sh(filter);
-    shows(&pair, &pair.beta, 1, "alpha sends no heartbeats but still answers for");
+    wait_for_status(&pair, &pair.beta, 1, "alpha sends no heartbeats but still answers for");
 }
 
 fn dropped_icmp(member: &TestNode) -> String {
@@ -118,8 +118,8 @@ fn a_group_with_a_database_is_promised_deadtime_and_why_says_so() {
     let (_, checked) = output(&pair.beta, &["check"]);
     assert!(checked.contains(&promise) && !checked.contains("0.6 s"), "{checked}");
     pair.up();
-    shows(&pair, &pair.beta, 0, &promise);
+    wait_for_status(&pair, &pair.beta, 0, &promise);
     let from = pair.alpha.power_cut();
-    pair.page("beta", from);
+    pair.wait_for_response("beta", from);
     pair.wait("the reason", |pair| Ok(pair.beta.systole(&["why"]).out.contains(reason)));
 }

@@ -35,18 +35,18 @@ fn filtered_on(mut pair: TestPair, meanwhile: impl FnOnce(&TestPair)) {
     pair.up();
     let from = Instant::now();
     filter(&pair);
-    pair.both_dead();
+    pair.wait_until_both_dead();
     pair.wait("beta to say why it waits", |pair| {
         let why = pair.beta.why();
         Ok(why.contains("no heartbeats from alpha, but") && why.contains("(the service responds)"))
     });
     pair.wait_for_reason(&pair.beta, "192.168.1.236");
-    let troubles = pair.beta.shown()["troubles"].to_string();
-    assert!(troubles.contains("answers for 192.168.1.236"), "{troubles}");
-    assert!(!troubles.contains("not running on any node"), "{troubles}");
+    let findings = pair.beta.cli_status()["troubles"].to_string();
+    assert!(findings.contains("answers for 192.168.1.236"), "{findings}");
+    assert!(!findings.contains("not running on any node"), "{findings}");
     meanwhile(&pair);
     pair.wait_for_renewal(&pair.alpha);
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     assert_eq!(pair.beta.apache(), Vec::<u32>::new(), "{}", pair.logs());
     let refused = pair.beta.systole(&["takeover"]);
     assert_eq!(refused.code(), Some(1), "{}", refused.out);
@@ -57,18 +57,18 @@ fn filtered_on(mut pair: TestPair, meanwhile: impl FnOnce(&TestPair)) {
         refused.err
     );
     remove_filter(&pair);
-    pair.both_active();
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_both_active();
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
-fn filtered_beats_make_no_second_master() {
+fn filtered_heartbeats_cause_no_split_brain() {
     filtered_on(filtered_pair("on"), |_| ());
 }
 
 /// Drops ARP requests without a sender address, as port security and ARP-suppressing bridges do.
-fn drop_unnamed_questions(pair: &TestPair) {
+fn drop_arp_probes(pair: &TestPair) {
     systole_lab::require_program("nft");
     let rules = "add table bridge port; add chain bridge port in { type filter hook forward priority 0; }; \
                  add rule bridge port in arp saddr ip 0.0.0.0 drop";
@@ -76,27 +76,28 @@ fn drop_unnamed_questions(pair: &TestPair) {
 }
 
 #[test]
-fn a_switch_that_drops_questions_without_a_sender_makes_no_second_master_either() {
+fn dropped_arp_probes_cause_no_split_brain() {
     let pair = filtered_pair("on");
-    drop_unnamed_questions(&pair);
+    drop_arp_probes(&pair);
     filtered_on(pair, |_| ());
 }
 
 /// The last numbers of the service addresses that a machine has.
 fn held(member: &TestNode) -> BTreeSet<u8> {
-    let told = member.sh("ip -o -4 addr show dev eth0");
-    let numbers = told.lines().filter_map(|line| line.split_once("inet 192.168.1.")?.1.split('/').next()?.parse().ok());
+    let report = member.sh("ip -o -4 addr show dev eth0");
+    let numbers =
+        report.lines().filter_map(|line| line.split_once("inet 192.168.1.")?.1.split('/').next()?.parse().ok());
     numbers.filter(|number| *number > 200).collect()
 }
 
 /// Both nodes boot without heartbeats, with more groups than the ARP rate limit can probe in a second.
 #[test]
-fn two_that_boot_together_behind_such_a_switch_take_each_of_many_groups_once() {
+fn simultaneous_boot_with_dropped_arp_probes_starts_each_group_once() {
     let wanted: BTreeSet<u8> = (201..213).collect();
     let homes = ["alpha", "beta"].into_iter().cycle();
     let lines = wanted.iter().zip(homes).map(|(number, home)| format!("{home} IPaddr2::192.168.1.{number}/24/eth0\n"));
     let mut pair = pair("off", &lines.collect::<String>()).with_times(7, 7);
-    drop_unnamed_questions(&pair);
+    drop_arp_probes(&pair);
     filter(&pair);
     pair.alpha.start();
     pair.beta.start();
@@ -113,20 +114,20 @@ fn two_that_boot_together_behind_such_a_switch_take_each_of_many_groups_once() {
 
 #[test]
 #[ignore = "make stalls"]
-fn filtered_beats_make_no_second_master_for_five_minutes() {
+fn filtered_heartbeats_cause_no_split_brain_for_five_minutes() {
     filtered_on(pair("on", HARESOURCES), |pair| pair.idle(Duration::from_secs(300)).unwrap());
 }
 
 #[test]
-fn what_falls_silent_while_beats_are_filtered_is_taken_at_once() {
+fn power_failure_causes_failover_while_heartbeats_are_filtered() {
     let mut pair = filtered_pair("off");
     pair.up();
     filter(&pair);
     pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("(the service responds)")));
     let from = pair.alpha.power_cut();
-    pair.page("beta", from);
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_for_response("beta", from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
 }
 
 #[test]
@@ -137,13 +138,13 @@ fn killed_daemons_lose_their_address_behind_a_filter_too() {
     filter(&pair);
     pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("(the service responds)")));
     pair.alpha.kill_daemon();
-    pair.page("beta", from);
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_for_response("beta", from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
 }
 
 #[test]
-fn probe_off_takes_what_still_answers() {
+fn probe_off_allows_a_split_brain() {
     let mut pair = pair("off", HARESOURCES).with_line("#@ probe off");
     pair.up();
     filter(&pair);

@@ -1,5 +1,5 @@
 //! Fast failure detection: a host that stops answering probes fails over within a second, without any link signal.
-use crate::pair::{MEDIA, TestPair, pair_with, signal};
+use crate::pair::{LINKS, TestPair, pair_with, signal};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -11,8 +11,8 @@ const NETWORK: &str = "bcast eth0\n";
 const SOON: Duration = Duration::from_secs(4);
 
 /// Returns a pair in which beta probes alpha's host by `protocol`.
-fn probing_pair(times: &str, media: &str, protocol: &str) -> TestPair {
-    let mut pair = pair_with(&format!("{times}{media}auto_failback off\nnode alpha beta\n"));
+fn probing_pair(times: &str, link_config: &str, protocol: &str) -> TestPair {
+    let mut pair = pair_with(&format!("{times}{link_config}auto_failback off\nnode alpha beta\n"));
     pair.alpha.sh(&format!("echo {} > /proc/sys/net/ipv4/icmp_echo_ignore_all", u8::from(protocol == "arp")));
     pair.up();
     pair.wait("a working host probe", |pair| Ok(host_probe_status(pair)["answers"] == protocol));
@@ -25,8 +25,8 @@ pub fn host_probe_status(pair: &TestPair) -> Value {
 
 /// Waits until beta serves, and returns the length of the outage.
 pub fn taken_over(pair: &TestPair, from: Instant) -> Duration {
-    pair.page("beta", from);
-    let outage = pair.prober.look(|seen| seen.moved(from, "beta")).unwrap();
+    pair.wait_for_response("beta", from);
+    let outage = pair.prober.query(|seen| seen.moved(from, "beta")).unwrap();
     pair.wait_until_started(&pair.beta);
     // This shows that the failure was detected before deadtime.
     pair.wait("the host probe as the reason", |pair| {
@@ -47,11 +47,11 @@ pub fn paused<T>(pair: &TestPair, meanwhile: impl FnOnce(Instant) -> T) -> T {
 
 fn power_cut(times: &str, protocol: &str) -> Duration {
     let mut pair = probing_pair(times, NETWORK, protocol);
-    let said = pair.beta.systole(&["status", "--verbose"]).out;
-    assert!(said.contains(&format!("host probe by {}", protocol.to_uppercase())), "{said}");
+    let output = pair.beta.systole(&["status", "--verbose"]).out;
+    assert!(output.contains(&format!("host probe by {}", protocol.to_uppercase())), "{output}");
     let from = pair.alpha.power_cut();
     let outage = taken_over(&pair, from);
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     outage
 }
 
@@ -61,27 +61,27 @@ fn a_power_cut_is_noticed_over_one_network() {
 }
 
 #[test]
-fn where_echo_is_filtered_arp_tells_the_same() {
+fn host_probe_uses_arp_when_icmp_is_filtered() {
     power_cut(TUTORIAL, "arp");
 }
 
 #[test]
-fn a_paused_owner_is_taken_over() {
-    let pair = probing_pair(TUTORIAL, MEDIA, "icmp");
+fn paused_active_node_fails_over() {
+    let pair = probing_pair(TUTORIAL, LINKS, "icmp");
     paused(&pair, |from| taken_over(&pair, from));
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
 }
 
 #[test]
 fn the_gap_of_a_pause_outlives_a_restart() {
     // A gap is remembered only if it is shorter than deadtime.
-    let mut pair = probing_pair("keepalive 2\ndeadtime 30\ninitdead 60\n", MEDIA, "icmp");
+    let mut pair = probing_pair("keepalive 2\ndeadtime 30\ninitdead 60\n", LINKS, "icmp");
     // The standby then tolerates twice this gap: far more than the short pause below, however late that ends.
     paused(&pair, |from| {
-        pair.wait("beta to declare alpha dead", |pair| Ok(pair.beta.sees("alpha") == "dead"));
+        pair.wait("beta to declare alpha dead", |pair| Ok(pair.beta.peer_state("alpha") == "dead"));
         pair.idle(Duration::from_secs(3).saturating_sub(from.elapsed())).unwrap();
     });
-    pair.both_active();
+    pair.wait_until_both_active();
     let file = pair.beta.node.disk("/var/lib/heartbeat/silences");
     pair.wait("the gap on disk", |_| {
         Ok(std::fs::read_to_string(&file)?.lines().any(|line| line.split(' ').count() == 6))
@@ -91,13 +91,13 @@ fn the_gap_of_a_pause_outlives_a_restart() {
         Ok(file.lines().any(|line| line.split(' ').count() == 6))
     });
     pair.beta.stop();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     pair.beta.start();
     pair.wait("the gap", |pair| Ok(host_probe_status(pair)["worst_gap_ms"].as_u64().is_some_and(|gap| gap >= 2500)));
     let from = Instant::now();
     paused(&pair, |_| pair.idle(Duration::from_millis(800)).unwrap());
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
@@ -112,16 +112,16 @@ fn figures() {
     let by_arp = power_cut(TUTORIAL, "arp");
     println!("power cut, found by ARP: {by_arp:.2?}");
     assert!(by_arp < SOON);
-    for media in [NETWORK, MEDIA] {
-        let pair = probing_pair(TUTORIAL, media, "icmp");
+    for link_config in [NETWORK, LINKS] {
+        let pair = probing_pair(TUTORIAL, link_config, "icmp");
         let outage = paused(&pair, |from| {
             pair.idle(Duration::from_secs(5)).unwrap();
             taken_over(&pair, from)
         });
         let woke = Instant::now();
-        pair.settled("beta");
+        pair.wait_until_serving("beta");
         println!(
-            "paused for 5 s, {media:?}: no page {outage:.2?}, then split brain {:.2?}",
+            "paused for 5 s, {link_config:?}: no page {outage:.2?}, then split brain {:.2?}",
             pair.split_brain_since(woke).unwrap()
         );
         assert!(outage < SOON);
@@ -132,6 +132,6 @@ fn figures() {
         paused(&pair, |from| pair.idle(Duration::from_millis(300).saturating_sub(from.elapsed())).unwrap());
         pair.idle(Duration::from_millis(730)).unwrap();
     }
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     println!("20 pauses of 0.3 s moved nothing: {}", host_probe_status(&pair));
 }

@@ -39,17 +39,17 @@ fn two_nodes_with_different_keys_never_both_serve_and_each_says_so() {
         Ok(has(&pair.alpha, "beta", "wrong-key") && has(&pair.beta, "alpha", "wrong-key"))
     });
     let winner = pair.sole_holder();
-    pair.settled(&winner);
+    pair.wait_until_serving(&winner);
     let (won, lost) = if winner == "alpha" { (&pair.alpha, &pair.beta) } else { (&pair.beta, &pair.alpha) };
     waits_for_peer_with_wrong_key(&pair, lost);
-    pair.settled(&winner);
+    pair.wait_until_serving(&winner);
     assert_eq!(lost.apache(), NONE, "{}", pair.logs());
     let page = won.systole(&["status"]);
     assert_eq!(page.code(), Some(1), "{}", page.out);
     assert!(page.out.contains("it counts as alive, so its groups do not fail over"), "{}", page.out);
     assert!(page.out.contains("Make authkeys the same on both nodes"), "{}", page.out);
     pair.wait_for_log(won, "arrive on");
-    pair.never_two(from);
+    pair.assert_single_holder(from);
 
     // Fixing the key moves nothing.
     let repaired = Instant::now();
@@ -57,16 +57,16 @@ fn two_nodes_with_different_keys_never_both_serve_and_each_says_so() {
     lost.stop();
     key(lost, if winner == "alpha" { "a-secret-of-the-test" } else { "not-the-one-of-alpha" });
     lost.start();
-    pair.both_active();
+    pair.wait_until_both_active();
     pair.wait("both to report nothing of each other", |pair| {
         Ok(pair.alpha.live_status().node("beta").named.is_empty()
             && pair.beta.live_status().node("alpha").named.is_empty())
     });
-    pair.never_two(repaired);
+    pair.assert_single_holder(repaired);
 }
 
 #[test]
-fn an_owner_is_not_taken_from_because_its_peer_came_back_with_another_key() {
+fn peer_returning_with_a_wrong_key_does_not_take_over() {
     let mut pair = impatient_pair();
     pair.up();
     let from = Instant::now();
@@ -75,16 +75,16 @@ fn an_owner_is_not_taken_from_because_its_peer_came_back_with_another_key() {
     pair.beta.start();
     pair.wait("beta to name it", |pair| Ok(has(&pair.beta, "alpha", "wrong-key")));
     waits_for_peer_with_wrong_key(&pair, &pair.beta);
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
     // A real failure is still detected, because the service address stops answering.
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
-    pair.settled("beta");
+    pair.wait_for_response("beta", cut);
+    pair.wait_until_serving("beta");
 }
 
 #[test]
-fn a_node_that_does_not_hear_us_is_named_and_nothing_moves() {
+fn one_way_link_is_reported_and_moves_nothing() {
     systole_lab::require_program("nft");
     let mut pair = impatient_pair();
     pair.up();
@@ -94,26 +94,26 @@ fn a_node_that_does_not_hear_us_is_named_and_nothing_moves() {
                 add rule ip deaf in udp dport 694 ip saddr 192.168.1.1 drop'";
     assert_eq!(pair.beta.node.sh(deaf).unwrap().code(), Some(0));
     pair.wait("alpha to name it", |pair| Ok(has(&pair.alpha, "beta", "one-way")));
-    pair.wait("beta to miss alpha", |pair| Ok(pair.beta.sees("alpha") == "dead"));
+    pair.wait("beta to miss alpha", |pair| Ok(pair.beta.peer_state("alpha") == "dead"));
     let page = pair.alpha.systole(&["status"]).out;
     assert!(
         page.contains("node beta does not receive our heartbeats, although we receive its own; check its firewall"),
         "{page}"
     );
     pair.wait("the log to say it", |pair| Ok(pair.alpha.daemon_log().contains("is heard but does not hear us")));
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     assert_eq!(pair.beta.node.sh("nft delete table ip deaf").unwrap().code(), Some(0));
     pair.cable.restore();
-    pair.both_active();
+    pair.wait_until_both_active();
     pair.wait("alpha to say that it is over", |pair| Ok(pair.alpha.daemon_log().contains("Node beta hears us again.")));
     assert!(pair.alpha.live_status().node("beta").named.is_empty());
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
-fn a_version_that_cannot_be_read_is_named_and_keeps_nobody_from_serving_what_nobody_has() {
+fn incompatible_peer_is_reported_and_does_not_block_idle_groups() {
     let mut pair = impatient_pair();
-    let stranger = pair.lab.rogue_host("192.168.1.2/24").unwrap();
+    let rogue = pair.lab.rogue_host("192.168.1.2/24").unwrap();
     let from = Instant::now();
     pair.alpha.start();
     let beat = Message {
@@ -127,19 +127,19 @@ fn a_version_that_cannot_be_read_is_named_and_keeps_nobody_from_serving_what_nob
     };
     let unreadable = encode_net(&frame(&beat, &[("sy", "1 what=this")]), &sha1(1));
     pair.wait("alpha to name it", |pair| {
-        stranger.broadcast(&unreadable)?;
+        rogue.broadcast(&unreadable)?;
         Ok(has(&pair.alpha, "beta", "wrong-version"))
     });
     pair.wait("alpha to serve all the same", |pair| {
-        stranger.broadcast(&unreadable)?;
+        rogue.broadcast(&unreadable)?;
         Ok(pair.holders.now()? == ["alpha"])
     });
     pair.wait("the status to explain it", |pair| {
-        stranger.broadcast(&unreadable)?;
+        rogue.broadcast(&unreadable)?;
         let page = pair.alpha.systole(&["status"]).out;
         Ok(page.contains("uses an incompatible protocol version on eth0")
             && page.contains("Install the same version on both nodes"))
     });
-    pair.settled("alpha");
-    pair.never_two(from);
+    pair.wait_until_serving("alpha");
+    pair.assert_single_holder(from);
 }

@@ -1,5 +1,5 @@
 //! Ping nodes on a real pair: a lasting difference in reachability moves the group, and a loss on both nodes does not.
-use crate::pair::{HARESOURCES, TestNode, TestPair, pair, patient_pair};
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair, relaxed_pair};
 use std::time::{Duration, Instant};
 
 const DEAF: &str = "nft 'add table ip noping; add chain ip noping in { type filter hook input priority 0; }; \
@@ -22,7 +22,7 @@ fn lose(member: &TestNode, lost: bool) {
 }
 
 #[test]
-fn who_reaches_more_ping_nodes_for_long_enough_serves() {
+fn group_moves_to_the_node_that_reaches_more_ping_nodes() {
     let mut pair = watched();
     pair.up();
     pair.wait("both to reach it", |pair| Ok(reaches(&pair.alpha) && reaches(&pair.beta)));
@@ -30,20 +30,20 @@ fn who_reaches_more_ping_nodes_for_long_enough_serves() {
     lose(&pair.alpha, true);
     pair.wait("beta to hold it", |pair| Ok(pair.holders.now()? == ["beta"]));
     assert!(from.elapsed() >= Duration::from_secs(2), "deadping was not over");
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     pair.wait_for_reason(&pair.beta, "which reaches fewer ping nodes");
     pair.wait_for_log(&pair.alpha, "ping node(s), but the peer reaches");
     assert_eq!(pair.moves("alpha", from), ["beta"], "{}", pair.logs());
     // Once alpha reaches the ping node again, the group fails back and stays.
     lose(&pair.alpha, false);
     pair.wait("alpha to hold it", |pair| Ok(pair.holders.now()? == ["alpha"]));
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     assert_eq!(pair.moves("alpha", from), ["beta", "alpha"], "{}", pair.logs());
-    pair.never_two(from);
+    pair.assert_single_holder(from);
 }
 
 #[test]
-fn what_both_lose_moves_nothing() {
+fn ping_node_lost_by_both_nodes_moves_nothing() {
     let mut pair = watched();
     pair.up();
     pair.wait("both to reach it", |pair| Ok(reaches(&pair.alpha) && reaches(&pair.beta)));
@@ -54,11 +54,11 @@ fn what_both_lose_moves_nothing() {
     let on_switch = |rules: &str| pair.lab.on_switch(&["nft", rules]).unwrap().ok(rules).unwrap();
     on_switch(rules);
     pair.wait("nobody to reach it", |pair| Ok(!reaches(&pair.alpha) && !reaches(&pair.beta)));
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     on_switch("delete table bridge noping");
     pair.wait("both to reach it", |pair| Ok(reaches(&pair.alpha) && reaches(&pair.beta)));
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
 }
 
 fn unanswered(member: &TestNode) -> bool {
@@ -67,7 +67,7 @@ fn unanswered(member: &TestNode) -> bool {
 
 #[test]
 fn an_address_that_a_host_does_not_know_is_named_and_the_gateway_is_asked_for_it() {
-    let mut pair = patient_pair("on", HARESOURCES).with_line("#@ ping gateway");
+    let mut pair = relaxed_pair("on", HARESOURCES).with_line("#@ ping gateway");
     pair.set_timer("address-ping", Duration::from_secs(1));
     pair.up();
     pair.wait("both to reach the gateway", |pair| Ok(reaches(&pair.alpha) && reaches(&pair.beta)));
@@ -75,14 +75,14 @@ fn an_address_that_a_host_does_not_know_is_named_and_the_gateway_is_asked_for_it
     // A static ARP entry, which announcements cannot change.
     pair.client.run("ip neigh replace 192.168.1.236 lladdr 02:00:00:00:00:99 dev eth0 nud permanent").unwrap();
     pair.wait("alpha to say that its address is not answered", |pair| Ok(unanswered(&pair.alpha)));
-    let troubles = pair.alpha.shown()["troubles"].to_string();
+    let findings = pair.alpha.cli_status()["troubles"].to_string();
     assert!(
-        troubles.contains("192.168.1.100 answers this node, but not its service address 192.168.1.236"),
-        "{troubles}"
+        findings.contains("192.168.1.100 answers this node, but not its service address 192.168.1.236"),
+        "{findings}"
     );
     pair.client.run("ip neigh delete 192.168.1.236 dev eth0").unwrap();
     pair.wait("alpha to say that it is", |pair| Ok(!unanswered(&pair.alpha)));
-    pair.settled("alpha");
-    pair.never_two(from);
+    pair.wait_until_serving("alpha");
+    pair.assert_single_holder(from);
     pair.wait_for_log(&pair.alpha, "192.168.1.100 answers pings from 192.168.1.236 again");
 }

@@ -34,17 +34,17 @@ fn five_heartbeats(pair: &TestPair, link: &str) {
 
 /// Asserts that the group moves to beta once, and stays there after the switch is repaired.
 fn moves_once(pair: &TestPair, from: Instant, fix: impl FnOnce(&TestPair)) {
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     pair.wait_for_log(&pair.beta, "released by alpha, which reaches no neighbour on the service network");
     fix(pair);
     five_heartbeats(pair, "eth0");
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     assert_eq!(pair.moves("alpha", from), ["beta"], "{}", pair.logs());
-    pair.never_two(from);
+    pair.assert_single_holder(from);
 }
 
 #[test]
-fn behind_the_owner_the_service_moves_to_the_one_that_clients_reach() {
+fn dead_switch_port_of_the_active_node_causes_failover() {
     let (pair, _router) = with_router();
     let from = pair.alpha.node.silence(true).unwrap();
     moves_once(&pair, from, |pair| {
@@ -53,7 +53,7 @@ fn behind_the_owner_the_service_moves_to_the_one_that_clients_reach() {
 }
 
 #[test]
-fn one_that_loses_only_what_the_owner_says_does_the_same() {
+fn port_that_drops_frames_from_the_active_node_causes_failover() {
     let (pair, _router) = with_router();
     let from = Instant::now();
     pair.alpha.node.mute(true).unwrap();
@@ -74,12 +74,12 @@ fn nothing_moves_where_no_move_would_help() {
     pair.alpha.node.silence(false).unwrap();
     compared(&pair, true, false);
     pair.beta.node.silence(false).unwrap();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     for host in [&router, &pair.client] {
         host.silence(true).unwrap();
         five_heartbeats(&pair, "eth0");
         host.silence(false).unwrap();
     }
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
 }

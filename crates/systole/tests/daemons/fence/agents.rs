@@ -1,7 +1,7 @@
 //! Runs `systole fence test` with those of Debian's fence agents that need special handling.
 
 use crate::pair::{TestNode, TestPair, write};
-use crate::witness::{PATIENT_TIMES, THIRD, says, shows, three};
+use crate::witness::{RELAXED_TIMES, THIRD, assert_command, pair_and_third_host, wait_for_status};
 use systole_lab::{LabProcess, require_program};
 
 const ASK: &[&str] = &["fence", "test", "beta", "--ask-only"];
@@ -26,7 +26,7 @@ pub fn redfish_board(pair: &TestPair, pi: &TestNode) -> LabProcess {
 fn with_the_line_of_the_manual() -> (TestPair, TestNode, LabProcess) {
     let manual = crate::commands::documents::document("docs/fencing.md");
     let line = manual.lines().find(|line| line.starts_with("#@ fence beta fence_redfish")).unwrap();
-    let (pair, pi) = three(PATIENT_TIMES, &line.replace("10.0.0.12", THIRD));
+    let (pair, pi) = pair_and_third_host(RELAXED_TIMES, &line.replace("10.0.0.12", THIRD));
     pair.write("beta.secret", "hunter2\n", 0o600);
     // Lab machines have no CA bundle, so create one.
     pair.alpha
@@ -39,34 +39,37 @@ fn with_the_line_of_the_manual() -> (TestPair, TestNode, LabProcess) {
 #[test]
 fn the_redfish_line_of_the_manual_works_and_a_refused_certificate_names_its_fix() {
     let (pair, _pi, _board) = with_the_line_of_the_manual();
-    says(&pair.alpha, ASK, 0, "beta is on");
+    assert_command(&pair.alpha, ASK, 0, "beta is on");
     pair.edit(|text| text.replace(" ssl_insecure=1", ""));
-    says(&pair.alpha, ASK, 1, "for a self-signed certificate, add ssl_insecure=1");
+    assert_command(&pair.alpha, ASK, 1, "for a self-signed certificate, add ssl_insecure=1");
 }
 
 #[test]
 fn a_board_as_the_only_fence_gets_a_remark() {
     let (mut pair, _pi, _board) = with_the_line_of_the_manual();
     pair.up();
-    shows(&pair, &pair.alpha, 0, "the only fence device of beta is its BMC");
+    wait_for_status(&pair, &pair.alpha, 0, "the only fence device of beta is its BMC");
 }
 
 #[test]
 fn the_agent_for_proxmox_does_not_take_the_node_for_the_hypervisor() {
     require_program("fence_pve");
-    let (pair, _pi) =
-        three(PATIENT_TIMES, &format!("#@ fence beta fence_pve ip={THIRD} username=ha password=hunter2 plug=101"));
-    says(&pair.alpha, ASK, 1, "pve-node must be supplied");
+    let (pair, _pi) = pair_and_third_host(
+        RELAXED_TIMES,
+        &format!("#@ fence beta fence_pve ip={THIRD} username=ha password=hunter2 plug=101"),
+    );
+    assert_command(&pair.alpha, ASK, 1, "pve-node must be supplied");
 }
 
 #[test]
 fn a_node_that_sbd_has_switched_off_is_not_said_to_be_on_again() {
     require_program("fence_sbd");
-    let (pair, _pi) = three(PATIENT_TIMES, "#@ fence beta fence_sbd plug=beta devices=/dev/slots sbd_path=/var/sbd");
+    let (pair, _pi) =
+        pair_and_third_host(RELAXED_TIMES, "#@ fence beta fence_sbd plug=beta devices=/dev/slots sbd_path=/var/sbd");
     // The agent only checks that its device is a block device. This sbd keeps the slot in a file.
     let sbd = "#!/bin/sh\ncase $3 in\ndump) echo 'Timeout (msgwait)  : 1' ;;\nlist) echo \"0 beta $(cat /var/slot)\" ;;\n\
                message) echo \"$5\" >/var/slot ;;\nesac\n";
     pair.write("/var/sbd", sbd, 0o755);
     pair.alpha.sh("mknod /dev/slots b 0 1; echo clear >/var/slot");
-    says(&pair.alpha, &["fence", "test", "beta", "--yes"], 0, "beta stays off: sbd has cleared its slot");
+    assert_command(&pair.alpha, &["fence", "test", "beta", "--yes"], 0, "beta stays off: sbd has cleared its slot");
 }

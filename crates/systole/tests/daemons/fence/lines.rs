@@ -1,8 +1,8 @@
 //! Fence lines that are accepted but give no protection, and the handling of their secrets.
 
-use crate::pair::{CLIENT, HARESOURCES, TestPair, pair_with, patient_pair};
+use crate::pair::{CLIENT, HARESOURCES, TestPair, pair_with, relaxed_pair};
 use crate::support::http::{MockHttpServer, response};
-use crate::witness::{says, shows};
+use crate::witness::{assert_command, wait_for_status};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -14,39 +14,39 @@ fn line(node: &str, plug: u8) -> String {
 
 /// A pair with these fences, on a power strip that reports every plug as on.
 fn with_fences(fences: [(&str, u8); 2]) -> (TestPair, MockHttpServer) {
-    let pair = patient_pair("off", HARESOURCES).with_line(&fences.map(|(node, plug)| line(node, plug)).join("\n"));
+    let pair = relaxed_pair("off", HARESOURCES).with_line(&fences.map(|(node, plug)| line(node, plug)).join("\n"));
     let strip = MockHttpServer::start(pair.client.pid(), 80, |_| Some(response(200, "ON")));
     (pair, strip)
 }
 
 #[test]
-fn reload_refuses_a_new_line_for_no_node() {
+fn reload_refuses_a_new_fence_for_an_unknown_node() {
     let (mut pair, _strip) = with_fences([("alpha", 1), ("beta", 2)]);
     pair.up();
     let good = pair.alpha.sh("cat /etc/ha.d/ha.cf");
     for name in ["btea", "beta:", "192.168.1.2"] {
         pair.write("ha.cf", &good.replace("fence beta", &format!("fence {name}")), 0o644);
-        says(&pair.alpha, &["reload"], 1, &format!("a new fence line is for `{name}`, which is not a node"));
+        assert_command(&pair.alpha, &["reload"], 1, &format!("a new fence line is for `{name}`, which is not a node"));
     }
     assert!(pair.alpha.alive().is_ok());
 }
 
 #[test]
-fn an_old_line_for_no_node_degrades_the_status_and_blocks_no_reload() {
+fn existing_fence_for_an_unknown_node_degrades_but_allows_reload() {
     let (mut pair, _strip) = with_fences([("alpha", 1), ("btea", 2)]);
     pair.up();
-    shows(&pair, &pair.alpha, 1, "line 10 of ha.cf names no node of this cluster");
+    wait_for_status(&pair, &pair.alpha, 1, "line 10 of ha.cf names no node of this cluster");
     pair.edit(|text| format!("# a new first line\n{text}"));
     pair.reload(systole_lab::PairSide::Alpha);
-    shows(&pair, &pair.alpha, 1, "line 11 of ha.cf names no node of this cluster");
+    wait_for_status(&pair, &pair.alpha, 1, "line 11 of ha.cf names no node of this cluster");
 }
 
 #[test]
 fn one_plug_for_both_nodes_degrades_both() {
     let (mut pair, _strip) = with_fences([("alpha", 1), ("beta", 1)]);
     pair.up();
-    pair.both().into_iter().for_each(|member| shows(&pair, member, 1, "name the same plug"));
-    says(&pair.alpha, &["check"], 1, "the fence devices of alpha and beta control the same outlet");
+    pair.both().into_iter().for_each(|member| wait_for_status(&pair, member, 1, "name the same plug"));
+    assert_command(&pair.alpha, &["check"], 1, "the fence devices of alpha and beta control the same outlet");
 }
 
 #[test]
@@ -54,14 +54,14 @@ fn fences_give_no_level_4_to_a_database_on_local_disks() {
     let pair = pair_with(TUTORIAL).with_line(&line("alpha", 1)).with_line(&line("beta", 2));
     pair.write("resource.d/mariadb", "#!/bin/sh\necho stopped\n", 0o755);
     pair.write("haresources", &HARESOURCES.replace("apache2", "mariadb"), 0o644);
-    says(&pair.alpha, &["check"], 1, "Protection level 2 of 4");
-    says(&pair.alpha, &["check"], 1, "`mariadb` is not replicated");
+    assert_command(&pair.alpha, &["check"], 1, "Protection level 2 of 4");
+    assert_command(&pair.alpha, &["check"], 1, "`mariadb` is not replicated");
 }
 
 /// The device's request timeout is longer than the test's.
 #[test]
 fn a_device_that_hangs_shows_before_its_request_times_out() {
-    let mut pair = patient_pair("off", HARESOURCES).with_line(&line("beta", 2)).with_times(4, 60);
+    let mut pair = relaxed_pair("off", HARESOURCES).with_line(&line("beta", 2)).with_times(4, 60);
     let answers = Arc::new(AtomicBool::new(true));
     let shared = Arc::clone(&answers);
     let _plug = MockHttpServer::start(pair.client.pid(), 80, move |_| {
@@ -70,7 +70,7 @@ fn a_device_that_hangs_shows_before_its_request_times_out() {
     pair.up();
     pair.wait("a good answer", |pair| Ok(super::fence(&pair.alpha)["tested_ms"].is_u64()));
     answers.store(false, Ordering::SeqCst);
-    shows(&pair, &pair.alpha, 1, "does not work: no response within");
+    wait_for_status(&pair, &pair.alpha, 1, "does not work: no response within");
 }
 
 #[test]
@@ -84,8 +84,8 @@ fn check_prints_no_secret_as_json() {
         "#@ notify https://me:hunter2@chat.example.org/hunter2?token=hunter2",
     ];
     let pair = pair_with(TUTORIAL).with_line(&lines.join("\n"));
-    let said = pair.alpha.systole(&["check", "--format", "json"]).out;
-    let summary: serde_json::Value = serde_json::from_str(said.lines().last().unwrap()).unwrap();
-    assert!(summary["summary"]["configuration"]["fences"][5].is_object(), "{said}");
-    assert_eq!(said.matches("hunter2").count(), 0, "secrets in {said}");
+    let output = pair.alpha.systole(&["check", "--format", "json"]).out;
+    let summary: serde_json::Value = serde_json::from_str(output.lines().last().unwrap()).unwrap();
+    assert!(summary["summary"]["configuration"]["fences"][5].is_object(), "{output}");
+    assert_eq!(output.matches("hunter2").count(), 0, "secrets in {output}");
 }

@@ -73,7 +73,7 @@ impl Rack {
         rack.serves("alpha");
         rack.wait("good tests", |rack| rack.pair.both().iter().all(|one| fence(one)["tested_ms"].is_u64()));
         rack.wait("both active", |rack| {
-            rack.pair.alpha.sees("beta") == "active" && rack.pair.beta.sees("alpha") == "active"
+            rack.pair.alpha.peer_state("beta") == "active" && rack.pair.beta.peer_state("alpha") == "active"
         });
         rack
     }
@@ -150,7 +150,7 @@ fn fence(member: &TestNode) -> serde_json::Value {
 }
 
 #[test]
-fn a_frozen_owner_is_off_before_its_group_is_taken_and_does_not_shoot_back() {
+fn frozen_active_node_is_fenced_before_failover_and_does_not_fence_back() {
     let mut rack = Rack::up();
     let from = Instant::now();
     assert!(signal(&rack.pair.alpha.node.pids(|_| true).unwrap(), Signal::STOP));
@@ -161,14 +161,14 @@ fn a_frozen_owner_is_off_before_its_group_is_taken_and_does_not_shoot_back() {
     // Alpha boots and can reach the strip, but not beta.
     split(&rack.pair);
     rack.pair.alpha.start();
-    rack.wait("alpha to give beta up", |rack| rack.pair.alpha.sees("beta") == "dead");
+    rack.wait("alpha to give beta up", |rack| rack.pair.alpha.peer_state("beta") == "dead");
     // See scenarios/fence-nobody-shoots-back for longer periods.
     rack.wait("its refusal to fence", |rack| {
         rack.pair.alpha.why().contains("does not fence a peer that it has had no contact with")
     });
     assert_eq!(rack.switched, ["alpha/off", "alpha/on"], "{}", rack.pair.logs());
     assert_eq!(rack.pair.holders.now().unwrap(), ["beta"], "{}", rack.pair.logs());
-    rack.pair.never_two(from);
+    rack.pair.assert_single_holder(from);
 }
 
 /// Blocks traffic between the two nodes, and nothing else.
@@ -186,7 +186,7 @@ fn a_split_ends_with_the_owner_on_and_serving() {
     split(&rack.pair);
     rack.wait("off and on", |rack| rack.switched.len() >= 2);
     assert_eq!(rack.switched, ["beta/off", "beta/on"], "{}", rack.pair.logs());
-    rack.pair.undisturbed("alpha", from);
+    rack.pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn a_node_that_cannot_be_fenced_again_yet_degrades_the_status_until_cleanup() {
     rack.wait("off and on", |rack| rack.switched.len() >= 2);
     rack.pair.beta.node.silence(false).unwrap();
     rack.pair.beta.start();
-    let is_limited = |rack: &Rack| rack.pair.alpha.shown()["troubles"].to_string().contains("not be fenced again");
+    let is_limited = |rack: &Rack| rack.pair.alpha.cli_status()["troubles"].to_string().contains("not be fenced again");
     rack.wait("the finding", is_limited);
     assert_eq!(rack.systole("status").0, Some(1));
     assert_eq!(rack.systole("cleanup").0, Some(0));
@@ -229,8 +229,8 @@ fn broken_device_shows_in_status_and_passes_its_test_after_repair() {
         code == Some(1) && page.contains("the fence device of beta (http://192.168.1.100:8080) does not work"),
         "{page}"
     );
-    let (code, said) = rack.systole("fence test beta --yes");
-    assert!(code == Some(1) && said.contains("returned HTTP 401"), "{said}");
+    let (code, output) = rack.systole("fence test beta --yes");
+    assert!(code == Some(1) && output.contains("returned HTTP 401"), "{output}");
 
     rack.pair.write("token", "hunter2\n", 0o600);
     for (words, expected, text) in [
@@ -238,22 +238,22 @@ fn broken_device_shows_in_status_and_passes_its_test_after_repair() {
         ("beta", 1, "cannot ask for confirmation"),
         ("BETA --ask-only", 0, "beta is on"),
     ] {
-        let (code, said) = rack.systole(&format!("fence test {words}"));
-        assert!(code == Some(expected) && said.contains(text) && rack.switched.is_empty(), "{words}: {said}");
+        let (code, output) = rack.systole(&format!("fence test {words}"));
+        assert!(code == Some(expected) && output.contains(text) && rack.switched.is_empty(), "{words}: {output}");
     }
     rack.wait("a good test", |rack| fence(&rack.pair.alpha)["tested_ms"].is_u64());
     let (_, checked) = rack.systole("check");
     assert!(checked.contains("they raise the protection level for shared disks only"), "{checked}");
-    let (code, said) = rack.systole("fence test beta --yes");
-    assert!(code == Some(0) && said.contains("its heartbeats have stopped"), "{said}");
+    let (code, output) = rack.systole("fence test beta --yes");
+    assert!(code == Some(0) && output.contains("its heartbeats have stopped"), "{output}");
     // The daemon of alpha may have switched it off too, because it fell silent.
     assert!(rack.switched[0] == "beta/off" && rack.switched.contains(&"beta/on".to_owned()), "{:?}", rack.switched);
 
-    let told = rack
+    let reported = rack
         .pair
         .alpha
         .sh("grep -rl hunter /var/lib/heartbeat /run/systole; stat -c %a /var/lib/heartbeat/accepted/ha.cf");
-    assert_eq!(told, "600\n");
+    assert_eq!(reported, "600\n");
     assert!(!(rack.pair.logs() + &page).contains("hunter"));
 }
 
@@ -261,18 +261,18 @@ fn broken_device_shows_in_status_and_passes_its_test_after_repair() {
 fn a_fence_that_has_failed_its_test_is_not_believed_even_after_a_restart() {
     let mut rack = Rack::up();
     rack.wrong_plug = Some(true);
-    let (code, said) = rack.systole("fence test beta --yes");
-    assert!(code == Some(1) && said.contains("it may have switched off another machine"), "{said}");
+    let (code, output) = rack.systole("fence test beta --yes");
+    assert!(code == Some(1) && output.contains("it may have switched off another machine"), "{output}");
     rack.pair.alpha.stop();
     rack.pair.alpha.start();
     rack.serves("beta");
     rack.wait("the finding", |rack| fence(&rack.pair.alpha)["fails"].to_string().contains("failed its last test"));
-    rack.wait("alpha to hear beta", |rack| rack.pair.alpha.sees("beta") == "active");
+    rack.wait("alpha to hear beta", |rack| rack.pair.alpha.peer_state("beta") == "active");
     assert_eq!(rack.systole("status").0, Some(1));
 
     let from = Instant::now();
     rack.pair.beta.node.silence(true).unwrap();
     rack.wait("its refusal", |rack| rack.pair.alpha.why().contains("failed its last test"));
     assert_eq!(rack.switched, ["beta/off", "beta/on"], "{}", rack.pair.logs());
-    rack.pair.never_two(from);
+    rack.pair.assert_single_holder(from);
 }

@@ -24,11 +24,14 @@ fn a_shared_disk_is_degraded_until_a_fence_has_passed_its_test() {
     rack.pair.write("haresources", &HARESOURCES.replace("apache2", "iscsi-disk apache2"), 0o644);
     let mut rack = rack.started();
     let missing = "has a shared disk, and no fence device of beta has passed a test";
-    let (code, said) = status(&rack);
-    assert!(code == Some(1) && said.contains(missing) && !said.contains("Protection level 4"), "{said}");
+    let (code, output) = status(&rack);
+    assert!(code == Some(1) && output.contains(missing) && !output.contains("Protection level 4"), "{output}");
     assert_eq!(rack.systole("fence test beta --yes").0, Some(0));
     rack.boots = true;
-    rack.wait("level 4", |rack| matches!(status(rack), (Some(0), said) if said.contains("Protection level 4 of 4")));
+    rack.wait(
+        "level 4",
+        |rack| matches!(status(rack), (Some(0), output) if output.contains("Protection level 4 of 4")),
+    );
 }
 
 #[test]
@@ -38,8 +41,8 @@ fn the_test_of_a_second_device_waits_until_the_node_is_back() {
     rack.pair = rack.pair.with_line(&second);
     let mut rack = rack.started();
     rack.boots = true;
-    let (code, said) = rack.systole("fence test beta --yes");
-    assert!(code == Some(0) && said.matches("its heartbeats have stopped").count() == 2, "{said}");
+    let (code, output) = rack.systole("fence test beta --yes");
+    assert!(code == Some(0) && output.matches("its heartbeats have stopped").count() == 2, "{output}");
     let switched = |rack: &Rack| {
         crate::support::control_socket::response(&rack.pair.alpha.node).unwrap_or_default()["fences"][1]["switched"]
             == true
@@ -59,11 +62,13 @@ fn a_device_that_has_refused_to_switch_stays_a_finding_until_it_passes_a_test() 
     rack.wait("the finding", has_refused);
     rack.pair.beta.node.silence(false).unwrap();
     rack.boots = true;
-    rack.wait("beta", |rack| rack.pair.alpha.sees("beta") == "active");
+    rack.wait("beta", |rack| rack.pair.alpha.peer_state("beta") == "active");
     rack.wait("the file", |rack| rack.pair.alpha.node.disk("/var/lib/heartbeat/fences").exists());
     rack.pair.alpha.stop();
     rack.pair.alpha.start();
-    rack.wait("the finding after a restart", |rack| has_refused(rack) && rack.pair.alpha.sees("beta") == "active");
+    rack.wait("the finding after a restart", |rack| {
+        has_refused(rack) && rack.pair.alpha.peer_state("beta") == "active"
+    });
     rack.read_only = false;
     assert_eq!(rack.systole("fence test beta --yes").0, Some(0));
     rack.wait("the end of the finding", |rack| {

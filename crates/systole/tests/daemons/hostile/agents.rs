@@ -34,18 +34,18 @@ fn spied() -> (TestPair, RogueHost) {
         let others: String = kept.lines().filter(|l| !l.starts_with("haclient:")).map(|l| format!("{l}\n")).collect();
         std::fs::write(&groups, format!("{others}haclient:x:{NUMBER}:\n")).unwrap();
     }
-    let stranger = pair.lab.rogue_host("192.168.1.66/24").unwrap();
+    let rogue = pair.lab.rogue_host("192.168.1.66/24").unwrap();
     pair.up();
-    (pair, stranger)
+    (pair, rogue)
 }
 
 #[test]
 fn nothing_of_a_frame_and_no_descriptor_reaches_an_agent() {
-    let (pair, stranger) = spied();
+    let (pair, rogue) = spied();
     for words in ["standby", "takeover"] {
         // An attacker who has the key sends fields named like special shell variables.
         for name in ["alpha", "beta"] {
-            let genuine = beat_of(&stranger, name, &sha1(1));
+            let genuine = beat_of(&rogue, name, &sha1(1));
             for (step, body) in bodies().into_iter().enumerate() {
                 let message: Message = next(&genuine, step as u64 + 1, body);
                 let fields = [
@@ -57,13 +57,13 @@ fn nothing_of_a_frame_and_no_descriptor_reaches_an_agent() {
                     ("IFS", "evil"),
                     ("BASH_FUNC_touch", "() { evil; }"),
                 ];
-                stranger.broadcast(&signed(&message, &fields, &sha1(1))).unwrap();
+                rogue.broadcast(&signed(&message, &fields, &sha1(1))).unwrap();
             }
         }
         let done = pair.alpha.systole(&[words]);
         assert_eq!(done.code(), Some(0), "{}{}\n{}", done.out, done.err, pair.logs());
     }
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     for member in [&pair.alpha, &pair.beta] {
         let [env, fds, args] = NOTES.map(|path| std::fs::read_to_string(member.node.disk(path)).unwrap());
         assert!(!env.contains("evil"), "{env}");
@@ -114,5 +114,5 @@ fn who_may_ask(pair: &TestPair) {
         let nobody = ask("65534", &[words]);
         assert!(nobody.code() != Some(0) && nobody.err.contains("root"), "{nobody:?}");
     }
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
 }

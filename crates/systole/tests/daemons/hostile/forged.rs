@@ -3,8 +3,8 @@
 use super::frames::{beat_of, beats_since, crc, next, sha1, signed};
 use super::malformed::{open_pair, open_pair_over};
 use super::quiet_period::QuietPeriod;
-use crate::commands::terminal::says;
-use crate::pair::{HARESOURCES, MEDIA, TestPair, pair, write};
+use crate::commands::terminal::wait_for_status;
+use crate::pair::{HARESOURCES, LINKS, TestPair, pair, write};
 use std::time::Instant;
 use systole_lab::RogueHost;
 use systole_types::message::LegacyGroupSet;
@@ -12,35 +12,35 @@ use systole_types::{Generation, Message, MessageBody};
 use systole_wire::KeyRing;
 
 /// Waits until both nodes have sent heartbeats for longer than deadtime.
-fn wait_for_heartbeats(pair: &TestPair, stranger: &RogueHost, keys: &KeyRing) {
+fn wait_for_heartbeats(pair: &TestPair, rogue: &RogueHost, keys: &KeyRing) {
     let from = Instant::now();
     pair.wait("12 beats of both", |_| {
-        Ok(["alpha", "beta"].iter().all(|node| beats_since(stranger, node, keys, from) >= 12))
+        Ok(["alpha", "beta"].iter().all(|node| beats_since(rogue, node, keys, from) >= 12))
     });
 }
 
 #[test]
 fn forged_sequence_number_or_generation_moves_nothing() {
-    let (pair, stranger) = open_pair();
+    let (pair, rogue) = open_pair();
     let keys = crc(1);
     for (step, life) in [(400, 0), (u64::MAX / 2, 0), (0, 1), (0, 1000), (0, u64::MAX)] {
-        let calm = QuietPeriod::from_now(&pair);
+        let quiet_period = QuietPeriod::from_now(&pair);
         for name in ["alpha", "beta"] {
-            let genuine = beat_of(&stranger, name, &keys);
+            let genuine = beat_of(&rogue, name, &keys);
             let generation = genuine.generation.map(|g| Generation(g.0.saturating_add(life)));
             let ahead = Message { generation, ..next(&genuine, step, genuine.body.clone()) };
-            stranger.broadcast(&signed(&ahead, &[], &keys)).unwrap();
+            rogue.broadcast(&signed(&ahead, &[], &keys)).unwrap();
         }
-        wait_for_heartbeats(&pair, &stranger, &keys);
-        calm.holds(&pair, "alpha", &format!("sequence number {step} ahead, generation {life} ahead"));
+        wait_for_heartbeats(&pair, &rogue, &keys);
+        quiet_period.holds(&pair, "alpha", &format!("sequence number {step} ahead, generation {life} ahead"));
     }
 }
 
 #[test]
 fn systole_peers_ignore_legacy_requests() {
-    let (pair, stranger) = open_pair();
+    let (pair, rogue) = open_pair();
     let keys = crc(1);
-    let calm = QuietPeriod::from_now(&pair);
+    let quiet_period = QuietPeriod::from_now(&pair);
     let key = "IPaddr2::192.168.1.236/24/eth0:0".to_owned();
     for body in [
         MessageBody::IpRequest { key: key.clone() },
@@ -62,35 +62,35 @@ fn systole_peers_ignore_legacy_requests() {
     ] {
         for name in ["alpha", "beta"] {
             // Use the next sequence number, so that the frame is not dropped as old.
-            let genuine = beat_of(&stranger, name, &keys);
-            stranger.broadcast(&signed(&next(&genuine, 1, body.clone()), &[], &keys)).unwrap();
+            let genuine = beat_of(&rogue, name, &keys);
+            rogue.broadcast(&signed(&next(&genuine, 1, body.clone()), &[], &keys)).unwrap();
         }
     }
-    wait_for_heartbeats(&pair, &stranger, &keys);
-    calm.holds(&pair, "alpha", "words of the old protocol");
+    wait_for_heartbeats(&pair, &rogue, &keys);
+    quiet_period.holds(&pair, "alpha", "words of the old protocol");
 }
 
 #[test]
 fn a_goodbye_in_the_name_of_a_node_that_goes_on_is_not_believed() {
-    let (pair, stranger) = open_pair();
+    let (pair, rogue) = open_pair();
     let keys = crc(1);
-    let calm = QuietPeriod::from_now(&pair);
+    let quiet_period = QuietPeriod::from_now(&pair);
     for name in ["alpha", "beta"] {
-        let genuine = beat_of(&stranger, name, &keys);
-        stranger.broadcast(&signed(&next(&genuine, 1, MessageBody::ShutDone), &[], &keys)).unwrap();
+        let genuine = beat_of(&rogue, name, &keys);
+        rogue.broadcast(&signed(&next(&genuine, 1, MessageBody::ShutDone), &[], &keys)).unwrap();
     }
-    wait_for_heartbeats(&pair, &stranger, &keys);
-    calm.holds(&pair, "alpha", "a goodbye");
+    wait_for_heartbeats(&pair, &rogue, &keys);
+    quiet_period.holds(&pair, "alpha", "a goodbye");
 }
 
 #[test]
 fn a_sender_does_not_say_how_long_it_may_be_silent() {
     // Fast failure detection would find the power cut whatever the deadtime is.
-    let (mut pair, stranger) = open_pair_over(&format!("#@ fastdead off\n{MEDIA}"));
+    let (mut pair, rogue) = open_pair_over(&format!("#@ fastdead off\n{LINKS}"));
     let keys = crc(1);
-    let calm = QuietPeriod::from_now(&pair);
+    let quiet_period = QuietPeriod::from_now(&pair);
     let asking_for = |asked, step| {
-        let genuine = beat_of(&stranger, "alpha", &keys);
+        let genuine = beat_of(&rogue, "alpha", &keys);
         let mut body = genuine.body.clone();
         if let MessageBody::Status { deadtime_ms, .. } = &mut body {
             *deadtime_ms = Some(asked);
@@ -98,21 +98,21 @@ fn a_sender_does_not_say_how_long_it_may_be_silent() {
         signed(&next(&genuine, step, body), &[], &keys)
     };
     for asked in [0, 100_000_000] {
-        stranger.broadcast(&asking_for(asked, 1)).unwrap();
-        wait_for_heartbeats(&pair, &stranger, &keys);
-        calm.holds(&pair, "alpha", &format!("a deadtime of {asked} ms"));
+        rogue.broadcast(&asking_for(asked, 1)).unwrap();
+        wait_for_heartbeats(&pair, &rogue, &keys);
+        quiet_period.holds(&pair, "alpha", &format!("a deadtime of {asked} ms"));
     }
     // Sent after the power cut, so that no genuine heartbeat replaces it.
     let last = asking_for(100_000_000, 10);
     let cut = pair.alpha.power_cut();
-    stranger.broadcast(&last).unwrap();
-    pair.page("beta", cut);
-    pair.settled("beta");
+    rogue.broadcast(&last).unwrap();
+    pair.wait_for_response("beta", cut);
+    pair.wait_until_serving("beta");
 }
 
 /// Does the status of alpha warn that frames can be forged?
 fn is_forgeable(pair: &TestPair) -> bool {
-    let shown = pair.alpha.shown();
+    let shown = pair.alpha.cli_status();
     assert!(shown["protection"]["signs"].is_object(), "{shown}");
     !shown["protection"]["open"].is_null()
 }
@@ -121,25 +121,25 @@ fn is_forgeable(pair: &TestPair) -> bool {
 fn a_leftover_crc_lets_nobody_in() {
     let mut pair = pair("off", HARESOURCES);
     pair.write("authkeys", "auth 1\n1 sha1 a-secret-of-the-test\n2 crc\n", 0o600);
-    let stranger = pair.lab.rogue_host("192.168.1.66/24").unwrap();
+    let rogue = pair.lab.rogue_host("192.168.1.66/24").unwrap();
     pair.up();
-    let calm = QuietPeriod::from_now(&pair);
+    let quiet_period = QuietPeriod::from_now(&pair);
     let mut last = Vec::new();
     for name in ["alpha", "beta"] {
-        let genuine = beat_of(&stranger, name, &sha1(1));
+        let genuine = beat_of(&rogue, name, &sha1(1));
         for (step, body) in [
             (400, genuine.body.clone()),
             (1, MessageBody::ShutDone),
             (2, MessageBody::Takeover { hold: LegacyGroupSet::All }),
         ] {
             last = signed(&next(&genuine, step, body), &[], &crc(2));
-            stranger.broadcast(&last).unwrap();
+            rogue.broadcast(&last).unwrap();
             pair.cable.inject(0, &last).unwrap();
         }
     }
-    pair.wait("the reason in both logs", |pair| Ok(calm.refused(pair, "weak-key").1 >= 2));
-    wait_for_heartbeats(&pair, &stranger, &sha1(1));
-    calm.holds(&pair, "alpha", "frames signed with the leftover");
+    pair.wait("the reason in both logs", |pair| Ok(quiet_period.refused(pair, "weak-key").1 >= 2));
+    wait_for_heartbeats(&pair, &rogue, &sha1(1));
+    quiet_period.holds(&pair, "alpha", "frames signed with the leftover");
     assert!(!is_forgeable(&pair));
     assert!(pair.alpha.systole(&["check"]).out.contains("crc-refused"));
     std::fs::write(pair.alpha.node.disk("/var/frame"), &last).unwrap();
@@ -155,16 +155,16 @@ fn node_that_lost_its_generation_and_clock_rejoins() {
     let file = pair.beta.node.disk("/var/lib/heartbeat/hb_generation");
     std::fs::write(&file, format!("{:>15}\n", 4_000_000_000_u64)).unwrap();
     pair.up();
-    let calm = QuietPeriod::from_now(&pair);
+    let quiet_period = QuietPeriod::from_now(&pair);
     pair.beta.stop();
     std::fs::remove_file(&file).unwrap();
     std::fs::remove_file(file.with_file_name("life")).unwrap();
     pair.beta.start();
     pair.wait("both active again", |pair| {
-        Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active")
+        Ok(pair.alpha.peer_state("beta") == "active" && pair.beta.peer_state("alpha") == "active")
     });
-    pair.settled("alpha");
-    pair.undisturbed("alpha", calm.from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", quiet_period.from);
     let kept: u64 = std::fs::read_to_string(&file).unwrap().trim().parse().unwrap();
     assert!(kept > 4_000_000_000, "the higher number is on disk again: {kept}");
 }
@@ -188,11 +188,11 @@ fn the_way_from_crc_to_sha1_keeps_the_pair_together() {
             member.stop();
             member.start();
             pair.wait(&format!("both active after step {step} on {name}"), |pair| {
-                Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active")
+                Ok(pair.alpha.peer_state("beta") == "active" && pair.beta.peer_state("alpha") == "active")
             });
-            pair.never_two(from);
+            pair.assert_single_holder(from);
         }
     }
     assert!(!is_forgeable(&pair));
-    says(&pair, &pair.alpha, "everything is fine");
+    wait_for_status(&pair, &pair.alpha, "everything is fine");
 }

@@ -38,11 +38,11 @@ pub fn read(bytes: &[u8], keys: &KeyRing) -> Option<Message> {
 }
 
 /// Waits for a new heartbeat from `node` and returns it.
-pub fn beat_of(stranger: &RogueHost, node: &str, keys: &KeyRing) -> Message {
+pub fn beat_of(rogue: &RogueHost, node: &str, keys: &KeyRing) -> Message {
     let from = Instant::now();
     let limit = Duration::from_secs(60);
     while from.elapsed() < limit {
-        let heard = stranger.received(from).into_iter().rev().filter_map(|datagram| read(&datagram.bytes, keys));
+        let heard = rogue.received(from).into_iter().rev().filter_map(|datagram| read(&datagram.bytes, keys));
         let mut beats = heard.filter(|m| m.from.as_str() == node && matches!(m.body, MessageBody::Status { .. }));
         if let Some(beat) = beats.next() {
             return beat;
@@ -53,8 +53,8 @@ pub fn beat_of(stranger: &RogueHost, node: &str, keys: &KeyRing) -> Message {
 }
 
 /// Counts the heartbeats captured from `node` since `from`.
-pub fn beats_since(stranger: &RogueHost, node: &str, keys: &KeyRing, from: Instant) -> usize {
-    let heard = stranger.received(from).into_iter().filter_map(|datagram| read(&datagram.bytes, keys));
+pub fn beats_since(rogue: &RogueHost, node: &str, keys: &KeyRing, from: Instant) -> usize {
+    let heard = rogue.received(from).into_iter().filter_map(|datagram| read(&datagram.bytes, keys));
     heard.filter(|m| m.from.as_str() == node && matches!(m.body, MessageBody::Status { .. })).count()
 }
 

@@ -2,7 +2,7 @@
 
 use super::frames::{address, beat_of, beats_since, crc, damaged, frame, net, next, signed};
 use super::quiet_period::QuietPeriod;
-use crate::pair::{HARESOURCES, MEDIA, TestPair, pair_over};
+use crate::pair::{HARESOURCES, LINKS, TestPair, pair_with_links};
 use std::time::{Duration, Instant};
 use systole_lab::{RogueHost, TestPermit};
 use systole_types::{Generation, Message, MessageBody, NodeName, Sequence};
@@ -10,32 +10,32 @@ use systole_wire::encode_text;
 
 /// Starts a pair with a crc key, which anyone can forge, and an attacker's machine.
 pub fn open_pair() -> (TestPair, RogueHost) {
-    open_pair_over(MEDIA)
+    open_pair_over(LINKS)
 }
 
 /// An [`open_pair`] with these lines for its links.
-pub fn open_pair_over(media: &str) -> (TestPair, RogueHost) {
-    let mut pair = pair_over(media, "off", HARESOURCES);
+pub fn open_pair_over(link_config: &str) -> (TestPair, RogueHost) {
+    let mut pair = pair_with_links(link_config, "off", HARESOURCES);
     pair.write("authkeys", "auth 1\n1 crc\n", 0o600);
-    let stranger = pair.lab.rogue_host("192.168.1.66/24").unwrap();
+    let rogue = pair.lab.rogue_host("192.168.1.66/24").unwrap();
     pair.up();
-    (pair, stranger)
+    (pair, rogue)
 }
 
 #[test]
 fn frames_that_are_none_are_counted_and_move_nothing() {
-    let (pair, stranger) = open_pair();
-    let calm = QuietPeriod::from_now(&pair);
+    let (pair, rogue) = open_pair();
+    let quiet_period = QuietPeriod::from_now(&pair);
     let all = damaged();
     // One reason at a time: all of them at once may overflow the receive buffer.
     for (reason, frames) in &all {
         for bytes in frames {
-            stranger.broadcast(bytes).unwrap();
-            stranger.send_to(address("beta"), bytes).unwrap();
+            rogue.broadcast(bytes).unwrap();
+            rogue.send_to(address("beta"), bytes).unwrap();
         }
-        pair.wait(&format!("{reason} in the log"), |pair| Ok(calm.refused(pair, reason).0 > 0));
+        pair.wait(&format!("{reason} in the log"), |pair| Ok(quiet_period.refused(pair, reason).0 > 0));
     }
-    calm.holds(&pair, "alpha", "damaged datagrams");
+    quiet_period.holds(&pair, "alpha", "damaged datagrams");
     // On the serial line too, where one damaged frame must not swallow the next good one.
     let quiet = QuietPeriod::from_now(&pair);
     for (_, frames) in &all {
@@ -46,41 +46,41 @@ fn frames_that_are_none_are_counted_and_move_nothing() {
     pair.wait("garbage in the log", |pair| Ok(quiet.refused(pair, "garbage").0 > 0));
     quiet.holds(&pair, "alpha", "damaged bytes on the serial line");
     pair.wait("the serial link as before", |pair| Ok(pair.beta.link_up("alpha", "/dev/ttyS0")));
-    one_line_in_ten_seconds(&pair, &calm);
+    one_line_in_ten_seconds(&pair, &quiet_period);
 }
 
 /// Asserts at most one log line per reason in ten seconds, for each of the two nodes and two links.
-fn one_line_in_ten_seconds(pair: &TestPair, calm: &QuietPeriod) {
-    let allowed = 4 * (1 + calm.from.elapsed().as_secs() as usize / 10);
+fn one_line_in_ten_seconds(pair: &TestPair, quiet_period: &QuietPeriod) {
+    let allowed = 4 * (1 + quiet_period.from.elapsed().as_secs() as usize / 10);
     for (reason, _) in damaged() {
-        let (_, lines) = calm.refused(pair, reason);
+        let (_, lines) = quiet_period.refused(pair, reason);
         assert!(lines <= allowed, "{lines} lines for {reason}, {allowed} allowed\n{}", pair.logs());
     }
 }
 
 #[test]
 fn names_cannot_forge_lines_of_the_log_or_rename_a_node() {
-    let (pair, stranger) = open_pair();
+    let (pair, rogue) = open_pair();
     let keys = crc(1);
-    let calm = QuietPeriod::from_now(&pair);
-    let genuine = beat_of(&stranger, "alpha", &keys);
+    let quiet_period = QuietPeriod::from_now(&pair);
+    let genuine = beat_of(&rogue, "alpha", &keys);
     let uuid = genuine.uuid;
     for name in ["eve\nalpha: info: FORGED", "eve\r\n\u{1b}[2JFORGED", "eve\u{202e}FORGED", "eve/../FORGED", "\u{1b}"] {
         let fields = [("t", "status"), ("src", name), ("seq", "1"), ("hg", "1"), ("ts", "6ab13b80"), ("st", "active")];
         let field = |(n, v): &(&str, &str)| format!("{}:(0){n}={v},", n.len() + v.len() + 4);
-        stranger.broadcast(&net(fields.iter().map(field).collect::<String>().as_bytes())).unwrap();
+        rogue.broadcast(&net(fields.iter().map(field).collect::<String>().as_bytes())).unwrap();
     }
     // Send valid but unknown names with the UUID of a known node.
     for i in 0..200 {
         let mut message = genuine.clone();
         message.from = NodeName::new(&format!("mallory-{i}")).unwrap();
         message.sequence = Some(Sequence(1));
-        stranger.broadcast(&signed(&message, &[], &keys)).unwrap();
+        rogue.broadcast(&signed(&message, &[], &keys)).unwrap();
     }
-    pair.wait("the names refused", |pair| Ok(calm.refused(pair, "bad-node").0 > 0));
-    pair.wait("the stranger told of", |pair| Ok(calm.lines(pair).iter().any(|line| line.contains("mallory-"))));
-    calm.holds(&pair, "alpha", "names of others");
-    let lines = calm.lines(&pair);
+    pair.wait("the names refused", |pair| Ok(quiet_period.refused(pair, "bad-node").0 > 0));
+    pair.wait("the stranger told of", |pair| Ok(quiet_period.lines(pair).iter().any(|line| line.contains("mallory-"))));
+    quiet_period.holds(&pair, "alpha", "names of others");
+    let lines = quiet_period.lines(&pair);
     assert!(
         !lines.iter().any(|line| line.contains("FORGED") || line.contains(['\u{1b}', '\r', '\u{202e}'])),
         "{lines:?}"
@@ -88,7 +88,7 @@ fn names_cannot_forge_lines_of_the_log_or_rename_a_node() {
     assert!(lines.iter().filter(|line| line.contains("mallory-")).count() <= 2 * 16, "{lines:?}");
     let nodes = pair.beta.status().nodes.into_iter().map(|node| node.name).collect::<Vec<_>>();
     assert_eq!(nodes, ["alpha", "beta"]);
-    assert_eq!(beat_of(&stranger, "alpha", &keys).uuid, uuid);
+    assert_eq!(beat_of(&rogue, "alpha", &keys).uuid, uuid);
 }
 
 #[test]
@@ -100,15 +100,15 @@ fn a_flood_kills_no_link_and_fills_no_log() {
 #[ignore = "make bench-lab"]
 fn a_flood_delays_no_heartbeat() {
     let _alone = TestPermit::alone();
-    let (pair, calm) = flood();
-    calm.no_heartbeat_was_late(&pair);
+    let (pair, quiet_period) = flood();
+    quiet_period.no_heartbeat_was_late(&pair);
 }
 
 fn flood() -> (TestPair, QuietPeriod) {
-    let (pair, stranger) = open_pair();
+    let (pair, rogue) = open_pair();
     let keys = crc(1);
-    let calm = QuietPeriod::from_now(&pair);
-    let genuine = beat_of(&stranger, "alpha", &keys);
+    let quiet_period = QuietPeriod::from_now(&pair);
+    let genuine = beat_of(&rogue, "alpha", &keys);
     let wrong = [&signed(&genuine, &[], &keys)[..], b"0"].concat();
     let long = net(&[b'x'; 1200]);
     let longest = net(&vec![b'x'; 60_000]);
@@ -117,57 +117,57 @@ fn flood() -> (TestPair, QuietPeriod) {
     // Flood for longer than deadtime, so that an overwhelmed link would be declared dead.
     while Instant::now() < ends || sent < 4000 {
         for _ in 0..25 {
-            stranger.broadcast(&wrong).unwrap();
-            stranger.broadcast(&long).unwrap();
+            rogue.broadcast(&wrong).unwrap();
+            rogue.broadcast(&long).unwrap();
             sent += 2;
         }
-        stranger.send_to(address("beta"), &longest).unwrap();
+        rogue.send_to(address("beta"), &longest).unwrap();
         pair.cable.inject(1, b">>>\nflood\n<<<\n").unwrap();
         std::thread::sleep(Duration::from_millis(10));
     }
-    calm.holds(&pair, "alpha", "a flood");
-    let lines = calm.lines(&pair);
+    quiet_period.holds(&pair, "alpha", "a flood");
+    let lines = quiet_period.lines(&pair);
     assert!(!lines.iter().any(|line| line.contains("eth0 dead")), "{lines:?}");
     // The log is limited per ten seconds.
-    let windows = 1 + calm.from.elapsed().as_secs() as usize / 10;
+    let windows = 1 + quiet_period.from.elapsed().as_secs() as usize / 10;
     for reason in ["bad-signature", "malformed"] {
-        let (_, told) = calm.refused(&pair, reason);
-        assert!((2..=2 * windows).contains(&told), "{told} lines for {reason}");
+        let (_, logged) = quiet_period.refused(&pair, reason);
+        assert!((2..=2 * windows).contains(&logged), "{logged} lines for {reason}");
     }
     assert!(lines.len() < 30 * windows, "{} lines\n{}", lines.len(), pair.logs());
-    (pair, calm)
+    (pair, quiet_period)
 }
 
 #[test]
 fn any_number_of_older_lives_is_one_line_and_no_more_beats() {
-    let (pair, stranger) = open_pair();
+    let (pair, rogue) = open_pair();
     let keys = crc(1);
-    let calm = QuietPeriod::from_now(&pair);
-    let genuine = beat_of(&stranger, "alpha", &keys);
+    let quiet_period = QuietPeriod::from_now(&pair);
+    let genuine = beat_of(&rogue, "alpha", &keys);
     let from = Instant::now();
-    for life in 1..=1000 {
-        let older = Message { generation: Some(Generation(life)), ..genuine.clone() };
-        stranger.broadcast(&signed(&older, &[], &keys)).unwrap();
+    for generation in 1..=1000 {
+        let older = Message { generation: Some(Generation(generation)), ..genuine.clone() };
+        rogue.broadcast(&signed(&older, &[], &keys)).unwrap();
         std::thread::sleep(Duration::from_millis(1));
     }
     pair.wait("a line of it", |pair| {
-        Ok(calm.lines(pair).iter().any(|line| line.contains("an older life of node alpha")))
+        Ok(quiet_period.lines(pair).iter().any(|line| line.contains("an older life of node alpha")))
     });
     // Keepalive is 200 ms. Answering each of these frames would send a heartbeat every millisecond.
-    let beats = beats_since(&stranger, "beta", &keys, from);
+    let beats = beats_since(&rogue, "beta", &keys, from);
     let regular = from.elapsed().as_millis() as usize / 200;
     assert!(beats <= regular + 90, "{beats} beats of beta in {:?}", from.elapsed());
-    calm.holds(&pair, "alpha", "older lives");
-    let told = calm.lines(&pair).iter().filter(|line| line.contains("an older life of node")).count();
-    assert!(told <= 1 + calm.from.elapsed().as_secs() as usize / 10, "{told} lines\n{}", pair.logs());
+    quiet_period.holds(&pair, "alpha", "older lives");
+    let logged = quiet_period.lines(&pair).iter().filter(|line| line.contains("an older life of node")).count();
+    assert!(logged <= 1 + quiet_period.from.elapsed().as_secs() as usize / 10, "{logged} lines\n{}", pair.logs());
 }
 
 #[test]
 fn asking_for_everything_again_is_answered_within_bounds() {
-    let (pair, stranger) = open_pair();
+    let (pair, rogue) = open_pair();
     let keys = crc(1);
-    let calm = QuietPeriod::from_now(&pair);
-    let genuine = beat_of(&stranger, "beta", &keys);
+    let quiet_period = QuietPeriod::from_now(&pair);
+    let genuine = beat_of(&rogue, "beta", &keys);
     let first = Sequence(1);
     let last = Sequence(u64::MAX);
     let mut requests = Vec::new();
@@ -186,14 +186,14 @@ fn asking_for_everything_again_is_answered_within_bounds() {
     let from = Instant::now();
     for _ in 0..300 {
         for request in &requests {
-            stranger.broadcast(&systole_wire::encode_net(request, &keys)).unwrap();
+            rogue.broadcast(&systole_wire::encode_net(request, &keys)).unwrap();
         }
         std::thread::sleep(Duration::from_millis(5));
     }
     pair.cable.inject(0, &encode_text(&requests[0], &keys)).unwrap();
-    calm.holds(&pair, "alpha", "requests to send again");
+    quiet_period.holds(&pair, "alpha", "requests to send again");
     // Each of the two nodes may resend 50 messages every 240 ms, in addition to its heartbeats.
     let rounds = from.elapsed().as_millis() as usize / 240 + 1;
-    let heard = stranger.received(from).len();
+    let heard = rogue.received(from).len();
     assert!(heard <= 2 * rounds * (50 + 5), "{heard} datagrams in answer, {rounds} rounds\n{}", pair.logs());
 }

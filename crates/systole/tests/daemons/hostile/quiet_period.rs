@@ -29,10 +29,10 @@ impl QuietPeriod {
 
     /// Asserts that nothing has moved and that `owner` is active.
     pub fn holds(&self, pair: &TestPair, owner: &str, what: &str) {
-        pair.settled(owner);
-        pair.undisturbed(owner, self.from);
+        pair.wait_until_serving(owner);
+        pair.assert_undisturbed(owner, self.from);
         for (member, other) in pair.both().into_iter().zip(["beta", "alpha"]) {
-            assert_eq!(member.sees(other), "active", "{what}\n{}", pair.logs());
+            assert_eq!(member.peer_state(other), "active", "{what}\n{}", pair.logs());
         }
         for line in self.lines(pair) {
             assert!(!ALARMS.iter().any(|alarm| line.contains(alarm)), "{what}: {line}\n{}", pair.logs());
@@ -56,9 +56,9 @@ impl QuietPeriod {
     /// Returns the number of frames rejected for this reason, and the number of log lines that report them.
     pub fn refused(&self, pair: &TestPair, reason: &str) -> (u64, usize) {
         let lines = self.lines(pair);
-        let told = lines.iter().filter(|line| line.contains(&format!("frame(s) refused ({reason})")));
+        let logged = lines.iter().filter(|line| line.contains(&format!("frame(s) refused ({reason})")));
         let count = |line: &String| line.split(" frame(s)").next()?.rsplit(' ').next()?.parse::<u64>().ok();
-        let counts: Vec<u64> = told.map(|line| count(line).unwrap_or_else(|| panic!("no count in {line}"))).collect();
+        let counts: Vec<u64> = logged.map(|line| count(line).unwrap_or_else(|| panic!("no count in {line}"))).collect();
         (counts.iter().sum(), counts.len())
     }
 }

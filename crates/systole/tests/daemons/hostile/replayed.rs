@@ -17,26 +17,26 @@ pub fn cut_and_forget(pair: &mut TestPair) {
 }
 
 fn recorded(mut pair: TestPair) -> (TestPair, RogueHost) {
-    let stranger = pair.lab.rogue_host("192.168.1.66/24").unwrap();
+    let rogue = pair.lab.rogue_host("192.168.1.66/24").unwrap();
     pair.up();
-    (pair, stranger)
+    (pair, rogue)
 }
 
 /// Returns the frames of one incarnation of a node, in order.
-fn frames_of_generation(node: &str, life: Generation, heard: &[CapturedDatagram]) -> Vec<Vec<u8>> {
+fn frames_of_generation(node: &str, generation: Generation, heard: &[CapturedDatagram]) -> Vec<Vec<u8>> {
     let of_it = |datagram: &&CapturedDatagram| {
-        read(&datagram.bytes, &sha1(1)).is_some_and(|m| m.from.as_str() == node && m.generation == Some(life))
+        read(&datagram.bytes, &sha1(1)).is_some_and(|m| m.from.as_str() == node && m.generation == Some(generation))
     };
     heard.iter().filter(of_it).map(|datagram| datagram.bytes.clone()).collect()
 }
 
 fn generations_of(node: &str, heard: &[CapturedDatagram]) -> Vec<Generation> {
     let messages = heard.iter().filter_map(|datagram| read(&datagram.bytes, &sha1(1)));
-    let mut lives: Vec<Generation> =
+    let mut generations: Vec<Generation> =
         messages.filter(|m| m.from.as_str() == node).filter_map(|m| m.generation).collect();
-    lives.sort_unstable();
-    lives.dedup();
-    lives
+    generations.sort_unstable();
+    generations.dedup();
+    generations
 }
 
 fn is_goodbye(bytes: &[u8]) -> bool {
@@ -44,7 +44,7 @@ fn is_goodbye(bytes: &[u8]) -> bool {
 }
 
 /// Replays the frames in a loop, one every `pause`, while `work` runs.
-pub fn while_replaying<T>(stranger: &RogueHost, frames: &[Vec<u8>], pause: Duration, work: impl FnOnce() -> T) -> T {
+pub fn while_replaying<T>(rogue: &RogueHost, frames: &[Vec<u8>], pause: Duration, work: impl FnOnce() -> T) -> T {
     struct End<'a>(&'a AtomicBool);
     impl Drop for End<'_> {
         fn drop(&mut self) {
@@ -59,7 +59,7 @@ pub fn while_replaying<T>(stranger: &RogueHost, frames: &[Vec<u8>], pause: Durat
                 if ended.load(Ordering::SeqCst) {
                     return;
                 }
-                stranger.broadcast(bytes).unwrap();
+                rogue.broadcast(bytes).unwrap();
                 std::thread::sleep(pause);
             }
         });
@@ -71,64 +71,69 @@ pub fn while_replaying<T>(stranger: &RogueHost, frames: &[Vec<u8>], pause: Durat
 #[test]
 fn a_recording_moves_no_running_node() {
     // Enable failback, so that the group would move to a home node that only appears to be alive.
-    let (mut pair, stranger) = recorded(pair("on", HARESOURCES));
+    let (mut pair, rogue) = recorded(pair("on", HARESOURCES));
     let from = Instant::now();
     for words in ["standby", "takeover"] {
         assert_eq!(pair.alpha.systole(&[words]).code(), Some(0), "{}", pair.logs());
     }
     pair.beta.stop();
     pair.beta.start();
-    pair.both_active();
+    pair.wait_until_both_active();
     pair.alpha.stop();
-    pair.page("beta", Instant::now());
+    pair.wait_for_response("beta", Instant::now());
     pair.alpha.start();
-    pair.both_active();
+    pair.wait_until_both_active();
     pair.wait("the group at home", |pair| Ok(pair.holders.now()? == ["alpha"]));
-    pair.settled("alpha");
-    let recording: Vec<Vec<u8>> = stranger.received(from).into_iter().map(|datagram| datagram.bytes).collect();
+    pair.wait_until_serving("alpha");
+    let recording: Vec<Vec<u8>> = rogue.received(from).into_iter().map(|datagram| datagram.bytes).collect();
     let goodbyes: Vec<Vec<u8>> = recording.iter().filter(|bytes| is_goodbye(bytes)).cloned().collect();
     assert!(goodbyes.len() >= 2, "both nodes said goodbye once");
 
-    let calm = QuietPeriod::from_now(&pair);
+    let quiet_period = QuietPeriod::from_now(&pair);
     for bytes in recording.iter().chain(&goodbyes).chain(&recording) {
-        stranger.broadcast(bytes).unwrap();
+        rogue.broadcast(bytes).unwrap();
         std::thread::sleep(Duration::from_millis(2));
     }
-    pair.wait("15 beats after it", |_| Ok(beats_since(&stranger, "alpha", &sha1(1), calm.from) >= 15));
-    calm.holds(&pair, "alpha", "a recording");
+    pair.wait("15 beats after it", |_| Ok(beats_since(&rogue, "alpha", &sha1(1), quiet_period.from) >= 15));
+    quiet_period.holds(&pair, "alpha", "a recording");
 
-    never_delivered(pair, &stranger);
+    never_delivered(pair, &rogue);
 }
 
 /// Replays frames that a node sent during a partition, after that node has died.
-fn never_delivered(mut pair: TestPair, stranger: &RogueHost) {
-    let ear = pair.alpha.node.capture().unwrap();
+fn never_delivered(mut pair: TestPair, rogue: &RogueHost) {
+    let capture = pair.alpha.node.capture().unwrap();
     pair.cable.cut();
     pair.alpha.node.silence(true).unwrap();
     let silent = Instant::now();
-    let said = |ear: &systole_lab::PacketCapture| {
-        ear.received(silent).into_iter().map(|d| d.bytes).filter(|b| read(b, &sha1(1)).is_some()).collect::<Vec<_>>()
+    let logged = |capture: &systole_lab::PacketCapture| {
+        capture
+            .received(silent)
+            .into_iter()
+            .map(|d| d.bytes)
+            .filter(|b| read(b, &sha1(1)).is_some())
+            .collect::<Vec<_>>()
     };
-    pair.wait("beats into the void", |_| Ok(said(&ear).len() >= 30));
-    let undelivered = said(&ear);
-    drop(ear);
+    pair.wait("beats into the void", |_| Ok(logged(&capture).len() >= 30));
+    let undelivered = logged(&capture);
+    drop(capture);
     pair.alpha.power_cut();
     pair.cable.restore();
-    pair.page("beta", silent);
-    pair.settled("beta");
+    pair.wait_for_response("beta", silent);
+    pair.wait_until_serving("beta");
     let from = Instant::now();
     let known = pair.beta.daemon_log().len();
     for pause in [200, 0] {
         for bytes in &undelivered {
-            stranger.broadcast(bytes).unwrap();
+            rogue.broadcast(bytes).unwrap();
             std::thread::sleep(Duration::from_millis(pause));
         }
     }
-    pair.wait("15 beats after it", |_| Ok(beats_since(stranger, "beta", &sha1(1), from) >= 15));
-    pair.settled("beta");
-    pair.undisturbed("beta", from);
-    let said = pair.beta.daemon_log().split_off(known);
-    assert!(!said.contains("Releasing resource group"), "given to a node that is not there\n{said}");
+    pair.wait("15 beats after it", |_| Ok(beats_since(rogue, "beta", &sha1(1), from) >= 15));
+    pair.wait_until_serving("beta");
+    pair.assert_undisturbed("beta", from);
+    let logged = pair.beta.daemon_log().split_off(known);
+    assert!(!logged.contains("Releasing resource group"), "given to a node that is not there\n{logged}");
 }
 
 #[test]
@@ -136,19 +141,19 @@ fn a_recording_convinces_no_booting_node() {
     let pair = pair("on", HARESOURCES);
     // The active node is unheard while the standby boots, which must take less than deadtime.
     pair.edit(|ha_cf| ha_cf.replace("deadtime 2\ninitdead 4", "deadtime 8\ninitdead 8"));
-    let (mut pair, stranger) = recorded(pair);
+    let (mut pair, rogue) = recorded(pair);
     let from = Instant::now();
-    pair.wait("20 beats to record", |_| Ok(beats_since(&stranger, "alpha", &sha1(1), from) >= 20));
+    pair.wait("20 beats to record", |_| Ok(beats_since(&rogue, "alpha", &sha1(1), from) >= 20));
     pair.alpha.stop();
-    pair.page("beta", Instant::now());
+    pair.wait_for_response("beta", Instant::now());
     pair.alpha.start();
-    pair.settled("alpha");
-    pair.both_active();
-    let heard = stranger.received(from);
-    let lives = generations_of("alpha", &heard);
-    assert_eq!(lives.len(), 2, "{lives:?}");
-    let first = frames_of_generation("alpha", lives[0], &heard);
-    let second = frames_of_generation("alpha", lives[1], &heard);
+    pair.wait_until_serving("alpha");
+    pair.wait_until_both_active();
+    let heard = rogue.received(from);
+    let generations = generations_of("alpha", &heard);
+    assert_eq!(generations.len(), 2, "{generations:?}");
+    let first = frames_of_generation("alpha", generations[0], &heard);
+    let second = frames_of_generation("alpha", generations[1], &heard);
     assert!(is_goodbye(first.last().unwrap()), "the first life ended with a goodbye");
     let farewell = first.get(first.len() - 8..).unwrap();
 
@@ -165,27 +170,27 @@ fn a_recording_convinces_no_booting_node() {
         // Make the active node unreachable for less than deadtime.
         pair.alpha.node.silence(true).unwrap();
         pair.cable.cut();
-        while_replaying(&stranger, farewell, Duration::from_millis(10), || {
+        while_replaying(&rogue, farewell, Duration::from_millis(10), || {
             pair.beta.start();
             pair.wait("the goodbye heard, believed or not", |pair| {
-                let said = pair.beta.daemon_log().split_off(known);
-                Ok(said.contains("Link alpha:eth0 up") || said.contains("Refused a frame of an older life"))
+                let logged = pair.beta.daemon_log().split_off(known);
+                Ok(logged.contains("Link alpha:eth0 up") || logged.contains("Refused a frame of an older life"))
             });
             let from = Instant::now();
-            pair.wait("4 beats of beta", |_| Ok(beats_since(&stranger, "beta", &sha1(1), from) >= 4));
+            pair.wait("4 beats of beta", |_| Ok(beats_since(&rogue, "beta", &sha1(1), from) >= 4));
             pair.alpha.node.silence(false).unwrap();
             pair.cable.restore();
-            pair.both_active();
-            pair.wait("15 beats of beta", |_| Ok(beats_since(&stranger, "beta", &sha1(1), from) >= 15));
+            pair.wait_until_both_active();
+            pair.wait("15 beats of beta", |_| Ok(beats_since(&rogue, "beta", &sha1(1), from) >= 15));
         });
-        pair.settled("alpha");
-        pair.undisturbed("alpha", begun);
+        pair.wait_until_serving("alpha");
+        pair.assert_undisturbed("alpha", begun);
         assert!(pair.beta.apache().is_empty(), "{}", pair.logs());
     }
 
     // Replayed heartbeats of a dead node must not convince a booting node that it is alive.
     pair.wait("what was heard to be on disk", |pair| {
-        let newest = stranger.received(begun).into_iter().rev().find_map(|d| read(&d.bytes, &sha1(1)));
+        let newest = rogue.received(begun).into_iter().rev().find_map(|d| read(&d.bytes, &sha1(1)));
         Ok(newest.is_some() && pair.beta.node.disk("/var/lib/heartbeat/peers").exists())
     });
     pair.alpha.power_cut();
@@ -194,11 +199,11 @@ fn a_recording_convinces_no_booting_node() {
     let known = pair.beta.daemon_log().len();
     let from = Instant::now();
     let both: Vec<Vec<u8>> = [&first[..], &second[..]].concat();
-    while_replaying(&stranger, &both, Duration::from_millis(50), || {
+    while_replaying(&rogue, &both, Duration::from_millis(50), || {
         pair.beta.start();
-        pair.page("beta", from);
-        pair.settled("beta");
+        pair.wait_for_response("beta", from);
+        pair.wait_until_serving("beta");
     });
-    let said = pair.beta.daemon_log().split_off(known);
-    assert!(!said.contains("Status update for node alpha: status active"), "{said}");
+    let logged = pair.beta.daemon_log().split_off(known);
+    assert!(!logged.contains("Status update for node alpha: status active"), "{logged}");
 }

@@ -131,17 +131,17 @@ fn eventually(mut condition: impl FnMut() -> bool) -> bool {
 }
 
 /// Runs commands as root in the package's directory.
-fn typed(machine: &Throwaway, text: &str) -> Output {
+fn run_as_root(machine: &Throwaway, text: &str) -> Output {
     machine.run(&["bash", "-ec", &format!("cd /srv\n{text}")])
 }
 
 fn log(machines: &[Throwaway; 2]) -> String {
-    let said = |machine: &Throwaway| {
+    let output = |machine: &Throwaway| {
         let ended =
             machine.run(&["sh", "-c", "systole status; systole why; systemctl status systoled heartbeat apache2"]);
         format!("{}{}", String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr))
     };
-    machines.iter().zip(NAMES).map(|(machine, name)| format!("--- {name}\n{}", said(machine))).collect()
+    machines.iter().zip(NAMES).map(|(machine, name)| format!("--- {name}\n{}", output(machine))).collect()
 }
 
 /// Two machines and a client on one switch.
@@ -169,10 +169,10 @@ impl ManualLab {
     /// Runs the commands of a manual page and checks their output.
     fn follow(&self, page: &str) {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(page);
-        self.type_blocks(&blocks(&std::fs::read_to_string(page).unwrap()));
+        self.run_blocks(&blocks(&std::fs::read_to_string(page).unwrap()));
     }
 
-    fn type_blocks(&self, blocks: &[CodeBlock]) {
+    fn run_blocks(&self, blocks: &[CodeBlock]) {
         assert!(blocks.iter().any(|block| !block.on.is_empty()), "the page has no block for a node");
         for (block, next) in blocks.iter().zip(blocks.iter().skip(1).map(Some).chain([None])) {
             // A text block after a command is its expected output. Lines with digits are not compared.
@@ -187,7 +187,7 @@ impl ManualLab {
                     Some(before) => (before, true),
                     None => (block.text.as_str(), false),
                 };
-                self.type_until(*number, before, shown);
+                self.run_until(*number, before, shown);
                 if copy {
                     let from = self.machines[0].path("/etc/ha.d");
                     let to = self.machines[1].path("/etc");
@@ -197,8 +197,8 @@ impl ManualLab {
         }
     }
 
-    fn type_until(&self, number: usize, text: &str, shown: Option<&str>) {
-        self.until(NAMES[number], text, shown, || typed(&self.machines[number], text));
+    fn run_until(&self, number: usize, text: &str, shown: Option<&str>) {
+        self.until(NAMES[number], text, shown, || run_as_root(&self.machines[number], text));
     }
 
     /// Runs a command. It is retried only if it has expected output, since such commands are read-only.
@@ -208,8 +208,8 @@ impl ManualLab {
         let mut last = None;
         let good = eventually(|| {
             let ended = typed();
-            let said = String::from_utf8_lossy(&ended.stdout).into_owned();
-            let good = ended.status.success() && fixed.iter().all(|line| said.contains(line));
+            let output = String::from_utf8_lossy(&ended.stdout).into_owned();
+            let good = ended.status.success() && fixed.iter().all(|line| output.contains(line));
             last = Some(ended);
             good || shown.is_none()
         });
@@ -220,32 +220,32 @@ impl ManualLab {
 
     /// The page at the service address, as this machine sees it.
     fn served(&self, to: usize) -> Vec<u8> {
-        typed(&self.machines[to], "curl -s -m 1 http://192.168.1.236/").stdout
+        run_as_root(&self.machines[to], "curl -s -m 1 http://192.168.1.236/").stdout
     }
 }
 
 #[test]
-fn the_first_pair_comes_up_as_the_page_says() {
-    let room = ManualLab::new();
-    room.follow("install.md");
-    assert!(eventually(|| room.served(1) == b"alpha\n"), "the service goes home");
-    let ManualLab { machines: [alpha, beta], .. } = room;
+fn installation_guide_works() {
+    let fixture = ManualLab::new();
+    fixture.follow("install.md");
+    assert!(eventually(|| fixture.served(1) == b"alpha\n"), "the service goes home");
+    let ManualLab { machines: [alpha, beta], .. } = fixture;
     drop(alpha);
-    let served = || typed(&beta, "curl -s -m 1 http://192.168.1.236/").stdout;
+    let served = || run_as_root(&beta, "curl -s -m 1 http://192.168.1.236/").stdout;
     assert!(eventually(|| served() == b"beta\n"), "the mains plug of alpha is pulled, and beta answers");
 }
 
 #[test]
-fn a_pair_is_looked_after_as_the_page_says() {
-    let room = ManualLab::new();
-    room.follow("install.md");
-    assert!(eventually(|| room.served(1) == b"alpha\n"), "the service goes home");
-    let later = package(&room.directory.path().join("later"), "0.1.0-2");
-    for machine in &room.machines {
+fn monitoring_and_operation_guides_work() {
+    let fixture = ManualLab::new();
+    fixture.follow("install.md");
+    assert!(eventually(|| fixture.served(1) == b"alpha\n"), "the service goes home");
+    let later = package(&fixture.directory.path().join("later"), "0.1.0-2");
+    for machine in &fixture.machines {
         assert!(machine.run(&["umount", &format!("/srv/{PACKAGE}")]).status.success());
         std::fs::copy(&later, machine.path(&format!("/srv/{PACKAGE}"))).unwrap();
     }
-    room.follow("monitoring.md");
-    room.follow("operate.md");
-    assert!(eventually(|| room.served(1) == b"beta\n"), "systole is removed from alpha, and beta has the service");
+    fixture.follow("monitoring.md");
+    fixture.follow("operate.md");
+    assert!(eventually(|| fixture.served(1) == b"beta\n"), "systole is removed from alpha, and beta has the service");
 }

@@ -1,6 +1,6 @@
 //! Runs the French tutorial and the migration from Heartbeat, without the serial link, which these machines lack.
 
-use super::{ManualLab, NAMES, blocks, eventually, log, typed};
+use super::{ManualLab, NAMES, blocks, eventually, log, run_as_root};
 use std::path::Path;
 
 /// Commands that are not meant for a node, or that never exit.
@@ -22,7 +22,7 @@ impl ManualLab {
             return std::fs::write(self.machines[machine].path(&format!("/etc/ha.d/{kind}")), text).unwrap();
         }
         for line in text.lines().filter(|line| !LEFT_OUT.iter().any(|word| line.starts_with(word))) {
-            let ended = typed(&self.machines[machine], line);
+            let ended = run_as_root(&self.machines[machine], line);
             let most = [("systole check", 1), ("systole status", 2)]
                 .iter()
                 .find(|(words, _)| line.contains(words))
@@ -44,13 +44,13 @@ impl ManualLab {
 #[test]
 #[ignore = "make test-manual"]
 fn the_french_tutorial() {
-    let room = ManualLab::new();
+    let fixture = ManualLab::new();
     for block in page("tutoriel.fr.md").iter().filter(|(_, text)| !text.starts_with("stty")) {
-        (0..2).for_each(|machine| room.enter(machine, block));
+        (0..2).for_each(|machine| fixture.enter(machine, block));
     }
-    room.serves("alpha");
-    room.type_until(0, "systole standby; systole why", None);
-    room.serves("beta");
+    fixture.serves("alpha");
+    fixture.run_until(0, "systole standby; systole why", None);
+    fixture.serves("beta");
 }
 
 /// Downloads the package of Heartbeat from the mirror of this host.
@@ -58,44 +58,44 @@ fn the_french_tutorial() {
 #[ignore = "make test-manual"]
 fn from_heartbeat_and_back() {
     systole_lab::LegacyHeartbeat::require();
-    let room = ManualLab::new();
+    let fixture = ManualLab::new();
     let page = page("migrating.md");
     let [check, ha_cf, haresources, authkeys, backup, idle, stop, serving, back] = &page[..] else {
         panic!("{page:?}")
     };
     let mut download = std::process::Command::new("sh");
     download.args(["-c", "apt-get -q download heartbeat && for to; do mkdir $to && cp heartbeat*.deb $to; done", "sh"]);
-    download.args(room.machines.iter().map(|machine| machine.path("/srv/archives"))).current_dir(&room.directory);
+    download.args(fixture.machines.iter().map(|machine| machine.path("/srv/archives"))).current_dir(&fixture.directory);
     assert!(download.status().unwrap().success());
     for number in 0..2 {
-        room.type_until(number, "echo 'Dir::Cache::archives \"/srv/archives\";' >/etc/apt/apt.conf.d/zz-test", None);
+        fixture.run_until(number, "echo 'Dir::Cache::archives \"/srv/archives\";' >/etc/apt/apt.conf.d/zz-test", None);
         let alone = "cp -r /etc/systemd/system/systoled.service.d /etc/systemd/system/heartbeat.service.d";
-        room.type_until(
+        fixture.run_until(
             number,
             &format!("{alone}; apt-get install apache2 heartbeat; systemctl disable --now apache2"),
             None,
         );
-        [ha_cf, haresources, authkeys].into_iter().for_each(|file| room.enter(number, file));
+        [ha_cf, haresources, authkeys].into_iter().for_each(|file| fixture.enter(number, file));
         // Restore this file of resource-agents, which was deleted with /etc/ha.d.
-        std::fs::copy("/etc/ha.d/shellfuncs", room.machines[number].path("/etc/ha.d/shellfuncs")).unwrap();
+        std::fs::copy("/etc/ha.d/shellfuncs", fixture.machines[number].path("/etc/ha.d/shellfuncs")).unwrap();
         // Without a mailer Heartbeat starts nothing of that group.
-        room.type_until(number, "sed -i 's/ MailTo::root//' /etc/ha.d/haresources", None);
-        room.type_until(
+        fixture.run_until(number, "sed -i 's/ MailTo::root//' /etc/ha.d/haresources", None);
+        fixture.run_until(
             number,
             "hostname >/var/www/html/index.html; chmod 600 /etc/ha.d/authkeys; systemctl restart heartbeat",
             None,
         );
     }
-    room.serves("alpha");
-    (0..2).for_each(|machine| [check, backup].into_iter().for_each(|block| room.enter(machine, block)));
-    room.enter(1, idle);
-    room.type_until(0, "cl_status nodestatus beta", Some("active"));
-    room.enter(0, stop);
-    room.serves("beta");
-    room.enter(0, serving);
-    room.serves("alpha");
-    room.enter(1, back);
-    room.type_until(1, "cl_status nodestatus alpha", Some("active"));
-    room.enter(0, back);
-    assert!(eventually(|| !room.served(1).is_empty()), "{}", log(&room.machines));
+    fixture.serves("alpha");
+    (0..2).for_each(|machine| [check, backup].into_iter().for_each(|block| fixture.enter(machine, block)));
+    fixture.enter(1, idle);
+    fixture.run_until(0, "cl_status nodestatus beta", Some("active"));
+    fixture.enter(0, stop);
+    fixture.serves("beta");
+    fixture.enter(0, serving);
+    fixture.serves("alpha");
+    fixture.enter(1, back);
+    fixture.run_until(1, "cl_status nodestatus alpha", Some("active"));
+    fixture.enter(0, back);
+    assert!(eventually(|| !fixture.served(1).is_empty()), "{}", log(&fixture.machines));
 }

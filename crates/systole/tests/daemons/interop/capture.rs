@@ -76,13 +76,13 @@ impl FrameCapture {
 
     /// Returns the time since the last frame that was neither a heartbeat nor an acknowledgement.
     pub fn silent_since(&self, keys: &KeyRing) -> Duration {
-        let told = |seen: &&CapturedDatagram| {
+        let message_time = |seen: &&CapturedDatagram| {
             let frame = decode_datagram(&seen.bytes, keys).ok()?;
             let Some(FieldValue::Text(kind)) = frame.get().get("t") else { return None };
             (!matches!(kind, b"status" | b"NS_ackmsg" | b"NS_st")).then_some(seen.at)
         };
         let seen = self.seen.lock().unwrap();
-        let newest = seen.iter().rev().find_map(|seen| told(&seen)).unwrap_or(SystemTime::UNIX_EPOCH);
+        let newest = seen.iter().rev().find_map(|seen| message_time(&seen)).unwrap_or(SystemTime::UNIX_EPOCH);
         newest.elapsed().unwrap_or_default()
     }
 

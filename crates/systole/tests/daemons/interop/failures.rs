@@ -27,7 +27,7 @@ const SPLIT: &[&str] = &[
 fn power(kinds: Kinds, auto_failback: &'static str, end: &str) {
     let mut pair = pair(kinds, &InteropConfig { auto_failback, ..InteropConfig::default() });
     pair.up();
-    pair.calm();
+    pair.wait_until_quiet();
     if kinds.1 == DaemonKind::Systole {
         // The signal of the null-modem counts only if the last heartbeat on the network was not overdue.
         pair.wait("a fresh heartbeat", |pair| {
@@ -36,27 +36,27 @@ fn power(kinds: Kinds, auto_failback: &'static str, end: &str) {
     }
     let from = Instant::now();
     pair.alpha.power_cut();
-    pair.page("beta", from);
+    pair.wait_for_response("beta", from);
     if kinds.1 == DaemonKind::Systole {
         // The failover did not wait for deadtime, whichever daemon ran there.
         pair.wait("the null-modem as the ground of the failover", |pair| {
             pair.beta.log().contains("alpha has lost power: the signal on /dev/ttyS0 dropped")
         });
     }
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     pair.alpha.node.power_on().unwrap();
     pair.alpha.start();
     pair.wait_until_joined();
     let back = Instant::now();
     if end == "alpha" {
-        pair.page("alpha", back);
+        pair.wait_for_response("alpha", back);
     }
-    pair.calm();
-    pair.settled(end);
+    pair.wait_until_quiet();
+    pair.wait_until_serving(end);
     if end == "beta" {
-        pair.undisturbed("beta", back);
+        pair.assert_undisturbed("beta", back);
     }
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     pair.done(CUT);
 }
 
@@ -74,16 +74,16 @@ pub fn power_cut_without_failback(kinds: Kinds) {
 pub fn power_cut_of_the_idle_one(kinds: Kinds) {
     let mut pair = pair(kinds, &InteropConfig::default());
     pair.up();
-    pair.calm();
+    pair.wait_until_quiet();
     let from = Instant::now();
     pair.beta.power_cut();
-    pair.wait("beta to be dead for alpha", |pair| pair.alpha.sees("beta") == "dead");
+    pair.wait("beta to be dead for alpha", |pair| pair.alpha.peer_state("beta") == "dead");
     pair.beta.node.power_on().unwrap();
     pair.beta.start();
     pair.wait_until_joined();
-    pair.calm();
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_quiet();
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
     pair.done(CUT);
 }
 
@@ -93,22 +93,22 @@ pub fn power_cut_of_the_idle_one(kinds: Kinds) {
 pub fn killed(kinds: Kinds) {
     let mut pair = pair(kinds, &InteropConfig::default());
     pair.up();
-    pair.calm();
+    pair.wait_until_quiet();
     pair.alpha.kill();
     if kinds == (DaemonKind::Heartbeat, DaemonKind::Systole) {
-        pair.wait("beta to see alpha dead", |pair| pair.beta.sees("alpha") == "dead");
+        pair.wait("beta to see alpha dead", |pair| pair.beta.peer_state("alpha") == "dead");
         pair.wait("beta to find the address in use", |pair| pair.beta.why().contains("answers for"));
         assert_eq!(pair.holders.now().unwrap(), ["alpha"], "its address is alive, and so is the service");
         assert!(pair.beta.apache().is_empty());
     } else {
         pair.wait("beta to take over", |pair| pair.holders.now().unwrap().contains(&"beta".to_owned()));
         pair.wait("Apache on beta", |pair| !pair.beta.apache().is_empty());
-        pair.calm();
+        pair.wait_until_quiet();
     }
     pair.alpha.start();
     pair.wait_until_joined();
-    pair.calm();
-    pair.settled("alpha");
+    pair.wait_until_quiet();
+    pair.wait_until_serving("alpha");
     pair.wait("no Apache on beta", |pair| pair.beta.apache().is_empty());
     // Heartbeat's init script complains about resources that are still running.
     pair.done(&[CUT, &["CRITICAL: "]].concat());
@@ -118,10 +118,12 @@ pub fn killed(kinds: Kinds) {
 pub fn partition(kinds: Kinds) {
     let mut pair = pair(kinds, &InteropConfig { auto_failback: "off", ..InteropConfig::default() });
     pair.up();
-    pair.calm();
+    pair.wait_until_quiet();
     pair.cable.cut();
     pair.alpha.node.silence(true).unwrap();
-    pair.wait("both without each other", |pair| pair.alpha.sees("beta") == "dead" && pair.beta.sees("alpha") == "dead");
+    pair.wait("both without each other", |pair| {
+        pair.alpha.peer_state("beta") == "dead" && pair.beta.peer_state("alpha") == "dead"
+    });
     pair.wait("both in service", |pair| pair.holders.now().unwrap().len() == 2 && !pair.beta.apache().is_empty());
     let served = [&pair.alpha, &pair.beta].map(|member| member.apache());
     pair.cable.restore();
@@ -129,7 +131,7 @@ pub fn partition(kinds: Kinds) {
     pair.wait("one of them to let go", |pair| pair.holders.now().unwrap().len() < 2);
     pair.wait_until_joined();
     pair.wait("one holder", |pair| pair.holders.now().unwrap().len() == 1);
-    pair.calm();
+    pair.wait_until_quiet();
     let winner = match kinds {
         // Both restart; the home node starts cold.
         (DaemonKind::Heartbeat, DaemonKind::Heartbeat) => "alpha".to_owned(),
@@ -137,7 +139,7 @@ pub fn partition(kinds: Kinds) {
         (DaemonKind::Heartbeat, DaemonKind::Systole) => "beta".to_owned(),
         (DaemonKind::Systole, DaemonKind::Systole) => pair.holders.now().unwrap().remove(0),
     };
-    pair.settled(&winner);
+    pair.wait_until_serving(&winner);
     let now = pair.member(&winner).apache();
     let before = &served[usize::from(winner == "beta")];
     if pair.member(&winner).kind == DaemonKind::Systole {
@@ -154,14 +156,16 @@ pub fn unnoticed(kinds: Kinds) {
     let more = "keepalive 500ms\nwarntime 2\ndeadtime 4\ninitdead 10\n#@ probe off\n";
     let mut pair = pair(kinds, &InteropConfig { auto_failback: "legacy", more, ..InteropConfig::default() });
     pair.up();
-    pair.calm();
+    pair.wait_until_quiet();
     pair.cable.cut();
     pair.drop_frames("ip saddr 192.168.1.1 udp dport 694");
-    pair.wait("beta without alpha", |pair| pair.beta.sees("alpha") == "dead" && pair.alpha.sees("beta") == "active");
+    pair.wait("beta without alpha", |pair| {
+        pair.beta.peer_state("alpha") == "dead" && pair.alpha.peer_state("beta") == "active"
+    });
     pair.wait("beta in service", |pair| pair.holders.now().unwrap().contains(&"beta".to_owned()));
     pair.drop_frames("ip saddr 192.168.1.77");
     pair.cable.restore();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     pair.done(&[CUT, SPLIT].concat());
 }
 
@@ -181,14 +185,14 @@ pub fn ipfail_with_carrier(kinds: Kinds) {
     let from = Instant::now();
     pair.alpha.node.silence(true).unwrap();
     pair.wait("alpha to lose the ping node alone", |pair| {
-        pair.alpha.sees(PING) == "dead" && pair.beta.sees(PING) == "ping"
+        pair.alpha.peer_state(PING) == "dead" && pair.beta.peer_state(PING) == "ping"
     });
-    pair.calm();
+    pair.wait_until_quiet();
     pair.alpha.node.silence(false).unwrap();
-    pair.wait("alpha to reach it again", |pair| pair.alpha.sees(PING) == "ping");
+    pair.wait("alpha to reach it again", |pair| pair.alpha.peer_state(PING) == "ping");
     // With `auto_failback off`, this shows that the group never moved.
-    pair.settled("alpha");
-    pair.never_two(from);
+    pair.wait_until_serving("alpha");
+    pair.assert_single_holder(from);
     pair.done(CUT);
 }
 
@@ -208,8 +212,10 @@ fn watched(kinds: Kinds) -> InteropPair {
     };
     let mut pair = pair(kinds, &files);
     pair.up();
-    pair.calm();
-    pair.wait("the ping node to be seen", |pair| [&pair.alpha, &pair.beta].iter().all(|m| m.sees(PING) == "ping"));
+    pair.wait_until_quiet();
+    pair.wait("the ping node to be seen", |pair| {
+        [&pair.alpha, &pair.beta].iter().all(|m| m.peer_state(PING) == "ping")
+    });
     pair
 }
 
@@ -217,11 +223,11 @@ fn lost_way(kinds: Kinds, lose: MachineAction, find: MachineAction) {
     let mut pair = watched(kinds);
     let from = Instant::now();
     lose(&mut pair.alpha.node).unwrap();
-    pair.page("beta", from);
-    pair.settled("beta");
-    assert_eq!(pair.beta.sees("alpha"), "active", "over the serial line\n{}", pair.logs());
+    pair.wait_for_response("beta", from);
+    pair.wait_until_serving("beta");
+    assert_eq!(pair.beta.peer_state("alpha"), "active", "over the serial line\n{}", pair.logs());
     find(&mut pair.alpha.node).unwrap();
-    pair.calm();
-    pair.settled("beta");
+    pair.wait_until_quiet();
+    pair.wait_until_serving("beta");
     pair.done(&[CUT, &[PING, "ipfail"]].concat());
 }

@@ -38,9 +38,9 @@ impl Default for InteropConfig {
 impl InteropConfig {
     /// Writes the configuration to the node's /etc/ha.d.
     pub fn write(&self, node: &LabNode) {
-        let InteropConfig { media, auto_failback, more, .. } = self;
+        let InteropConfig { media: link_config, auto_failback, more, .. } = self;
         let ha_cf = format!(
-            "logfile /var/log/ha-log\ndebugfile /var/log/ha-debug\n{more}udpport 694\n{media}\
+            "logfile /var/log/ha-log\ndebugfile /var/log/ha-debug\n{more}udpport 694\n{link_config}\
          auto_failback {auto_failback}\nnode alpha beta\n"
         );
         let secret = if self.method == "crc" { "" } else { SECRET };

@@ -28,12 +28,12 @@ pub fn join(kinds: Kinds, files: &InteropConfig, links: &[&str]) {
             member.holds().is_none_or(|held| held == "local")
         });
     }
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
     assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.logs());
     pair.alpha.standby("all");
-    pair.settled("beta");
-    pair.never_two(began);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(began);
     pair.done(&[]);
 }
 
@@ -41,7 +41,7 @@ pub fn join(kinds: Kinds, files: &InteropConfig, links: &[&str]) {
 pub fn compared(kinds: Kinds) {
     let mut pair = pair(kinds, &InteropConfig::default());
     pair.up();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     let from = Instant::now();
     for member in [&pair.alpha, &pair.beta].into_iter().filter(|member| member.kind == DaemonKind::Systole) {
         let done = member.node.run(&["systole", "diff"]).unwrap();
@@ -49,8 +49,8 @@ pub fn compared(kinds: Kinds) {
         assert_eq!(done.code(), Some(if unknown { 2 } else { 0 }), "{} {}", done.out, done.err);
         assert_eq!(done.out.contains("does not answer on any network"), unknown, "{}", done.out);
     }
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
     pair.done(&[]);
 }
 
@@ -59,7 +59,7 @@ fn answers(member: &InteropNode, other: &str, links: &[&str]) {
     if member.kind == DaemonKind::Systole {
         return;
     }
-    let ask = |words: &[&str]| member.original().cl_status(words).unwrap();
+    let ask = |words: &[&str]| member.heartbeat().cl_status(words).unwrap();
     assert_eq!(ask(&["hbstatus"]).code(), Some(0));
     assert_eq!(ask(&["nodetype", other]).out.trim(), "normal");
     let listed = ask(&["listhblinks", other]).out;
@@ -81,9 +81,9 @@ pub fn stay(kinds: Kinds) {
     // Wait for more than 500 frames from each node, which is the size of Heartbeat's queue.
     pair.wait("1,200 frames", |pair| frames(pair) > start + 1200);
     for (member, other) in [(&pair.alpha, "beta"), (&pair.beta, "alpha")] {
-        assert_eq!(member.sees(other), "active", "{}", pair.logs());
+        assert_eq!(member.peer_state(other), "active", "{}", pair.logs());
     }
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     assert!(from.elapsed() > Duration::from_secs(10), "too fast to be true");
     pair.done(&[]);
 }
@@ -94,17 +94,17 @@ pub fn alone(kinds: Kinds) {
         let mut pair = pair(kinds, &InteropConfig { auto_failback: "off", ..InteropConfig::default() });
         let from = Instant::now();
         pair.member_mut(first).start();
-        pair.page(first, from);
-        let served = pair.prober.look(|seen| seen.first(from, first)).unwrap();
+        pair.wait_for_response(first, from);
+        let served = pair.prober.query(|seen| seen.first(from, first)).unwrap();
         assert!(served - from > Duration::from_secs(10), "before initdead\n{}", pair.logs());
-        pair.settled(first);
-        pair.calm();
+        pair.wait_until_serving(first);
+        pair.wait_until_quiet();
         let joined = Instant::now();
         pair.member_mut(second).start();
         pair.wait_until_joined();
-        pair.calm();
-        pair.settled(first);
-        pair.undisturbed(first, joined);
+        pair.wait_until_quiet();
+        pair.wait_until_serving(first);
+        pair.assert_undisturbed(first, joined);
         assert_eq!(pair.member(second).apache(), [0; 0], "{}", pair.logs());
         pair.done(super::failures::CUT);
     }

@@ -9,8 +9,8 @@ const UCAST: &str = "ucast eth0 192.168.1.1\nucast eth0 192.168.1.2\n";
 const SERIAL: &str = "serial /dev/ttyS0\n";
 const TTY: &str = "/dev/ttyS0";
 
-fn over(kinds: Kinds, media: &'static str, method: &'static str, links: &[&str]) {
-    join(kinds, &InteropConfig { media, method, ..InteropConfig::default() }, links);
+fn over(kinds: Kinds, link_config: &'static str, method: &'static str, links: &[&str]) {
+    join(kinds, &InteropConfig { media: link_config, method, ..InteropConfig::default() }, links);
 }
 
 macro_rules! media {

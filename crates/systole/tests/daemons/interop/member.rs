@@ -32,14 +32,14 @@ impl InteropNode {
         InteropNode { kind, starts: Vec::new(), inner: crate::pair::TestNode::new(node) }
     }
 
-    pub fn original(&self) -> LegacyHeartbeat<'_> {
+    pub fn heartbeat(&self) -> LegacyHeartbeat<'_> {
         LegacyHeartbeat::on(&self.node)
     }
 
     pub fn start(&mut self) {
-        self.starts.push((self.original().log().lines().count(), self.kind));
+        self.starts.push((self.heartbeat().log().lines().count(), self.kind));
         match self.kind {
-            DaemonKind::Heartbeat => self.original().start().unwrap(),
+            DaemonKind::Heartbeat => self.heartbeat().start().unwrap(),
             DaemonKind::Systole => self.inner.start(),
         }
     }
@@ -47,7 +47,7 @@ impl InteropNode {
     /// Stops the daemon cleanly and waits for it.
     pub fn stop(&mut self) {
         match self.kind {
-            DaemonKind::Heartbeat => self.original().stop().unwrap(),
+            DaemonKind::Heartbeat => self.heartbeat().stop().unwrap(),
             DaemonKind::Systole => self.inner.stop(),
         }
     }
@@ -55,19 +55,21 @@ impl InteropNode {
     /// Kills all daemon processes at once, leaving the services running.
     pub fn kill(&mut self) {
         let pids = match self.kind {
-            DaemonKind::Heartbeat => self.original().pids().unwrap(),
-            DaemonKind::Systole => self.node.pids(|seen| seen.line.starts_with("systoled") || seen.is_hands()).unwrap(),
+            DaemonKind::Heartbeat => self.heartbeat().pids().unwrap(),
+            DaemonKind::Systole => {
+                self.node.pids(|seen| seen.command_line.starts_with("systoled") || seen.is_hands()).unwrap()
+            }
         };
         assert!(signal(&pids, Signal::KILL), "nothing to kill on {}", self.name());
     }
 
     /// Returns the state of `other` as this node reports it, or an empty string if the daemon does not respond.
-    pub fn sees(&self, other: &str) -> String {
+    pub fn peer_state(&self, other: &str) -> String {
         match self.kind {
-            DaemonKind::Heartbeat => self.original().cl_status(&["nodestatus", other]).unwrap().out.trim().to_owned(),
+            DaemonKind::Heartbeat => self.heartbeat().cl_status(&["nodestatus", other]).unwrap().out.trim().to_owned(),
             DaemonKind::Systole => match self.status().pings.iter().find(|ping| ping.name == other) {
                 Some(ping) => if ping.alive { "ping" } else { "dead" }.to_owned(),
-                None => self.inner.sees(other),
+                None => self.inner.peer_state(other),
             },
         }
     }
@@ -76,7 +78,7 @@ impl InteropNode {
     pub fn link_up(&self, other: &str, link: &str) -> bool {
         match self.kind {
             DaemonKind::Heartbeat => {
-                self.original().cl_status(&["hblinkstatus", other, link]).unwrap().out.trim() == "up"
+                self.heartbeat().cl_status(&["hblinkstatus", other, link]).unwrap().out.trim() == "up"
             }
             DaemonKind::Systole => self.inner.link_up(other, link),
         }
@@ -84,7 +86,7 @@ impl InteropNode {
 
     /// Returns Heartbeat's warnings, excluding lines that Systole wrote to the same log.
     pub fn complaints(&self) -> Vec<String> {
-        let log = self.original().log();
+        let log = self.heartbeat().log();
         let of = |number: usize| self.starts.iter().rev().find(|(first, _)| *first <= number).map(|(_, kind)| *kind);
         let lines = log.lines().enumerate().filter(|(number, _)| of(*number) == Some(DaemonKind::Heartbeat));
         LegacyHeartbeat::unexpected_warnings(lines.map(|(_, line)| line))
@@ -93,7 +95,7 @@ impl InteropNode {
     /// Returns the output of Heartbeat's `cl_status rscstatus`, or `None` on a Systole node.
     pub fn holds(&self) -> Option<String> {
         (self.kind == DaemonKind::Heartbeat)
-            .then(|| self.original().cl_status(&["rscstatus"]).unwrap().out.trim().to_owned())
+            .then(|| self.heartbeat().cl_status(&["rscstatus"]).unwrap().out.trim().to_owned())
     }
 
     /// Requests a switchover to the peer. With Heartbeat, this returns before it has finished.
@@ -108,8 +110,8 @@ impl InteropNode {
 
     fn move_groups(&self, verb: &str, which: &str) {
         match (self.kind, verb) {
-            (DaemonKind::Heartbeat, "standby") => self.original().hb_standby(which).unwrap(),
-            (DaemonKind::Heartbeat, _) => self.original().hb_takeover(which).unwrap(),
+            (DaemonKind::Heartbeat, "standby") => self.heartbeat().hb_standby(which).unwrap(),
+            (DaemonKind::Heartbeat, _) => self.heartbeat().hb_takeover(which).unwrap(),
             (DaemonKind::Systole, _) => {
                 let done = self.systole(&[verb, which, "--timeout", "50"]);
                 assert_eq!(done.code(), Some(0), "{verb} {which}: {}{}\n{}", done.out, done.err, self.log());
@@ -120,7 +122,7 @@ impl InteropNode {
     /// Returns Systole's standard output, followed by the shared log file.
     pub fn log(&self) -> String {
         let name = self.name();
-        let original = self.original().log();
+        let original = self.heartbeat().log();
         format!("--- {name}, systoled\n{}\n--- {name}, ha-log\n{original}\n", self.daemon_log())
     }
 }

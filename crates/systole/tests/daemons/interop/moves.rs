@@ -26,12 +26,12 @@ pub fn words(kinds: Kinds) {
         ("beta", InteropNode::standby, "failback", "alpha"),
     ];
     for (at, verb, word, owner) in steps {
-        pair.calm();
+        pair.wait_until_quiet();
         verb(pair.member(at), word);
-        pair.settled(owner);
-        pair.never_two(from);
+        pair.wait_until_serving(owner);
+        pair.assert_single_holder(from);
     }
-    pair.calm();
+    pair.wait_until_quiet();
     pair.done(&[]);
 }
 
@@ -43,11 +43,11 @@ pub fn leave_and_return(kinds: Kinds) {
     handed_over(&mut pair);
     pair.alpha.start();
     pair.wait_until_joined();
-    pair.page("alpha", Instant::now());
-    pair.settled("alpha");
+    pair.wait_for_response("alpha", Instant::now());
+    pair.wait_until_serving("alpha");
     assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.logs());
-    pair.never_two(from);
-    pair.calm();
+    pair.assert_single_holder(from);
+    pair.wait_until_quiet();
     pair.done(LEFT);
 }
 
@@ -60,11 +60,11 @@ pub fn leave_and_stay_away(kinds: Kinds) {
     pair.alpha.start();
     pair.wait_until_joined();
     let back = Instant::now();
-    pair.calm();
-    pair.settled("beta");
-    pair.undisturbed("beta", back);
+    pair.wait_until_quiet();
+    pair.wait_until_serving("beta");
+    pair.assert_undisturbed("beta", back);
     assert_eq!(pair.alpha.apache(), [0; 0], "{}", pair.logs());
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     pair.done(LEFT);
 }
 
@@ -75,12 +75,12 @@ pub fn the_idle_one_leaves(kinds: Kinds) {
         pair.up();
         let from = Instant::now();
         pair.beta.stop();
-        pair.wait("beta to be gone for alpha", |pair| pair.alpha.sees("beta") == "dead");
+        pair.wait("beta to be gone for alpha", |pair| pair.alpha.peer_state("beta") == "dead");
         pair.beta.start();
         pair.wait_until_joined();
-        pair.calm();
-        pair.settled("alpha");
-        pair.undisturbed("alpha", from);
+        pair.wait_until_quiet();
+        pair.wait_until_serving("alpha");
+        pair.assert_undisturbed("alpha", from);
         assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.logs());
         pair.done(LEFT);
     }
@@ -90,22 +90,22 @@ pub fn the_idle_one_leaves(kinds: Kinds) {
 pub const LEFT: &[&str] = &["node alpha: is dead", "node beta: is dead"];
 
 fn handed_over(pair: &mut InteropPair) {
-    pair.calm();
+    pair.wait_until_quiet();
     switchover_by_stop(pair);
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     assert_eq!(pair.alpha.apache(), [0; 0], "{}", pair.logs());
 }
 
 /// Stops the daemon of alpha. Beta must serve because of the shutdown notice, and not after a deadtime.
 pub fn switchover_by_stop(pair: &mut InteropPair) {
     let from = Instant::now();
-    let known = pair.beta.original().log().len();
+    let known = pair.beta.heartbeat().log().len();
     pair.alpha.stop();
-    pair.page("beta", from);
+    pair.wait_for_response("beta", from);
     // Check the order in the log, not the outage: Heartbeat's scripts can take longer than deadtime on a busy machine.
-    let said = pair.beta.original().log().split_off(known);
-    let before = said.split_once("Received shutdown notice from 'alpha'").map(|(before, _)| before);
-    assert!(before.is_some_and(|said| !said.contains("is dead")), "a stop looks like a death: {}", pair.logs());
+    let logged = pair.beta.heartbeat().log().split_off(known);
+    let before = logged.split_once("Received shutdown notice from 'alpha'").map(|(before, _)| before);
+    assert!(before.is_some_and(|logged| !logged.contains("is dead")), "a stop looks like a death: {}", pair.logs());
 }
 
 /// Moves two groups with different home nodes, and stops one node.
@@ -113,30 +113,30 @@ pub fn two_groups(kinds: Kinds) {
     let mut pair = pair(kinds, &InteropConfig { haresources: TWO_GROUPS, ..InteropConfig::default() });
     let from = Instant::now();
     let homes = |pair: &InteropPair| {
-        pair.settled("alpha");
+        pair.wait_until_serving("alpha");
         pair.second_at("beta");
-        pair.calm();
+        pair.wait_until_quiet();
     };
     pair.up();
     homes(&pair);
     pair.beta.standby("local");
     pair.second_at("alpha");
-    pair.calm();
+    pair.wait_until_quiet();
     pair.beta.takeover("local");
     homes(&pair);
     pair.alpha.standby("local");
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     pair.second_at("beta");
-    pair.calm();
+    pair.wait_until_quiet();
     pair.beta.standby("foreign");
     homes(&pair);
     pair.beta.stop();
     pair.second_at("alpha");
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     pair.beta.start();
     pair.wait_until_joined();
     homes(&pair);
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     pair.done(LEFT);
 }
 
@@ -147,18 +147,18 @@ pub fn two_groups_without_power(kinds: Kinds) {
     pair.up();
     for (lost, other) in [("alpha", "beta"), ("beta", "alpha")] {
         pair.second_at("beta");
-        pair.calm();
+        pair.wait_until_quiet();
         pair.member_mut(lost).power_cut();
-        pair.settled(other);
+        pair.wait_until_serving(other);
         pair.second_at(other);
         let member = pair.member_mut(lost);
         member.node.power_on().unwrap();
         member.start();
         pair.wait_until_joined();
-        pair.settled("alpha");
+        pair.wait_until_serving("alpha");
         pair.second_at("beta");
     }
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     pair.done(super::failures::CUT);
 }
 
@@ -168,13 +168,13 @@ pub fn legacy(kinds: Kinds) {
     pair.up();
     let from = Instant::now();
     handed_over(&mut pair);
-    pair.wait("alpha to be gone for beta", |pair| pair.beta.sees("alpha") == "dead");
+    pair.wait("alpha to be gone for beta", |pair| pair.beta.peer_state("alpha") == "dead");
     pair.alpha.start();
     pair.wait_until_joined();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.logs());
     let words = |member: &InteropNode| member.kind == DaemonKind::Systole || member.holds().as_deref() == Some("none");
     assert!(words(&pair.alpha) && words(&pair.beta), "{}", pair.logs());
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     pair.done(LEFT);
 }

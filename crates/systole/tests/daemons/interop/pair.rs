@@ -64,13 +64,13 @@ impl InteropPair {
         self.alpha.start();
         self.beta.start();
         self.wait_until_joined();
-        self.settled("alpha");
+        self.wait_until_serving("alpha");
     }
 
     /// Waits until each sees the other active.
     pub fn wait_until_joined(&self) {
         self.wait("both to see each other active", |pair| {
-            pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"
+            pair.alpha.peer_state("beta") == "active" && pair.beta.peer_state("alpha") == "active"
         });
     }
 
@@ -103,7 +103,7 @@ impl InteropPair {
 
     /// Waits until only heartbeats have been sent for two seconds. Heartbeat refuses a move until the previous one has
     /// finished on both nodes, and gives no other sign of that.
-    pub fn calm(&self) {
+    pub fn wait_until_quiet(&self) {
         let keys = self.files.keys();
         self.wait("nothing but beats for two seconds", |pair| {
             pair.capture.silent_since(&keys) > Duration::from_secs(2) && !pair.capture.hands_over(&keys)
@@ -116,9 +116,9 @@ impl InteropPair {
     }
 
     /// Asserts that only `who` has served since `from`, without its address or Apache being restarted.
-    pub fn undisturbed(&self, who: &str, from: Instant) {
-        self.inner.undisturbed(who, from);
-        self.never_two(from);
+    pub fn assert_undisturbed(&self, who: &str, from: Instant) {
+        self.inner.assert_undisturbed(who, from);
+        self.assert_single_holder(from);
         assert_eq!(self.holders.gained(from, Instant::now()).unwrap(), 0, "the address came back\n{}", self.logs());
         // Apache writes this file at every start.
         let pid_file = format!("/proc/{}/root/run/apache2/apache2.pid", self.member(who).node.pid().unwrap());
@@ -128,7 +128,7 @@ impl InteropPair {
     }
 
     /// No two machines have held an address at once since `from`.
-    pub fn never_two(&self, from: Instant) {
+    pub fn assert_single_holder(&self, from: Instant) {
         for holders in [&self.holders, &self.second] {
             assert_eq!(holders.split_brain_time(from, Instant::now()).unwrap(), Duration::ZERO, "{}", self.logs());
         }
@@ -136,7 +136,7 @@ impl InteropPair {
 
     /// Tolerates lost-packet warnings between two Heartbeats, which send some frames out of order. Call this before the
     /// pair changes to or from two Heartbeats.
-    pub fn forgive_inverted(&mut self) {
+    pub fn tolerate_reordering(&mut self) {
         let lost =
             |member: &InteropNode| member.complaints().into_iter().filter(|line| line.contains("lost packet(s) for"));
         let lost: Vec<String> = lost(&self.alpha).chain(lost(&self.beta)).collect();
@@ -150,7 +150,7 @@ impl InteropPair {
     /// Ends a scenario: asserts that Heartbeat logged only `expected` warnings, and that every captured frame decodes.
     pub fn done(mut self, expected: &[&str]) {
         if self.alpha.kind == DaemonKind::Heartbeat && self.beta.kind == DaemonKind::Heartbeat {
-            self.forgive_inverted();
+            self.tolerate_reordering();
         }
         let all = [&self.alpha, &self.beta].map(InteropNode::complaints);
         // Heartbeat logs this whenever a peer returns while its takeover scripts are still running.
@@ -160,7 +160,7 @@ impl InteropPair {
         assert!(complaints.is_empty(), "complaints of the original: {complaints:#?}\n{}", self.logs());
         // Check only the network, because a power failure can truncate a frame on the serial link.
         for member in [&self.alpha, &self.beta] {
-            let log = member.original().log();
+            let log = member.heartbeat().log();
             let refused: Vec<&str> = log.lines().filter(|l| l.contains("eth0: ") && l.contains("refused")).collect();
             assert!(refused.is_empty(), "{refused:#?}\n{}", self.logs());
         }

@@ -29,18 +29,18 @@ fn replace_daemons(kinds: Kinds) -> Duration {
     let (old, new) = kinds;
     let mut pair = pair((old, old), &InteropConfig::default());
     pair.up();
-    pair.calm();
+    pair.wait_until_quiet();
     let from = Instant::now();
     change(&mut pair, "beta", new);
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
     change(&mut pair, "alpha", new);
-    pair.settled("alpha");
-    pair.calm();
+    pair.wait_until_serving("alpha");
+    pair.wait_until_quiet();
     let moves = moves(&pair, from);
     assert_eq!(moves, ["alpha", "beta", "alpha"], "two planned moves and no more\n{}", pair.logs());
-    let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now()));
-    pair.never_two(from);
+    let gap = pair.prober.query(|seen| seen.longest_gap(from, Instant::now()));
+    pair.assert_single_holder(from);
     if new == DaemonKind::Systole {
         pair.wait("both to know that they speak claims", |pair| {
             let knows = |member: &super::member::InteropNode| {
@@ -52,7 +52,7 @@ fn replace_daemons(kinds: Kinds) -> Duration {
     }
     // Both daemons must take their generation and UUID from the shared state directory.
     for member in [&pair.alpha, &pair.beta] {
-        let log = member.original().log();
+        let log = member.heartbeat().log();
         assert!(!log.contains("changed its uuid"), "{}", pair.logs());
         assert!(!log.contains("replay attack"), "{}", pair.logs());
     }
@@ -67,22 +67,23 @@ fn change(pair: &mut InteropPair, name: &str, new: DaemonKind) {
     } else {
         pair.member_mut(name).stop();
     }
-    pair.forgive_inverted();
+    pair.tolerate_reordering();
     if name == "alpha" && new == DaemonKind::Heartbeat {
         // Heartbeat never fails back if its peer starts during a takeover.
-        pair.settled("beta");
-        pair.calm();
+        pair.wait_until_serving("beta");
+        pair.wait_until_quiet();
     }
     pair.member_mut(name).kind = new;
     pair.member_mut(name).start();
     pair.wait_until_joined();
-    pair.calm();
+    pair.wait_until_quiet();
 }
 
 /// The nodes whose pages the client saw, in order.
 fn moves(pair: &InteropPair, from: Instant) -> Vec<String> {
-    pair.prober.look(|seen| {
-        let good = seen.answers.iter().filter(|answer| answer.asked > from).filter_map(|answer| answer.who.clone());
+    pair.prober.query(|seen| {
+        let good =
+            seen.answers.iter().filter(|answer| answer.started_at > from).filter_map(|answer| answer.served_by.clone());
         let mut all: Vec<String> = good.collect();
         all.dedup();
         all

@@ -15,13 +15,13 @@ pub fn losses(kinds: Kinds) {
     };
     let mut pair = pair(kinds, &files);
     pair.up();
-    pair.calm();
+    pair.wait_until_quiet();
     let from = Instant::now();
     for member in [&pair.alpha, &pair.beta] {
         lossy(member, "10");
     }
     let filled = |member: &InteropNode| {
-        let log = member.original().log();
+        let log = member.heartbeat().log();
         count(&log, "lost packet(s) for [") > 4 && count(&log, "No pkts missing from") > 4
     };
     // Two Systole nodes need no retransmissions, because each heartbeat carries the full state.
@@ -35,9 +35,9 @@ pub fn losses(kinds: Kinds) {
         whole(member);
         nothing_lost_for_good(&pair, member);
     }
-    assert_eq!((pair.alpha.sees("beta"), pair.beta.sees("alpha")), ("active".into(), "active".into()));
-    pair.settled("alpha");
-    pair.never_two(from);
+    assert_eq!((pair.alpha.peer_state("beta"), pair.beta.peer_state("alpha")), ("active".into(), "active".into()));
+    pair.wait_until_serving("alpha");
+    pair.assert_single_holder(from);
     pair.done(&["lost packet(s) for"]);
 }
 
@@ -51,19 +51,19 @@ pub fn serial_alone(kinds: Kinds) {
 pub fn restarted_at_once(kinds: Kinds) {
     let mut pair = pair(kinds, &InteropConfig::default());
     pair.up();
-    pair.calm();
+    pair.wait_until_quiet();
     let from = Instant::now();
     pair.beta.kill();
     pair.beta.start();
     pair.wait("the restart to be noticed", |pair| {
-        let log = pair.alpha.original().log();
+        let log = pair.alpha.heartbeat().log();
         count(&log, "Node beta was started anew") + count(&log, "Heartbeat restart on node beta") == 1
     });
     pair.wait_until_joined();
-    pair.calm();
-    pair.settled("alpha");
-    pair.never_two(from);
-    assert_eq!(count(&pair.alpha.original().log(), "is dead"), 0, "{}", pair.logs());
+    pair.wait_until_quiet();
+    pair.wait_until_serving("alpha");
+    pair.assert_single_holder(from);
+    assert_eq!(count(&pair.alpha.heartbeat().log(), "is dead"), 0, "{}", pair.logs());
     pair.done(&["Heartbeat restart on node beta", "Late heartbeat"]);
 }
 
@@ -85,7 +85,7 @@ fn whole(member: &InteropNode) {
 }
 
 fn nothing_lost_for_good(pair: &InteropPair, member: &InteropNode) {
-    let log = member.original().log();
+    let log = member.heartbeat().log();
     for word in ["Irretrievably lost", "Message hist queue", "lost a lot of packets", "is dead", "is gone"] {
         assert_eq!(count(&log, word), 0, "{word} on {}\n{}", member.name(), pair.logs());
     }

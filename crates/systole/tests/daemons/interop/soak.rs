@@ -14,16 +14,16 @@ pub fn soak(kinds: Kinds) {
     };
     let mut pair = pair(kinds, &files);
     pair.up();
-    pair.calm();
+    pair.wait_until_quiet();
     pair.lose("< 2");
     let seconds = std::env::var("SYSTOLE_SOAK_SECONDS").map_or(1800, |text| text.parse().unwrap());
     let half = Duration::from_secs(seconds) / 2;
     rest(&pair, "alpha", half);
     pair.alpha.standby("all");
-    pair.settled_after("beta", 10);
+    pair.wait_for_responses("beta", 10);
     rest(&pair, "beta", half);
     for member in [&pair.alpha, &pair.beta] {
-        let log = member.original().log();
+        let log = member.heartbeat().log();
         assert!(!log.contains("Message hist queue is filling up"), "{}", pair.logs());
         assert!(!log.contains("Irretrievably lost packet"), "{}", pair.logs());
     }
@@ -44,16 +44,16 @@ fn rest(pair: &InteropPair, owner: &str, long: Duration) {
             }
         }
     }
-    let others = pair.prober.look(|seen| {
-        let recent = seen.answers.iter().filter(|answer| answer.asked > from);
-        recent.filter(|answer| answer.who.as_deref().is_some_and(|who| who != owner)).count()
+    let others = pair.prober.query(|seen| {
+        let recent = seen.answers.iter().filter(|answer| answer.started_at > from);
+        recent.filter(|answer| answer.served_by.as_deref().is_some_and(|who| who != owner)).count()
     });
     assert_eq!(others, 0, "pages of another than {owner}\n{}", pair.logs());
-    pair.never_two(from);
+    pair.assert_single_holder(from);
 }
 
 fn well(pair: &InteropPair, member: &InteropNode, other: &str) {
-    assert_eq!(member.sees(other), "active", "{} of {other}\n{}", member.name(), pair.logs());
+    assert_eq!(member.peer_state(other), "active", "{} of {other}\n{}", member.name(), pair.logs());
     for link in ["eth0", "/dev/ttyS0"] {
         assert!(member.link_up(other, link), "{link} on {}\n{}", member.name(), pair.logs());
     }

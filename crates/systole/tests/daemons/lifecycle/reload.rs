@@ -1,17 +1,17 @@
 //! `systole reload` under load: unchanged groups keep running, and an invalid configuration changes nothing.
 use crate::failover::stalls::number;
-use crate::pair::{HARESOURCES, TestPair, patient_pair, write};
+use crate::pair::{HARESOURCES, TestPair, relaxed_pair, write};
 use std::time::Instant;
 use systole_lab::PairSide;
 
 /// The three steps of docs/security.md, on one node after the other.
 #[test]
 fn keys_are_changed_while_both_nodes_beat_on() {
-    let mut pair = patient_pair("on", HARESOURCES);
+    let mut pair = relaxed_pair("on", HARESOURCES);
     pair.up();
     let from = Instant::now();
-    let lives = |pair: &TestPair| [&pair.alpha, &pair.beta].map(|member| member.live_status().generation);
-    let before = lives(&pair);
+    let generations = |pair: &TestPair| [&pair.alpha, &pair.beta].map(|member| member.live_status().generation);
+    let before = generations(&pair);
     let old = "1 sha1 a-secret-of-the-test\n";
     let new = "2 sha1 another-secret-of-the-test\n";
     for (keys, proves) in [
@@ -21,37 +21,37 @@ fn keys_are_changed_while_both_nodes_beat_on() {
     ] {
         for member in [&pair.alpha, &pair.beta] {
             write(&member.node, "authkeys", &keys, 0o600);
-            let said = member.systole(&["reload"]);
-            assert!(said.code() == Some(0) && said.out.contains(proves), "{said:?}\n{}", pair.logs());
-            assert!(member.systole(&["status", "--verbose"]).out.contains(proves), "{said:?}");
+            let output = member.systole(&["reload"]);
+            assert!(output.code() == Some(0) && output.out.contains(proves), "{output:?}\n{}", pair.logs());
+            assert!(member.systole(&["status", "--verbose"]).out.contains(proves), "{output:?}");
         }
     }
     // Keys that others could read are not taken.
     write(&pair.alpha.node, "authkeys", &format!("auth 2\n{new}"), 0o644);
-    let said = pair.alpha.systole(&["reload"]);
-    assert!(said.code() == Some(1) && said.err.contains("authkeys"), "{said:?}");
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
-    assert_eq!(lives(&pair), before, "no daemon was restarted\n{}", pair.logs());
-    let said = pair.logs();
-    assert!(!said.contains("refused (") && !said.contains("Late heartbeat"), "{said}");
+    let output = pair.alpha.systole(&["reload"]);
+    assert!(output.code() == Some(1) && output.err.contains("authkeys"), "{output:?}");
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
+    assert_eq!(generations(&pair), before, "no daemon was restarted\n{}", pair.logs());
+    let output = pair.logs();
+    assert!(!output.contains("refused (") && !output.contains("Late heartbeat"), "{output}");
 }
 
 /// After a reboot the node would use the edited files, or fail to start.
 #[test]
-fn files_that_are_not_in_force_are_a_trouble_until_they_are() {
-    let mut pair = patient_pair("on", HARESOURCES);
+fn changed_files_are_a_finding_until_reloaded() {
+    let mut pair = relaxed_pair("on", HARESOURCES);
     pair.up();
     let good = |name: &str| std::fs::read_to_string(pair.alpha.node.disk(&format!("/etc/ha.d/{name}"))).unwrap();
     let ha_cf = good("ha.cf");
     let keys = good("authkeys");
     let shown = |code: i32, words: &str| {
         pair.wait("a status that tells it", |pair| {
-            let said = pair.alpha.systole(&["status"]);
-            Ok(said.code() == Some(code) && said.out.contains(words))
+            let output = pair.alpha.systole(&["status"]);
+            Ok(output.code() == Some(code) && output.out.contains(words))
         });
     };
-    for (name, mode, before, after, told) in [
+    for (name, mode, before, after, report) in [
         ("ha.cf", 0o644, &ha_cf, ha_cf.replace("failback on", "failbak on"), "unknown directive `auto_failbak`"),
         ("ha.cf", 0o644, &ha_cf, ha_cf.replace("failback on", "failback off"), "(`auto_failback ...`) was changed"),
         (
@@ -64,19 +64,19 @@ fn files_that_are_not_in_force_are_a_trouble_until_they_are() {
         ("authkeys", 0o600, &keys, format!("{keys}9 sha1 one-more-secret-of-the-test\n"), "authkeys was changed"),
     ] {
         write(&pair.alpha.node, name, &after, mode);
-        shown(1, told);
+        shown(1, report);
         write(&pair.alpha.node, name, &format!("# a remark\n{before}"), mode);
         shown(0, "everything is fine");
     }
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
 }
 
 /// Adds and removes a second group on both nodes while clients use the first.
 #[test]
-fn while_lines_come_and_go_those_that_stay_lose_no_request() {
-    let mut pair = patient_pair("on", HARESOURCES);
+fn adding_and_removing_groups_does_not_interrupt_the_others() {
+    let mut pair = relaxed_pair("on", HARESOURCES);
     pair.up();
-    let from = pair.browse_patiently();
+    let from = pair.use_tolerant_client();
     let apache = pair.alpha.apache_main();
     for change in 0..number("RELOADS", 4) {
         let more = if change % 2 == 0 { "alpha 192.168.1.237/24/eth0\n" } else { "" };
@@ -91,27 +91,27 @@ fn while_lines_come_and_go_those_that_stay_lose_no_request() {
             Ok(serve && beta.hands && beta.groups.len() == groups.len())
         });
     }
-    pair.uninterrupted("alpha", from);
+    pair.assert_uninterrupted("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
     // A disruptive change needs `--restart`, and an invalid one is refused.
     write(&pair.alpha.node, "resource.d/cache", "#!/bin/sh\n", 0o755);
     write(&pair.alpha.node, "haresources", &HARESOURCES.replace("apache2", "cache apache2"), 0o644);
-    let said = pair.alpha.systole(&["reload"]);
-    assert!(said.code() == Some(1) && said.err.contains("reload --restart"), "{said:?}");
+    let output = pair.alpha.systole(&["reload"]);
+    assert!(output.code() == Some(1) && output.err.contains("reload --restart"), "{output:?}");
     write(&pair.alpha.node, "haresources", "alpah 192.168.1.236\n", 0o644);
-    let said = pair.alpha.systole(&["reload"]);
-    assert!(said.code() == Some(1) && said.err.contains("/var/lib/heartbeat/accepted"), "{said:?}");
+    let output = pair.alpha.systole(&["reload"]);
+    assert!(output.code() == Some(1) && output.err.contains("/var/lib/heartbeat/accepted"), "{output:?}");
     let accepted = pair.alpha.node.disk("/var/lib/heartbeat/accepted/haresources");
     assert_eq!(std::fs::read_to_string(accepted).unwrap(), HARESOURCES);
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
 }
 
 #[test]
 fn the_standby_reloads_a_change_that_restarts_a_service_on_the_active_node() {
-    let mut pair = patient_pair("on", HARESOURCES);
+    let mut pair = relaxed_pair("on", HARESOURCES);
     pair.up();
     write(&pair.beta.node, "resource.d/cache", "#!/bin/sh\n", 0o755);
     write(&pair.beta.node, "haresources", &HARESOURCES.replace("apache2", "cache apache2"), 0o644);
-    let said = pair.when_ready(&pair.beta, &["reload"]);
-    assert!(said.out.contains("nothing is restarted here"), "{said:?}");
+    let output = pair.when_ready(&pair.beta, &["reload"]);
+    assert!(output.out.contains("nothing is restarted here"), "{output:?}");
 }

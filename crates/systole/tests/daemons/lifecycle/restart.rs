@@ -1,5 +1,5 @@
 //! A daemon that is killed or restarted, and returns within the address lifetime, moves nothing.
-use crate::pair::{HARESOURCES, Lifetime, TIMEOUT, TestPair, pair, patient_pair, signal};
+use crate::pair::{HARESOURCES, Lifetime, TIMEOUT, TestPair, pair, relaxed_pair, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
@@ -10,8 +10,8 @@ fn slow_pair() -> TestPair {
 
 /// `systole restart` on alpha; its daemon is gone afterwards.
 fn restart(pair: &mut TestPair, within: &str) {
-    let said = pair.when_ready(&pair.alpha, &["restart", "--within", within]);
-    assert!(said.out.contains(&format!("beta waits up to {within} s")), "{said:?}");
+    let output = pair.when_ready(&pair.alpha, &["restart", "--within", within]);
+    assert!(output.out.contains(&format!("beta waits up to {within} s")), "{output:?}");
     let status = pair.alpha.daemon().wait(TIMEOUT).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", pair.logs());
     assert_eq!(pair.alpha.hands().len(), 1, "somebody has to stop what runs if no daemon comes");
@@ -23,10 +23,10 @@ fn lines(text: &str, word: &str) -> usize {
 }
 
 #[test]
-fn killed_and_back_within_the_lifetime_nothing_moves() {
+fn restart_within_the_address_lifetime_moves_nothing() {
     let mut pair = slow_pair();
     pair.up();
-    let from = pair.browse_patiently();
+    let from = pair.use_tolerant_client();
     let apache = pair.alpha.apache_main();
     for round in 1..=3 {
         pair.alpha.kill_daemon();
@@ -35,36 +35,36 @@ fn killed_and_back_within_the_lifetime_nothing_moves() {
         pair.wait("alpha to log it", |pair| {
             Ok(lines(&pair.alpha.daemon_log(), "runs on here as it was; nothing was moved.") == round)
         });
-        pair.both_active();
+        pair.wait_until_both_active();
         pair.wait_for_renewal(&pair.alpha);
     }
-    pair.uninterrupted("alpha", from);
+    pair.assert_uninterrupted("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
     assert_eq!(pair.beta.apache(), Vec::<u32>::new());
 }
 
 #[test]
-fn alone_killed_and_back_it_goes_on_serving() {
+fn lone_node_keeps_serving_through_a_daemon_crash() {
     let mut pair = slow_pair();
     pair.up();
     pair.beta.power_cut();
-    pair.wait("beta to be dead", |pair| Ok(pair.alpha.sees("beta") == "dead"));
-    let from = pair.browse_patiently();
+    pair.wait("beta to be dead", |pair| Ok(pair.alpha.peer_state("beta") == "dead"));
+    let from = pair.use_tolerant_client();
     let apache = pair.alpha.apache_main();
     pair.alpha.kill_daemon();
     pair.alpha.start();
     pair.wait_for_reason(&pair.alpha, "no other host answers for it");
-    pair.uninterrupted("alpha", from);
+    pair.assert_uninterrupted("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
 }
 
 #[test]
-fn what_another_machine_has_taken_meanwhile_is_given_up() {
+fn restarted_node_releases_a_group_that_failed_over() {
     let mut pair = pair("on", HARESOURCES).with_times(5, 60);
     pair.up();
     let from = Instant::now();
     pair.alpha.kill_daemon();
-    pair.page("beta", from);
+    pair.wait_for_response("beta", from);
     // Somebody puts the address back with a lifetime, as if it had never gone.
     pair.alpha.node.silence(true).unwrap();
     pair.alpha
@@ -78,14 +78,14 @@ fn what_another_machine_has_taken_meanwhile_is_given_up() {
     pair.wait("alpha without Apache", |pair| Ok(pair.alpha.apache().is_empty() && pair.holders.now()? == ["beta"]));
     pair.wait_for_log(&pair.alpha, "Releasing resource group");
     assert!(!pair.alpha.daemon_log().contains("nothing was moved"), "{}", pair.alpha.daemon_log());
-    pair.both_active();
+    pair.wait_until_both_active();
 }
 
 /// The tutorial's promise for an upgrade: not one request is lost, for longer than deadtime without a daemon.
 /// `usual` waits until the next daemon has given the address its usual lifetime.
 fn nothing_is_missed(mut pair: TestPair, usual: impl FnOnce(&TestPair)) {
     pair.up();
-    let from = pair.browse_patiently();
+    let from = pair.use_tolerant_client();
     let apache = pair.alpha.apache_main();
     restart(&mut pair, "60");
     // Longer than deadtime, and over before beta stops waiting.
@@ -96,7 +96,7 @@ fn nothing_is_missed(mut pair: TestPair, usual: impl FnOnce(&TestPair)) {
     pair.alpha.start();
     pair.wait_for_reason(&pair.alpha, "kept running during a daemon restart");
     usual(&pair);
-    pair.uninterrupted("alpha", from);
+    pair.assert_uninterrupted("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
     let alpha = pair.alpha.daemon_log();
     assert_eq!(lines(&alpha, "This daemon ends to be started again within 60 s"), 1, "{alpha}");
@@ -109,8 +109,8 @@ fn nothing_is_missed(mut pair: TestPair, usual: impl FnOnce(&TestPair)) {
 }
 
 #[test]
-fn restarted_by_plan_for_longer_than_deadtime_not_one_page_is_missed() {
-    nothing_is_missed(patient_pair("on", HARESOURCES), |pair| {
+fn planned_restart_longer_than_deadtime_loses_no_request() {
+    nothing_is_missed(relaxed_pair("on", HARESOURCES), |pair| {
         let left = pair.wait_for_renewal(&pair.alpha);
         assert!(left <= 8, "renewed for {left} s at a deadtime of 10 s");
     });
@@ -119,13 +119,13 @@ fn restarted_by_plan_for_longer_than_deadtime_not_one_page_is_missed() {
 /// A permanent address gets a lifetime during the restart, and becomes permanent again once it is adopted.
 #[test]
 fn where_addresses_do_not_expire_a_planned_restart_keeps_them_too() {
-    nothing_is_missed(patient_pair("on", HARESOURCES).with_line("#@ expire off"), |pair| {
+    nothing_is_missed(relaxed_pair("on", HARESOURCES).with_line("#@ expire off"), |pair| {
         pair.wait("a permanent address", |pair| Ok(pair.alpha.lifetime() == Lifetime::Forever));
     });
 }
 
 #[test]
-fn what_does_not_come_back_from_its_restart_is_taken_when_its_time_is_over() {
+fn group_fails_over_when_a_planned_restart_times_out() {
     // A failover that waited for initdead would come too late for the test. The exact moment: scenarios/restart-never-comes-back.
     let mut pair = pair("on", HARESOURCES).with_times(5, 600);
     pair.up();
@@ -135,28 +135,28 @@ fn what_does_not_come_back_from_its_restart_is_taken_when_its_time_is_over() {
     assert!(after > Duration::from_secs(9), "{after:?}\n{}", pair.logs());
     pair.wait_for_log(&pair.beta, "Node alpha restarts its daemon and is back within 10 s");
     pair.wait_for_log(&pair.beta, "node alpha: is dead");
-    pair.never_two(from);
-    pair.settled("beta");
+    pair.assert_single_holder(from);
+    pair.wait_until_serving("beta");
     // The services must stop, or both nodes could write to the same disk.
     pair.wait("nothing on alpha", |pair| Ok(pair.alpha.apache().is_empty() && pair.alpha.hands().is_empty()));
     pair.alpha.start();
-    pair.both_active();
-    pair.never_two(from);
+    pair.wait_until_both_active();
+    pair.assert_single_holder(from);
 }
 
 #[test]
-fn where_nobody_answers_or_something_is_wrong_a_restart_is_refused_and_nothing_happens() {
+fn invalid_or_unconfirmed_restart_is_refused() {
     let mut pair = pair("on", HARESOURCES).with_times(120, 120);
     pair.up();
     let from = Instant::now();
-    let said = pair.alpha.systole(&["restart", "--within", "61"]);
-    assert!(said.code() == Some(1) && said.err.contains("2 s to 60 s"), "{said:?}");
+    let output = pair.alpha.systole(&["restart", "--within", "61"]);
+    assert!(output.code() == Some(1) && output.err.contains("2 s to 60 s"), "{output:?}");
     // Freeze beta's daemon, for less than deadtime.
     let pid = pair.beta.daemon().pid();
     assert!(signal(&[pid], Signal::STOP));
-    let said = pair.alpha.systole(&["restart"]);
+    let output = pair.alpha.systole(&["restart"]);
     assert!(signal(&[pid], Signal::CONT));
-    assert!(said.code() == Some(1) && said.err.contains("did not confirm the restart within 2 s"), "{said:?}");
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    assert!(output.code() == Some(1) && output.err.contains("did not confirm the restart within 2 s"), "{output:?}");
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
 }

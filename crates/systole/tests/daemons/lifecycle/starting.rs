@@ -1,7 +1,9 @@
 //! Starting under systemd with a relocated, missing or invalid configuration. An error in it must not keep a working
 //! service down.
 use crate::lifecycle::unit::throwaway::{self, Throwaway};
-use crate::lifecycle::unit::{AUTHKEYS, HA_CF, becomes, boot_beside, boot_without_files, good, property, run, said};
+use crate::lifecycle::unit::{
+    AUTHKEYS, HA_CF, boot_with_files, boot_without_files, daemon_log, property, run, run_ok, wait_for_property,
+};
 
 const HARESOURCES: &str = "throwaway IPaddr2::192.168.1.50/24/eth0:0 systemd:haproxy.service\n";
 /// What `systemctl edit` writes.
@@ -16,7 +18,7 @@ const PATIENT: &str = "keepalive 200ms\nwarntime 6\ndeadtime 12\ninitdead 12\nbc
 fn write(systemd: &Throwaway, path: &str, text: &str, mode: &str) {
     std::fs::create_dir_all(systemd.path(path).parent().unwrap()).unwrap();
     std::fs::write(systemd.path(path), text).unwrap();
-    good(systemd, &format!("chmod {mode} {path}"));
+    run_ok(systemd, &format!("chmod {mode} {path}"));
 }
 
 fn shown(systemd: &Throwaway, line: &str) -> (Option<i32>, String) {
@@ -29,16 +31,16 @@ fn shown(systemd: &Throwaway, line: &str) -> (Option<i32>, String) {
 fn unconfigured_node_is_skipped_at_boot_but_fails_a_manual_start() {
     let systemd = boot_without_files(&[("/etc/systemd/system/test.target.d/enabled.conf", ENABLED)]);
     let unit = |name: &str| property(&systemd, "systoled", name);
-    becomes(&systemd, "systoled", "ExecMainStatus", "78");
-    becomes(&systemd, "systoled", "ActiveState", "inactive");
-    assert_eq!((unit("Result").as_str(), unit("NRestarts").as_str()), ("success", "0"), "{}", said(&systemd));
-    assert!(said(&systemd).contains("no configuration in /etc/ha.d"), "{}", said(&systemd));
+    wait_for_property(&systemd, "systoled", "ExecMainStatus", "78");
+    wait_for_property(&systemd, "systoled", "ActiveState", "inactive");
+    assert_eq!((unit("Result").as_str(), unit("NRestarts").as_str()), ("success", "0"), "{}", daemon_log(&systemd));
+    assert!(daemon_log(&systemd).contains("no configuration in /etc/ha.d"), "{}", daemon_log(&systemd));
     let up = || ["running", "degraded"].contains(&shown(&systemd, "systemctl is-system-running").1.trim());
     assert!(throwaway::soon(up), "{}", shown(&systemd, "systemctl list-jobs").1);
 
     assert!(!run(&systemd, "systemctl start systoled").status.success());
     assert_eq!((unit("ActiveState").as_str(), unit("ExecMainStatus").as_str()), ("failed", "6"));
-    assert!(said(&systemd).contains("haresources is missing"), "{}", said(&systemd));
+    assert!(daemon_log(&systemd).contains("haresources is missing"), "{}", daemon_log(&systemd));
 }
 
 #[test]
@@ -51,13 +53,13 @@ fn a_unit_that_names_another_directory_starts_there_and_all_commands_follow_it()
     ];
     let systemd = boot_without_files(&files);
     for name in ["/usr/sbin/heartbeat", "/usr/bin/cl_status"] {
-        good(&systemd, &format!("ln -sf /usr/bin/systole {name}"));
+        run_ok(&systemd, &format!("ln -sf /usr/bin/systole {name}"));
     }
     let (code, text) = shown(&systemd, "systole check");
     assert!(code == Some(2) && text.contains("/srv/ha/authkeys"), "before any daemon runs\n{text}");
-    good(&systemd, "chmod 600 /srv/ha/authkeys");
-    good(&systemd, "systemctl start systoled");
-    becomes(&systemd, "haproxy", "ActiveState", "active");
+    run_ok(&systemd, "chmod 600 /srv/ha/authkeys");
+    run_ok(&systemd, "systemctl start systoled");
+    wait_for_property(&systemd, "haproxy", "ActiveState", "active");
     let first = property(&systemd, "haproxy", "InvocationID");
     for line in ["systole check", "systole plan", "heartbeat -r", "cl_status hbparameter -p deadtime"] {
         let (code, text) = shown(&systemd, line);
@@ -65,8 +67,8 @@ fn a_unit_that_names_another_directory_starts_there_and_all_commands_follow_it()
     }
     for line in ["systole restart", "systole reload"] {
         let before = property(&systemd, "systoled", "MainPID");
-        good(&systemd, line);
-        assert_ne!(property(&systemd, "systoled", "MainPID"), before, "{line}\n{}", said(&systemd));
+        run_ok(&systemd, line);
+        assert_ne!(property(&systemd, "systoled", "MainPID"), before, "{line}\n{}", daemon_log(&systemd));
     }
     let (code, text) = shown(&systemd, "systole restart --config-dir /etc");
     assert!(
@@ -75,23 +77,23 @@ fn a_unit_that_names_another_directory_starts_there_and_all_commands_follow_it()
     );
 
     // The default directory is still empty. The next start would fail, so the restart is refused.
-    good(&systemd, "rm /etc/systemd/system/systoled.service.d/override.conf");
-    good(&systemd, "systemctl daemon-reload");
+    run_ok(&systemd, "rm /etc/systemd/system/systoled.service.d/override.conf");
+    run_ok(&systemd, "systemctl daemon-reload");
     let (code, text) = shown(&systemd, "systole restart");
     assert!(code == Some(1) && text.contains("/etc/ha.d/ha.cf is missing"), "{text}");
-    good(&systemd, "mkdir -p /etc/ha.d");
-    good(&systemd, "cp -a /srv/ha/. /etc/ha.d");
-    good(&systemd, "systole restart");
+    run_ok(&systemd, "mkdir -p /etc/ha.d");
+    run_ok(&systemd, "cp -a /srv/ha/. /etc/ha.d");
+    run_ok(&systemd, "systole restart");
     assert!(shown(&systemd, "systole check").1.contains("The node can start"));
-    assert_eq!(first, property(&systemd, "haproxy", "InvocationID"), "the same service\n{}", said(&systemd));
+    assert_eq!(first, property(&systemd, "haproxy", "InvocationID"), "the same service\n{}", daemon_log(&systemd));
 }
 
 #[test]
 fn invalid_configuration_falls_back_to_the_last_valid_one() {
-    let systemd = boot_beside(PATIENT, HARESOURCES, &[]);
+    let systemd = boot_with_files(PATIENT, HARESOURCES, &[]);
     let unit = |name: &str| property(&systemd, "systoled", name);
-    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
-    good(&systemd, "systemctl start systoled");
+    run_ok(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    run_ok(&systemd, "systemctl start systoled");
     let typing_error = PATIENT.replace("deadtime 12", "deadtime soon");
     let in_status = |word: &str| shown(&systemd, "systole status").1.contains(word);
     for (name, text, mode, cause) in [
@@ -107,19 +109,20 @@ fn invalid_configuration_falls_back_to_the_last_valid_one() {
     ] {
         let file = format!("/etc/ha.d/{name}");
         let good_one = std::fs::read_to_string(systemd.path(&file)).unwrap();
-        good(&systemd, "systemctl stop systoled");
+        run_ok(&systemd, "systemctl stop systoled");
         write(&systemd, &file, text, mode);
-        good(&systemd, "systemctl start systoled");
-        assert_eq!(unit("ActiveState"), "active", "{cause}\n{}", said(&systemd));
+        run_ok(&systemd, "systemctl start systoled");
+        assert_eq!(unit("ActiveState"), "active", "{cause}\n{}", daemon_log(&systemd));
         assert!(throwaway::soon(|| in_status(cause)), "{cause}\n{}", shown(&systemd, "systole status").1);
-        let told = || said(&systemd).lines().filter(|l| l.contains("uses its last valid") && l.contains(cause)).count();
-        assert!(throwaway::soon(|| told() == 2), "on stderr and in the log: {cause}\n{}", said(&systemd));
+        let logged =
+            || daemon_log(&systemd).lines().filter(|l| l.contains("uses its last valid") && l.contains(cause)).count();
+        assert!(throwaway::soon(|| logged() == 2), "on stderr and in the log: {cause}\n{}", daemon_log(&systemd));
         let (code, why) = shown(&systemd, "systole reload");
         assert!(code == Some(1) && why.contains("the configuration has errors"), "{why}");
         write(&systemd, &file, &good_one, if name == "authkeys" { "600" } else { "644" });
     }
-    becomes(&systemd, "haproxy", "ActiveState", "active");
-    good(&systemd, "systole reload");
+    wait_for_property(&systemd, "haproxy", "ActiveState", "active");
+    run_ok(&systemd, "systole reload");
     let repaired = || {
         let (code, text) = shown(&systemd, "systole status");
         matches!(code, Some(0 | 1)) && !text.contains("uses its last valid")
@@ -127,14 +130,14 @@ fn invalid_configuration_falls_back_to_the_last_valid_one() {
     assert!(throwaway::soon(repaired), "{}", shown(&systemd, "systole status").1);
 
     // A killed daemon comes back by itself even if one file is missing.
-    good(&systemd, "rm /etc/ha.d/haresources");
-    good(&systemd, &format!("kill -KILL {}", unit("MainPID")));
-    assert!(throwaway::soon(|| in_status("/etc/ha.d/haresources is missing")), "{}", said(&systemd));
-    becomes(&systemd, "haproxy", "ActiveState", "active");
+    run_ok(&systemd, "rm /etc/ha.d/haresources");
+    run_ok(&systemd, &format!("kill -KILL {}", unit("MainPID")));
+    assert!(throwaway::soon(|| in_status("/etc/ha.d/haresources is missing")), "{}", daemon_log(&systemd));
+    wait_for_property(&systemd, "haproxy", "ActiveState", "active");
 
     // Removing all the files disables the node.
-    good(&systemd, "systemctl stop systoled");
-    good(&systemd, "rm -r /etc/ha.d");
+    run_ok(&systemd, "systemctl stop systoled");
+    run_ok(&systemd, "rm -r /etc/ha.d");
     assert!(!run(&systemd, "systemctl start systoled").status.success());
     assert_eq!(unit("ExecMainStatus"), "6");
 }
@@ -146,15 +149,15 @@ const MODPROBE: &str = "#!/bin/sh\n[ \"$1\" = softdog ] && mkfifo /run/watchdog 
 #[test]
 fn the_driver_of_a_watchdog_that_no_boot_loads_is_loaded_by_the_daemon() {
     let files = [("/usr/sbin/modprobe", MODPROBE)];
-    let systemd = boot_beside(&format!("{HA_CF}watchdog /run/watchdog\n"), HARESOURCES, &files);
+    let systemd = boot_with_files(&format!("{HA_CF}watchdog /run/watchdog\n"), HARESOURCES, &files);
     let of_host = std::fs::read("/usr/sbin/modprobe").unwrap_or_default();
     assert!(
         of_host != MODPROBE.as_bytes(),
         "the mock has replaced this machine's modprobe: reinstall the package kmod"
     );
-    good(&systemd, "chmod 755 /usr/sbin/modprobe");
-    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
-    good(&systemd, "systemctl start systoled");
+    run_ok(&systemd, "chmod 755 /usr/sbin/modprobe");
+    run_ok(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    run_ok(&systemd, "systemctl start systoled");
     let fed = || std::fs::read(systemd.path("/run/fed")).unwrap_or_default().len();
-    assert!(throwaway::soon(|| fed() >= 2), "{}", said(&systemd));
+    assert!(throwaway::soon(|| fed() >= 2), "{}", daemon_log(&systemd));
 }

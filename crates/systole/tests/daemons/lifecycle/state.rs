@@ -1,6 +1,6 @@
 //! The daemon with a state directory that is full, read-only, deleted, restored or damaged. Crash points and I/O errors
 //! are covered by the unit tests of the state store.
-use crate::pair::{HARESOURCES, TestNode, TestPair, patient_pair};
+use crate::pair::{HARESOURCES, TestNode, TestPair, relaxed_pair};
 use std::time::{Duration, Instant};
 
 const STATE: &str = "/var/lib/heartbeat";
@@ -8,7 +8,7 @@ const FILES: [&str; 4] = ["hb_generation", "hb_uuid", "life", "peers"];
 
 /// Its daemons look at their state directory each second.
 fn pair() -> TestPair {
-    let mut pair = patient_pair("off", HARESOURCES);
+    let mut pair = relaxed_pair("off", HARESOURCES);
     pair.set_timer("state-check", Duration::from_secs(1));
     pair
 }
@@ -24,7 +24,7 @@ fn generation(member: &TestNode) -> u64 {
 }
 
 #[test]
-fn a_full_disk_and_a_read_only_one_hold_nobody_up() {
+fn full_or_read_only_state_directory_does_not_block_service() {
     let mut pair = pair();
     pair.alpha
         .sh(&format!("mkdir -p {STATE}; mount -t tmpfs -o size=4k none {STATE}; cat /dev/zero >{STATE}/fill || true"));
@@ -35,18 +35,18 @@ fn a_full_disk_and_a_read_only_one_hold_nobody_up() {
         pair.wait_for_log(member, &format!("cannot write to {STATE}: hb_generation: {why}"));
         pair.wait("a word in the status", |_| {
             let status = member.systole(&["status"]);
-            let told = status
+            let findings = status
                 .out
                 .lines()
                 .filter(|line| line.contains(why) && line.contains("Free disk space or repair"))
                 .count();
-            Ok(status.code() == Some(1) && told == 1)
+            Ok(status.code() == Some(1) && findings == 1)
         });
     }
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}", moved.err, pair.logs());
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
     // Freeing space is enough, without a restart.
     pair.alpha.sh(&format!("rm {STATE}/fill; mount -o remount,size=1m {STATE}"));
     pair.beta.sh(&format!("mount -o remount,rw {STATE}"));
@@ -61,7 +61,7 @@ fn a_full_disk_and_a_read_only_one_hold_nobody_up() {
         });
         pair.wait_until_healthy(member);
     }
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     assert_eq!(pair.moves("alpha", from), ["beta"], "{}", pair.logs());
 }
 
@@ -82,16 +82,16 @@ fn a_directory_that_is_removed_or_set_back_under_a_running_node_is_written_again
     // Imitate restoring an old backup.
     pair.alpha.sh(&format!("rm {STATE}/life; printf '%15d\\n' 900 >{STATE}/hb_generation"));
     pair.wait("the generation in force", |pair| Ok(generation(&pair.alpha) == first));
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     // After a restart without state, the generation still grows because it is based on the clock.
     pair.beta.stop();
     let last = generation(&pair.beta);
     assert!(last > 0, "{}", pair.logs());
     pair.beta.sh(&format!("rm -rf {STATE}"));
     pair.beta.start();
-    pair.both_active();
+    pair.wait_until_both_active();
     pair.wait("a higher generation", |pair| Ok(generation(&pair.beta) > last));
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
@@ -104,12 +104,12 @@ fn garbage_in_every_file_is_set_aside_and_the_node_is_back() {
     assert!(last > 0, "{}", pair.logs());
     pair.beta.sh(&format!("cd {STATE} && for f in {}; do printf garbage >$f; done", FILES.join(" ")));
     pair.beta.start();
-    pair.both_active();
+    pair.wait_until_both_active();
     for name in FILES {
         pair.wait_for_log(&pair.beta, &format!("{STATE}/{name} is damaged ("));
         assert_eq!(pair.beta.sh(&format!("cat {STATE}/{name}.damaged")), "garbage");
     }
     pair.wait("a higher generation", |pair| Ok(generation(&pair.beta) > last));
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
 }

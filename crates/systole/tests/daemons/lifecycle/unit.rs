@@ -22,14 +22,14 @@ pub fn boot() -> Throwaway {
 }
 
 pub fn boot_with(ha_cf: &str, haresources: &str) -> Throwaway {
-    boot_beside(ha_cf, haresources, &[])
+    boot_with_files(ha_cf, haresources, &[])
 }
 
 /// Boots with further files.
-pub fn boot_beside(ha_cf: &str, haresources: &str, others: &[(&str, &str)]) -> Throwaway {
+pub fn boot_with_files(ha_cf: &str, haresources: &str, others: &[(&str, &str)]) -> Throwaway {
     let files = [("/etc/ha.d/ha.cf", ha_cf), ("/etc/ha.d/haresources", haresources), ("/etc/ha.d/authkeys", AUTHKEYS)];
     let systemd = boot_without_files(&[&files[..], others].concat());
-    good(&systemd, "chmod 644 /etc/ha.d/authkeys");
+    run_ok(&systemd, "chmod 644 /etc/ha.d/authkeys");
     systemd
 }
 
@@ -53,7 +53,7 @@ pub fn boot_without_files(others: &[(&str, &str)]) -> Throwaway {
         "ip link set eth0 up",
         "ip link set eth1 up",
     ] {
-        good(&systemd, line);
+        run_ok(&systemd, line);
     }
     systemd
 }
@@ -62,13 +62,13 @@ pub fn run(systemd: &Throwaway, line: &str) -> Output {
     systemd.run(&line.split_whitespace().collect::<Vec<_>>())
 }
 
-pub fn good(systemd: &Throwaway, line: &str) {
+pub fn run_ok(systemd: &Throwaway, line: &str) {
     let ended = run(systemd, line);
-    assert!(ended.status.success(), "{line}: {ended:?}\n{}", said(systemd));
+    assert!(ended.status.success(), "{line}: {ended:?}\n{}", daemon_log(systemd));
 }
 
 /// Returns the daemon's stderr followed by its log file.
-pub fn said(systemd: &Throwaway) -> String {
+pub fn daemon_log(systemd: &Throwaway) -> String {
     let text = |path: &str| std::fs::read_to_string(systemd.path(path)).unwrap_or_default();
     format!("{}{}", text("/run/said"), text("/var/log/ha-log"))
 }
@@ -79,36 +79,41 @@ pub fn property(systemd: &Throwaway, unit: &str, name: &str) -> String {
 }
 
 /// Waits until a property has a value.
-pub fn becomes(systemd: &Throwaway, unit: &str, name: &str, value: &str) {
+pub fn wait_for_property(systemd: &Throwaway, unit: &str, name: &str, value: &str) {
     let seen = throwaway::soon(|| property(systemd, unit, name) == value);
     let now = property(systemd, unit, name);
-    assert!(seen, "{name} of {unit} never became {value:?}; now it is {now:?}\n{}", said(systemd));
+    assert!(seen, "{name} of {unit} never became {value:?}; now it is {now:?}\n{}", daemon_log(systemd));
 }
 
 #[test]
-fn the_node_lives_and_ends_as_its_unit_says() {
+fn systemd_starts_restarts_and_stops_the_daemon() {
     let systemd = boot();
     let unit = |name: &str| property(&systemd, "systoled", name);
 
     let refused = run(&systemd, "systemctl start systoled");
-    assert!(!refused.status.success(), "{}", said(&systemd));
-    assert!(said(&systemd).contains("authkeys"), "{}", said(&systemd));
-    assert_eq!((unit("ActiveState").as_str(), unit("ExecMainStatus").as_str()), ("failed", "6"), "{}", said(&systemd));
+    assert!(!refused.status.success(), "{}", daemon_log(&systemd));
+    assert!(daemon_log(&systemd).contains("authkeys"), "{}", daemon_log(&systemd));
+    assert_eq!(
+        (unit("ActiveState").as_str(), unit("ExecMainStatus").as_str()),
+        ("failed", "6"),
+        "{}",
+        daemon_log(&systemd)
+    );
     assert_eq!(unit("NRestarts"), "0");
 
-    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
-    good(&systemd, "systemctl start systoled");
+    run_ok(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    run_ok(&systemd, "systemctl start systoled");
     assert_eq!(unit("ActiveState"), "active");
-    becomes(&systemd, "haproxy", "ActiveState", "active");
+    wait_for_property(&systemd, "haproxy", "ActiveState", "active");
 
     let first = (unit("MainPID"), property(&systemd, "haproxy", "InvocationID"));
-    good(&systemd, &format!("kill -KILL {}", first.0));
-    becomes(&systemd, "systoled", "NRestarts", "1");
-    becomes(&systemd, "systoled", "ActiveState", "active");
-    becomes(&systemd, "haproxy", "ActiveState", "active");
+    run_ok(&systemd, &format!("kill -KILL {}", first.0));
+    wait_for_property(&systemd, "systoled", "NRestarts", "1");
+    wait_for_property(&systemd, "systoled", "ActiveState", "active");
+    wait_for_property(&systemd, "haproxy", "ActiveState", "active");
     let second = (unit("MainPID"), property(&systemd, "haproxy", "InvocationID"));
-    assert!(first.0 != second.0 && first.1 != second.1, "{first:?} {second:?}\n{}", said(&systemd));
-    assert!(said(&systemd).contains("All resources are stopped."), "{}", said(&systemd));
+    assert!(first.0 != second.0 && first.1 != second.1, "{first:?} {second:?}\n{}", daemon_log(&systemd));
+    assert!(daemon_log(&systemd).contains("All resources are stopped."), "{}", daemon_log(&systemd));
 
     // A unit that is stopped from outside counts as failed and is restarted.
     for (how, why) in [
@@ -116,18 +121,23 @@ fn the_node_lives_and_ends_as_its_unit_says() {
         ("systemctl kill -sKILL haproxy", "exited with result 'signal'"),
     ] {
         let before = property(&systemd, "haproxy", "InvocationID");
-        good(&systemd, how);
+        run_ok(&systemd, how);
         let again = throwaway::soon(|| {
             let now = property(&systemd, "haproxy", "InvocationID");
             !now.is_empty() && now != before && property(&systemd, "haproxy", "ActiveState") == "active"
         });
-        assert!(again && said(&systemd).contains(why), "{how}\n{}", said(&systemd));
+        assert!(again && daemon_log(&systemd).contains(why), "{how}\n{}", daemon_log(&systemd));
     }
-    becomes(&systemd, "haproxy", "ActiveState", "active");
+    wait_for_property(&systemd, "haproxy", "ActiveState", "active");
 
-    good(&systemd, "systemctl stop systoled");
-    assert_eq!((unit("ActiveState").as_str(), unit("Result").as_str()), ("inactive", "success"), "{}", said(&systemd));
-    assert_eq!((unit("SubState").as_str(), unit("ExecMainStatus").as_str()), ("dead", "0"), "{}", said(&systemd));
+    run_ok(&systemd, "systemctl stop systoled");
+    assert_eq!(
+        (unit("ActiveState").as_str(), unit("Result").as_str()),
+        ("inactive", "success"),
+        "{}",
+        daemon_log(&systemd)
+    );
+    assert_eq!((unit("SubState").as_str(), unit("ExecMainStatus").as_str()), ("dead", "0"), "{}", daemon_log(&systemd));
     assert_eq!(property(&systemd, "haproxy", "ActiveState"), "inactive");
 }
 
@@ -136,27 +146,27 @@ fn a_planned_restart_is_finished_by_the_unit_and_leaves_the_service_alone() {
     let ha_cf = HA_CF.replace("deadtime 2\ninitdead 4", "deadtime 8\ninitdead 8");
     let systemd = boot_with(&ha_cf, "throwaway IPaddr2::192.168.1.50/24/eth0:0 systemd:haproxy.service\n");
     let unit = |name: &str| property(&systemd, "systoled", name);
-    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
-    good(&systemd, "systemctl start systoled");
+    run_ok(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    run_ok(&systemd, "systemctl start systoled");
     // Alone it begins after initdead.
-    becomes(&systemd, "haproxy", "ActiveState", "active");
+    wait_for_property(&systemd, "haproxy", "ActiveState", "active");
 
     let first = property(&systemd, "haproxy", "InvocationID");
     // The first two commands wait for the new daemon. `systemctl reload` cannot, because systemd starts it.
     for (times, how) in [(1, "systole restart"), (2, "systole reload"), (3, "systemctl reload systoled")] {
         let before = unit("MainPID");
-        good(&systemd, how);
+        run_ok(&systemd, how);
         if how.starts_with("systole") {
-            good(&systemd, "systole why");
+            run_ok(&systemd, "systole why");
         }
-        becomes(&systemd, "systoled", "NRestarts", &times.to_string());
-        becomes(&systemd, "systoled", "ActiveState", "active");
-        let kept = || said(&systemd).matches("runs on here as it was; nothing was moved.").count();
-        assert!(throwaway::soon(|| kept() == times), "{how}\n{}", said(&systemd));
-        assert!(before != unit("MainPID"), "{how}\n{}", said(&systemd));
+        wait_for_property(&systemd, "systoled", "NRestarts", &times.to_string());
+        wait_for_property(&systemd, "systoled", "ActiveState", "active");
+        let kept = || daemon_log(&systemd).matches("runs on here as it was; nothing was moved.").count();
+        assert!(throwaway::soon(|| kept() == times), "{how}\n{}", daemon_log(&systemd));
+        assert!(before != unit("MainPID"), "{how}\n{}", daemon_log(&systemd));
     }
-    assert_eq!(first, property(&systemd, "haproxy", "InvocationID"), "the same service\n{}", said(&systemd));
-    good(&systemd, "systemctl stop systoled");
+    assert_eq!(first, property(&systemd, "haproxy", "InvocationID"), "the same service\n{}", daemon_log(&systemd));
+    run_ok(&systemd, "systemctl stop systoled");
     assert_eq!(property(&systemd, "haproxy", "ActiveState"), "inactive");
 }
 
@@ -169,23 +179,23 @@ const REBOOT: &str = "[Unit]\nDefaultDependencies=no\nRequires=shutdown.target\n
 const GOES_DOWN: &str = "[Unit]\nConflicts=shutdown.target\nBefore=shutdown.target\n";
 
 #[test]
-fn neither_stop_nor_reboot_waits_for_a_script_that_waits_for_it() {
+fn stop_and_reboot_do_not_deadlock_on_a_script_that_calls_systemctl() {
     let files = [
         ("/etc/ha.d/resource.d/proxy", SCRIPT),
         ("/etc/systemd/system/reboot.target", REBOOT),
         ("/etc/systemd/system/systoled.service.d/down.conf", GOES_DOWN),
         ("/etc/systemd/system/haproxy.service.d/down.conf", GOES_DOWN),
     ];
-    let systemd = boot_beside(HA_CF, "throwaway proxy\n", &files);
-    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
-    good(&systemd, "chmod 755 /etc/ha.d/resource.d/proxy");
+    let systemd = boot_with_files(HA_CF, "throwaway proxy\n", &files);
+    run_ok(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    run_ok(&systemd, "chmod 755 /etc/ha.d/resource.d/proxy");
     // The first is what an administrator types, the second what systemd does when the machine goes down.
     for how in ["systemctl stop systoled", "systemctl start --job-mode=replace-irreversibly reboot.target"] {
-        good(&systemd, "systemctl start systoled");
-        becomes(&systemd, "haproxy", "ActiveState", "active");
-        let released = said(&systemd).matches("All HA resources relinquished.").count();
-        good(&systemd, how);
-        let text = said(&systemd);
+        run_ok(&systemd, "systemctl start systoled");
+        wait_for_property(&systemd, "haproxy", "ActiveState", "active");
+        let released = daemon_log(&systemd).matches("All HA resources relinquished.").count();
+        run_ok(&systemd, how);
+        let text = daemon_log(&systemd);
         assert_eq!(text.matches("All HA resources relinquished.").count(), released + 1, "{how}\n{text}");
         assert!(!text.contains("The heart process exited unexpectedly"), "{how}\n{text}");
     }
@@ -213,18 +223,19 @@ fn a_shutdown_of_the_machine_waits_until_the_other_node_has_the_group() {
         ("/etc/systemd/system/reboot.target", REBOOT),
         ("/etc/systemd/system/systoled.service.d/down.conf", GOES_DOWN),
     ];
-    let systemd = boot_beside(HA_CF, haresources, &files);
-    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
-    good(&systemd, "systemctl start systemd-logind other");
+    let systemd = boot_with_files(HA_CF, haresources, &files);
+    run_ok(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    run_ok(&systemd, "systemctl start systemd-logind other");
     let other = property(&systemd, "other", "MainPID");
     let network = |pid: &str| run(&systemd, &format!("readlink /proc/{pid}/ns/net")).stdout;
     assert!(throwaway::soon(|| network(&other) != network("1")), "the other node has no network of its own");
-    good(&systemd, &format!("ip link set eth1 netns {other} name eth0"));
-    good(&systemd, "systemctl start systoled");
+    run_ok(&systemd, &format!("ip link set eth1 netns {other} name eth0"));
+    run_ok(&systemd, "systemctl start systoled");
     let has = |node: &str, text: &str| std::fs::read_to_string(systemd.path(node)).unwrap_or_default().contains(text);
     let log = "/var/log/ha-log";
-    let both =
-        || format!("{}\n--- other\n{}", said(&systemd), std::fs::read_to_string(systemd.path("/run/other")).unwrap());
+    let both = || {
+        format!("{}\n--- other\n{}", daemon_log(&systemd), std::fs::read_to_string(systemd.path("/run/other")).unwrap())
+    };
     assert!(throwaway::soon(|| has(log, "Local Resource acquisition completed")), "{}", both());
     let is_active = |log: &str, node: &str| has(log, &format!("Status update for node {node}: status active"));
     assert!(throwaway::soon(|| is_active(log, "other") && is_active("/run/other", "throwaway")), "{}", both());
@@ -234,9 +245,9 @@ fn a_shutdown_of_the_machine_waits_until_the_other_node_has_the_group() {
     };
     assert!(throwaway::soon(inhibits), "logind does not know of us");
 
-    good(&systemd, "systemctl reboot");
-    becomes(&systemd, "systoled", "ActiveState", "inactive");
-    let text = said(&systemd);
+    run_ok(&systemd, "systemctl reboot");
+    wait_for_property(&systemd, "systoled", "ActiveState", "inactive");
+    let text = daemon_log(&systemd);
     let at = |words: &str| text.find(words).unwrap_or_else(|| panic!("never said: {words}\n{}", both()));
     assert!(at("Request from logind") < at("Nothing of resource group"), "{text}");
     assert!(at("Nothing of resource group") < at("Heartbeat shutdown in progress"), "{text}");
@@ -249,30 +260,30 @@ const READER: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=exec\nStan
                       ExecStart=/bin/sh -c 'exec cat <>/run/watchdog'\n";
 
 #[test]
-fn the_watchdog_is_fed_while_heart_lives_and_closed_when_it_ends_well() {
+fn watchdog_is_fed_and_disarmed_only_by_a_clean_stop() {
     let ha_cf = format!("{HA_CF}watchdog /run/watchdog\n");
     let files = [("/etc/systemd/system/reader.service", READER)];
-    let systemd = boot_beside(&ha_cf, "throwaway systemd:haproxy.service\n", &files);
-    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
-    good(&systemd, "mkfifo /run/watchdog");
-    good(&systemd, "systemctl start reader");
-    good(&systemd, "systemctl start systoled");
+    let systemd = boot_with_files(&ha_cf, "throwaway systemd:haproxy.service\n", &files);
+    run_ok(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    run_ok(&systemd, "mkfifo /run/watchdog");
+    run_ok(&systemd, "systemctl start reader");
+    run_ok(&systemd, "systemctl start systoled");
     let fed = || std::fs::read(systemd.path("/run/fed")).unwrap_or_default();
-    assert!(throwaway::soon(|| fed().len() >= 2), "{}", said(&systemd));
+    assert!(throwaway::soon(|| fed().len() >= 2), "{}", daemon_log(&systemd));
 
     // A killed daemon leaves the watchdog armed, and its successor feeds it in time.
-    good(&systemd, &format!("kill -KILL {}", property(&systemd, "systoled", "MainPID")));
-    becomes(&systemd, "systoled", "NRestarts", "1");
+    run_ok(&systemd, &format!("kill -KILL {}", property(&systemd, "systoled", "MainPID")));
+    wait_for_property(&systemd, "systoled", "NRestarts", "1");
     let before = fed().len();
-    assert!(throwaway::soon(|| fed().len() >= before + 2), "{}", said(&systemd));
+    assert!(throwaway::soon(|| fed().len() >= before + 2), "{}", daemon_log(&systemd));
     assert!(!fed().contains(&b'V'), "{:?}", fed());
 
-    good(&systemd, "systemctl stop systoled");
-    assert!(throwaway::soon(|| fed().last() == Some(&b'V')), "{:?}\n{}", fed(), said(&systemd));
+    run_ok(&systemd, "systemctl stop systoled");
+    assert!(throwaway::soon(|| fed().last() == Some(&b'V')), "{:?}\n{}", fed(), daemon_log(&systemd));
 }
 
 #[test]
-fn the_page_is_served_where_ha_cf_says_and_by_nobody_with_rights() {
+fn status_page_listens_as_configured_and_runs_unprivileged() {
     systole_lab::require_program("curl");
     let files = [
         ("/etc/systemd/system/systole-web.service", include_str!("../../../../../packaging/systole-web.service")),
@@ -281,34 +292,34 @@ fn the_page_is_served_where_ha_cf_says_and_by_nobody_with_rights() {
     let word = "0123456789abcdef";
     // The group must not start: a node that runs a group without an address refuses to reload.
     let ha_cf = HA_CF.replace("initdead 4", "initdead 600");
-    let systemd = boot_beside(&format!("{ha_cf}#@ web 6941\n"), "throwaway systemd:haproxy.service\n", &files);
+    let systemd = boot_with_files(&format!("{ha_cf}#@ web 6941\n"), "throwaway systemd:haproxy.service\n", &files);
     let page = |port: &str, more: &str| {
         let line = format!("curl -sS -m 5 -o /dev/null -w %{{http_code}} {more} http://192.168.1.1:{port}/status.json");
         String::from_utf8(run(&systemd, &line.replace("192.168.1.1:6941", "127.0.0.1:6941")).stdout).unwrap()
     };
     let write = |text: &str| std::fs::write(systemd.path("/etc/ha.d/ha.cf"), format!("{ha_cf}{text}")).unwrap();
-    good(&systemd, "groupadd --system --force haclient");
-    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
-    good(&systemd, "systemctl start systoled");
-    assert!(throwaway::soon(|| page("6941", "") == "200"), "{}", said(&systemd));
+    run_ok(&systemd, "groupadd --system --force haclient");
+    run_ok(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    run_ok(&systemd, "systemctl start systoled");
+    assert!(throwaway::soon(|| page("6941", "") == "200"), "{}", daemon_log(&systemd));
     let user = run(&systemd, &format!("stat -c %u /proc/{}", property(&systemd, "systole-web", "MainPID"))).stdout;
     assert_ne!(String::from_utf8(user).unwrap().trim().parse::<u32>().unwrap(), 0);
 
     // Both nodes have the same file, so one of the two addresses is never here.
     write("#@ web 192.168.1.1:6942 192.168.1.2:6942\n");
-    good(&systemd, "systole reload");
+    run_ok(&systemd, "systole reload");
     assert!(
-        throwaway::soon(|| said(&systemd).contains("access from other hosts requires a token")),
+        throwaway::soon(|| daemon_log(&systemd).contains("access from other hosts requires a token")),
         "{}",
-        said(&systemd)
+        daemon_log(&systemd)
     );
     std::fs::write(systemd.path("/etc/ha.d/webtoken"), format!("{word}\n")).unwrap();
-    good(&systemd, "chmod 600 /etc/ha.d/webtoken");
-    good(&systemd, "systole reload");
-    assert!(throwaway::soon(|| page("6942", &format!("--oauth2-bearer {word}")) == "200"), "{}", said(&systemd));
+    run_ok(&systemd, "chmod 600 /etc/ha.d/webtoken");
+    run_ok(&systemd, "systole reload");
+    assert!(throwaway::soon(|| page("6942", &format!("--oauth2-bearer {word}")) == "200"), "{}", daemon_log(&systemd));
     assert_eq!((page("6942", "").as_str(), page("6941", "").as_str()), ("403", "000"));
 
     write("");
-    good(&systemd, "systole reload");
-    becomes(&systemd, "systole-web", "ActiveState", "inactive");
+    run_ok(&systemd, "systole reload");
+    wait_for_property(&systemd, "systole-web", "ActiveState", "inactive");
 }

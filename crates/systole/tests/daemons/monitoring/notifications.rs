@@ -1,6 +1,6 @@
 //! Notifications from a real pair: each event is reported once, by one node, with its impact first.
-use crate::commands::terminal::says;
-use crate::pair::{HARESOURCES, MEDIA, TestNode, TestPair, pair_over, signal};
+use crate::commands::terminal::wait_for_status;
+use crate::pair::{HARESOURCES, LINKS, TestNode, TestPair, pair_with_links, signal};
 use rustix::process::Signal;
 use std::time::Duration;
 use systole_lab::StatusJson;
@@ -23,7 +23,7 @@ pub fn collect_notifications(pair: &mut TestPair) {
 
 pub fn notifications(member: &TestNode) -> Vec<String> {
     let text = std::fs::read_to_string(member.node.disk("/var").join("notices")).unwrap_or_default();
-    text.split("===\n").filter(|notice| !notice.is_empty()).map(str::to_owned).collect()
+    text.split("===\n").filter(|notification| !notification.is_empty()).map(str::to_owned).collect()
 }
 
 /// Waits until both nodes have inspected the group and nothing moves: before that, maintenance is refused.
@@ -37,17 +37,17 @@ pub fn wait_until_at_rest(pair: &TestPair) {
 /// Returns the first line of each notification, alpha's first.
 fn titles(pair: &TestPair) -> Vec<String> {
     let all = [notifications(&pair.alpha), notifications(&pair.beta)].concat();
-    all.iter().map(|notice| notice.lines().next().unwrap().to_owned()).collect()
+    all.iter().map(|notification| notification.lines().next().unwrap().to_owned()).collect()
 }
 
 /// Starts a pair with one group named shop, and discards the notification of its start.
-fn shop(media: &str, failback: &str) -> TestPair {
+fn shop(link_config: &str, failback: &str) -> TestPair {
     // A preflight check would report a broken Apache in the middle of another story.
-    shop_with_preflight(media, failback, Duration::from_secs(3600))
+    shop_with_preflight(link_config, failback, Duration::from_secs(3600))
 }
 
-fn shop_with_preflight(media: &str, failback: &str, interval: Duration) -> TestPair {
-    let mut pair = pair_over(media, failback, &format!("{HARESOURCES}#@ name=shop\n"));
+fn shop_with_preflight(link_config: &str, failback: &str, interval: Duration) -> TestPair {
+    let mut pair = pair_with_links(link_config, failback, &format!("{HARESOURCES}#@ name=shop\n"));
     collect_notifications(&mut pair);
     for timer in ["preflight-first", "preflight-period", "preflight-retry"] {
         pair.set_timer(timer, interval);
@@ -60,8 +60,8 @@ fn shop_with_preflight(media: &str, failback: &str, interval: Duration) -> TestP
 
 /// Breaks Apache's configuration, which does not affect a running server.
 fn break_apache(member: &TestNode) {
-    let spoilt = member.node.sh("echo NoSuchWord >>/etc/apache2/apache2.conf").unwrap();
-    assert_eq!(spoilt.code(), Some(0), "{}", spoilt.err);
+    let broken = member.node.sh("echo NoSuchWord >>/etc/apache2/apache2.conf").unwrap();
+    assert_eq!(broken.code(), Some(0), "{}", broken.err);
 }
 
 fn repair_apache(member: &TestNode) {
@@ -69,78 +69,82 @@ fn repair_apache(member: &TestNode) {
 }
 
 /// Waits for a notification whose title contains `title`, and returns the last one.
-fn told(pair: &TestPair, title: &str) -> String {
+fn wait_for_notification(pair: &TestPair, title: &str) -> String {
     let found = |pair: &TestPair| {
         let all = [notifications(&pair.alpha), notifications(&pair.beta)].concat();
-        all.into_iter().rev().find(|notice| notice.lines().next().unwrap().contains(title))
+        all.into_iter().rev().find(|notification| notification.lines().next().unwrap().contains(title))
     };
     pair.wait(title, |pair| Ok(found(pair).is_some()));
-    let notice = found(pair).unwrap();
-    println!("{notice}");
-    notice
+    let notification = found(pair).unwrap();
+    println!("{notification}");
+    notification
 }
 
 #[test]
-fn who_is_woken_reads_first_that_the_shop_is_down() {
-    let mut pair = shop(MEDIA, "off");
+fn notification_title_leads_with_the_outage() {
+    let mut pair = shop(LINKS, "off");
     break_apache(&pair.beta);
     pair.alpha.power_cut();
-    let notice = told(&pair, "shop is down: alpha is dead, and beta cannot start it");
-    assert!(notice.contains("Invalid command 'NoSuchWord'") && !notice.contains("IPaddr2::"), "{notice}");
+    let notification = wait_for_notification(&pair, "shop is down: alpha is dead, and beta cannot start it");
+    assert!(
+        notification.contains("Invalid command 'NoSuchWord'") && !notification.contains("IPaddr2::"),
+        "{notification}"
+    );
 }
 
 #[test]
-fn a_standby_that_could_not_start_the_shop_is_found_by_day() {
-    let pair = shop_with_preflight(MEDIA, "off", Duration::from_secs(1));
-    says(&pair, &pair.beta, "everything is fine");
+fn preflight_check_reports_a_broken_standby() {
+    let pair = shop_with_preflight(LINKS, "off", Duration::from_secs(1));
+    wait_for_status(&pair, &pair.beta, "everything is fine");
     break_apache(&pair.beta);
-    let notice = told(&pair, "beta: apache2 of shop would fail to start on this node in a failover: ");
-    assert!(notice.contains("Invalid command 'NoSuchWord'"), "{notice}");
+    let notification =
+        wait_for_notification(&pair, "beta: apache2 of shop would fail to start on this node in a failover: ");
+    assert!(notification.contains("Invalid command 'NoSuchWord'"), "{notification}");
     let status = pair.beta.systole(&["status"]);
     assert!(status.code() == Some(1) && status.out.contains("would fail to start on this node"), "{status:?}");
     repair_apache(&pair.beta);
     pair.wait("beta to be well", |pair| Ok(pair.beta.systole(&["status"]).code() == Some(0)));
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
 }
 
 #[test]
-fn a_death_during_maintenance_and_a_killed_daemon_are_told_as_what_they_are() {
-    let mut pair = shop(MEDIA, "off");
+fn notifications_explain_a_daemon_crash_and_a_failure_in_maintenance() {
+    let mut pair = shop(LINKS, "off");
     pair.alpha.daemon().signal(Signal::KILL).unwrap();
-    told(&pair, "shop: taken over by beta, as the daemon of alpha died");
-    pair.settled("beta");
+    wait_for_notification(&pair, "shop: taken over by beta, as the daemon of alpha died");
+    pair.wait_until_serving("beta");
     pair.alpha.start();
     wait_until_at_rest(&pair);
     assert_eq!(pair.alpha.systole(&["maintenance", "on", "--why", "a cable"]).code(), Some(0));
     pair.beta.power_cut();
-    told(&pair, "shop is down: beta is dead, and nothing is started during maintenance");
+    wait_for_notification(&pair, "shop is down: beta is dead, and nothing is started during maintenance");
 }
 
 #[test]
-fn a_shop_that_fails_everywhere_is_one_message_and_another_one_when_it_is_back() {
-    let pair = shop(MEDIA, "off");
+fn failure_on_both_nodes_notifies_once_and_again_on_recovery() {
+    let pair = shop(LINKS, "off");
     [&pair.alpha, &pair.beta].into_iter().for_each(break_apache);
     signal(&pair.alpha.apache(), Signal::KILL);
-    told(&pair, "shop is down: ");
+    wait_for_notification(&pair, "shop is down: ");
     // Both nodes try again meanwhile, and the one that left the notification to its peer decides whether to send it too.
     pair.idle(2 * HEAD_START).unwrap();
     assert_eq!(titles(&pair).len(), 1, "{:?}", titles(&pair));
     [&pair.alpha, &pair.beta].into_iter().for_each(repair_apache);
-    told(&pair, "shop runs again on ");
+    wait_for_notification(&pair, "shop runs again on ");
     assert_eq!(titles(&pair).len(), 2, "{:?}", titles(&pair));
 }
 
 #[test]
-fn after_a_split_people_are_told_how_long_both_had_it() {
-    let pair = shop(&format!("#@ probe off\n{MEDIA}"), "off");
+fn split_brain_notification_gives_its_duration() {
+    let pair = shop(&format!("#@ probe off\n{LINKS}"), "off");
     pair.cable.cut();
     pair.alpha.node.silence(true).unwrap();
     pair.wait("beta in service", |pair| Ok(!pair.beta.apache().is_empty()));
-    told(&pair, "shop: taken over by beta");
-    says(&pair, &pair.beta, "node alpha is dead or unreachable");
+    wait_for_notification(&pair, "shop: taken over by beta");
+    wait_for_status(&pair, &pair.beta, "node alpha is dead or unreachable");
     pair.wait_until_started(&pair.beta);
     pair.cable.restore();
     pair.alpha.node.silence(false).unwrap();
-    let notice = told(&pair, "shop ran on both nodes for ");
-    assert!(notice.contains("compare what was written on both"), "{notice}");
+    let notification = wait_for_notification(&pair, "shop ran on both nodes for ");
+    assert!(notification.contains("compare what was written on both"), "{notification}");
 }

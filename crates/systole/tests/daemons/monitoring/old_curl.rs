@@ -1,9 +1,9 @@
 //! Every use of curl, tested with curl 7.61 as in Rocky Linux 8. That version can neither sign S3 requests nor write a
 //! status to stderr.
 
-use crate::pair::{CLIENT, HARESOURCES, TestNode, patient_pair};
+use crate::pair::{CLIENT, HARESOURCES, TestNode, relaxed_pair};
 use crate::support::http::{MockHttpServer, response};
-use crate::witness::{PATIENT_TIMES, THIRD, says, three};
+use crate::witness::{RELAXED_TIMES, THIRD, assert_command, pair_and_third_host};
 use std::process::Command;
 use systole_lab::{Minio, require_conda};
 
@@ -22,7 +22,7 @@ fn install(member: &TestNode) {
 
 #[test]
 fn an_object_store_works_and_its_secret_key_never_reaches_curl() {
-    let (pair, pi) = three(PATIENT_TIMES, &format!("#@ witness s3:http://{THIRD}:9000/shop/ha"));
+    let (pair, pi) = pair_and_third_host(RELAXED_TIMES, &format!("#@ witness s3:http://{THIRD}:9000/shop/ha"));
     let _minio = Minio::start(pi.node.pid().unwrap()).unwrap();
     install(&pair.alpha);
     let done = pair.alpha.node.sh(&format!("echo {} | systole witness setup", Minio::KEYS)).unwrap();
@@ -35,16 +35,16 @@ fn an_object_store_works_and_its_secret_key_never_reaches_curl() {
 #[test]
 fn an_http_fence_works() {
     let line = format!("#@ fence beta http off=http://{CLIENT}/off is=http://{CLIENT}/is expect=OFF");
-    let pair = patient_pair("off", HARESOURCES).with_line(&line);
+    let pair = relaxed_pair("off", HARESOURCES).with_line(&line);
     let _plug = MockHttpServer::start(pair.client.pid(), 80, |_| Some(response(200, "ON")));
     install(&pair.alpha);
-    says(&pair.alpha, &["fence", "test", "beta", "--ask-only"], 0, "beta is on");
+    assert_command(&pair.alpha, &["fence", "test", "beta", "--ask-only"], 0, "beta is on");
     pair.alpha.sh("test -s /tmp/curl-input");
 }
 
 #[test]
 fn a_notification_that_has_arrived_is_not_sent_again() {
-    let mut pair = patient_pair("off", HARESOURCES).with_times(3, 60);
+    let mut pair = relaxed_pair("off", HARESOURCES).with_times(3, 60);
     pair.alpha.sh(&format!("echo '#@ notify http://{CLIENT}/hook' >>/etc/ha.d/ha.cf"));
     let hook = MockHttpServer::start(pair.client.pid(), 80, |_| Some(response(200, "")));
     let posts = || -> Vec<String> {

@@ -8,9 +8,12 @@ use std::time::{Duration, Instant};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the index of the last history line that contains `line`.
-fn at(told: &str, line: &str) -> usize {
-    let lines: Vec<&str> = told.lines().collect();
-    lines.iter().rposition(|told| told.contains(line)).unwrap_or_else(|| panic!("never told: {line}\n{told}"))
+fn at(reported: &str, line: &str) -> usize {
+    let lines: Vec<&str> = reported.lines().collect();
+    lines
+        .iter()
+        .rposition(|reported| reported.contains(line))
+        .unwrap_or_else(|| panic!("never told: {line}\n{reported}"))
 }
 
 #[test]
@@ -21,23 +24,26 @@ fn power_failure_gives_one_notification_and_a_merged_history() {
     pair.wait("the notice of the start", |pair| Ok(!notifications(&pair.alpha).is_empty()));
     let before = notifications(&pair.beta).len();
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
+    pair.wait_for_response("beta", cut);
     pair.wait("the notice of the takeover", |pair| Ok(notifications(&pair.beta).len() > before));
-    let told = notifications(&pair.beta).pop().unwrap();
-    assert!(told.starts_with("192.168.1.236: taken over by beta, as alpha is dead\n"), "{told}");
-    assert!(told.contains("systemctl start systoled"), "{told}");
+    let reported = notifications(&pair.beta).pop().unwrap();
+    assert!(reported.starts_with("192.168.1.236: taken over by beta, as alpha is dead\n"), "{reported}");
+    assert!(reported.contains("systemctl start systoled"), "{reported}");
     let alone = pair.beta.systole(&["history"]);
     assert!(alone.code() == Some(0) && alone.out.contains("the events of alpha are missing"), "{alone:?}");
 
     pair.alpha.node.power_on().unwrap();
     pair.alpha.start();
-    pair.wait("alpha again", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
+    pair.wait("alpha again", |pair| {
+        Ok(pair.alpha.peer_state("beta") == "active" && pair.beta.peer_state("alpha") == "active")
+    });
     pair.wait("the notice that it is back", |pair| Ok(notifications(&pair.beta).len() == before + 2));
-    let told = pair.alpha.systole(&["history"]).out;
-    println!("{told}");
-    let story = ["192.168.1.236 runs on alpha", "alpha is dead", "192.168.1.236 runs on beta", "beta   alpha is ready"];
-    assert!(story.map(|line| at(&told, line)).is_sorted(), "{told}");
-    assert!(!told.contains("missing"), "{told}");
+    let reported = pair.alpha.systole(&["history"]).out;
+    println!("{reported}");
+    let scenario =
+        ["192.168.1.236 runs on alpha", "alpha is dead", "192.168.1.236 runs on beta", "beta   alpha is ready"];
+    assert!(scenario.map(|line| at(&reported, line)).is_sorted(), "{reported}");
+    assert!(!reported.contains("missing"), "{reported}");
 }
 
 /// A script whose start blocks until /run/go exists, so that a drill can be killed meanwhile.
@@ -53,7 +59,7 @@ fn killed(pair: &mut TestPair) {
     drill.signal(Signal::KILL).unwrap();
     drill.wait(TIMEOUT).unwrap().expect("it ends");
     pair.beta.sh("touch /run/go");
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
 }
 
 #[test]
@@ -71,40 +77,40 @@ fn drill_restores_the_placement_even_if_killed() {
     let from = Instant::now();
     let passed = pair.alpha.systole(&["drill", "--yes"]);
     assert!(passed.code() == Some(0) && passed.out.contains("runs on beta"), "{passed:?}\n{}", pair.logs());
-    assert!(pair.prober.look(|seen| seen.first(from, "beta")).is_some(), "beta never served");
-    pair.settled("alpha");
+    assert!(pair.prober.query(|seen| seen.first(from, "beta")).is_some(), "beta never served");
+    pair.wait_until_serving("alpha");
 
     // The reader of its output goes away in the middle.
     pair.wait("a pair that may be tried", |pair| Ok(pair.alpha.systole(&["drill", "--dry-run"]).code() == Some(0)));
     let from = Instant::now();
     pair.alpha.node.sh("systole drill --yes | head -n 4").unwrap();
-    assert!(pair.prober.look(|seen| seen.first(from, "beta")).is_some(), "beta never served");
-    pair.settled("alpha");
+    assert!(pair.prober.query(|seen| seen.first(from, "beta")).is_some(), "beta never served");
+    pair.wait_until_serving("alpha");
 
     killed(&mut pair);
     pair.wait("a pair that may be tried", |pair| Ok(pair.alpha.systole(&["drill", "--dry-run"]).code() == Some(0)));
     let next = pair.alpha.systole(&["drill", "--yes"]);
     assert!(next.code() == Some(1) && next.out.contains("an earlier drill was interrupted"), "{next:?}");
     assert!(next.err.contains("has just moved"), "{next:?}");
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
 
     killed(&mut pair);
     let restart = pair.alpha.systole(&["restart"]);
     assert_eq!(restart.code(), Some(0), "{restart:?}");
     pair.alpha.daemon().wait(TIMEOUT).unwrap().expect("it ends");
     pair.alpha.start();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     pair.wait("its word", |pair| Ok(pair.alpha.daemon_log().contains("A drill was interrupted")));
 
     // A drill is refused while the peer is down.
     pair.beta.power_cut();
-    pair.wait("alpha to know it", |pair| Ok(pair.alpha.sees("beta") == "dead"));
+    pair.wait("alpha to know it", |pair| Ok(pair.alpha.peer_state("beta") == "dead"));
     let refused = pair.alpha.systole(&["drill", "--yes"]);
     assert!(refused.code() == Some(1) && refused.err.contains("a drill needs a healthy cluster"), "{refused:?}");
 }
 
 #[test]
-fn a_drill_is_not_passed_until_the_person_has_seen_the_notice() {
+fn drill_passes_only_after_the_notification_is_confirmed() {
     systole_lab::require_program("script");
     let mut pair = pair("off", HARESOURCES);
     collect_notifications(&mut pair);
@@ -120,7 +126,7 @@ fn a_drill_is_not_passed_until_the_person_has_seen_the_notice() {
 }
 
 #[test]
-fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
+fn no_failover_happens_during_maintenance() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
     wait_until_at_rest(&pair);
@@ -147,7 +153,7 @@ fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
     pair.alpha.node.unplug().unwrap();
     pair.cable.cut();
     let unheard = |member: &TestNode| member.daemon_log().contains("failover is paused during maintenance");
-    pair.wait("beta alone", |pair| Ok(pair.beta.sees("alpha") == "dead" && unheard(&pair.beta)));
+    pair.wait("beta alone", |pair| Ok(pair.beta.peer_state("alpha") == "dead" && unheard(&pair.beta)));
     let heart = pair.alpha.daemon().pid();
     signal(&[heart], Signal::KILL);
     pair.wait("hands without heart", |pair| {
@@ -164,60 +170,65 @@ fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
     });
     pair.alpha.node.plug().unwrap();
     pair.cable.restore();
-    pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
+    pair.wait("both active", |pair| {
+        Ok(pair.alpha.peer_state("beta") == "active" && pair.beta.peer_state("alpha") == "active")
+    });
     assert!(pair.alpha.apache().is_empty() && pair.holders.now().unwrap() == ["alpha"], "{}", pair.logs());
     let off = pair.alpha.systole(&["maintenance", "off"]);
     assert_eq!(off.code(), Some(0), "{off:?}");
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
     let now = pair.beta.systole(&["maintenance"]);
     assert!(now.code() == Some(0) && now.out.contains("maintenance is off"), "{now:?}");
 }
 
 #[test]
-fn a_daemon_that_is_stopped_during_maintenance_leaves_its_services_and_one_node_tells_people() {
+fn stop_during_maintenance_keeps_services_and_notifies_once() {
     let mut pair = pair("on", HARESOURCES);
     collect_notifications(&mut pair);
     pair.up();
     wait_until_at_rest(&pair);
     // Match only titles, because the peer may mention the maintenance in the body of another notification.
-    let begins = |notice: &&String| notice.lines().next().is_some_and(|title| title.contains("NO failover"));
-    let told = |member: &TestNode| notifications(member).iter().filter(begins).count();
+    let begins =
+        |notification: &&String| notification.lines().next().is_some_and(|title| title.contains("NO failover"));
+    let reported = |member: &TestNode| notifications(member).iter().filter(begins).count();
     let from = Instant::now();
     let apache = pair.alpha.apache_main();
     assert_eq!(pair.beta.systole(&["maintenance", "on", "--for", "10 min"]).code(), Some(0));
-    pair.wait("a notice", |pair| Ok(told(&pair.beta) == 1));
+    pair.wait("a notice", |pair| Ok(reported(&pair.beta) == 1));
     pair.alpha.stop();
-    pair.wait("alpha dead", |pair| Ok(pair.beta.sees("alpha") == "dead"));
-    pair.answering("alpha");
+    pair.wait("alpha dead", |pair| Ok(pair.beta.peer_state("alpha") == "dead"));
+    pair.wait_until_responding("alpha");
     pair.alpha.start();
-    pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
+    pair.wait("both active", |pair| {
+        Ok(pair.alpha.peer_state("beta") == "active" && pair.beta.peer_state("alpha") == "active")
+    });
     pair.wait("alpha to have kept it", |pair| Ok(pair.alpha.daemon_log().contains("runs on here as it was")));
     assert_eq!(pair.alpha.systole(&["maintenance", "off"]).code(), Some(0));
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
-    assert_eq!((told(&pair.alpha), told(&pair.beta)), (0, 1), "{:?}", notifications(&pair.alpha));
+    assert_eq!((reported(&pair.alpha), reported(&pair.beta)), (0, 1), "{:?}", notifications(&pair.alpha));
 }
 
 #[test]
-fn what_a_stopped_daemon_left_running_ends_with_the_maintenance() {
+fn services_of_a_stopped_daemon_stop_when_maintenance_ends() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
     wait_until_at_rest(&pair);
     let from = Instant::now();
     assert_eq!(pair.alpha.systole(&["maintenance", "on", "--for", "12"]).code(), Some(0));
     pair.alpha.stop();
-    pair.page("alpha", Instant::now());
+    pair.wait_for_response("alpha", Instant::now());
     assert_eq!(pair.alpha.systole(&["status"]).code(), Some(3), "{}", pair.logs());
     let moved = pair.first_page("beta", from).unwrap() - from;
     assert!(moved > Duration::from_secs(12), "moved after {moved:?}\n{}", pair.logs());
     pair.wait("Apache to have ended on alpha", |pair| Ok(pair.alpha.apache().is_empty()));
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
 }
 
 #[test]
-fn a_maintenance_ends_by_itself_and_then_a_dead_owner_is_replaced() {
+fn failover_resumes_when_maintenance_expires() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
     wait_until_at_rest(&pair);
@@ -228,5 +239,5 @@ fn a_maintenance_ends_by_itself_and_then_a_dead_owner_is_replaced() {
     pair.alpha.power_cut();
     let moved = pair.first_page("beta", from).unwrap() - from;
     assert!(moved > span, "moved after {moved:?}\n{}", pair.logs());
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
 }

@@ -1,7 +1,7 @@
 //! A series of failures as an operator sees them in a browser. Each step saves screenshots, the accessibility tree and
 //! the notifications. `make pictures` uses it for the manual.
 
-use crate::pair::{HARESOURCES, TestPair, pair_over};
+use crate::pair::{HARESOURCES, TestPair, pair_with_links};
 use crate::support::browser::{Browser, TOKEN, serve};
 use std::time::Instant;
 
@@ -11,7 +11,7 @@ const NOTICE: &str = "#!/bin/sh\necho \"$(date +%T) $HA_TEXT\" >>/var/notices\n"
 
 fn new(lines: &str, more_groups: &str) -> (TestPair, Browser) {
     let groups = format!("{more_groups}{HARESOURCES}#@ name=shop\n");
-    let mut pair = pair_over(&format!("{lines}bcast eth0\nserial /dev/ttyS0\n"), "off", &groups);
+    let mut pair = pair_with_links(&format!("{lines}bcast eth0\nserial /dev/ttyS0\n"), "off", &groups);
     pair.edit(|text| text.replace("initdead 4", "initdead 30"));
     pair.write("rc.d/notice", NOTICE, 0o755);
     let browser = Browser::open(&pair);
@@ -29,13 +29,13 @@ fn notices(pair: &TestPair) -> String {
         .join("---\n")
 }
 
-/// Waits until the first screen shows `says` and a notification contains `told`, then saves both.
-fn step(pair: &TestPair, browser: &Browser, name: &str, says: &[&str], told: &str) {
+/// Waits until the first screen shows `says` and a notification contains `notified`, then saves both.
+fn step(pair: &TestPair, browser: &Browser, name: &str, says: &[&str], notified: &str) {
     let begun = Instant::now();
     browser.shows(pair, says);
     println!("{name}: on the page after {:.1?}", begun.elapsed());
-    pair.wait(told, |pair| Ok(notices(pair).contains(told)));
-    println!("{name}: told {told:?} after {:.1?}", begun.elapsed());
+    pair.wait(notified, |pair| Ok(notices(pair).contains(notified)));
+    println!("{name}: told {notified:?} after {:.1?}", begun.elapsed());
     let directory = std::env::var("SYSTOLE_PICTURES").expect("SYSTOLE_PICTURES names no directory");
     let keep = |end: &str, bytes: &[u8]| std::fs::write(format!("{directory}/{name}{end}"), bytes).unwrap();
     for (width, scheme) in [(1280, "light"), (360, "dark"), (360, "light")] {

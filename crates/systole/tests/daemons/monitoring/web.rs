@@ -1,6 +1,6 @@
 //! `systole web` on a real pair, with a real browser, proxies and Prometheus.
 
-use crate::pair::{HARESOURCES, TestPair, pair, pair_over, write};
+use crate::pair::{HARESOURCES, TestPair, pair, pair_with_links, write};
 use crate::support::browser::{Browser, TOKEN, serve};
 use serde_json::Value;
 use std::path::Path;
@@ -78,8 +78,8 @@ fn view_and_events_pass_each_proxy_with_the_lines_of_the_manual() {
 }
 
 #[test]
-fn prometheus_reads_both_nodes_and_calls_when_nobody_serves() {
-    calls(pair("off", HARESOURCES), "SystoleNobodyServes", |pair| {
+fn prometheus_alerts_on_an_outage() {
+    assert_alert_fires(pair("off", HARESOURCES), "SystoleNobodyServes", |pair| {
         // Apache cannot start anywhere any more.
         for member in [&pair.alpha, &pair.beta] {
             member.node.sh("mv /etc/apache2/apache2.conf /etc/apache2/away; kill $(pidof apache2)").unwrap();
@@ -123,14 +123,14 @@ fn a_load_balancer_sends_visitors_to_the_node_that_serves() {
 }
 
 #[test]
-fn prometheus_calls_when_two_serve() {
+fn prometheus_alerts_on_a_split_brain() {
     require_program("nft");
-    let pair = pair_over("#@ probe off\nbcast eth0\nserial /dev/ttyS0\n", "off", HARESOURCES);
-    calls(pair, "SystoleTwoServe", crate::failover::filtered_heartbeats::filter);
+    let pair = pair_with_links("#@ probe off\nbcast eth0\nserial /dev/ttyS0\n", "off", HARESOURCES);
+    assert_alert_fires(pair, "SystoleTwoServe", crate::failover::filtered_heartbeats::filter);
 }
 
 /// Asserts that Prometheus, with the packaged rules, fires `alert` after `harm`.
-fn calls(mut pair: TestPair, alert: &str, harm: impl FnOnce(&TestPair)) {
+fn assert_alert_fires(mut pair: TestPair, alert: &str, harm: impl FnOnce(&TestPair)) {
     ["prometheus", "promtool"].into_iter().for_each(require_program);
     pair.up();
     let _pages = [&pair.alpha, &pair.beta].map(|member| serve(&pair, member));
@@ -159,8 +159,8 @@ fn calls(mut pair: TestPair, alert: &str, harm: impl FnOnce(&TestPair)) {
             "curl -sS -H 'Authorization: Bearer {TOKEN}' http://192.168.1.2:6940/metrics | promtool check metrics"
         ),
     ] {
-        let said = node.sh(check).unwrap();
-        assert_eq!(said.code(), Some(0), "{check}\n{}{}", said.out, said.err);
+        let output = node.sh(check).unwrap();
+        assert_eq!(output.code(), Some(0), "{check}\n{}{}", output.out, output.err);
     }
     let _prometheus = node
         .spawn(
@@ -174,8 +174,8 @@ fn calls(mut pair: TestPair, alert: &str, harm: impl FnOnce(&TestPair)) {
         )
         .unwrap();
     let asked = |what: &str| -> Value {
-        let said = node.run(&["curl", "-sS", &format!("http://127.0.0.1:9090/api/v1/{what}")]).unwrap().out;
-        serde_json::from_str(&said).unwrap_or_default()
+        let output = node.run(&["curl", "-sS", &format!("http://127.0.0.1:9090/api/v1/{what}")]).unwrap().out;
+        serde_json::from_str(&output).unwrap_or_default()
     };
     let held =
         || asked("query?query=sum(systole_group_held)")["data"]["result"][0]["value"][1].as_str().map(str::to_owned);

@@ -1,5 +1,5 @@
 //! Address conflicts on a real pair: they are reported and defended, and proxy ARP does not block a failover.
-use crate::pair::{ADDRESS, HARESOURCES, TestNode, TestPair, kill, pair, patient_pair, signal};
+use crate::pair::{ADDRESS, HARESOURCES, TestNode, TestPair, kill, pair, relaxed_pair, signal};
 use rustix::process::Signal;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::net::IpAddr;
@@ -39,13 +39,13 @@ struct Proxy {
 
 impl Proxy {
     fn start(node: &LabNode) -> Proxy {
-        let (ear, mouth) = in_network(node.pid().unwrap(), || (prober(), Announcer::open("eth0").unwrap()));
+        let (capture, mouth) = in_network(node.pid().unwrap(), || (prober(), Announcer::open("eth0").unwrap()));
         let ending = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&ending);
         let thread = std::thread::spawn(move || {
             systole_lab::raise_thread_priority();
             while !seen.load(Ordering::SeqCst) {
-                for asked in ear.receive().unwrap().into_iter().filter_map(|said| said.wants) {
+                for asked in capture.receive().unwrap().into_iter().filter_map(|output| output.wants) {
                     mouth.announce(asked).unwrap();
                 }
                 std::thread::sleep(Duration::from_millis(2));
@@ -81,8 +81,9 @@ impl Announcements {
 
     fn rounds(&mut self) -> usize {
         let heard = self.socket.receive().unwrap().into_iter();
-        self.frames +=
-            heard.filter(|said| said.ip == IpAddr::V4(ADDRESS) && !said.asks && said.wants.is_none()).count();
+        self.frames += heard
+            .filter(|output| output.ip == IpAddr::V4(ADDRESS) && !output.is_probe && output.wants.is_none())
+            .count();
         self.frames / 2
     }
 
@@ -104,8 +105,8 @@ fn listens(member: &TestNode) -> bool {
 }
 
 #[test]
-fn a_machine_that_claims_the_address_is_named_and_answered_at_once() {
-    let mut pair = patient_pair("on", HARESOURCES);
+fn address_conflict_is_reported_and_defended() {
+    let mut pair = relaxed_pair("on", HARESOURCES);
     let gamma = third(&pair);
     let mut announcements = Announcements::at(&gamma);
     pair.up();
@@ -132,13 +133,13 @@ fn a_machine_that_claims_the_address_is_named_and_answered_at_once() {
     );
     pair.wait_for_log(&pair.alpha, &format!("{mac} also answers for 192.168.1.236"));
     assert!(pair.beta.live_status().address_conflicts.is_empty());
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
-fn a_quiet_machine_with_the_address_is_found_by_asking() {
-    let mut pair = patient_pair("on", HARESOURCES).with_line("#@ probe off");
+fn arp_probe_finds_a_silent_address_conflict() {
+    let mut pair = relaxed_pair("on", HARESOURCES).with_line("#@ probe off");
     let gamma = third(&pair);
     assert_eq!(gamma.sh("ip addr add 192.168.1.236/24 dev eth0").unwrap().code(), Some(0));
     pair.alpha.start();
@@ -152,7 +153,7 @@ fn a_quiet_machine_with_the_address_is_found_by_asking() {
 fn dadfailed_address_is_added_again_and_the_conflict_reported() {
     let group = "alpha IPaddr2::192.168.1.236/24/eth0:0 IPv6addr::fd09::7/64/eth0 apache2\n";
     // The kernel deletes an expiring address that fails detection, which would be repaired as an ordinary removal.
-    let mut pair = patient_pair("on", group).with_line("#@ expire off");
+    let mut pair = relaxed_pair("on", group).with_line("#@ expire off");
     let gamma = third(&pair);
     pair.up();
     pair.wait("alpha to listen", |pair| Ok(listens(&pair.alpha)));
@@ -177,7 +178,7 @@ fn dadfailed_address_is_added_again_and_the_conflict_reported() {
     });
     let conflicts: Vec<String> = pair.alpha.live_status().address_conflicts.into_iter().map(|one| one.by).collect();
     assert_eq!(conflicts, [mac_of(&gamma)]);
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
@@ -190,7 +191,7 @@ fn proxy_arp_is_reported_and_does_not_block_a_failover() {
     pair.alpha.start();
     pair.beta.start();
     pair.wait("alpha to hold it", |pair| Ok(pair.holders.now()? == ["alpha"]));
-    pair.both_active();
+    pair.wait_until_both_active();
     pair.wait("alpha to name it", |pair| {
         Ok(pair.alpha.status().address_conflicts.iter().any(|one| one.address.is_none()))
     });
@@ -205,7 +206,7 @@ fn proxy_arp_is_reported_and_does_not_block_a_failover() {
 
 #[test]
 fn announcements_resume_after_the_hands_process_is_killed() {
-    let mut pair = patient_pair("on", HARESOURCES);
+    let mut pair = relaxed_pair("on", HARESOURCES);
     let gamma = third(&pair);
     let mut announcements = Announcements::at(&gamma);
     pair.up();
@@ -215,5 +216,5 @@ fn announcements_resume_after_the_hands_process_is_killed() {
     kill(before[0]);
     announcements.wait_for_burst(&pair);
     assert_ne!(pair.alpha.hands(), before);
-    pair.undisturbed("alpha", killed);
+    pair.assert_undisturbed("alpha", killed);
 }

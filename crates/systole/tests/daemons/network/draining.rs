@@ -59,8 +59,8 @@ fn repeated_syns(pair: &TestPair) -> u64 {
 
 /// Asserts that every request was answered without a retransmitted SYN, which would delay a client by a second.
 fn nothing_lost(pair: &TestPair, prober: &HttpProber, repeated_before: u64) {
-    let (all, lost) =
-        prober.look(|seen| (seen.answers.len(), seen.answers.iter().filter(|answer| answer.who.is_none()).count()));
+    let (all, lost) = prober
+        .query(|seen| (seen.answers.len(), seen.answers.iter().filter(|answer| answer.served_by.is_none()).count()));
     assert!(all > 0 && lost == 0, "{lost} of {all} connections were lost\n{}", pair.logs());
     assert_eq!(repeated_syns(pair), repeated_before, "first packets were lost\n{}", pair.logs());
 }
@@ -102,12 +102,12 @@ fn ten_moves(address: IpAddr) {
         let moved = Instant::now();
         let before = download.got();
         pair.wait(&format!("move {turn} to be seen"), |_| {
-            Ok(prober.look(|seen| seen.steady(moved, to, 20)) && download.got() > before)
+            Ok(prober.query(|seen| seen.steady(moved, to, 20)) && download.got() > before)
         });
     }
     completes(download);
     nothing_lost(&pair, &prober, repeated);
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     // Stop the client, or thousands of connections would queue for the next active node and load the machine for a
     // minute.
     drop(prober);
@@ -115,17 +115,17 @@ fn ten_moves(address: IpAddr) {
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}{}", moved.out, moved.err, pair.logs());
     let cut = pair.beta.power_cut();
-    pair.page("alpha", cut);
-    pair.settled("alpha");
+    pair.wait_for_response("alpha", cut);
+    pair.wait_until_serving("alpha");
 }
 
 #[test]
-fn who_serves_on_without_the_address_is_not_taken_for_its_owner() {
+fn draining_node_is_not_mistaken_for_the_active_node() {
     flush_neighbours_while_draining(ADDRESS.into());
 }
 
 #[test]
-fn who_serves_on_without_the_ipv6_address_is_not_taken_for_its_owner() {
+fn draining_node_is_not_mistaken_for_the_active_node_over_ipv6() {
     flush_neighbours_while_draining(SIX.into());
 }
 
@@ -148,18 +148,18 @@ fn flush_neighbours_while_draining(address: IpAddr) {
         let now = Instant::now();
         let before = download.got();
         pair.wait("both to be served", |_| {
-            Ok(prober.look(|seen| seen.steady(now, "beta", 20)) && download.got() > before)
+            Ok(prober.query(|seen| seen.steady(now, "beta", 20)) && download.got() > before)
         });
     }
-    let others = prober.look(|seen| {
-        let later = seen.answers.iter().filter(|answer| answer.asked > moved);
-        later.filter(|answer| answer.who.as_deref() == Some("alpha")).count()
+    let others = prober.query(|seen| {
+        let later = seen.answers.iter().filter(|answer| answer.started_at > moved);
+        later.filter(|answer| answer.served_by.as_deref() == Some("alpha")).count()
     });
     assert_eq!(others, 0, "answers of alpha\n{}", pair.logs());
     assert_ne!(pair.alpha.sh(LEFT), "", "alpha drains while the download lasts");
     completes(download);
     nothing_lost(&pair, &prober, repeated);
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     assert!(!pair.logs().contains("also answers"), "{}", pair.logs());
     // Draining ends with the last connection.
     pair.wait("the end of it", |pair| Ok(pair.alpha.sh(LEFT).is_empty()));
@@ -173,14 +173,14 @@ fn a_daemon_that_ends_waits_for_its_clients() {
     let prober = eager(&pair, ADDRESS.into());
     let download = download(&pair, SIX.into());
     pair.alpha.daemon().signal(Signal::TERM).unwrap();
-    pair.wait("beta to serve", |_| Ok(prober.look(|seen| seen.steady(from, "beta", 20))));
+    pair.wait("beta to serve", |_| Ok(prober.query(|seen| seen.steady(from, "beta", 20))));
     assert!(pair.alpha.daemon().running(), "{}", pair.logs());
     completes(download);
     let status = pair.alpha.daemon().wait(TIMEOUT).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", pair.logs());
     assert!(pair.alpha.apache().is_empty(), "{}", pair.logs());
     nothing_lost(&pair, &prober, repeated);
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     let left = pair.alpha.node.sh(LEFT).unwrap();
     assert_eq!((left.code(), left.out.as_str()), (Some(0), ""));
 }
@@ -198,8 +198,8 @@ fn without_the_packet_filter_it_is_a_plain_move_and_the_log_says_so() {
     let download = download(&pair, ADDRESS.into());
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}{}", moved.out, moved.err, pair.logs());
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
     assert!(download.finish().is_err(), "this is what the other tests would see without it");
     pair.wait_for_log(&pair.alpha, "the switchover to beta will drop open connections: nft failed with");
     pair.wait_for_log(&pair.beta, "the switchover from alpha drops open connections: alpha is not draining");

@@ -1,11 +1,11 @@
 //! Host names that DNS cannot resolve, and a node name that two machines use.
 
-use crate::pair::{HARESOURCES, TestPair, pair_over};
-use crate::witness::{THIRD, TIMES, three};
+use crate::pair::{HARESOURCES, TestPair, pair_with_links};
+use crate::witness::{THIRD, TIMES, pair_and_third_host};
 
 /// The nodes name each other by a name that only /etc/hosts could resolve.
 fn pair_by_name() -> TestPair {
-    let pair = pair_over("ucast eth0 peer.test\n", "on", HARESOURCES);
+    let pair = pair_with_links("ucast eth0 peer.test\n", "on", HARESOURCES);
     for member in pair.both() {
         member.node.write("/etc/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files\n", 0o644).unwrap();
     }
@@ -59,7 +59,7 @@ fn nodes_without_an_open_link_blame_neither_the_carrier_nor_another_machine() {
 
 #[test]
 fn a_clone_of_a_node_is_reported_until_it_is_stopped() {
-    let (mut pair, mut clone) = three(TIMES, "");
+    let (mut pair, mut clone) = pair_and_third_host(TIMES, "");
     pair.up();
     clone.sh("hostname beta; mkdir -p /var/lib/heartbeat");
     for file in ["hb_uuid", "hb_generation"].map(|name| format!("/var/lib/heartbeat/{name}")) {

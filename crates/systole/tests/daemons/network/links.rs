@@ -1,11 +1,11 @@
 //! Real daemons on every link type, on links that fail, stall or appear late, and with ping nodes.
-use crate::pair::{HARESOURCES, TestNode, TestPair, pair_over};
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair_with_links};
 use std::time::Instant;
 use systole_lab::status::LocalLinkJson;
 
 /// Uses a deadtime that lets the addresses survive a stall, but still detects a dead link quickly.
-fn over(media: &str, auto_failback: &str, haresources: &str) -> TestPair {
-    pair_over(media, auto_failback, haresources).with_times(5, 60)
+fn over(link_config: &str, auto_failback: &str, haresources: &str) -> TestPair {
+    pair_with_links(link_config, auto_failback, haresources).with_times(5, 60)
 }
 
 fn medium(member: &TestNode, link: &str) -> Option<LocalLinkJson> {
@@ -55,8 +55,8 @@ fn a_serial_line_alone_joins_the_pair() {
 
 #[test]
 fn several_at_once_are_each_watched() {
-    let media = "bcast eth0\nmcast eth0 239.0.0.42 695 1 0\nserial /dev/ttyS0\n";
-    let mut pair = over(media, "on", HARESOURCES);
+    let link_config = "bcast eth0\nmcast eth0 239.0.0.42 695 1 0\nserial /dev/ttyS0\n";
+    let mut pair = over(link_config, "on", HARESOURCES);
     meet(&mut pair, "eth0");
     pair.wait("the serial link too", |pair| Ok(pair.alpha.link_up("beta", "/dev/ttyS0")));
     pair.cable.cut();
@@ -70,7 +70,7 @@ fn several_at_once_are_each_watched() {
 }
 
 #[test]
-fn media_that_cannot_open_are_reported_and_tried_again() {
+fn links_that_cannot_open_are_reported_and_retried() {
     let mut pair = over("bcast eth0\nbcast eth9\nserial /dev/ttyS9\n", "on", HARESOURCES);
     pair.up();
     for link in ["eth9", "/dev/ttyS9"] {
@@ -96,8 +96,8 @@ fn media_that_cannot_open_are_reported_and_tried_again() {
 
 /// A network may appear late because of DHCP, or a VLAN that another program creates.
 #[test]
-fn a_network_that_comes_after_the_daemon_is_served_and_its_cable_counts() {
-    let mut pair = over(crate::pair::MEDIA, "on", "alpha 192.168.1.236 apache2\n");
+fn late_interface_is_used_and_its_carrier_monitored() {
+    let mut pair = over(crate::pair::LINKS, "on", "alpha 192.168.1.236 apache2\n");
     let on_alpha = |pair: &TestPair, line: &str| pair.alpha.node.sh(line).unwrap().ok(line).map(drop).unwrap();
     on_alpha(&pair, "ip addr flush dev eth0 scope global");
     pair.alpha.start();
@@ -106,23 +106,23 @@ fn a_network_that_comes_after_the_daemon_is_served_and_its_cable_counts() {
         let why = pair.alpha.why();
         Ok(why.contains("no interface is in this subnet"))
     });
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     on_alpha(&pair, "ip addr add 192.168.1.1/24 brd + dev eth0");
     pair.wait("eth0 to carry beats", |pair| Ok(pair.beta.link_up("alpha", "eth0")));
-    pair.settled("alpha");
-    let said = pair.alpha.daemon_log();
-    assert!(!said.contains("failed here") && !said.contains("could not be started here"), "{said}");
+    pair.wait_until_serving("alpha");
+    let logged = pair.alpha.daemon_log();
+    assert!(!logged.contains("failed here") && !logged.contains("could not be started here"), "{logged}");
     let from = pair.alpha.node.unplug().unwrap();
-    pair.page("beta", from);
-    pair.settled("beta");
+    pair.wait_for_response("beta", from);
+    pair.wait_until_serving("beta");
 }
 
 #[test]
 fn a_stuck_serial_line_delays_no_beat_elsewhere() {
     // Fast heartbeats fill the kernel's 64 KiB pseudo-terminal buffer within seconds. Deadtime is below the 3 s after
     // which the link counts as stuck, so a node that blocked on it would be declared dead.
-    let media = format!("keepalive 20ms\n{}", crate::pair::MEDIA);
-    let mut pair = pair_over(&media, "on", HARESOURCES).with_line("#@ expire off");
+    let link_config = format!("keepalive 20ms\n{}", crate::pair::LINKS);
+    let mut pair = pair_with_links(&link_config, "on", HARESOURCES).with_line("#@ expire off");
     meet(&mut pair, "/dev/ttyS0");
     pair.cable.stall(true);
     pair.wait("the stuck line to be noticed", |pair| {
@@ -146,7 +146,7 @@ fn reached(pair: &TestPair, alive: bool) -> bool {
 fn ping_nodes_are_watched_and_their_silence_moves_nothing() {
     // Only one host of the ping group exists.
     let pings = "deadping 2\nping 192.168.1.100\nping_group hosts 192.168.1.99 192.168.1.100\n";
-    let mut pair = over(&format!("{}{pings}", crate::pair::MEDIA), "on", HARESOURCES);
+    let mut pair = over(&format!("{}{pings}", crate::pair::LINKS), "on", HARESOURCES);
     pair.up();
     pair.wait("the ping nodes to answer both", |pair| Ok(reached(pair, true)));
     pair.wait_until_healthy(&pair.alpha);
@@ -161,6 +161,6 @@ fn ping_nodes_are_watched_and_their_silence_moves_nothing() {
     }
     pair.client.silence(false).unwrap();
     pair.wait("the ping nodes to answer again", |pair| Ok(reached(pair, true)));
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
 }

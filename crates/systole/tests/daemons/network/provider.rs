@@ -1,7 +1,7 @@
 //! Tests the script in docs/providers.md against a mock provider that routes a floating address by API.
 
 use crate::commands::documents::{blocks, document};
-use crate::pair::{CLIENT, TIMEOUT, TestPair, pair_over, write};
+use crate::pair::{CLIENT, TIMEOUT, TestPair, pair_with_links, write};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -96,8 +96,8 @@ fn rented() -> TestPair {
     let page = document("docs/providers.md");
     let block = |word| blocks(&page, word).concat();
     let links: String = block("ha.cf").split_inclusive('\n').filter(|line| line.contains("eth0")).collect();
-    let pair =
-        pair_over(&format!("{links}#@ probe off\n#@ monitor 1s\n"), "off", &block("haresources")).with_times(8, 60);
+    let pair = pair_with_links(&format!("{links}#@ probe off\n#@ monitor 1s\n"), "off", &block("haresources"))
+        .with_times(8, 60);
     let settings = block("conf").replace("https://api.hetzner.cloud", &format!("http://{CLIENT}"));
     assert!(settings.contains(CLIENT), "only the stand-in may be asked");
     for (member, server) in [(&pair.alpha, ALPHA), (&pair.beta, BETA)] {
@@ -117,23 +117,23 @@ fn the_script_of_the_manual_keeps_the_route_with_the_group() {
     pair.prober = pair.client.probe_every(address, Duration::from_millis(100)).unwrap();
     pair.alpha.start();
     pair.beta.start();
-    pair.page("alpha", Instant::now());
+    pair.wait_for_response("alpha", Instant::now());
 
     provider().down = Some(0);
     pair.wait("checks while the API is down", |_| Ok(provider().down.is_some_and(|failed| failed >= 4)));
-    pair.page("alpha", Instant::now());
+    pair.wait_for_response("alpha", Instant::now());
     provider().down = None;
 
     // A split brain can leave the route with the node that yields.
     provider().assign(BETA);
     pair.wait("alpha to take the route back", |_| Ok(provider().server == Some(ALPHA)));
-    pair.page("alpha", Instant::now());
+    pair.wait_for_response("alpha", Instant::now());
 
     provider().locked = true;
     pair.alpha.systole(&["standby"]).ok("standby").unwrap();
     assert!(!provider().locked, "no assignment was refused");
-    pair.page("beta", Instant::now());
+    pair.wait_for_response("beta", Instant::now());
 
     let cut = pair.beta.power_cut();
-    pair.page("alpha", cut);
+    pair.wait_for_response("alpha", cut);
 }

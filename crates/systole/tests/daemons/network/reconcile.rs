@@ -1,5 +1,5 @@
 //! Addresses and routes that another program adds or removes are repaired and logged, up to a limit.
-use crate::pair::{HARESOURCES, TestNode, TestPair, patient_pair};
+use crate::pair::{HARESOURCES, TestNode, TestPair, relaxed_pair};
 use std::time::Instant;
 
 const DEL: &str = "ip addr del 192.168.1.236/24 dev eth0";
@@ -11,19 +11,19 @@ fn has_it(member: &TestNode) -> bool {
 
 #[test]
 fn a_restarted_network_costs_no_move() {
-    let mut pair = patient_pair("off", HARESOURCES);
+    let mut pair = relaxed_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
     pair.alpha.sh("ip addr flush dev eth0");
     pair.wait_for_log(&pair.alpha, "192.168.1.236 was removed by another program; restored it");
     pair.alpha.sh("ip addr add 192.168.1.1/24 brd + dev eth0");
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
 fn an_address_that_is_removed_again_and_again_counts_and_moves_in_the_end() {
-    let mut pair = patient_pair("off", &format!("{HARESOURCES}#@ retries=1/10m\n"));
+    let mut pair = relaxed_pair("off", &format!("{HARESOURCES}#@ retries=1/10m\n"));
     pair.up();
     let from = Instant::now();
     pair.wait("a failure that counts", |pair| {
@@ -34,21 +34,21 @@ fn an_address_that_is_removed_again_and_again_counts_and_moves_in_the_end() {
         let _ = pair.alpha.node.sh(&format!("{DEL} 2>/dev/null"))?;
         Ok(pair.holders.now()? == ["beta"])
     });
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
     pair.wait_for_log(&pair.alpha, "another program");
     pair.wait_for_log(&pair.alpha, "(2 failures on this node within 10 min); moving to beta");
 }
 
 #[test]
 fn an_address_that_somebody_adds_to_the_standby_is_removed_and_then_makes_it_unfit() {
-    let mut pair = patient_pair("off", HARESOURCES);
+    let mut pair = relaxed_pair("off", HARESOURCES);
     pair.up();
     for count in 1..=3 {
         pair.beta.sh(ADD);
-        let told =
+        let logged =
             |member: &TestNode| member.daemon_log().matches("another program added 192.168.1.236 to this node").count();
-        pair.wait("it to be removed, and told", |pair| Ok(!has_it(&pair.beta) && told(&pair.beta) == count));
+        pair.wait("it to be removed, and told", |pair| Ok(!has_it(&pair.beta) && logged(&pair.beta) == count));
     }
     assert_eq!(pair.beta.live_status().group().fitness, "fit");
     pair.beta.sh(ADD);
@@ -61,40 +61,40 @@ fn an_address_that_somebody_adds_to_the_standby_is_removed_and_then_makes_it_unf
     assert_eq!(pair.alpha.systole(&["standby"]).code(), Some(1));
     assert_eq!(pair.beta.systole(&["cleanup"]).code(), Some(0));
     pair.wait("beta to be fit", |pair| Ok(pair.beta.status().group().fitness == "fit"));
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
 }
 
 #[test]
 fn lost_routes_are_named_and_that_of_the_address_is_put_back() {
-    let mut pair = patient_pair("off", HARESOURCES);
+    let mut pair = relaxed_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
     // The client is a neighbour: without that route it gets no page.
     pair.alpha.sh("ip route flush dev eth0");
-    let troubles = |pair: &TestPair| pair.alpha.shown()["troubles"].to_string();
+    let findings = |pair: &TestPair| pair.alpha.cli_status()["troubles"].to_string();
     pair.wait("alpha to name the default route", |pair| {
-        Ok(troubles(pair).contains("restore it: ip route add default via 192.168.1.100 dev eth0"))
+        Ok(findings(pair).contains("restore it: ip route add default via 192.168.1.100 dev eth0"))
     });
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     pair.alpha.sh("ip route add default via 192.168.1.100 dev eth0");
-    pair.wait("alpha to be content", |pair| Ok(pair.alpha.shown()["troubles"] == serde_json::json!([])));
+    pair.wait("alpha to be content", |pair| Ok(pair.alpha.cli_status()["troubles"] == serde_json::json!([])));
     for words in ["(192.168.1.0/24 dev eth0) was removed by another program; restored it", "the default route is back"]
     {
         pair.wait_for_log(&pair.alpha, words);
     }
-    pair.never_two(from);
+    pair.assert_single_holder(from);
 }
 
 #[test]
 fn a_route_that_is_removed_again_and_again_moves_the_group_in_the_end() {
-    let mut pair = patient_pair("off", &format!("{HARESOURCES}#@ retries=1/10m\n"));
+    let mut pair = relaxed_pair("off", &format!("{HARESOURCES}#@ retries=1/10m\n"));
     pair.up();
     let from = Instant::now();
     pair.wait("the move", |pair| {
         let _ = pair.alpha.node.sh("ip route flush dev eth0")?;
         Ok(pair.holders.now()? == ["beta"])
     });
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
     pair.wait_for_log(&pair.alpha, "removed the service address or its subnet route");
 }

@@ -1,6 +1,6 @@
 //! Waits and assertions that hold on any machine, because they check events and causes rather than elapsed time.
 
-use super::{ADDRESS, ASKED, TIMEOUT, TestNode, TestPair, signal};
+use super::{ADDRESS, REQUESTS_PER_SECOND, TIMEOUT, TestNode, TestPair, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::{LabOutput, StatusJson};
@@ -46,9 +46,9 @@ impl TestPair {
 
     /// Waits until each node has declared the other dead.
     #[track_caller]
-    pub fn both_dead(&self) {
+    pub fn wait_until_both_dead(&self) {
         self.wait("each node to declare the other dead", |pair| {
-            Ok(pair.alpha.sees("beta") == "dead" && pair.beta.sees("alpha") == "dead")
+            Ok(pair.alpha.peer_state("beta") == "dead" && pair.beta.peer_state("alpha") == "dead")
         });
     }
 
@@ -99,19 +99,20 @@ impl TestPair {
     }
 
     /// Replaces the client by one that waits for slow answers, so that only a refused or broken request fails. Returns the moment
-    /// for [`TestPair::uninterrupted`].
-    pub fn browse_patiently(&mut self) -> Instant {
-        self.prober = self.client.probe_with_timeout(ADDRESS, Duration::from_secs(1) / ASKED, TIMEOUT).unwrap();
+    /// for [`TestPair::assert_uninterrupted`].
+    pub fn use_tolerant_client(&mut self) -> Instant {
+        self.prober =
+            self.client.probe_with_timeout(ADDRESS, Duration::from_secs(1) / REQUESTS_PER_SECOND, TIMEOUT).unwrap();
         Instant::now()
     }
 
-    /// Asserts that `who` has held the address without a break since [`TestPair::browse_patiently`], and that no request has failed.
+    /// Asserts that `who` has held the address without a break since [`TestPair::use_tolerant_client`], and that no request has failed.
     #[track_caller]
-    pub fn uninterrupted(&self, who: &str, from: Instant) {
-        self.settled(who);
-        self.undisturbed(who, from);
+    pub fn assert_uninterrupted(&self, who: &str, from: Instant) {
+        self.wait_until_serving(who);
+        self.assert_undisturbed(who, from);
         assert_eq!(self.holders.changes(from).unwrap(), [], "{}", self.logs());
-        assert_eq!(self.prober.look(|seen| seen.failed(from, Instant::now())), 0, "failed requests\n{}", self.logs());
+        assert_eq!(self.prober.query(|seen| seen.failed(from, Instant::now())), 0, "failed requests\n{}", self.logs());
     }
 
     /// Runs `systole reload` and starts the next daemon, as a user without a service manager does.

@@ -17,7 +17,7 @@ pub const INITDEAD: Duration = Duration::from_secs(4);
 /// The timeout for every expected event.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// The client's HTTP requests per second.
-const ASKED: u32 = 50;
+const REQUESTS_PER_SECOND: u32 = 50;
 
 pub const HARESOURCES: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n";
 
@@ -25,7 +25,7 @@ pub struct TestPair<M = TestNode> {
     inner: systole_lab::LabPair<M>,
     /// The number of responses that make up one second of steady service.
     steady: usize,
-    _turn: Option<TestPermit>,
+    _permit: Option<TestPermit>,
 }
 
 pub struct TestNode {
@@ -56,46 +56,49 @@ wraps!(TestPair<M>, systole_lab::LabPair<M>);
 wraps!(TestNode, systole_lab::DaemonNode);
 
 /// The heartbeat links of the tutorial.
-pub const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\n";
+pub const LINKS: &str = "bcast eth0\nserial /dev/ttyS0\n";
 
 /// A pair with its files written and nothing started.
 pub fn pair(auto_failback: &str, haresources: &str) -> TestPair {
-    pair_over(MEDIA, auto_failback, haresources)
+    pair_with_links(LINKS, auto_failback, haresources)
 }
 
 /// A pair for tests that do not wait for deadtime. Its addresses last 8 s; those of [`pair`] last a second, so a stall of the
 /// machine under the lab makes them expire.
-pub fn patient_pair(auto_failback: &str, haresources: &str) -> TestPair {
+pub fn relaxed_pair(auto_failback: &str, haresources: &str) -> TestPair {
     pair(auto_failback, haresources).with_times(10, 60)
 }
 
 /// Like [`pair`], with other heartbeat links.
-pub fn pair_over(media: &str, auto_failback: &str, haresources: &str) -> TestPair {
-    TestPair::new(Some(TestPermit::take()), TIMEOUT, |node| equipped(node, &ha_cf(media, auto_failback), haresources))
+pub fn pair_with_links(link_config: &str, auto_failback: &str, haresources: &str) -> TestPair {
+    TestPair::new(Some(TestPermit::take()), TIMEOUT, |node| {
+        configured_node(node, &ha_cf(link_config, auto_failback), haresources)
+    })
 }
 
 /// Like [`pair`], with a custom ha.cf and the default group.
 pub fn pair_with(ha_cf: &str) -> TestPair {
-    TestPair::new(Some(TestPermit::take()), TIMEOUT, |node| equipped(node, ha_cf, HARESOURCES))
+    TestPair::new(Some(TestPermit::take()), TIMEOUT, |node| configured_node(node, ha_cf, HARESOURCES))
 }
 
 /// Creates one of several pairs for a test that runs alone, with `second` client requests per second.
 pub fn one_of_many(auto_failback: &str, haresources: &str, second: u32) -> TestPair {
-    let mut pair = TestPair::new(None, TIMEOUT, |node| equipped(node, &ha_cf(MEDIA, auto_failback), haresources));
-    pair.browse(Duration::from_secs(1) / second).unwrap();
+    let mut pair =
+        TestPair::new(None, TIMEOUT, |node| configured_node(node, &ha_cf(LINKS, auto_failback), haresources));
+    pair.start_probing(Duration::from_secs(1) / second).unwrap();
     TestPair { steady: second as usize, ..pair }
 }
 
-fn equipped(node: LabNode, ha_cf: &str, haresources: &str) -> TestNode {
+fn configured_node(node: LabNode, ha_cf: &str, haresources: &str) -> TestNode {
     write(&node, "ha.cf", ha_cf, 0o644);
     write(&node, "haresources", haresources, 0o644);
     write(&node, "authkeys", "auth 1\n1 sha1 a-secret-of-the-test\n", 0o600);
     TestNode::new(node)
 }
 
-fn ha_cf(media: &str, auto_failback: &str) -> String {
+fn ha_cf(link_config: &str, auto_failback: &str) -> String {
     format!(
-        "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 4\nudpport 694\n{media}\
+        "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 4\nudpport 694\n{link_config}\
          auto_failback {auto_failback}\nnode alpha beta\n"
     )
 }
@@ -114,13 +117,13 @@ impl TestPair {
     pub fn up(&mut self) {
         self.alpha.start();
         self.beta.start();
-        self.settled("alpha");
-        self.both_active();
+        self.wait_until_serving("alpha");
+        self.wait_until_both_active();
     }
 
-    pub fn both_active(&self) {
+    pub fn wait_until_both_active(&self) {
         self.wait("both to know each other active", |pair| {
-            Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active")
+            Ok(pair.alpha.peer_state("beta") == "active" && pair.beta.peer_state("alpha") == "active")
         });
     }
 
@@ -174,8 +177,8 @@ impl<M: Logs> TestPair<M> {
             PairOptions { program: Some(env!("CARGO_BIN_EXE_systole").as_ref()), timeout, ..PairOptions::default() };
         let mut inner =
             systole_lab::LabPair::new(&StopSignal::new().unwrap(), &wiring, |node| Ok(equip(node))).unwrap();
-        inner.browse(Duration::from_secs(1) / ASKED).unwrap();
-        TestPair { inner, steady: ASKED as usize, _turn: turn }
+        inner.start_probing(Duration::from_secs(1) / REQUESTS_PER_SECOND).unwrap();
+        TestPair { inner, steady: REQUESTS_PER_SECOND as usize, _permit: turn }
     }
 
     /// Waits until `condition` holds; a failure shows what both daemons said.
@@ -187,42 +190,42 @@ impl<M: Logs> TestPair<M> {
     }
 
     /// Waits until the client gets a successful response from node `who` after `from`.
-    pub fn page(&self, who: &str, from: Instant) {
+    pub fn wait_for_response(&self, who: &str, from: Instant) {
         self.first_page(who, from).unwrap();
     }
 
     /// Waits until `who` has served for a second and is the only node with the address.
-    pub fn settled(&self, who: &str) {
-        self.settled_after(who, self.steady);
+    pub fn wait_until_serving(&self, who: &str) {
+        self.wait_for_responses(who, self.steady);
     }
 
     /// Waits until `who` has answered `count` consecutive requests and is the only node with the address.
-    pub fn settled_after(&self, who: &str, count: usize) {
+    pub fn wait_for_responses(&self, who: &str, count: usize) {
         let from = Instant::now();
         self.wait(&format!("{count} pages in a row of {who}, sole holder"), |pair| {
-            Ok(pair.prober.look(|seen| seen.steady(from, who, count)) && pair.holders.now()? == [who])
+            Ok(pair.prober.query(|seen| seen.steady(from, who, count)) && pair.holders.now()? == [who])
         });
     }
 
     /// Returns whether `who` has answered every request of the last second, all of them after `from`.
     pub fn serves(&self, who: &str, from: Instant) -> bool {
-        self.prober.look(|seen| seen.steady(from, who, self.steady))
+        self.prober.query(|seen| seen.steady(from, who, self.steady))
     }
 
     /// Waits until `who` has served for a second, even if an isolated peer also holds the address.
-    pub fn answering(&self, who: &str) {
+    pub fn wait_until_responding(&self, who: &str) {
         let from = Instant::now();
         self.wait(&format!("{} pages in a row of {who}", self.steady), |pair| Ok(pair.serves(who, from)));
     }
 
     /// Asserts that only `who` has served or held the address since `from`.
-    pub fn undisturbed(&self, who: &str, from: Instant) {
-        let others = self.prober.look(|seen| {
-            let recent = seen.answers.iter().filter(|answer| answer.asked > from);
-            recent.filter(|answer| answer.who.as_deref().is_some_and(|name| name != who)).count()
+    pub fn assert_undisturbed(&self, who: &str, from: Instant) {
+        let others = self.prober.query(|seen| {
+            let recent = seen.answers.iter().filter(|answer| answer.started_at > from);
+            recent.filter(|answer| answer.served_by.as_deref().is_some_and(|name| name != who)).count()
         });
         assert_eq!(others, 0, "pages of others\n{}", self.logs());
-        self.never_two(from);
+        self.assert_single_holder(from);
         let changes = self.holders.changes(from).unwrap();
         assert!(!changes.iter().any(|(name, gained)| *gained && name != who), "{changes:?}\n{}", self.logs());
         // A stall may just have made a short-lived address expire.
@@ -230,7 +233,7 @@ impl<M: Logs> TestPair<M> {
     }
 
     /// Asserts that two nodes never held the address at once since `from`.
-    pub fn never_two(&self, from: Instant) {
+    pub fn assert_single_holder(&self, from: Instant) {
         assert_eq!(self.split_brain_since(from).unwrap(), Duration::ZERO, "{}", self.logs());
     }
 }
@@ -280,14 +283,14 @@ impl TestNode {
     }
 
     /// Breaks or repairs Apache's configuration.
-    pub fn break_apache(&self, spoilt: bool) {
+    pub fn break_apache(&self, broken: bool) {
         let file = self.node.disk("/etc/apache2/ports.conf");
         let good = std::fs::read_to_string(&file).unwrap().replace("\nNonsense on\n", "");
-        std::fs::write(&file, if spoilt { format!("{good}\nNonsense on\n") } else { good }).unwrap();
+        std::fs::write(&file, if broken { format!("{good}\nNonsense on\n") } else { good }).unwrap();
     }
 
     /// The state of `other` as this node's status has it; empty while no daemon answers.
-    pub fn sees(&self, other: &str) -> String {
+    pub fn peer_state(&self, other: &str) -> String {
         self.status().node(other).state
     }
 
@@ -313,7 +316,7 @@ impl TestNode {
     }
 
     /// Returns the output of `systole status --json`, which adds findings and the protection level.
-    pub fn shown(&self) -> serde_json::Value {
+    pub fn cli_status(&self) -> serde_json::Value {
         serde_json::from_str(&self.systole(&["status", "--json"]).out).unwrap_or_default()
     }
 

@@ -7,7 +7,7 @@ use super::fault::{DatabaseFault, DatabaseFaultKind, FaultTarget};
 use super::patroni::Patroni;
 use super::site::{ALPHA, BETA, DatabaseSite, THIRD, node_address};
 use super::systole::Systole;
-use crate::failover::stalls::{Dice, number};
+use crate::failover::stalls::{SeededRng, number};
 use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ const LONGEST: Duration = Duration::from_secs(35);
 /// A cluster that is not healthy this long after the repair needs an operator.
 const HEALING: Duration = Duration::from_secs(90);
 const SYSTOLE: &str = "Systole";
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// One fault and its timing.
 #[derive(Debug, Clone, Copy)]
@@ -33,15 +33,15 @@ struct FaultPlan {
 
 /// Returns an endless sequence of faults, determined by the seed.
 fn plans(seed: u64) -> impl Iterator<Item = FaultPlan> {
-    let mut dice = Dice::new(seed, 0);
+    let mut rng = SeededRng::new(seed, 0);
     let mut deck = Vec::new();
     std::iter::from_fn(move || {
         if deck.is_empty() {
-            deck = DatabaseFault::deck(&mut dice);
+            deck = DatabaseFault::deck(&mut rng);
         }
-        let [lingers, pause] = [1000 + dice.next() % 3000, dice.next() % 4000].map(Duration::from_millis);
-        let short = dice.next().is_multiple_of(5);
-        let hurry = dice.next().is_multiple_of(5).then_some(pause);
+        let [lingers, pause] = [1000 + rng.next() % 3000, rng.next() % 4000].map(Duration::from_millis);
+        let short = rng.next().is_multiple_of(5);
+        let hurry = rng.next().is_multiple_of(5).then_some(pause);
         Some(FaultPlan { fault: deck.pop()?, lingers, short, hurry })
     })
 }
@@ -62,7 +62,7 @@ fn within(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
         if Instant::now() >= end {
             return false;
         }
-        sleep(LOOK);
+        sleep(POLL_INTERVAL);
     }
     true
 }
@@ -72,21 +72,21 @@ impl Contender {
         Contender { name, site, whole: true, waits: BTreeMap::new(), turns: 0, persons: 0 }
     }
 
-    fn endure(&mut self, seed: u64, span: Duration) {
+    fn run_faults(&mut self, seed: u64, span: Duration) {
         let start = Instant::now();
         let mut twice = 0;
         let is_systole = self.name == SYSTOLE;
         let applies = |plan: &FaultPlan| is_systole || !matches!(plan.fault.0, DatabaseFaultKind::Administration(_));
         for plan in plans(seed).filter(applies).take_while(|_| start.elapsed() < span) {
             let at = start.elapsed().as_secs();
-            let said = self.suffer(plan);
+            let output = self.run_fault(plan);
             let marks = [(plan.short, ", short"), (plan.hurry.is_some(), ", no rest")];
             let marks: String = marks.iter().filter(|(is, _)| *is).map(|(_, mark)| *mark).collect();
             let load = std::fs::read_to_string("/proc/loadavg").unwrap();
-            println!("{at:>5} s  {:<46} {said}  load {}{marks}", plan.fault, load.split(' ').next().unwrap());
+            println!("{at:>5} s  {:<46} {output}  load {}{marks}", plan.fault, load.split(' ').next().unwrap());
             self.turns += 1;
             // Print the logs immediately, because the final ones would not show the cause.
-            if std::mem::replace(&mut twice, self.site.rows().twice()) != twice {
+            if std::mem::replace(&mut twice, self.site.rows().duplicates()) != twice {
                 println!("{} has confirmed {twice} numbers twice\n{}", self.name, self.site.logs());
             }
         }
@@ -94,7 +94,7 @@ impl Contender {
     }
 
     /// Injects and repairs one fault, and returns its timings as text.
-    fn suffer(&mut self, plan: FaultPlan) -> String {
+    fn run_fault(&mut self, plan: FaultPlan) -> String {
         let one = plan.fault;
         let machine = one.machine(&self.site);
         if self.name == SYSTOLE && one == DatabaseFault(DatabaseFaultKind::PowerCut, FaultTarget::Writer) {
@@ -107,7 +107,7 @@ impl Contender {
         let struck = Instant::now();
         let long = !plan.short && one.leaves_a_writer();
         if long {
-            within(LONGEST, || self.site.rows().go_on(struck));
+            within(LONGEST, || self.site.rows().committed_since(struck));
         }
         sleep(plan.lingers);
         let wait = self.site.rows().longest_wait(from);
@@ -126,8 +126,8 @@ impl Contender {
         format!("{} {wait:6.2} {all:6.2} {:5.1}", self.name, repaired.elapsed().as_secs_f64())
     }
 
-    fn is_whole(&self, from: Instant) -> bool {
-        self.site.rows().go_on(from) && self.site.keeper.is_whole(&self.site)
+    fn is_healthy(&self, from: Instant) -> bool {
+        self.site.rows().committed_since(from) && self.site.manager.is_healthy(&self.site)
     }
 
     /// Waits for recovery. Failing that, acts as an operator: follows the manual, and then reboots everything.
@@ -135,13 +135,13 @@ impl Contender {
         for attempt in 0..3 {
             let from = Instant::now();
             // The reported health may predate the fault, so it has to hold for a while.
-            let holds = || self.is_whole(from) && !within(8 * LOOK, || !self.is_whole(from));
+            let holds = || self.is_healthy(from) && !within(8 * POLL_INTERVAL, || !self.is_healthy(from));
             if within(HEALING, holds) {
                 return;
             }
             println!("{} needs a person\n{}", self.name, self.site.logs());
             self.persons += 1;
-            if attempt == 0 && self.site.keeper.repair(&self.site) {
+            if attempt == 0 && self.site.manager.repair(&self.site) {
                 continue;
             }
             for machine in [THIRD, ALPHA, BETA] {
@@ -154,7 +154,7 @@ impl Contender {
     fn missing(&self) -> usize {
         let mut missing = None;
         self.site.wait("the rows of the writer", || {
-            missing = self.site.rows().missing(node_address(self.site.writer())).ok();
+            missing = self.site.rows().missing(node_address(self.site.primary())).ok();
             missing.is_some()
         });
         missing.unwrap()
@@ -175,9 +175,9 @@ fn report(columns: &[Contender], systole: &Contender) {
     line("", &|column| column.name.to_owned());
     line("---", &|_| "---".to_owned());
     line("faults", &|column| column.turns.to_string());
-    line("rows committed", &|column| column.site.rows().confirmed().len().to_string());
+    line("rows committed", &|column| column.site.rows().committed().len().to_string());
     line("committed rows missing", &|column| column.missing().to_string());
-    line("numbers confirmed twice", &|column| column.site.rows().twice().to_string());
+    line("numbers confirmed twice", &|column| column.site.rows().duplicates().to_string());
     line("recoveries that needed an operator", &|column| column.persons.to_string());
     line("lines of set-up", &|column| column.site.lines.len().to_string());
     let first = [
@@ -210,12 +210,16 @@ fn the_same_faults_for_patroni_and_systole() {
     columns.push(Contender::new(SYSTOLE, DatabaseSite::new(&Systole::Nas)));
     std::thread::scope(|scope| {
         for column in &mut columns {
-            scope.spawn(move || column.endure(seed, Duration::from_secs(60 * minutes)));
+            scope.spawn(move || column.run_faults(seed, Duration::from_secs(60 * minutes)));
         }
     });
     println!("\nCHAOS_SEED={seed}, {minutes} minutes\n");
     let systole = columns.last().unwrap();
     report(&columns, systole);
-    assert_eq!((systole.missing(), systole.site.rows().twice()), (0, 0), "rows missing, and numbers confirmed twice");
+    assert_eq!(
+        (systole.missing(), systole.site.rows().duplicates()),
+        (0, 0),
+        "rows missing, and numbers confirmed twice"
+    );
     assert_eq!(systole.persons, 0, "it needed a person");
 }

@@ -14,7 +14,7 @@ use rustix::process::Signal;
 pub use site::version;
 use site::{ALPHA, BETA, DatabaseSite};
 use std::time::Instant;
-use systole::{Systole, copy, psql};
+use systole::{Systole, psql, replica_status};
 
 /// Returns the executable of the database drivers, which another package builds.
 pub fn driver() -> std::path::PathBuf {
@@ -27,12 +27,12 @@ pub fn driver() -> std::path::PathBuf {
 #[track_caller]
 fn serves_all(site: &DatabaseSite, machine: usize) {
     site.wait("the address there", || site.pair.holders.now().unwrap() == [site.at(machine).name()]);
-    site.goes_on();
-    assert_eq!((site.rows().missing(ADDRESS).unwrap(), site.rows().twice()), (0, 0), "{}", site.logs());
+    site.wait_for_commits();
+    assert_eq!((site.rows().missing(ADDRESS).unwrap(), site.rows().duplicates()), (0, 0), "{}", site.logs());
 }
 
 /// Returns the identity of the data directory, which changes with a base backup.
-fn landmark(site: &DatabaseSite, machine: usize) -> String {
+fn data_directory_id(site: &DatabaseSite, machine: usize) -> String {
     site.at(machine).sh(&format!("stat -c '%i %W' /var/lib/postgresql/{}/main", version()))
 }
 
@@ -44,59 +44,59 @@ fn timed(site: &DatabaseSite, what: &str, from: Instant) {
 fn a_planned_move_and_the_death_of_the_standby_lose_nothing() {
     let mut site = DatabaseSite::new(&Systole::Mounted);
     let begun = Instant::now();
-    let before = [ALPHA, BETA].map(|machine| landmark(&site, machine));
+    let before = [ALPHA, BETA].map(|machine| data_directory_id(&site, machine));
     for (from, to) in [(ALPHA, BETA), (BETA, ALPHA)] {
         let asked = Instant::now();
         site.at(from).sh("systole standby");
         serves_all(&site, to);
-        site.heals();
+        site.wait_until_healthy();
         timed(&site, "planned move", asked);
     }
-    site.pair.never_two(begun);
+    site.pair.assert_single_holder(begun);
     // The set-up can be repeated at any time, on either node.
     site.pair.both().into_iter().for_each(|member| _ = member.sh("cd /etc; systole --config-dir ha.d copy setup"));
 
     let killed = Instant::now();
-    let number = copy(&site, ALPHA)["number"].as_u64().unwrap();
+    let number = replica_status(&site, ALPHA)["number"].as_u64().unwrap();
     assert!(signal(&site.at(BETA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL));
-    site.wait("a new line", || copy(&site, ALPHA)["number"].as_u64().is_some_and(|new| new > number));
-    site.heals();
+    site.wait("a new line", || replica_status(&site, ALPHA)["number"].as_u64().is_some_and(|new| new > number));
+    site.wait_until_healthy();
     timed(&site, "server of the standby killed", killed);
 
     let cut = site.power_cut(BETA);
     serves_all(&site, ALPHA);
     timed(&site, "power cut of the standby", cut);
-    assert_eq!(copy(&site, ALPHA)["right"], "alpha");
+    assert_eq!(replica_status(&site, ALPHA)["right"], "alpha");
     site.power_on(BETA);
-    site.heals();
-    assert_eq!([ALPHA, BETA].map(|machine| landmark(&site, machine)), before, "no base backup was needed");
+    site.wait_until_healthy();
+    assert_eq!([ALPHA, BETA].map(|machine| data_directory_id(&site, machine)), before, "no base backup was needed");
     site.power_cut(ALPHA);
     serves_all(&site, BETA);
 }
 
 #[test]
-fn a_killed_writer_is_noticed_between_two_looks_at_its_status() {
+fn killed_primary_is_detected_between_status_checks() {
     let site = DatabaseSite::new(&Systole::HourlyMonitor);
     let killed = Instant::now();
     assert!(signal(&site.at(ALPHA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL));
     site.wait("its failure", || site.at(ALPHA).daemon_log().contains("status reports that it is not running"));
-    site.heals();
-    serves_all(&site, site.writer());
+    site.wait_until_healthy();
+    serves_all(&site, site.primary());
     timed(&site, "server of the writer killed", killed);
 
     // A server that is there and does not answer, as while it dies.
     let asked = "rm /run/postgresql/.s.PGSQL.5432; /etc/ha.d/resource.d/postgresql-replica status 2>&1; true";
-    assert_eq!(site.at(1 - site.writer()).sh(asked), "stopped\n");
+    assert_eq!(site.at(1 - site.primary()).sh(asked), "stopped\n");
 }
 
 #[test]
-fn after_a_power_cut_the_old_writer_comes_back_by_a_rewind() {
+fn old_primary_rejoins_by_rewind_after_a_power_cut() {
     let mut site = DatabaseSite::new(&Systole::Mounted);
-    let before = landmark(&site, ALPHA);
+    let before = data_directory_id(&site, ALPHA);
     // Write a change that only alpha has, without a synchronous commit.
     psql(&site, ALPHA, "checkpoint");
-    let receiver = site.at(BETA).node.pids(|seen| seen.line.contains("walreceiver")).unwrap();
-    let sender = site.at(ALPHA).node.pids(|seen| seen.line.contains("walsender")).unwrap();
+    let receiver = site.at(BETA).node.pids(|seen| seen.command_line.contains("walreceiver")).unwrap();
+    let sender = site.at(ALPHA).node.pids(|seen| seen.command_line.contains("walsender")).unwrap();
     assert!(!receiver.is_empty() && signal(&sender, Signal::STOP));
     psql(&site, ALPHA, "set synchronous_commit = local; create table unconfirmed ()");
     let cut = site.power_cut(ALPHA);
@@ -104,35 +104,35 @@ fn after_a_power_cut_the_old_writer_comes_back_by_a_rewind() {
     timed(&site, "power cut of the writer", cut);
 
     site.power_on(ALPHA);
-    site.heals();
-    assert_eq!(landmark(&site, ALPHA), before, "no base backup was needed\n{}", site.logs());
+    site.wait_until_healthy();
+    assert_eq!(data_directory_id(&site, ALPHA), before, "no base backup was needed\n{}", site.logs());
     site.at(BETA).sh("systole standby");
     serves_all(&site, ALPHA);
     assert_eq!(psql(&site, ALPHA, "select count(*) from pg_tables where tablename = $$unconfirmed$$"), "0");
 }
 
 #[test]
-fn an_outdated_copy_serves_only_by_a_persons_word_and_what_it_lacks_is_set_aside() {
+fn stale_replica_is_promoted_only_by_force_and_lost_data_are_set_aside() {
     let mut site = DatabaseSite::new(&Systole::Mounted);
     site.power_cut(BETA);
     serves_all(&site, ALPHA);
     let cut = site.power_cut(ALPHA);
-    let last = site.rows().confirmed().iter().map(|row| row.number).max().unwrap();
+    let last = site.rows().committed().iter().map(|row| row.number).max().unwrap();
     site.power_on(BETA);
-    site.wait("beta to answer", || !copy(&site, BETA).is_null());
+    site.wait("beta to answer", || !replica_status(&site, BETA).is_null());
     let refused = site.at(BETA).systole(&["takeover"]);
     assert_eq!(refused.code(), Some(1), "{}{}", refused.out, site.logs());
-    assert!(!site.rows().go_on(cut), "{}", site.logs());
+    assert!(!site.rows().committed_since(cut), "{}", site.logs());
 
     assert_eq!(site.at(BETA).systole(&["takeover", "--now"]).code(), Some(1), "{}", site.logs());
     site.at(BETA).sh("systole takeover --now --accept-loss");
-    site.goes_on();
+    site.wait_for_commits();
     assert!(site.rows().missing(ADDRESS).unwrap() > 0, "that is what the person has accepted");
     site.power_on(ALPHA);
-    site.heals();
+    site.wait_until_healthy();
     let aside = site.at(ALPHA).sh("ls -d /var/lib/postgresql/*/main.aside-*");
-    let told = site.at(ALPHA).systole(&["status"]).out.split_whitespace().collect::<String>();
-    assert!(told.contains(aside.trim()), "{told}");
+    let report = site.at(ALPHA).systole(&["status"]).out.split_whitespace().collect::<String>();
+    assert!(report.contains(aside.trim()), "{report}");
     // The operator can read the data that was set aside.
     let look = format!(
         "cd {aside}printf 'local all all trust' >pg_hba.conf; touch postgresql.conf pg_ident.conf; rm standby.signal; \
@@ -144,14 +144,14 @@ fn an_outdated_copy_serves_only_by_a_persons_word_and_what_it_lacks_is_set_aside
 }
 
 #[test]
-fn without_a_witness_the_death_of_the_writer_waits_for_a_person() {
+fn failover_without_a_witness_waits_for_an_operator() {
     let mut site = DatabaseSite::new(&Systole::Unwitnessed);
     let cut = site.power_cut(ALPHA);
     site.wait("beta to say what a person can do", || {
-        site.at(BETA).sees("alpha") == "dead" && site.at(BETA).systole(&["status"]).out.contains("takeover")
+        site.at(BETA).peer_state("alpha") == "dead" && site.at(BETA).systole(&["status"]).out.contains("takeover")
     });
     assert_eq!(psql(&site, BETA, "select pg_is_in_recovery()"), "t");
-    assert!(!site.rows().go_on(cut), "{}", site.logs());
+    assert!(!site.rows().committed_since(cut), "{}", site.logs());
     site.at(BETA).sh("systole takeover --now --accept-loss");
     serves_all(&site, BETA);
 }

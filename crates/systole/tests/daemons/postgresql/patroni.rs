@@ -74,15 +74,15 @@ fn says_yes(site: &DatabaseSite, machine: usize, page: &str) -> bool {
 impl ClusterManager for Patroni {
     fn set_up(&self, site: &mut DatabaseSite) {
         for machine in [ALPHA, BETA] {
-            site.writes(machine, "/etc/patroni.yml", &patroni_yml(machine));
+            site.operator_writes(machine, "/etc/patroni.yml", &patroni_yml(machine));
             // The clients' access rule is not counted as set-up for either product.
             site.at(machine).sh("echo '    - host all postgres 192.168.1.100/32 trust' >>/etc/patroni.yml");
         }
         for machine in [THIRD, ALPHA, BETA] {
-            site.writes(machine, "/etc/default/etcd", &etcd_defaults(machine));
+            site.operator_writes(machine, "/etc/default/etcd", &etcd_defaults(machine));
             self.boot(site, machine);
         }
-        site.wait("Patroni's two copies", || self.is_whole(site));
+        site.wait("Patroni's two copies", || self.is_healthy(site));
         let both = format!(
             "host={},{} user=postgres password=one target_session_attrs=read-write",
             node_address(ALPHA),
@@ -102,14 +102,14 @@ impl ClusterManager for Patroni {
         }
     }
 
-    fn is_whole(&self, site: &DatabaseSite) -> bool {
+    fn is_healthy(&self, site: &DatabaseSite) -> bool {
         let led =
             |leader: usize| says_yes(site, 1 - leader, "8008/synchronous") && says_yes(site, leader, "8008/primary");
         (led(ALPHA) || led(BETA))
             && [ALPHA, BETA, THIRD].into_iter().all(|machine| says_yes(site, machine, "2379/health"))
     }
 
-    fn moves(&self, from: usize) -> String {
+    fn switchover_command(&self, from: usize) -> String {
         format!(
             "patronictl -c /etc/patroni.yml switchover --leader {} --candidate {} --force",
             NAMES[from],
@@ -118,12 +118,12 @@ impl ClusterManager for Patroni {
     }
 
     fn repair(&self, site: &DatabaseSite) -> bool {
-        let reinit = format!("patronictl -c /etc/patroni.yml reinit shop {} --force", NAMES[1 - site.writer()]);
-        site.at(site.writer()).node.sh(&reinit).is_ok()
+        let reinit = format!("patronictl -c /etc/patroni.yml reinit shop {} --force", NAMES[1 - site.primary()]);
+        site.at(site.primary()).node.sh(&reinit).is_ok()
     }
 
     /// Clients connect to both nodes directly, because a proxy or a service address would cost Patroni time and set-up.
-    fn ways(&self) -> Vec<ClientTarget> {
+    fn client_targets(&self) -> Vec<ClientTarget> {
         [ALPHA, BETA].map(|machine| ClientTarget { address: node_address(machine), timed: true }).into()
     }
 }

@@ -17,7 +17,7 @@ use systole_lab::LabClient;
 
 pub const TABLE: &str = "create table orders (n bigint primary key, tag bigint)";
 /// After this long without a response, a client checks whether its query is still running.
-const DOUBT: Duration = Duration::from_millis(100);
+const RECHECK_AFTER: Duration = Duration::from_millis(100);
 /// Between two tries, and between the rows of a client that is not timed.
 const SLOWLY: Duration = Duration::from_millis(50);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -79,18 +79,18 @@ impl Rows {
     }
 
     /// Returns the committed rows in commit order.
-    pub fn confirmed(&self) -> MutexGuard<'_, Vec<CommittedRow>> {
+    pub fn committed(&self) -> MutexGuard<'_, Vec<CommittedRow>> {
         self.book.confirmed.lock().unwrap()
     }
 
     /// Returns whether a timed client has committed a row that it sent after `from`.
-    pub fn go_on(&self, from: Instant) -> bool {
-        self.confirmed().iter().rev().take_while(|row| row.at > from).any(|row| row.way.timed && row.sent > from)
+    pub fn committed_since(&self, from: Instant) -> bool {
+        self.committed().iter().rev().take_while(|row| row.at > from).any(|row| row.way.timed && row.sent > from)
     }
 
     /// Returns the longest gap between the commits of timed clients since `from`.
     pub fn longest_wait(&self, from: Instant) -> Duration {
-        let confirmed = self.confirmed();
+        let confirmed = self.committed();
         let times =
             confirmed.iter().rev().take_while(|row| row.at > from).filter(|row| row.way.timed).map(|row| row.at);
         let times: Vec<Instant> = [Instant::now()].into_iter().chain(times).chain([from]).collect();
@@ -99,7 +99,7 @@ impl Rows {
 
     /// How many of the rows confirmed so far the server at that address lacks.
     pub fn missing(&self, address: Ipv4Addr) -> Result<usize> {
-        let confirmed: Vec<String> = self.confirmed().iter().map(|row| format!("{} {}", row.number, row.tag)).collect();
+        let confirmed: Vec<String> = self.committed().iter().map(|row| format!("{} {}", row.number, row.tag)).collect();
         let timeout = 30 * QUERY_TIMEOUT;
         let ask = move || {
             SqlSession::open_within(address, "", timeout, timeout)?.ask("select n || ' ' || tag from orders", timeout)
@@ -109,7 +109,7 @@ impl Rows {
     }
 
     /// Counts the row numbers that were committed twice.
-    pub fn twice(&self) -> u64 {
+    pub fn duplicates(&self) -> u64 {
         self.book.twice.load(Ordering::Relaxed)
     }
 }
@@ -159,8 +159,8 @@ impl CommitLog {
         let works = format!("select 1 from pg_stat_activity where application_name = '{name}' and state = 'active'");
         let mut forgotten = false;
         loop {
-            let timeout = if way.timed { DOUBT } else { QUERY_TIMEOUT };
-            if let Some(answer) = session.answer(if forgotten { DOUBT / 10 } else { timeout })? {
+            let timeout = if way.timed { RECHECK_AFTER } else { QUERY_TIMEOUT };
+            if let Some(answer) = session.answer(if forgotten { RECHECK_AFTER / 10 } else { timeout })? {
                 return answer.map_err(std::io::Error::other);
             }
             if forgotten || !self.is_open() {

@@ -3,7 +3,7 @@
 use super::disk::LoopDisk;
 use super::rows::{ClientTarget, Rows};
 use crate::pair::{TestNode, TestPair};
-use crate::witness::three;
+use crate::witness::pair_and_third_host;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Instant;
@@ -16,20 +16,20 @@ pub const THIRD: usize = 2;
 
 /// The cluster manager under test.
 pub trait ClusterManager: Sync {
-    /// Sets up a cluster with the test table. Every line that an operator would write goes through [`DatabaseSite::writes`] or
-    /// [`DatabaseSite::types`].
+    /// Sets up a cluster with the test table. Every line that an operator would write goes through [`DatabaseSite::operator_writes`] or
+    /// [`DatabaseSite::operator_runs`].
     fn set_up(&self, site: &mut DatabaseSite);
     /// Starts what that machine starts when it boots.
     fn boot(&self, site: &mut DatabaseSite, machine: usize);
     /// Whether the manager reports that it could survive the loss of either node.
-    fn is_whole(&self, site: &DatabaseSite) -> bool;
+    fn is_healthy(&self, site: &DatabaseSite) -> bool;
     /// Returns the switchover command.
-    fn moves(&self, from: usize) -> String;
+    fn switchover_command(&self, from: usize) -> String;
     /// Applies the manual's fix for a replica that does not recover. Returns whether there is one.
     fn repair(&self, _: &DatabaseSite) -> bool {
         false
     }
-    fn ways(&self) -> Vec<ClientTarget>;
+    fn client_targets(&self) -> Vec<ClientTarget>;
 }
 
 pub struct DatabaseSite {
@@ -41,7 +41,7 @@ pub struct DatabaseSite {
     disks: [LoopDisk; 3],
     /// A folder that both nodes mount.
     pub shared: Option<LoopDisk>,
-    pub keeper: &'static dyn ClusterManager,
+    pub manager: &'static dyn ClusterManager,
     /// The lines that the operator wrote or typed. Identical lines on several hosts count once.
     pub lines: BTreeSet<String>,
 }
@@ -58,22 +58,22 @@ pub fn version() -> u32 {
 
 impl DatabaseSite {
     /// Creates a healthy cluster with writing clients.
-    pub fn new(keeper: &'static dyn ClusterManager) -> DatabaseSite {
+    pub fn new(manager: &'static dyn ClusterManager) -> DatabaseSite {
         require_program("pg_createcluster");
         LoopDisk::require();
-        let (mut pair, third) = three("", "");
+        let (mut pair, third) = pair_and_third_host("", "");
         pair.prober = HttpProber::default();
         let disks = std::array::from_fn(|_| LoopDisk::new("/var/lib"));
         let lines = BTreeSet::new();
         let mut site =
-            DatabaseSite { rows: None, programs: Vec::new(), third, pair, disks, shared: None, keeper, lines };
+            DatabaseSite { rows: None, programs: Vec::new(), third, pair, disks, shared: None, manager, lines };
         for machine in [ALPHA, BETA, THIRD] {
             site.disks[machine].mount(site.at(machine));
             site.at(machine).sh("rm /etc/ha.d/*; mkdir /var/lib/heartbeat; install -d -o postgres /var/lib/postgresql");
         }
-        keeper.set_up(&mut site);
-        site.rows = Some(Rows::start(&site.pair.client, &keeper.ways()));
-        site.heals();
+        manager.set_up(&mut site);
+        site.rows = Some(Rows::start(&site.pair.client, &manager.client_targets()));
+        site.wait_until_healthy();
         site
     }
 
@@ -94,13 +94,13 @@ impl DatabaseSite {
         self.rows.as_ref().unwrap()
     }
 
-    pub fn writes(&mut self, machine: usize, path: &str, text: &str) {
+    pub fn operator_writes(&mut self, machine: usize, path: &str, text: &str) {
         self.lines.extend(text.lines().map(str::to_owned));
         self.at(machine).node.write(path, text, 0o644).unwrap();
     }
 
     /// Gives what the command printed.
-    pub fn types(&mut self, machine: usize, command: &str) -> String {
+    pub fn operator_runs(&mut self, machine: usize, command: &str) -> String {
         self.lines.insert(command.to_owned());
         self.at(machine).sh(command)
     }
@@ -122,7 +122,7 @@ impl DatabaseSite {
         let (member, disk) = self.with_disk(machine);
         member.node.power_on().unwrap();
         disk.mount(member);
-        self.keeper.boot(self, machine);
+        self.manager.boot(self, machine);
     }
 
     pub fn fill(&self, machine: usize, full: bool) {
@@ -130,8 +130,8 @@ impl DatabaseSite {
     }
 
     /// The machine that was the last to confirm a row at its own address.
-    pub fn writer(&self) -> usize {
-        let confirmed = self.rows().confirmed();
+    pub fn primary(&self) -> usize {
+        let confirmed = self.rows().committed();
         let mut machines =
             confirmed.iter().rev().map(|row| [ALPHA, BETA].into_iter().find(|at| node_address(*at) == row.way.address));
         machines.find_map(|machine| machine).unwrap_or(ALPHA)
@@ -145,15 +145,15 @@ impl DatabaseSite {
     }
 
     #[track_caller]
-    pub fn goes_on(&self) {
+    pub fn wait_for_commits(&self) {
         let from = Instant::now();
-        self.wait("a committed row", || self.rows().go_on(from));
+        self.wait("a committed row", || self.rows().committed_since(from));
     }
 
     #[track_caller]
-    pub fn heals(&self) {
-        self.wait("two whole copies", || self.keeper.is_whole(self));
-        self.goes_on();
+    pub fn wait_until_healthy(&self) {
+        self.wait("two whole copies", || self.manager.is_healthy(self));
+        self.wait_for_commits();
     }
 
     /// The end of what every program and server has said.

@@ -22,7 +22,7 @@ pub enum Systole {
 }
 
 /// Returns the node's replica status, or null if its daemon does not respond.
-pub fn copy(site: &DatabaseSite, machine: usize) -> Value {
+pub fn replica_status(site: &DatabaseSite, machine: usize) -> Value {
     control_socket::status(&site.at(machine).node)["groups"][0]["copy"].clone()
 }
 
@@ -81,11 +81,11 @@ impl ClusterManager for Systole {
         let rate_limit = if *self == Systole::HourlyMonitor { "#@ postgresql-replica: monitor=3600s\n" } else { "" };
         for machine in [ALPHA, BETA] {
             install(site, machine);
-            site.writes(machine, "ha.cf", &ha_cf);
-            site.writes(machine, "haresources", &format!("alpha postgresql-replica {ADDRESS}\n{rate_limit}"));
+            site.operator_writes(machine, "ha.cf", &ha_cf);
+            site.operator_writes(machine, "haresources", &format!("alpha postgresql-replica {ADDRESS}\n{rate_limit}"));
         }
         psql(site, ALPHA, TABLE);
-        site.types(ALPHA, "systole keygen --write");
+        site.operator_runs(ALPHA, "systole keygen --write");
         let keys = std::fs::read_to_string(site.at(ALPHA).node.disk("/etc/ha.d/authkeys")).unwrap();
         write(&site.at(BETA).node, "authkeys", &keys, 0o600);
         site.lines.insert("scp -pr /etc/ha.d root@beta:/etc".to_owned());
@@ -94,8 +94,8 @@ impl ClusterManager for Systole {
                 let checked = site.at(machine).systole(&["check"]).out;
                 assert!(checked.contains("is not set up for replication"), "{checked}");
             }
-            let said = site.types(machine, "systole copy setup");
-            assert_eq!(said.contains("The witness "), !witness.is_empty(), "{said}");
+            let output = site.operator_runs(machine, "systole copy setup");
+            assert_eq!(output.contains("The witness "), !witness.is_empty(), "{output}");
         }
         site.at(THIRD).sh("sync -f /var/lib");
         site.pair.both_mut().into_iter().for_each(|member| member.start());
@@ -111,7 +111,7 @@ impl ClusterManager for Systole {
         site.at_mut(machine).start();
     }
 
-    fn is_whole(&self, site: &DatabaseSite) -> bool {
+    fn is_healthy(&self, site: &DatabaseSite) -> bool {
         site.pair.both().into_iter().map(|member| control_socket::status(&member.node)).all(|status| {
             let copy = &status["groups"][0]["copy"];
             // Without a witness, the primary keeps the write grant.
@@ -120,11 +120,11 @@ impl ClusterManager for Systole {
         })
     }
 
-    fn moves(&self, _: usize) -> String {
+    fn switchover_command(&self, _: usize) -> String {
         "systole standby".to_owned()
     }
 
-    fn ways(&self) -> Vec<ClientTarget> {
+    fn client_targets(&self) -> Vec<ClientTarget> {
         [ADDRESS, node_address(ALPHA), node_address(BETA)]
             .map(|address| ClientTarget { address, timed: address == ADDRESS })
             .into()

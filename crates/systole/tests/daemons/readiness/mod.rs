@@ -5,7 +5,7 @@ mod standby;
 mod systemd;
 
 use crate::monitoring::notifications::wait_until_at_rest;
-use crate::pair::{CLIENT, HARESOURCES, TestNode, TestPair, pair_over, patient_pair};
+use crate::pair::{CLIENT, HARESOURCES, TestNode, TestPair, pair_with_links, relaxed_pair};
 use std::time::{Duration, Instant};
 
 const ROUND: Duration = Duration::from_millis(250);
@@ -65,19 +65,19 @@ fn wait_for_packets(pair: &TestPair, member: &TestNode, more: u64) {
 
 #[test]
 fn a_port_that_refuses_after_a_move_is_a_failed_start() {
-    let pair = started(patient_pair("off", HARESOURCES));
+    let pair = started(relaxed_pair("off", HARESOURCES));
     pair.beta.sh("sed -i 's/^Listen 80/Listen 192.168.1.2:80/' /etc/apache2/ports.conf");
     wait_until_counted(&pair, 80, 1);
     let from = Instant::now();
     pair.alpha.sh("systole standby");
     degraded(&pair, &pair.beta, "although it answered on alpha: the service listens on 192.168.1.2:80 instead");
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     assert_eq!(pair.moves("alpha", from), ["beta", "alpha"], "{}", pair.logs());
 }
 
 #[test]
 fn a_port_that_is_closed_on_purpose_counts_across_restarts_until_cleanup() {
-    let mut pair = patient_pair("off", HARESOURCES);
+    let mut pair = relaxed_pair("off", HARESOURCES);
     pair.alpha.sh("echo Listen 8080 >>/etc/apache2/ports.conf");
     pair = started(pair);
     wait_until_counted(&pair, 8080, 1);
@@ -91,12 +91,12 @@ fn a_port_that_is_closed_on_purpose_counts_across_restarts_until_cleanup() {
     both_healthy(&pair);
     wait_until_counted(&pair, 8080, 0);
     wait_until_counted(&pair, 80, 1);
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
 fn only_a_cleanup_that_names_the_group_forgets_its_last_port() {
-    let pair = started(patient_pair("off", HARESOURCES));
+    let pair = started(relaxed_pair("off", HARESOURCES));
     wait_until_counted(&pair, 80, 1);
     filter(&pair.alpha, "iifname eth0 tcp dport 80 drop");
     both_degraded(&pair, "192.168.1.236:80 does not answer beta");
@@ -108,18 +108,18 @@ fn only_a_cleanup_that_names_the_group_forgets_its_last_port() {
 
 #[test]
 fn a_drill_fails_on_a_firewall_that_drops_the_port() {
-    let pair = started(patient_pair("off", HARESOURCES));
+    let pair = started(relaxed_pair("off", HARESOURCES));
     filter(&pair.beta, "iifname eth0 tcp dport 80 drop");
     wait_until_counted(&pair, 80, 1);
     pair.wait("a pair at rest", |pair| Ok(pair.beta.systole(&["drill", "--dry-run"]).code() == Some(0)));
     let drill = pair.beta.systole(&["drill", "--yes"]);
     assert!(drill.code() == Some(1) && drill.err.contains("192.168.1.236:80 does not answer alpha"), "{drill:?}");
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
 }
 
 /// Returns a running pair whose service network carries no heartbeats.
 fn with_separate_heartbeat_link() -> TestPair {
-    let mut pair = pair_over("bcast eth1\n", "off", HARESOURCES).with_times(10, 60);
+    let mut pair = pair_with_links("bcast eth1\n", "off", HARESOURCES).with_times(10, 60);
     let cable = pair.lab.direct_cable().unwrap();
     pair.alpha.node.connect_direct(cable.end(0, "10.0.0.1/24")).unwrap();
     pair.beta.node.connect_direct(cable.end(1, "10.0.0.2/24")).unwrap();
@@ -152,7 +152,7 @@ fn a_service_network_without_heartbeats_is_probed_and_the_node_at_fault_is_named
 
 #[test]
 fn a_vpn_route_that_takes_the_answers_is_found_except_in_maintenance() {
-    let pair = started(patient_pair("off", HARESOURCES));
+    let pair = started(relaxed_pair("off", HARESOURCES));
     wait_until_counted(&pair, 80, 1);
     pair.alpha.sh("ip link add vpn0 type veth peer name vpn1 && ip link set vpn0 arp off up && ip link set vpn1 up");
     pair.alpha.sh("ip route add 192.168.1.0/24 dev vpn0 table 52 && ip rule add priority 5270 lookup 52");
@@ -166,7 +166,7 @@ fn a_vpn_route_that_takes_the_answers_is_found_except_in_maintenance() {
 
 #[test]
 fn a_firewall_that_never_let_the_peer_in_is_no_finding() {
-    let pair = patient_pair("off", HARESOURCES);
+    let pair = relaxed_pair("off", HARESOURCES);
     filter(&pair.alpha, "ip saddr 192.168.1.2 tcp dport 80 counter drop");
     let pair = started(pair);
     wait_for_packets(&pair, &pair.alpha, 6);

@@ -1,7 +1,7 @@
 //! The service probe against five real servers over IPv4 and IPv6: it finds their ports, and none of them logs it.
 
 use super::{both_degraded, counting, filter, started, wait_for_packets, wait_until_counted};
-use crate::pair::patient_pair;
+use crate::pair::relaxed_pair;
 
 const HARESOURCES: &str = "alpha IPaddr2::192.168.1.236/24/eth0 IPv6addr::fd00::236/64/eth0 apache2 servers\n";
 const PORTS: [u16; 5] = [80, 8080, 2222, 5432, 3306];
@@ -37,7 +37,7 @@ const LOGS: &str = "cat /tmp/*.log /var/log/apache2/*.log | grep -v '^192.168.1.
 fn the_probe_causes_no_log_line_in_apache_nginx_sshd_postgresql_or_mariadb() {
     ["nginx", "sshd", "mariadbd", "pg_ctlcluster"].into_iter().for_each(systole_lab::require_program);
     let programs = format!("/usr/lib/postgresql/{}/bin", crate::postgresql::version());
-    let pair = patient_pair("off", HARESOURCES);
+    let pair = relaxed_pair("off", HARESOURCES);
     pair.write("resource.d/servers", &SCRIPT.replace("$PG", &programs), 0o755);
     pair.alpha.sh(&SETUP.replace("$PG", &programs));
     pair.alpha.sh("ip addr add fd00::1/64 dev eth0 nodad");

@@ -1,7 +1,7 @@
 //! A standby that could not take over, or that runs a service of the group, is not ready.
 
 use super::{degraded, started};
-use crate::pair::{HARESOURCES, TestPair, patient_pair};
+use crate::pair::{HARESOURCES, TestPair, relaxed_pair};
 use std::time::Duration;
 
 #[track_caller]
@@ -10,13 +10,13 @@ fn beta_is_unready(pair: &TestPair, words: &str) {
     assert!(status.contains("not ready here") && !status.contains("ready to run here"), "{status}");
     let why = pair.beta.systole(&["why"]).out;
     assert!(why.contains(words) && !why.contains("not running on this node"), "{why}");
-    let checks = pair.beta.shown()["safeguards"].as_array().unwrap().clone();
+    let checks = pair.beta.cli_status()["safeguards"].as_array().unwrap().clone();
     assert!(checks.iter().any(|check| check["safeguard"] == "standby" && check["result"] == "failed"), "{checks:?}");
 }
 
 #[test]
 fn status_and_check_name_whatever_would_fail_a_start() {
-    let mut pair = patient_pair("off", &HARESOURCES.replace("apache2", "IPv6addr::fd00::236/64/eth0 apache2"));
+    let mut pair = relaxed_pair("off", &HARESOURCES.replace("apache2", "IPv6addr::fd00::236/64/eth0 apache2"));
     for timer in ["preflight-first", "preflight-period", "preflight-retry"] {
         pair.set_timer(timer, Duration::from_secs(1));
     }
@@ -44,7 +44,7 @@ fn status_and_check_name_whatever_would_fail_a_start() {
 
 #[test]
 fn a_service_that_is_started_on_the_standby_is_named() {
-    let pair = started(patient_pair("off", HARESOURCES));
+    let pair = started(relaxed_pair("off", HARESOURCES));
     pair.wait_until_healthy(&pair.beta);
     pair.beta.sh("apache2ctl start");
     beta_is_unready(&pair, "apache2 runs here, although this node is the standby");
@@ -54,7 +54,7 @@ fn a_service_that_is_started_on_the_standby_is_named() {
 
 #[test]
 fn another_program_on_the_port_of_the_service_is_named() {
-    let pair = started(patient_pair("off", HARESOURCES));
+    let pair = started(relaxed_pair("off", HARESOURCES));
     let listen = "use IO::Socket::INET; my $socket = IO::Socket::INET->new(LocalPort => 80, Listen => 1) or die; sleep";
     let program = pair.beta.node.spawn("listener", &["perl", "-e", listen]).unwrap();
     beta_is_unready(&pair, "another program listens on port 80");

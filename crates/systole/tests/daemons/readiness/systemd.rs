@@ -1,7 +1,7 @@
 //! A failed start under a real systemd and journald, with Debian's Apache unit.
 
 use crate::lifecycle::unit::throwaway::soon;
-use crate::lifecycle::unit::{HA_CF, boot_beside, good, run, said};
+use crate::lifecycle::unit::{HA_CF, boot_with_files, daemon_log, run, run_ok};
 
 const JOURNALD: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=notify\nStandardOutput=null\n\
                         ExecStart=/lib/systemd/systemd-journald\n";
@@ -22,13 +22,13 @@ fn a_failed_start_quotes_the_journal_in_status_why_and_the_notification() {
             "[Service]\nEnvironment=SYSTOLE_TEST_TIMERS=preflight-first=3600000,notification-after-start=0\n",
         ),
     ];
-    let systemd = boot_beside(HA_CF, "throwaway apache2\n", &files);
-    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
-    good(&systemd, "chmod 755 /etc/ha.d/rc.d/notice");
-    good(&systemd, "systemctl start systemd-journald");
-    good(&systemd, "systemctl start systoled");
+    let systemd = boot_with_files(HA_CF, "throwaway apache2\n", &files);
+    run_ok(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    run_ok(&systemd, "chmod 755 /etc/ha.d/rc.d/notice");
+    run_ok(&systemd, "systemctl start systemd-journald");
+    run_ok(&systemd, "systemctl start systoled");
     for command in ["systole status", "systole why", "cat /run/notices", "systole check"] {
         let output = || String::from_utf8(run(&systemd, command).stdout).unwrap();
-        assert!(soon(|| output().contains(CAUSE)), "{command}:\n{}\n{}", output(), said(&systemd));
+        assert!(soon(|| output().contains(CAUSE)), "{command}:\n{}\n{}", output(), daemon_log(&systemd));
     }
 }

@@ -1,7 +1,7 @@
 //! Monitoring of typical Debian services under a real systemd.
 
 use crate::lifecycle::unit::throwaway::{Throwaway, soon};
-use crate::lifecycle::unit::{HA_CF, boot_beside, good, property, run, said};
+use crate::lifecycle::unit::{HA_CF, boot_with_files, daemon_log, property, run, run_ok};
 
 /// Drop-ins that remove dependencies on the host's units, and the Redis sandboxing that cannot work here.
 const ALONE: &str = "[Unit]\nDefaultDependencies=no\n";
@@ -43,31 +43,32 @@ fn debian_services_are_monitored_by_their_real_state() {
     }
     let haresources = "throwaway postgresql\nthrowaway mariadb\nthrowaway redis-server\nthrowaway container\n\
                        throwaway shop\n#@ shop: monitor=1s\nthrowaway club\n#@ club: monitor=1s\n";
-    let systemd = boot_beside(HA_CF, haresources, &files);
+    let systemd = boot_with_files(HA_CF, haresources, &files);
     for line in
         ["chmod 755 /etc/init.d/shop /etc/init.d/club", "systemctl daemon-reload", "chmod 600 /etc/ha.d/authkeys"]
     {
-        good(&systemd, line);
+        run_ok(&systemd, line);
     }
     let check = run(&systemd, "systole check");
     let check = String::from_utf8(check.stdout).unwrap();
     assert!(check.contains("`container` is not monitored if"), "{check}");
     assert!(!check.contains("`postgresql` is not monitored"), "{check}");
-    good(&systemd, "systemctl start systoled");
+    run_ok(&systemd, "systemctl start systoled");
     let status = || String::from_utf8(run(&systemd, "systole status --verbose").stdout).unwrap();
     // Without a peer, the node starts its groups after initdead.
     let begun = || run(&systemd, "systemctl is-active container").status.success();
-    assert!(soon(begun) || soon(begun), "{}", said(&systemd));
-    let told =
-        |words: &str| assert!(soon(|| status().contains(words)), "never told: {words}\n{}{}", status(), said(&systemd));
-    told("container is not monitored");
+    assert!(soon(begun) || soon(begun), "{}", daemon_log(&systemd));
+    let wait_for_log = |words: &str| {
+        assert!(soon(|| status().contains(words)), "never told: {words}\n{}{}", status(), daemon_log(&systemd))
+    };
+    wait_for_log("container is not monitored");
     let serves = |group: &str| {
         let row = |line: &str| line.starts_with(&format!("  {group} ")) && line.contains(" on throwaway ");
         assert!(
             soon(|| status().lines().any(|line| row(line) && !line.contains("starting"))),
             "{}{}",
             status(),
-            said(&systemd)
+            daemon_log(&systemd)
         );
     };
     // Wait first: a crash during the start would be reported as a failed start.
@@ -81,26 +82,30 @@ fn debian_services_are_monitored_by_their_real_state() {
         ("redis-server", ""),
     ] {
         let first = pid(&systemd, server);
-        good(&systemd, &format!("kill -KILL {first}"));
+        run_ok(&systemd, &format!("kill -KILL {first}"));
         let again = pid_but(&systemd, server, &first);
-        assert!(first != again && said(&systemd).contains(why), "{server}\n{}", said(&systemd));
+        assert!(first != again && daemon_log(&systemd).contains(why), "{server}\n{}", daemon_log(&systemd));
     }
 
     // Its daemon exits at once, which only the script's status reveals.
-    told("club failed here");
-    let log = said(&systemd);
+    wait_for_log("club failed here");
+    let log = daemon_log(&systemd);
     for words in ["has no process left; retrying", "Resource group club could not be started here."] {
         assert!(log.contains(words), "never said: {words}\n{log}");
     }
-    good(&systemd, "touch /etc/club");
-    good(&systemd, "systole cleanup club");
+    run_ok(&systemd, "touch /etc/club");
+    run_ok(&systemd, "systole cleanup club");
     ["club", "postgresql"].into_iter().for_each(serves);
 
     // An unreadable data directory is a failure, even though the umbrella unit is active.
-    good(&systemd, &format!("chown root /var/lib/postgresql/{version}/main"));
-    good(&systemd, &format!("kill -KILL {}", pid(&systemd, &cluster)));
-    told("postgresql failed here");
-    assert!(said(&systemd).contains("start of postgresql.service left nothing running"), "{}", said(&systemd));
+    run_ok(&systemd, &format!("chown root /var/lib/postgresql/{version}/main"));
+    run_ok(&systemd, &format!("kill -KILL {}", pid(&systemd, &cluster)));
+    wait_for_log("postgresql failed here");
+    assert!(
+        daemon_log(&systemd).contains("start of postgresql.service left nothing running"),
+        "{}",
+        daemon_log(&systemd)
+    );
 }
 
 /// The main process of a service, once it runs.
@@ -115,6 +120,6 @@ fn pid_but(systemd: &Throwaway, server: &str, before: &str) -> String {
         _ => property(systemd, server, "MainPID"),
     };
     let runs = || property(systemd, server, "SubState") == "running" && !["", "0", before].contains(&now().as_str());
-    assert!(soon(runs), "{server} does not run\n{}", said(systemd));
+    assert!(soon(runs), "{server} does not run\n{}", daemon_log(systemd));
     now()
 }

@@ -1,7 +1,7 @@
 //! Tests `Filesystem` without Heartbeat installed, and the DRBD script against mock tools. See `make test-drbd` for
 //! real DRBD.
 
-use crate::pair::{TestNode, patient_pair, write};
+use crate::pair::{TestNode, relaxed_pair, write};
 use systole_lab::LabOutput;
 
 const DRBD: &str = include_str!("../../../../../packaging/resource.d/drbd");
@@ -26,7 +26,7 @@ fn drbd(member: &TestNode, verb: &str) -> LabOutput {
 
 #[test]
 fn drbd_script_handles_standalone_detaching_and_selinux() {
-    let pair = patient_pair("off", "alpha drbd::r0\n");
+    let pair = relaxed_pair("off", "alpha drbd::r0\n");
     let alpha = &pair.alpha;
     let set = |name: &str, text: &str| write(&alpha.node, &format!("/var/{name}"), text, 0o755);
     write(&alpha.node, "resource.d/drbd", DRBD, 0o755);
@@ -57,7 +57,7 @@ fn drbd_script_handles_standalone_detaching_and_selinux() {
 
 #[test]
 fn filesystem_works_without_heartbeat_and_check_knows_ocf_parameters() {
-    let mut pair = patient_pair("off", "");
+    let mut pair = relaxed_pair("off", "");
     for (word, expected) in [
         ("ocf:Filesystem::/dev/sdb1::/srv::ext4", "must have the form name=value"),
         ("ocf:Filesystem::device=/dev/sdb1::dir=/srv::fstype=ext4", "has no parameter `dir`"),
@@ -74,7 +74,7 @@ fn filesystem_works_without_heartbeat_and_check_knows_ocf_parameters() {
         |member: &TestNode| member.sh("cat /proc/mounts").contains(" /var/shared tmpfs rw,relatime,size=1024k");
     pair.both_mut().into_iter().for_each(TestNode::start);
     pair.wait("the mount on alpha", |pair| Ok(is_mounted(&pair.alpha)));
-    pair.both_active();
+    pair.wait_until_both_active();
     pair.alpha.sh("systole standby");
     assert_eq!(pair.both().map(is_mounted), [false, true], "{}", pair.logs());
 }

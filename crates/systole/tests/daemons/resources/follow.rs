@@ -1,6 +1,6 @@
 //! A service address follows the leader of a real Patroni cluster while a client writes through it.
-use crate::commands::terminal::says;
-use crate::pair::{TestNode, TestPair, pair_over, write};
+use crate::commands::terminal::wait_for_status;
+use crate::pair::{TestNode, TestPair, pair_with_links, write};
 use std::time::Instant;
 use systole_lab::{LabNode, LabProcess, MachineSpec, require_program};
 
@@ -85,12 +85,12 @@ fn says_yes(member: &TestNode, number: u8, page: &str) -> bool {
 #[test]
 fn an_address_goes_with_the_leader_of_patroni_and_its_clients_go_on() {
     ["etcd", "patroni", "patronictl", "pg_ctlcluster", "curl"].into_iter().for_each(require_program);
-    let mut pair = pair_over("bcast eth0\n", "on", HARESOURCES);
+    let mut pair = pair_with_links("bcast eth0\n", "on", HARESOURCES);
     let mut third = EtcdMachine::new(&pair);
     pair.alpha.start();
     pair.beta.start();
     pair.wait("both to know each other", |pair| {
-        Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active")
+        Ok(pair.alpha.peer_state("beta") == "active" && pair.beta.peer_state("alpha") == "active")
     });
     assert!(pair.holders.now().unwrap().is_empty(), "nobody leads yet\n{}", pair.logs());
     let on_beta = patroni(&pair.beta, 2);
@@ -106,7 +106,7 @@ fn an_address_goes_with_the_leader_of_patroni_and_its_clients_go_on() {
     let from = Instant::now();
     // The daemon asks Patroni once a second.
     pair.wait("alpha to know that it is a replica", |pair| Ok(pair.alpha.why().contains("answers 503")));
-    says(&pair, &pair.alpha, "everything is fine");
+    wait_for_status(&pair, &pair.alpha, "everything is fine");
     let refused = pair.alpha.systole(&["takeover"]);
     assert_eq!(refused.code(), Some(1));
     assert!(refused.err.contains("http://127.0.0.1:8008/primary answers 503"), "{}{}", refused.out, refused.err);
@@ -120,7 +120,7 @@ fn an_address_goes_with_the_leader_of_patroni_and_its_clients_go_on() {
     pair.alpha.power_cut();
     pair.wait("the address on beta", |pair| Ok(pair.holders.now()? == ["beta"]));
     third.goes_on(&pair, "power cut of the leader");
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     let waited =
         "waiting for this node to become the leader: http://127.0.0.1:8008/primary answers 503 Service Unavailable";
     assert!(pair.beta.daemon_log().contains(waited), "{}", pair.logs());

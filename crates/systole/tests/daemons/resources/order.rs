@@ -1,6 +1,6 @@
 //! The stop order on a real pair: resources stop in reverse and the address goes last, unless another node already has
 //! it.
-use crate::pair::{Lifetime, TIMEOUT, TestPair, pair, pair_over, patient_pair, signal, write};
+use crate::pair::{Lifetime, TIMEOUT, TestPair, pair, pair_with_links, relaxed_pair, signal, write};
 use rustix::process::Signal;
 use std::path::Path;
 
@@ -28,7 +28,7 @@ fn wait_for_the_stop(pair: &TestPair) {
 fn alpha_gives_way(pair: &TestPair) {
     wait_for_the_stop(pair);
     assert_eq!(pair.alpha.lifetime(), Lifetime::Absent, "{}", pair.logs());
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     pair.alpha.sh("touch /var/may-stop");
     pair.wait("alpha without Apache", |pair| Ok(pair.alpha.apache().is_empty()));
 }
@@ -40,7 +40,7 @@ fn a_machine_that_stood_still_drops_the_address_before_it_stops_its_services() {
     assert!(signal(&all, Signal::STOP));
     pair.alpha.node.silence(true).unwrap();
     pair.wait("beta to hold it too", |pair| Ok(pair.holders.now()?.len() == 2));
-    pair.answering("beta");
+    pair.wait_until_responding("beta");
     pair.wait_until_started(&pair.beta);
     pair.alpha.node.silence(false).unwrap();
     assert!(signal(&all, Signal::CONT));
@@ -49,10 +49,10 @@ fn a_machine_that_stood_still_drops_the_address_before_it_stops_its_services() {
 
 #[test]
 fn after_a_split_the_loser_drops_the_address_before_it_stops_its_services() {
-    let pair = up_with_shop(pair_over("bcast eth0\n", "off", GROUP).with_line(STAYS));
+    let pair = up_with_shop(pair_with_links("bcast eth0\n", "off", GROUP).with_line(STAYS));
     pair.alpha.node.silence(true).unwrap();
     pair.wait("both to hold it", |pair| Ok(pair.holders.now()?.len() == 2));
-    pair.answering("beta");
+    pair.wait_until_responding("beta");
     pair.wait_until_started(&pair.beta);
     pair.alpha.node.silence(false).unwrap();
     alpha_gives_way(&pair);
@@ -60,18 +60,18 @@ fn after_a_split_the_loser_drops_the_address_before_it_stops_its_services() {
 
 #[test]
 fn in_a_planned_stop_the_address_stays_until_its_turn_however_long_a_service_takes() {
-    let mut pair = up_with_shop(patient_pair("off", GROUP));
-    let from = pair.browse_patiently();
+    let mut pair = up_with_shop(relaxed_pair("off", GROUP));
+    let from = pair.use_tolerant_client();
     let mut standby = pair.alpha.node.spawn("standby", &["systole", "standby"]).unwrap();
     wait_for_the_stop(&pair);
     pair.wait_for_renewal(&pair.alpha);
-    pair.uninterrupted("alpha", from);
+    pair.assert_uninterrupted("alpha", from);
     assert!(standby.running(), "{}", pair.logs());
     pair.alpha.sh("touch /var/may-stop");
     let status = standby.wait(TIMEOUT).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", pair.logs());
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
 }
 
 /// Returns alpha's routes without their source addresses.
@@ -101,39 +101,39 @@ fn routes_that_a_script_set_outlive_a_killed_daemon() {
     assert!(speaks(&pair).contains("src 192.168.1.236"), "{}\n{}", speaks(&pair), pair.logs());
     // Kill only the heart process: the hands process stops the script and then releases the address.
     signal(&[pair.alpha.daemon().pid()], Signal::KILL);
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     pair.wait("hands to have ended", |pair| Ok(pair.alpha.hands().is_empty()));
     assert_eq!(routes(&pair), before, "{}", pair.logs());
     assert!(!pair.alpha.daemon_log().contains("was removed with its source address"), "{}", pair.alpha.daemon_log());
     // Next, kill both processes.
     pair.alpha.start();
-    pair.both_active();
+    pair.wait_until_both_active();
     pair.wait("alpha to be fit", |pair| {
         Ok(pair.alpha.status().group().fitness == "fit"
             && pair.both().iter().all(|member| member.status().is_settled()))
     });
     pair.wait_for_heartbeat("eth0");
     pair.beta.systole(&["standby"]).ok("standby").unwrap();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     pair.alpha.kill_daemon();
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     assert_eq!(routes(&pair), Vec::<String>::new(), "this is what the kernel does");
     pair.alpha.start();
     pair.wait("the routes", |pair| Ok(routes(pair) == before));
     // Its log comes a moment after.
-    let told = "was removed with its source address 192.168.1.236; restored it";
-    pair.wait("the log to say so", |pair| Ok(pair.alpha.daemon_log().contains(told)));
+    let expected = "was removed with its source address 192.168.1.236; restored it";
+    pair.wait("the log to say so", |pair| Ok(pair.alpha.daemon_log().contains(expected)));
 }
 
 /// Counts the occurrences of `line` in the trace of alpha's scripts.
 fn asked(pair: &TestPair, line: &str) -> usize {
     let text = std::fs::read_to_string(pair.alpha.node.disk("/var/log/trace")).unwrap_or_default();
-    text.lines().filter(|said| *said == line).count()
+    text.lines().filter(|output| *output == line).count()
 }
 
 #[test]
-fn a_changed_line_changes_what_changed() {
-    let mut pair = patient_pair("on", "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2 shop old\n");
+fn changed_group_restarts_only_the_affected_resources() {
+    let mut pair = relaxed_pair("on", "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2 shop old\n");
     for member in [&pair.alpha, &pair.beta] {
         for name in ["shop", "old", "new"] {
             let script = format!(
@@ -144,7 +144,7 @@ fn a_changed_line_changes_what_changed() {
         }
     }
     pair.up();
-    let from = pair.browse_patiently();
+    let from = pair.use_tolerant_client();
     let apache = pair.alpha.apache_main();
     write(
         &pair.alpha.node,
@@ -152,24 +152,24 @@ fn a_changed_line_changes_what_changed() {
         "alpha 192.168.1.236 apache2 shop 192.168.1.237 new\nalpha shp::::\n",
         0o644,
     );
-    let said = pair.alpha.systole(&["restart"]);
-    assert!(said.code() == Some(1) && said.err.contains("the configuration has errors"), "{said:?}");
+    let output = pair.alpha.systole(&["restart"]);
+    assert!(output.code() == Some(1) && output.err.contains("the configuration has errors"), "{output:?}");
     write(&pair.alpha.node, "haresources", "alpha 192.168.1.236 apache2 shop 192.168.1.237 new\n", 0o644);
-    let said = pair.when_ready(&pair.alpha, &["restart"]);
+    let output = pair.when_ready(&pair.alpha, &["restart"]);
     for words in
         ["old was removed from the group", "192.168.1.237 is new and will be started", "new is new and will be started"]
     {
-        assert!(said.out.contains(words), "{words}: {said:?}");
+        assert!(output.out.contains(words), "{words}: {output:?}");
     }
-    assert!(!said.out.contains("will be restarted"), "{said:?}");
+    assert!(!output.out.contains("will be restarted"), "{output:?}");
     assert!(pair.alpha.daemon().wait(TIMEOUT).unwrap().is_some());
     pair.alpha.start();
     pair.wait("the new line", |pair| Ok(asked(pair, "new start") == 1 && asked(pair, "old stop") == 1));
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     assert_eq!((asked(&pair, "shop start"), asked(&pair, "shop stop")), (1, 0), "{}", pair.logs());
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
     let shown = pair.alpha.node.run(&["ip", "address", "show", "dev", "eth0"]).unwrap().out;
     assert!(shown.contains("192.168.1.237/"), "{shown}");
     // The peer still has the old haresources, in which the group has a different key.
-    pair.uninterrupted("alpha", from);
+    pair.assert_uninterrupted("alpha", from);
 }

@@ -1,6 +1,6 @@
 //! The daemon's side of the replica protocol, with a mock script. See postgresql/mod.rs for a real database.
 
-use crate::pair::{TestNode, TestPair, patient_pair, write};
+use crate::pair::{TestNode, TestPair, relaxed_pair, write};
 
 /// `fit` prints `/var/fit`. `rejoin` runs until that says `complete`.
 const SCRIPT: &str = r#"#!/bin/sh
@@ -36,7 +36,7 @@ fn fit(member: &TestNode, lines: &str) {
 }
 
 fn started(alpha: &str, beta: &str) -> TestPair {
-    let mut pair = patient_pair("off", "alpha db web\n#@ db: stop=5s monitor=3600s\n");
+    let mut pair = relaxed_pair("off", "alpha db web\n#@ db: stop=5s monitor=3600s\n");
     pair.write("resource.d/db", SCRIPT, 0o755);
     pair.write("resource.d/web", SERVICE, 0o755);
     fit(&pair.alpha, &format!("{alpha}\nunknown"));
@@ -54,13 +54,13 @@ fn in_sync() -> TestPair {
 
 fn catch_up(pair: &TestPair) {
     pair.both().into_iter().for_each(|member| fit(member, "complete"));
-    let is_healthy = |member: &TestNode| member.shown()["safeguards"][0]["result"] == "healthy";
+    let is_healthy = |member: &TestNode| member.cli_status()["safeguards"][0]["result"] == "healthy";
     pair.wait("a healthy replica", |pair| Ok(pair.both().into_iter().all(is_healthy)));
 }
 
 #[track_caller]
 fn runs_on(pair: &TestPair, member: &TestNode) {
-    pair.wait("the group to run", |_| Ok(member.shown()["groups"][0]["here"] == "running"));
+    pair.wait("the group to run", |_| Ok(member.cli_status()["groups"][0]["here"] == "running"));
 }
 
 #[track_caller]

@@ -25,7 +25,7 @@ fn active_node(pair: &TestPair) -> &'static str {
     pair.until("steady pages of one node", |_| Ok(["alpha", "beta"].into_iter().find(serves))).unwrap()
 }
 
-fn said(member: &TestNode, what: &str) -> usize {
+fn count_in_log(member: &TestNode, what: &str) -> usize {
     member.daemon_log().matches(what).count()
 }
 
@@ -34,7 +34,7 @@ fn kills_it_until_it_leaves(pair: &TestPair, member: &TestNode, restarts: usize)
     for count in 1..=restarts {
         let from = Instant::now();
         signal(&member.apache(), Signal::KILL);
-        pair.page(member.node.name(), from);
+        pair.wait_for_response(member.node.name(), from);
         let wanted = format!("restart {count} of {restarts}");
         // Wait until it runs: killing it during its start would count as a failed start instead.
         let runs = || member.status().group().here == "running";
@@ -50,25 +50,25 @@ fn a_killed_apache_is_served_again_at_once_and_where_it_was() {
     let before = pair.alpha.apache();
     let from = Instant::now();
     signal(&before, Signal::KILL);
-    pair.page("alpha", from);
-    pair.settled("alpha");
-    let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now()));
+    pair.wait_for_response("alpha", from);
+    pair.wait_until_serving("alpha");
+    let gap = pair.prober.query(|seen| seen.longest_gap(from, Instant::now()));
     println!("all Apache processes killed, page back: longest gap {:?}", gap.length);
     let after = pair.alpha.apache();
     assert!(after.iter().all(|pid| !before.contains(pid)), "{before:?} {after:?}");
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     assert_eq!(pair.beta.apache(), NONE);
     assert!(pair.alpha.why().contains("has exited; restart 1 of 3 within 10 min"), "{}", pair.alpha.why());
-    assert_eq!(said(&pair.alpha, "failed here; restarting the failed resources"), 1, "{}", pair.logs());
+    assert_eq!(count_in_log(&pair.alpha, "failed here; restarting the failed resources"), 1, "{}", pair.logs());
 
     // Kill only the main process. Its workers would keep serving and hold the port.
     let from = Instant::now();
     let main = pair.alpha.apache_main();
     signal(&[main], Signal::KILL);
     pair.wait("a second restart", |pair| Ok(pair.alpha.why().contains("restart 2 of 3")));
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     assert!(!pair.alpha.apache().contains(&main));
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
@@ -83,10 +83,10 @@ fn an_apache_that_hangs_is_restarted() {
     assert!(signal(&before, Signal::STOP));
     let stopped = Instant::now();
     pair.wait("a new Apache", |pair| Ok(pair.alpha.apache().iter().all(|pid| !before.contains(pid))));
-    pair.page("alpha", stopped);
-    pair.settled("alpha");
+    pair.wait_for_response("alpha", stopped);
+    pair.wait_until_serving("alpha");
     println!("hung Apache, page back after {:?}", stopped.elapsed());
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     let why = pair.alpha.why();
     assert!(
         why.contains("no answer from http://192.168.1.236:80/ within ") && why.contains("processes are frozen"),
@@ -95,21 +95,21 @@ fn an_apache_that_hangs_is_restarted() {
 }
 
 #[test]
-fn what_cannot_be_started_again_goes_to_the_peer() {
+fn failed_restart_causes_failover() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
     pair.alpha.break_apache(true);
     let from = Instant::now();
     signal(&pair.alpha.apache(), Signal::KILL);
-    pair.page("beta", from);
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_for_response("beta", from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
     assert_eq!(pair.alpha.apache(), NONE);
     for _ in 0..3 {
-        pair.settled("beta");
+        pair.wait_until_serving("beta");
     }
     assert_eq!(
-        said(&pair.beta, "Resource group IPaddr2::192.168.1.236/24/eth0:0 runs here now."),
+        count_in_log(&pair.beta, "Resource group IPaddr2::192.168.1.236/24/eth0:0 runs here now."),
         1,
         "{}",
         pair.logs()
@@ -122,9 +122,9 @@ fn a_service_that_fails_again_and_again_moves_once() {
     pair.up();
     let from = Instant::now();
     kills_it_until_it_leaves(&pair, &pair.alpha, 3);
-    pair.page("beta", from);
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_for_response("beta", from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
     assert_eq!(pair.alpha.apache(), NONE);
     assert!(
         pair.alpha.daemon_log().contains("(4 failures on this node within 10 min); moving to beta"),
@@ -134,9 +134,9 @@ fn a_service_that_fails_again_and_again_moves_once() {
     let cleaned = pair.alpha.systole(&["cleanup"]);
     assert_eq!(cleaned.code(), Some(0), "{}{}", cleaned.out, cleaned.err);
     // With its failures cleared, the group fails back to alpha.
-    pair.page("alpha", Instant::now());
-    pair.settled("alpha");
-    pair.never_two(from);
+    pair.wait_for_response("alpha", Instant::now());
+    pair.wait_until_serving("alpha");
+    pair.assert_single_holder(from);
 }
 
 #[test]
@@ -156,19 +156,20 @@ fn service_that_fails_on_both_nodes_recovers_after_the_fix() {
     pair.wait("nobody to have the address", |pair| Ok(pair.holders.now()?.is_empty()));
     pair.wait("down to be told as down", |pair| Ok(pair.alpha.systole(&["status"]).code() == Some(2)));
     pair.wait("another attempt", |pair| {
-        Ok(said(&pair.alpha, "may run here again") + said(&pair.beta, "may run here again") > 0)
+        Ok(count_in_log(&pair.alpha, "may run here again") + count_in_log(&pair.beta, "may run here again") > 0)
     });
     for member in [&pair.alpha, &pair.beta] {
         member.break_apache(false);
     }
     active_node(&pair);
-    pair.never_two(from);
+    pair.assert_single_holder(from);
 }
 
 /// Kills Apache there, and whatever is started in its place, until a start has failed, or it has gone elsewhere for having
 /// failed too often.
 fn kills_it_with_its_successors(member: &TestNode, other: &TestNode) {
-    let given_up = || said(member, "could not be started here") + said(other, "Acquiring resource group");
+    let given_up =
+        || count_in_log(member, "could not be started here") + count_in_log(other, "Acquiring resource group");
     let before = given_up();
     let begun = Instant::now();
     // No pause: a start that is missed succeeds.
@@ -185,7 +186,7 @@ fn fails_on_both_nodes_in_turn() -> Vec<Duration> {
     let from = Instant::now();
     let mut who = "alpha";
     let mut outages = Vec::new();
-    let outage = |pair: &TestPair, from| pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
+    let outage = |pair: &TestPair, from| pair.prober.query(|seen| seen.longest_gap(from, Instant::now())).length;
     for _ in 0..3 {
         let killed = Instant::now();
         let (member, other) = if who == "alpha" { (&pair.alpha, &pair.beta) } else { (&pair.beta, &pair.alpha) };
@@ -196,16 +197,16 @@ fn fails_on_both_nodes_in_turn() -> Vec<Duration> {
     // It has failed on both by now; the remaining node is good enough.
     let (holder, left) = if who == "alpha" { (&mut pair.alpha, "beta") } else { (&mut pair.beta, "alpha") };
     let cut = holder.power_cut();
-    pair.page(left, cut);
+    pair.wait_for_response(left, cut);
     outages.push(outage(&pair, cut));
-    pair.never_two(from);
+    pair.assert_single_holder(from);
     outages
 }
 
 /// A node on which the service failed is barred for ten minutes, longer than any wait here, unless no other node can serve.
 /// The pauses between the attempts are checked in virtual time: scenarios/service-killed-in-a-row.
 #[test]
-fn an_apache_that_is_killed_with_its_successors_on_one_machine_after_the_other_keeps_nobody_waiting() {
+fn service_recovers_after_repeated_kills_on_both_nodes() {
     fails_on_both_nodes_in_turn();
 }
 
@@ -237,7 +238,7 @@ fn upgrade(member: &TestNode) {
 }
 
 #[test]
-fn a_shop_that_is_being_upgraded_is_left_to_itself() {
+fn http_503_during_an_upgrade_causes_no_restart() {
     let mut pair = pair("on", &format!("{HARESOURCES}#@ apache2: monitor=50ms\n"));
     pair.up();
     wait_until_monitored(&pair, &pair.alpha);
@@ -247,7 +248,7 @@ fn a_shop_that_is_being_upgraded_is_left_to_itself() {
     pair.wait("many bad answers", |pair| Ok(health_checks(&pair.alpha, 503) > 50));
     assert_eq!(pair.alpha.apache_main(), main, "{}", pair.logs());
     assert_eq!(pair.alpha.systole(&["status"]).code(), Some(0), "{}", pair.logs());
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
@@ -257,16 +258,16 @@ fn configured_http_check_fails_after_the_grace_period() {
     pair.up();
     let from = Instant::now();
     upgrade(&pair.alpha);
-    pair.page("beta", from);
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_for_response("beta", from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
     assert!(pair.alpha.daemon_log().contains("answers 503 Service Unavailable (2 checks in a row)"), "{}", pair.logs());
-    let moved = pair.prober.look(|seen| seen.first(from, "beta")).unwrap();
+    let moved = pair.prober.query(|seen| seen.first(from, "beta")).unwrap();
     assert!(moved - from > Duration::from_secs(4), "a restart was undone after {:?}", moved - from);
 }
 
 #[test]
-fn what_does_not_stop_after_a_failure_is_blocked_and_told() {
+fn failed_stop_blocks_the_group_and_is_reported() {
     let line = "alpha IPaddr2::192.168.1.236/24/eth0:0 stubborn apache2\n#@ retries=0/10m\n#@ stubborn: stop=2s\n";
     let mut pair = pair("on", line);
     script(
@@ -315,13 +316,13 @@ fn a_script_that_lies_is_found_out_by_a_check() {
     pair.alpha.node.sh("touch /run/liar.lies; rm /run/liar").unwrap();
     pair.wait("another start", |pair| Ok(lines(&pair.alpha, "/var/liar") == 2));
     pair.wait("its reason", |pair| Ok(pair.alpha.why().contains("it is gone")));
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "what it stands on was not touched\n{}", pair.logs());
 }
 
 #[test]
-fn a_slow_script_is_asked_one_question_at_a_time_and_is_not_failed() {
+fn slow_status_calls_neither_overlap_nor_fail() {
     let line = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2 slow\n#@ slow: monitor=100ms\n";
     let mut pair = pair("on", line);
     script(
@@ -336,10 +337,10 @@ fn a_slow_script_is_asked_one_question_at_a_time_and_is_not_failed() {
     let asked = lines(&pair.alpha, "/var/asked");
     pair.wait("five more questions", |pair| Ok(lines(&pair.alpha, "/var/asked") >= asked + 5));
     assert_eq!(lines(&pair.alpha, "/var/two"), 0, "{}", pair.logs());
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     // Its failure is still detected.
     pair.alpha.node.sh("rm /run/slow").unwrap();
     pair.wait("a restart", |pair| Ok(pair.alpha.why().contains("is not running; restart 1 of 3")));
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
 }

@@ -1,5 +1,5 @@
 //! Two groups with different home nodes share one web server. Stopping one group must not disturb the other.
-use crate::pair::{ADDRESS, TestNode, TestPair, kill, patient_pair, signal};
+use crate::pair::{ADDRESS, TestNode, TestPair, kill, relaxed_pair, signal};
 use rustix::process::Signal;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ const LINES: [&str; 2] =
     ["alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n", "beta IPaddr2::192.168.1.237/24/eth0:1 apache\n"];
 
 fn shops() -> (TestPair, HttpProber) {
-    let mut pair = patient_pair("on", &LINES.concat());
+    let mut pair = relaxed_pair("on", &LINES.concat());
     pair.up();
     let other = pair.client.probe_every(OTHER, Duration::from_millis(20)).unwrap();
     serves(&pair, &other, "beta");
@@ -21,7 +21,7 @@ fn shops() -> (TestPair, HttpProber) {
 /// Waits until that machine has given every page of a second at the other address.
 fn serves(pair: &TestPair, other: &HttpProber, who: &str) {
     let from = Instant::now();
-    pair.wait(&format!("pages of {who} at {OTHER}"), |_| Ok(other.look(|seen| seen.steady(from, who, 50))));
+    pair.wait(&format!("pages of {who} at {OTHER}"), |_| Ok(other.query(|seen| seen.steady(from, who, 50))));
 }
 
 fn states(member: &TestNode) -> Vec<String> {
@@ -29,15 +29,15 @@ fn states(member: &TestNode) -> Vec<String> {
 }
 
 #[test]
-fn the_way_home_of_one_address_leaves_the_server_of_the_other_alone() {
+fn failback_of_one_group_keeps_the_shared_server_running() {
     let (mut pair, other) = shops();
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
-    pair.settled("beta");
+    pair.wait_for_response("beta", cut);
+    pair.wait_until_serving("beta");
     let server = pair.beta.apache_main();
     pair.alpha.node.power_on().unwrap();
     pair.alpha.start();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     serves(&pair, &other, "beta");
     assert_eq!(pair.beta.apache_main(), server, "nobody has touched it\n{}", pair.logs());
     assert!(!pair.beta.daemon_log().contains("failed here"), "{}", pair.logs());
@@ -48,11 +48,11 @@ fn the_way_home_of_one_address_leaves_the_server_of_the_other_alone() {
 }
 
 #[test]
-fn a_dead_server_is_restarted_once_for_both_and_a_line_that_is_gone_leaves_it_to_the_other() {
+fn shared_server_is_restarted_once_and_outlives_a_removed_group() {
     let (mut pair, other) = shops();
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}", moved.out, moved.err);
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     let before = pair.beta.apache();
     assert!(signal(&before, Signal::KILL));
     pair.wait("both to run again", |pair| {
@@ -61,8 +61,8 @@ fn a_dead_server_is_restarted_once_for_both_and_a_line_that_is_gone_leaves_it_to
     });
     let server = pair.beta.apache_main();
     assert!(!before.contains(&server), "{before:?} {server:?}");
-    let said = pair.beta.daemon_log();
-    let starts = said.lines().filter(|line| line.contains("Running apache") && line.ends_with(" start")).count();
+    let logged = pair.beta.daemon_log();
+    let starts = logged.lines().filter(|line| line.contains("Running apache") && line.ends_with(" start")).count();
     assert_eq!(starts, 2, "at first and once more\n{}", pair.logs());
     serves(&pair, &other, "beta");
     // The replacement for a killed hands process has to rediscover which groups use the server.

@@ -1,11 +1,11 @@
 //! `warm=yes` with real Apache: it runs on both nodes, only the address moves, and a node without it does not take
 //! over.
-use crate::pair::{ADDRESS, HARESOURCES, TestNode, TestPair, pair, patient_pair, signal};
+use crate::pair::{ADDRESS, HARESOURCES, TestNode, TestPair, pair, relaxed_pair, signal};
 use rustix::process::Signal;
 use std::time::Instant;
 
 fn warm_pair(more: &str) -> TestPair {
-    let mut pair = patient_pair("on", &format!("{HARESOURCES}#@ warm=yes\n{more}"));
+    let mut pair = relaxed_pair("on", &format!("{HARESOURCES}#@ warm=yes\n{more}"));
     pair.up();
     pair.wait("both to be ready", |pair| Ok(pair.alpha.ready() && pair.beta.ready()));
     pair
@@ -23,22 +23,22 @@ fn only_the_address_moves() {
         let member = if from == "alpha" { &pair.alpha } else { &pair.beta };
         let moved = member.systole(&["standby"]);
         assert_eq!(moved.code(), Some(0), "{}{}", moved.out, moved.err);
-        pair.settled(to);
-        pair.never_two(asked);
+        pair.wait_until_serving(to);
+        pair.assert_single_holder(asked);
     }
     assert_eq!(pair.both().map(TestNode::apache_main), [alpha, beta], "no Apache was touched");
     // A clean shutdown, and then a power failure.
     let asked = Instant::now();
     pair.alpha.stop();
-    pair.settled("beta");
-    pair.never_two(asked);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(asked);
     assert!(pair.alpha.apache().is_empty(), "it leaves no service behind\n{}", pair.logs());
     pair.alpha.start();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     pair.wait("beta to be ready", |pair| Ok(pair.beta.ready()));
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
-    pair.settled("beta");
+    pair.wait_for_response("beta", cut);
+    pair.wait_until_serving("beta");
     assert_eq!(pair.beta.apache_main(), beta, "{}", pair.logs());
     pair.beta.stop();
     assert!(pair.beta.apache().is_empty(), "{}", pair.logs());
@@ -68,7 +68,7 @@ fn a_dead_service_on_the_standby_is_started_again_and_one_that_cannot_be_makes_i
         let text = pair.beta.systole(&["status"]).out;
         Ok(text.contains("beta: not running") && text.contains("3 failures on this node"))
     });
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     // With no active node, beta tries a start with the address, and releases it when that fails.
     pair.beta.break_apache(true);
     let cleaned = pair.beta.systole(&["cleanup"]);
@@ -77,19 +77,19 @@ fn a_dead_service_on_the_standby_is_started_again_and_one_that_cannot_be_makes_i
         Ok(pair.beta.daemon_log().contains("its warm services failed to start on this node"))
     });
     pair.alpha.power_cut();
-    pair.wait("beta to know it", |pair| Ok(pair.beta.sees("alpha") == "dead"));
+    pair.wait("beta to know it", |pair| Ok(pair.beta.peer_state("alpha") == "dead"));
     pair.wait("beta to let go of the address again", |pair| {
         Ok(pair.beta.daemon_log().contains("could not be started here") && pair.holders.now()?.is_empty())
     });
     pair.beta.break_apache(false);
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
 }
 
 #[test]
-fn who_cannot_stop_all_of_a_group_leaves_without_its_warm_service_all_the_same() {
+fn shutdown_stops_the_warm_service_despite_a_failed_stop() {
     let line = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2 stubborn\n#@ apache2: warm=yes\n#@ stubborn: stop=2s\n";
-    let mut pair = patient_pair("on", line);
+    let mut pair = relaxed_pair("on", line);
     let stubborn = "#!/bin/sh\ncase $1 in\nstart) touch /run/stubborn ;;\n\
                     stop) [ -e /var/stuck ] || rm -f /run/stubborn ;;\n\
                     status) [ -e /run/stubborn ] && echo running || echo stopped ;;\nesac\n";
@@ -115,8 +115,8 @@ fn a_hung_service_on_the_standby_is_seen_there() {
         Ok(!now.is_empty() && now.iter().all(|pid| !before.contains(pid)) && pair.beta.ready())
     });
     pair.wait_for_log(&pair.beta, "no answer from http://127.0.0.1:80/ within 3s (2 checks in a row)");
-    pair.undisturbed("alpha", from);
-    pair.wait("the pages go on", |pair| Ok(pair.prober.look(|seen| seen.steady(from, "alpha", 50))));
+    pair.assert_undisturbed("alpha", from);
+    pair.wait("the pages go on", |pair| Ok(pair.prober.query(|seen| seen.steady(from, "alpha", 50))));
 }
 
 /// Guards against a deadlock: the service needs the address to start, and the address needs a ready service.
@@ -131,20 +131,20 @@ fn a_service_that_listens_on_the_service_address_alone_is_served_all_the_same() 
     }
     // Start alpha first. Otherwise the faster node would win, and the group could not fail back.
     pair.alpha.start();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     pair.beta.start();
     pair.wait("beta to name the cure", |pair| {
         Ok(pair.beta.systole(&["status"]).out.contains("sysctl -w net.ipv4.ip_nonlocal_bind=1"))
     });
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
-    pair.settled("beta");
-    pair.never_two(cut);
+    pair.wait_for_response("beta", cut);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(cut);
     // Apply the suggested fix.
     pair.alpha.node.power_on().unwrap();
     pair.alpha.sh("sysctl -w net.ipv4.ip_nonlocal_bind=1");
     pair.alpha.start();
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_warm_service_is_not_called_unready_after_a_restart_during_maintenance() {
     let mut pair = warm_pair("");
     pair.when_ready(&pair.beta, &["maintenance", "on"]);
     pair.reload(systole_lab::PairSide::Beta);
-    pair.both_active();
+    pair.wait_until_both_active();
     pair.wait("a status that blames only the maintenance", |pair| {
         let page = pair.beta.systole(&["status"]).out;
         Ok(page.contains("beta: not checked during maintenance") && !page.contains("not ready"))

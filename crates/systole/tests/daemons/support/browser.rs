@@ -48,8 +48,8 @@ impl Browser {
 
     fn call(&self, what: &str, body: &Value) -> Value {
         let url = format!("http://127.0.0.1:9515/session{}{what}", self.session);
-        let said = self.phone.run(&["curl", "-sS", "-m", "50", "--json", &body.to_string(), &url]).unwrap();
-        serde_json::from_str::<Value>(&said.out).unwrap_or_else(|_| panic!("{what}: {said:?}"))["value"].take()
+        let output = self.phone.run(&["curl", "-sS", "-m", "50", "--json", &body.to_string(), &url]).unwrap();
+        serde_json::from_str::<Value>(&output.out).unwrap_or_else(|_| panic!("{what}: {output:?}"))["value"].take()
     }
 
     fn devtools(&self, command: &str, parameters: &Value) -> Value {
@@ -83,8 +83,8 @@ impl Browser {
     pub fn look_like(&self, width: u32, scheme: &str) {
         let size = json!({ "width": width, "height": 700, "deviceScaleFactor": 1, "mobile": width < 500 });
         self.devtools("Emulation.setDeviceMetricsOverride", &size);
-        let media = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
-        self.devtools("Emulation.setEmulatedMedia", &media);
+        let link_config = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
+        self.devtools("Emulation.setEmulatedMedia", &link_config);
     }
 
     /// The first screen as PNG.

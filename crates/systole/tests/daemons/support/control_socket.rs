@@ -13,12 +13,12 @@ const WITHIN: Duration = Duration::from_secs(5);
 
 /// Returns the status, including address conflicts, or null if the daemon does not respond.
 pub fn status(node: &LabNode) -> Value {
-    let mut told = response(node).unwrap_or_default();
-    let mut status = told["answer"]["status"].take();
+    let mut reply = response(node).unwrap_or_default();
+    let mut status = reply["answer"]["status"].take();
     if let Some(status) = status.as_object_mut()
-        && told["rivals"].is_array()
+        && reply["rivals"].is_array()
     {
-        status.insert("rivals".to_owned(), told["rivals"].take());
+        status.insert("rivals".to_owned(), reply["rivals"].take());
     }
     status
 }

@@ -4,7 +4,7 @@
 mod files;
 mod stores;
 
-use crate::pair::{HARESOURCES, TIMEOUT, TestNode, pair, patient_pair, write};
+use crate::pair::{HARESOURCES, TIMEOUT, TestNode, pair, relaxed_pair, write};
 use crate::witness::{self, THIRD};
 use std::path::Path;
 use std::time::Instant;
@@ -55,11 +55,11 @@ fn state(member: &TestNode, file: &str) -> Vec<u8> {
 /// Installs and starts another version on a stopped node, and checks that its identity is kept.
 fn upgrade(member: &mut TestNode, program: &str) {
     let uuid = state(member, "hb_uuid");
-    let life = state(member, "hb_generation");
+    let generation = state(member, "hb_generation");
     install(member, program);
     member.start();
     assert_eq!(state(member, "hb_uuid"), uuid);
-    assert!(state(member, "hb_generation") >= life);
+    assert!(state(member, "hb_generation") >= generation);
 }
 
 #[test]
@@ -68,16 +68,16 @@ fn the_history_names_a_peer_whose_version_keeps_none() {
     let mut pair = pair("off", HARESOURCES);
     install(&pair.beta, &released()[0]);
     pair.up();
-    let told = pair.alpha.systole(&["history"]);
+    let report = pair.alpha.systole(&["history"]);
     let missing = "the events of beta are missing: beta runs an earlier version";
-    assert!(told.code() == Some(0) && told.out.contains(missing), "{told:?}");
-    assert!(told.out.contains("192.168.1.236 runs on alpha"), "{told:?}");
+    assert!(report.code() == Some(0) && report.out.contains(missing), "{report:?}");
+    assert!(report.out.contains("192.168.1.236 runs on alpha"), "{report:?}");
 }
 
 #[test]
 #[ignore = "make upgrade"]
-fn one_machine_after_the_other_is_upgraded_and_not_one_page_is_missed() {
-    released().iter().for_each(|released| change_over(released));
+fn rolling_upgrade_loses_no_request() {
+    released().iter().for_each(|released| rolling_upgrade(released));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn a_profile_with_its_own_deadtime_is_the_same_configuration_in_every_version() 
         pair.up();
         pair.wait("both nodes to agree", |pair| {
             let agrees = |member: &TestNode| {
-                let status = member.shown().to_string();
+                let status = member.cli_status().to_string();
                 status.contains("\"same_configuration\":true")
                     && !status.contains("\"same_configuration\":false")
                     && member.systole(&["diff"]).code() == Some(0)
@@ -100,94 +100,96 @@ fn a_profile_with_its_own_deadtime_is_the_same_configuration_in_every_version() 
     }
 }
 
-fn change_over(released: &str) {
-    let mut pair = patient_pair("on", HARESOURCES);
+fn rolling_upgrade(released: &str) {
+    let mut pair = relaxed_pair("on", HARESOURCES);
     install(&pair.alpha, released);
     install(&pair.beta, released);
     pair.up();
-    let from = pair.browse_patiently();
+    let from = pair.use_tolerant_client();
     let apache = pair.alpha.apache_main();
     pair.beta.stop();
     upgrade(&mut pair.beta, TODAY);
-    pair.both_active();
+    pair.wait_until_both_active();
     // The active node restarts, and the next version adopts its services.
     pair.when_ready(&pair.alpha, &["restart", "--within", "30"]);
     let ended = pair.alpha.daemon().wait(TIMEOUT).unwrap();
     assert!(ended.is_some_and(|status| status.success()), "{ended:?}\n{}", pair.logs());
     upgrade(&mut pair.alpha, TODAY);
-    pair.both_active();
+    pair.wait_until_both_active();
     pair.wait_for_renewal(&pair.alpha);
-    pair.uninterrupted("alpha", from);
+    pair.assert_uninterrupted("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
 }
 
 /// Runs a failover, a failback, two switchovers and a shutdown on a mixed pair.
-fn live_together(alpha: &str, beta: &str) {
+fn exercise_mixed_pair(alpha: &str, beta: &str) {
     let mut pair = pair("on", HARESOURCES).with_times(5, 60);
     install(&pair.alpha, alpha);
     install(&pair.beta, beta);
     pair.up();
     let from = Instant::now();
     pair.alpha.power_cut();
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
     pair.alpha.node.power_on().unwrap();
     install(&pair.alpha, alpha);
     pair.alpha.start();
-    pair.both_active();
-    pair.settled("alpha");
-    let said = pair.alpha.systole(&["standby"]);
-    assert_eq!(said.code(), Some(0), "{said:?}\n{}", pair.logs());
-    pair.settled("beta");
-    let said = pair.alpha.systole(&["takeover"]);
-    assert_eq!(said.code(), Some(0), "{said:?}\n{}", pair.logs());
-    pair.settled("alpha");
+    pair.wait_until_both_active();
+    pair.wait_until_serving("alpha");
+    let output = pair.alpha.systole(&["standby"]);
+    assert_eq!(output.code(), Some(0), "{output:?}\n{}", pair.logs());
+    pair.wait_until_serving("beta");
+    let output = pair.alpha.systole(&["takeover"]);
+    assert_eq!(output.code(), Some(0), "{output:?}\n{}", pair.logs());
+    pair.wait_until_serving("alpha");
     pair.alpha.stop();
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
 }
 
 #[test]
 #[ignore = "make upgrade"]
-fn a_released_version_owns_beside_todays() {
-    released().iter().for_each(|released| live_together(released, TODAY));
+fn released_active_node_works_with_a_current_standby() {
+    released().iter().for_each(|released| exercise_mixed_pair(released, TODAY));
 }
 
 #[test]
 #[ignore = "make upgrade"]
-fn todays_version_owns_beside_a_released_one() {
-    released().iter().for_each(|released| live_together(TODAY, released));
+fn current_active_node_works_with_a_released_standby() {
+    released().iter().for_each(|released| exercise_mixed_pair(TODAY, released));
 }
 
 /// These versions reject `#@ witness`, so only the upgraded node has it.
 #[test]
 #[ignore = "make upgrade"]
-fn beside_a_released_version_no_witness_is_waited_for() {
+fn witness_is_ignored_if_the_peer_does_not_support_it() {
     for released in &released()[..WITHOUT_WITNESS] {
         let mut pair = pair("off", HARESOURCES).with_times(5, 10);
         install(&pair.alpha, released);
         pair.beta.sh("echo '#@ witness pi 192.168.1.3' >>/etc/ha.d/ha.cf");
         pair.alpha.start();
-        pair.settled("alpha");
+        pair.wait_until_serving("alpha");
         let from = Instant::now();
         pair.beta.start();
-        pair.wait("the reason", |pair| Ok(pair.beta.shown()["troubles"].to_string().contains("an earlier version")));
-        pair.both_active();
-        pair.undisturbed("alpha", from);
+        pair.wait("the reason", |pair| {
+            Ok(pair.beta.cli_status()["troubles"].to_string().contains("an earlier version"))
+        });
+        pair.wait_until_both_active();
+        pair.assert_undisturbed("alpha", from);
         pair.alpha.power_cut();
-        pair.settled("beta");
+        pair.wait_until_serving("beta");
     }
 }
 
 /// Encrypted heartbeats, votes and leases pass between two versions. The witness has the version of the standby.
 fn share_a_witness(released: &str, old: PairSide) {
-    let (mut pair, mut pi) = witness::three(witness::TIMES, &format!("#@ witness pi {THIRD}"));
+    let (mut pair, mut pi) = witness::pair_and_third_host(witness::TIMES, &format!("#@ witness pi {THIRD}"));
     install(pair.at(old), released);
     if old == PairSide::Beta {
         install(&pi, released);
     }
     pi.start();
     pair.up();
-    witness::reload_periodically(&pair, "majority");
+    witness::wait_for_quorum_rule(&pair, "majority");
     witness::assert_no_split_brain(&pair);
 }
 
@@ -202,9 +204,9 @@ fn a_released_version_and_todays_share_a_witness_and_an_encrypted_key() {
 }
 
 /// Returns the configuration digest that `program` computes, or `None` if it rejects the configuration.
-fn meant(member: &TestNode, program: &str) -> Option<u64> {
-    let said = member.node.run(&[program, "check", "--format", "json"]).unwrap().out;
-    let summary: serde_json::Value = serde_json::from_str(said.lines().last().unwrap()).unwrap();
+fn config_digest(member: &TestNode, program: &str) -> Option<u64> {
+    let output = member.node.run(&[program, "check", "--format", "json"]).unwrap().out;
+    let summary: serde_json::Value = serde_json::from_str(output.lines().last().unwrap()).unwrap();
     summary["summary"]["configuration"]["core"]["digest"].as_u64()
 }
 
@@ -228,9 +230,9 @@ fn files_that_a_released_version_accepts_are_accepted_and_mean_the_same() {
     for (ha_cf, haresources) in files::all() {
         write(&pair.alpha.node, "ha.cf", &ha_cf, 0o644);
         write(&pair.alpha.node, "haresources", &haresources, 0o644);
-        let today = meant(&pair.alpha, "systole");
+        let today = config_digest(&pair.alpha, "systole");
         // Where the released ones differ among themselves, the first counts.
-        let first = programs.iter().find_map(|(released, place)| Some((released, meant(&pair.alpha, place)?)));
+        let first = programs.iter().find_map(|(released, place)| Some((released, config_digest(&pair.alpha, place)?)));
         if first.is_none() {
             refused_by_all.push(format!("{ha_cf}{haresources}"));
         }

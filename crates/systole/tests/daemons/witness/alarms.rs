@@ -1,13 +1,16 @@
 //! The alarms "down", "cannot see" and "split brain" in `status` and in notifications.
 
 use super::readiness::wait_until_verified;
-use super::{STORE_TIMES, THIRD, TIMES, directories, output, quorum_status, says, shows, split, three};
+use super::{
+    STORE_TIMES, THIRD, TIMES, assert_command, directories, output, pair_and_third_host, quorum_status, set_partition,
+    wait_for_status,
+};
 use crate::monitoring::notifications::{collect_notifications, notifications};
 use crate::pair::{HARESOURCES, TestNode, TestPair};
 
 /// A pair with these lines in ha.cf that collects its notifications. Its group is called shop, and alpha serves it.
 fn shop(lines: &str) -> (TestPair, TestNode) {
-    let (mut pair, pi) = three(TIMES, lines);
+    let (mut pair, pi) = pair_and_third_host(TIMES, lines);
     pair.write("haresources", &format!("{HARESOURCES}#@ name=shop\n"), 0o644);
     collect_notifications(&mut pair);
     pair.up();
@@ -38,13 +41,13 @@ fn the_first_notification_of_a_lost_quorum_names_the_outage_and_the_command() {
     let text = notification(&pair, "alpha is dead");
     let subject = text.lines().next().unwrap();
     assert!(subject.starts_with("shop is down") && subject.contains("run on beta: systole takeover --now"), "{text}");
-    shows(&pair, &pair.beta, 2, "there is no quorum; if alpha is off, run here: systole takeover --now");
+    wait_for_status(&pair, &pair.beta, 2, "there is no quorum; if alpha is off, run here: systole takeover --now");
 }
 
 #[test]
 fn the_notification_of_a_harmless_partition_says_in_its_subject_where_the_group_runs() {
     let (pair, _pi) = shop_with_witness();
-    split(&pair, true);
+    set_partition(&pair, true);
     let text = notification(&pair, "alpha is dead: no heartbeat for");
     assert!(text.starts_with("beta cannot reach alpha, but the witness pi can; shop runs on alpha\n"), "{text}");
 }
@@ -58,26 +61,26 @@ fn a_node_that_boots_without_a_quorum_promises_no_time_and_no_protection() {
     pair.edit(|text| text.replace("initdead 6", "initdead 600"));
     pair.beta.node.power_on().unwrap();
     pair.beta.start();
-    shows(&pair, &pair.beta, 2, "the witness pi is not usable");
+    wait_for_status(&pair, &pair.beta, 2, "the witness pi is not usable");
     let (_, status) = output(&pair.beta, &["status"]);
     assert!(!status.contains("will start it at"), "{status}");
-    shows(&pair, &pair.beta, 2, "there is no quorum");
+    wait_for_status(&pair, &pair.beta, 2, "there is no quorum");
 
-    says(&pair.beta, &["takeover", "--now"], 0, "");
-    pair.settled("beta");
+    assert_command(&pair.beta, &["takeover", "--now"], 0, "");
+    pair.wait_until_serving("beta");
     let (_, status) = output(&pair.beta, &["status"]);
     assert!(status.contains("this node decides alone") && !status.contains("Protection level 3"), "{status}");
 }
 
 #[test]
 fn a_healthy_node_that_misses_one_of_two_peers_blames_the_network() {
-    let (mut pair, mut pi) = three(TIMES, "node pi");
+    let (mut pair, mut pi) = pair_and_third_host(TIMES, "node pi");
     pi.start();
     pair.up();
     wait_until_verified(&pair);
     pair.wait("the third node to count", |_| Ok(quorum_status(&pi)["rule"] == "majority"));
-    split(&pair, true);
-    shows(&pair, &pair.beta, 1, "this node cannot reach node alpha, but pi sees it");
+    set_partition(&pair, true);
+    wait_for_status(&pair, &pair.beta, 1, "this node cannot reach node alpha, but pi sees it");
     let (_, status) = output(&pair.beta, &["status"]);
     assert!(!status.contains("cannot start services at the moment") && !status.contains("down for"), "{status}");
 }
@@ -87,18 +90,18 @@ fn a_standby_without_power_stays_dead_although_no_vote_against_it_is_needed() {
     let (mut pair, _pi) = shop_with_witness();
     pair.beta.power_cut();
     pair.wait("three deadtimes of silence", |pair| Ok(pair.alpha.status().node("beta").last_beat_ms > Some(9000)));
-    says(&pair.alpha, &["status"], 1, "node beta is dead");
+    assert_command(&pair.alpha, &["status"], 1, "node beta is dead");
 }
 
 #[test]
 fn an_emptied_store_is_no_sign_that_a_dead_node_serves() {
-    let (mut pair, pi) = three(STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
+    let (mut pair, pi) = pair_and_third_host(STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     let _sshd = directories::nas(&pair, &pi);
-    pair.both().into_iter().for_each(|member| says(member, &["witness", "setup"], 0, ""));
+    pair.both().into_iter().for_each(|member| assert_command(member, &["witness", "setup"], 0, ""));
     pair.up();
     wait_until_verified(&pair);
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
+    pair.wait_for_response("beta", cut);
     pi.sh("mv /var/ha/shop /var/ha/lost");
     pair.wait("the outage in the status", |pair| {
         let (code, status) = output(&pair.beta, &["status"]);
@@ -109,35 +112,35 @@ fn an_emptied_store_is_no_sign_that_a_dead_node_serves() {
 
 #[test]
 fn a_group_that_may_run_on_one_node_only_is_named() {
-    let (mut pair, _pi) = three(TIMES, "");
+    let (mut pair, _pi) = pair_and_third_host(TIMES, "");
     pair.write("haresources", &format!("{HARESOURCES}#@ name=shop nodes=alpha\n"), 0o644);
     pair.up();
-    shows(&pair, &pair.beta, 0, "shop may run on alpha only");
+    wait_for_status(&pair, &pair.beta, 0, "shop may run on alpha only");
     pair.alpha.power_cut();
-    shows(&pair, &pair.beta, 2, "shop may run on alpha only");
+    wait_for_status(&pair, &pair.beta, 2, "shop may run on alpha only");
 }
 
 #[test]
 fn a_split_brain_stays_a_finding_on_both_nodes_until_cleanup() {
     let (mut pair, _pi) = shop("");
-    split(&pair, true);
+    set_partition(&pair, true);
     pair.wait("two active nodes", |pair| Ok(pair.holders.now()?.len() == 2));
     pair.wait_until_started(&pair.beta);
-    split(&pair, false);
-    pair.settled("beta");
-    shows(&pair, &pair.alpha, 1, "shop ran on both alpha and beta");
-    shows(&pair, &pair.beta, 1, "shop ran on both beta and alpha");
+    set_partition(&pair, false);
+    pair.wait_until_serving("beta");
+    wait_for_status(&pair, &pair.alpha, 1, "shop ran on both alpha and beta");
+    wait_for_status(&pair, &pair.beta, 1, "shop ran on both beta and alpha");
     let text = notification(&pair, "runs on both");
     assert!(text.contains("systole cleanup"), "{text}");
 
     let restart_alpha = |pair: &mut TestPair| {
         pair.alpha.stop();
         pair.alpha.start();
-        pair.both_active();
+        pair.wait_until_both_active();
     };
     restart_alpha(&mut pair);
-    shows(&pair, &pair.alpha, 1, "a split brain ended on");
-    says(&pair.beta, &["cleanup", "shop"], 0, "the record of the split brain is cleared");
+    wait_for_status(&pair, &pair.alpha, 1, "a split brain ended on");
+    assert_command(&pair.beta, &["cleanup", "shop"], 0, "the record of the split brain is cleared");
     pair.both().into_iter().for_each(|member| pair.wait_until_healthy(member));
     restart_alpha(&mut pair);
     pair.wait_until_healthy(&pair.alpha);

@@ -1,8 +1,8 @@
 //! After random partial faults, a pair whose `status` is fine must survive the loss of a node.
 
 use super::progress::{fill_state_directory, firewall, remove_firewall};
-use super::{THIRD, directories, says, split, three};
-use crate::failover::stalls::{Dice, number};
+use super::{THIRD, assert_command, directories, pair_and_third_host, set_partition};
+use crate::failover::stalls::{SeededRng, number};
 use crate::pair::{TestNode, TestPair};
 use std::time::{Duration, Instant};
 use systole_lab::{PairSide, TestPermit};
@@ -25,10 +25,10 @@ enum PartialFault {
 }
 
 impl PartialFault {
-    fn draw(dice: &mut Dice) -> PartialFault {
-        match dice.next() % 6 {
-            0 => PartialFault::FullDisk(side(dice)),
-            1 => PartialFault::Deaf(side(dice)),
+    fn draw(rng: &mut SeededRng) -> PartialFault {
+        match rng.next() % 6 {
+            0 => PartialFault::FullDisk(side(rng)),
+            1 => PartialFault::Deaf(side(rng)),
             2 => PartialFault::WitnessDown,
             3 => PartialFault::WitnessReadOnly,
             4 => PartialFault::WitnessRestored,
@@ -45,7 +45,7 @@ impl PartialFault {
             PartialFault::WitnessReadOnly => _ = witness.sh("chmod a-w /var/ha/shop"),
             PartialFault::WitnessRestored => {
                 witness.sh("cd /var/ha; rm -rf backup; cp -a shop backup || true");
-                split(pair, true);
+                set_partition(pair, true);
             }
             PartialFault::WitnessEmptied => _ = witness.sh("rm -rf /var/ha/shop/* || true"),
         }
@@ -58,7 +58,7 @@ impl PartialFault {
             PartialFault::WitnessDown => _ = witness.node.silence(false).unwrap(),
             PartialFault::WitnessReadOnly => _ = witness.sh("chmod u+w /var/ha/shop"),
             PartialFault::WitnessRestored => {
-                split(pair, false);
+                set_partition(pair, false);
                 witness.sh("cd /var/ha; rm -rf shop/*; cp -a backup/. shop || true");
             }
             PartialFault::WitnessEmptied => {}
@@ -66,8 +66,8 @@ impl PartialFault {
     }
 }
 
-fn side(dice: &mut Dice) -> PairSide {
-    if dice.next().is_multiple_of(2) { PairSide::Alpha } else { PairSide::Beta }
+fn side(rng: &mut SeededRng) -> PairSide {
+    if rng.next().is_multiple_of(2) { PairSide::Alpha } else { PairSide::Beta }
 }
 
 /// Does `status` come to exit with 0 on both nodes for the lifetime of the evidence?
@@ -87,28 +87,28 @@ fn becomes_fine(pair: &TestPair) -> bool {
 }
 
 /// Plays faults on a new pair. True if it was fine afterwards, and so had to survive the loss of a node.
-fn trial(dice: &mut Dice) -> bool {
-    let (mut pair, witness) = three(TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
+fn trial(rng: &mut SeededRng) -> bool {
+    let (mut pair, witness) = pair_and_third_host(TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     let _sshd = directories::nas(&pair, &witness);
-    pair.both().into_iter().for_each(|member| says(member, &["witness", "setup"], 0, ""));
+    pair.both().into_iter().for_each(|member| assert_command(member, &["witness", "setup"], 0, ""));
     pair.up();
     pair.both().into_iter().for_each(|member| pair.wait_until_healthy(member));
-    for _ in 0..=dice.next() % 2 {
-        let fault = PartialFault::draw(dice);
-        let is_repaired = !dice.next().is_multiple_of(4);
+    for _ in 0..=rng.next() % 2 {
+        let fault = PartialFault::draw(rng);
+        let is_repaired = !rng.next().is_multiple_of(4);
         println!("{fault:?}, {}", if is_repaired { "repaired" } else { "not repaired" });
         fault.begin(&pair, &witness);
-        pair.idle(Duration::from_millis(1000 + dice.next() % 7000)).unwrap();
+        pair.idle(Duration::from_millis(1000 + rng.next() % 7000)).unwrap();
         if is_repaired {
             fault.end(&pair, &witness);
         }
     }
     if !becomes_fine(&pair) {
-        println!("  degraded: {:?}", pair.both().map(|member| member.shown()["troubles"][0].to_string()));
+        println!("  degraded: {:?}", pair.both().map(|member| member.cli_status()["troubles"][0].to_string()));
         return false;
     }
-    let lost = side(dice);
-    let loses_power = dice.next().is_multiple_of(2);
+    let lost = side(rng);
+    let loses_power = rng.next().is_multiple_of(2);
     let from = Instant::now();
     if loses_power {
         pair.at_mut(lost).power_cut();
@@ -117,9 +117,9 @@ fn trial(dice: &mut Dice) -> bool {
     }
     // A survivor whose lease is not renewed stops only after a deadtime.
     pair.idle(EVIDENCE_LIFETIME).unwrap();
-    pair.settled(if lost == PairSide::Alpha { "beta" } else { "alpha" });
-    pair.never_two(from);
-    let outage = pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
+    pair.wait_until_serving(if lost == PairSide::Alpha { "beta" } else { "alpha" });
+    pair.assert_single_holder(from);
+    let outage = pair.prober.query(|seen| seen.longest_gap(from, Instant::now())).length;
     println!("  fine; {lost:?} lost its {}: no page for {outage:.3?}", if loses_power { "power" } else { "network" });
     true
 }
@@ -132,7 +132,7 @@ fn a_pair_that_is_fine_after_half_broken_faults_survives_the_loss_of_a_node() {
     let end = Instant::now() + Duration::from_secs(60 * number("CHAOS_MINUTES", 7));
     println!("CHAOS_SEED={seed}");
     let results: Vec<bool> =
-        (1..).take_while(|_| Instant::now() < end).map(|turn| trial(&mut Dice::new(seed, turn))).collect();
+        (1..).take_while(|_| Instant::now() < end).map(|turn| trial(&mut SeededRng::new(seed, turn))).collect();
     let survived = results.iter().filter(|was_fine| **was_fine).count();
     println!("{survived} of {} pairs were fine, and survived", results.len());
     assert!(survived > 0, "no pair was fine, so nothing was tested");

@@ -1,7 +1,7 @@
 //! The same faults for Systole with a witness, Pacemaker with corosync-qdevice, and keepalived, each at its default times.
 //! The figures are printed, and none is asserted. `scripts/setup-test.sh failover` installs the others.
 
-use super::{THIRD, reload_periodically, split, three, witnessed};
+use super::{THIRD, pair_and_third_host, set_partition, start_with_witness, wait_for_quorum_rule};
 use crate::comparison::peer::{self, Product};
 use crate::comparison::setup::{PairSetup, ProductKind, TimerProfile};
 use crate::pair::{TestNode, TestPair};
@@ -16,7 +16,7 @@ const LASTS: Duration = Duration::from_secs(18);
 type ComparisonSetup = (TestPair, TestNode, Vec<Box<dyn Product>>, Vec<LabProcess>);
 
 fn other(peer: ProductKind) -> ComparisonSetup {
-    let (pair, pi) = three("", "");
+    let (pair, pi) = pair_and_third_host("", "");
     let setup = PairSetup {
         peer,
         profile: TimerProfile::Default,
@@ -55,7 +55,7 @@ fn other(peer: ProductKind) -> ComparisonSetup {
     if peer == ProductKind::Pacemaker {
         pair.alpha.sh("crm_attribute --name no-quorum-policy --update stop");
     }
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     (pair, pi, products, more)
 }
 
@@ -66,19 +66,19 @@ fn the_same_faults() {
     let measure = |peer: ProductKind, fault: usize| {
         let (mut pair, mut pi, _products, _more): ComparisonSetup = match peer {
             ProductKind::Systole => {
-                let (pair, pi) = witnessed("#@ profile default\n", &format!("#@ witness pi {THIRD}"));
+                let (pair, pi) = start_with_witness("#@ profile default\n", &format!("#@ witness pi {THIRD}"));
                 (pair, pi, Vec::new(), Vec::new())
             }
             _ => other(peer),
         };
         let from = Instant::now();
         match fault {
-            0 => split(&pair, true),
+            0 => set_partition(&pair, true),
             1 => drop(pair.alpha.node.silence(true).unwrap()),
             2 => {
                 pi.power_cut();
                 if peer == ProductKind::Systole {
-                    reload_periodically(&pair, "pair")
+                    wait_for_quorum_rule(&pair, "pair")
                 } else {
                     pair.idle(LASTS).unwrap()
                 }
@@ -87,7 +87,7 @@ fn the_same_faults() {
             _ => drop(pair.alpha.power_cut()),
         }
         pair.idle(if fault == 0 { LASTS } else { 2 * LASTS }).unwrap();
-        let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
+        let gap = pair.prober.query(|seen| seen.longest_gap(from, Instant::now())).length;
         let two = pair.split_brain_since(from).unwrap();
         let holders = pair.holders.now().unwrap();
         println!("{peer:?}, {}: no page {gap:.2?}, split brain {two:.2?}, then held by {holders:?}", FAULTS[fault]);

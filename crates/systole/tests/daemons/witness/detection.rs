@@ -1,6 +1,6 @@
 //! How soon a broken witness or fence shows in `status`. The figures are printed, and none is asserted.
 
-use super::{THIRD, directories, etcd, mounts, s3, three};
+use super::{THIRD, directories, etcd, mounts, pair_and_third_host, s3};
 use crate::pair::{TestNode, TestPair};
 use crate::support::http::{MockHttpServer, response};
 use std::time::{Duration, Instant};
@@ -34,7 +34,7 @@ fn measure<T>(kind: &str, set_up: impl Fn(&str) -> (TestPair, TestNode, T)) {
         for (fault, rules) in FAULTS {
             let (mut pair, pi, _servers) = set_up(&format!("{keepalive}\ndeadtime {deadtime}\n"));
             pair.up();
-            pair.browse(Duration::from_secs(1)).unwrap();
+            pair.start_probing(Duration::from_secs(1)).unwrap();
             pair.wait_until_healthy(&pair.beta);
             let mut before = None;
             pair.wait("a good check", |pair| {
@@ -64,7 +64,7 @@ fn measure<T>(kind: &str, set_up: impl Fn(&str) -> (TestPair, TestNode, T)) {
 #[ignore = "make bench-lab"]
 fn witness_machine() {
     measure("machine", |times| {
-        let (pair, mut pi) = three(times, &format!("#@ witness pi {THIRD}"));
+        let (pair, mut pi) = pair_and_third_host(times, &format!("#@ witness pi {THIRD}"));
         pi.start();
         (pair, pi, ())
     });
@@ -74,7 +74,7 @@ fn witness_machine() {
 #[ignore = "make bench-lab"]
 fn ssh_directory() {
     measure("ssh", |times| {
-        let (pair, pi) = three(times, &format!("#@ witness ssh:ha@{THIRD}/shop"));
+        let (pair, pi) = pair_and_third_host(times, &format!("#@ witness ssh:ha@{THIRD}/shop"));
         let sshd = directories::nas(&pair, &pi);
         for member in pair.both() {
             member.sh("systole witness setup");
@@ -106,7 +106,7 @@ fn etcd_member() {
 fn http_fence() {
     measure("http fence", |times| {
         let line = format!("#@ fence alpha http off=http://{THIRD}/off is=http://{THIRD}/is expect=OFF");
-        let (pair, pi) = three(times, &line);
+        let (pair, pi) = pair_and_third_host(times, &line);
         let plug = MockHttpServer::start(pi.node.pid().unwrap(), 80, |_| Some(response(200, "ON")));
         (pair, pi, plug)
     });
@@ -117,7 +117,7 @@ fn http_fence() {
 fn fence_agent() {
     measure("fence_redfish", |times| {
         let line = format!("#@ fence alpha fence_redfish ip={THIRD} username=ha password=hunter2 ssl_insecure=1");
-        let (pair, pi) = three(times, &line);
+        let (pair, pi) = pair_and_third_host(times, &line);
         let board = crate::fence::agents::redfish_board(&pair, &pi);
         (pair, pi, board)
     });

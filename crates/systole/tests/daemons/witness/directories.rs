@@ -1,7 +1,10 @@
 //! A witness directory behind a real sshd.
 
 use super::readiness::wait_until_verified;
-use super::{STORE_TIMES, THIRD, TIMES, assert_no_split_brain, quorum_status, reload_periodically, says, shows, three};
+use super::{
+    STORE_TIMES, THIRD, TIMES, assert_command, assert_no_split_brain, pair_and_third_host, quorum_status,
+    wait_for_quorum_rule, wait_for_status,
+};
 use crate::pair::{TestNode, TestPair};
 use std::io::Write;
 use std::process::Command;
@@ -37,17 +40,17 @@ pub(super) fn sshd(pair: &TestPair, pi: &TestNode) -> LabProcess {
 
 #[test]
 fn ssh_directory_is_set_up_by_one_command_and_prevents_split_brain() {
-    let (mut pair, pi) = three(STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
+    let (mut pair, pi) = pair_and_third_host(STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     let _sshd = nas(&pair, &pi);
-    says(&pair.alpha, &["witness", "test"], 1, "witness.key is missing. Run: systole witness setup");
-    says(&pair.alpha, &["witness", "setup"], 0, "answers in");
+    assert_command(&pair.alpha, &["witness", "test"], 1, "witness.key is missing. Run: systole witness setup");
+    assert_command(&pair.alpha, &["witness", "setup"], 0, "answers in");
     // If the login fails, the line for authorized_keys is printed.
     pair.beta.sh("rm ~root/.ssh/id_*");
     let printed = pair.beta.systole(&["witness", "setup"]);
     assert!(printed.err.contains("add the line above"), "{}", printed.err);
     let mut keys = std::fs::File::options().append(true).open(pi.node.disk("/var/ha/.ssh/authorized_keys")).unwrap();
     writeln!(keys, "{}", printed.out.lines().find(|line| line.starts_with("command=")).unwrap()).unwrap();
-    says(&pair.beta, &["witness", "setup"], 0, "answers in");
+    assert_command(&pair.beta, &["witness", "setup"], 0, "answers in");
     let ssh = format!("ssh -i /etc/ha.d/witness.key -o UserKnownHostsFile=/etc/ha.d/witness.hosts ha@{THIRD}");
     let answer = pair.beta.sh(&format!("echo 'create ../x 1 y' | {ssh} id"));
     assert_eq!(answer, "systole-directory shop\nready\n.\n", "the key does nothing else");
@@ -57,26 +60,26 @@ fn ssh_directory_is_set_up_by_one_command_and_prevents_split_brain() {
 
     let from = Instant::now();
     pi.node.silence(true).unwrap();
-    reload_periodically(&pair, "pair");
-    pair.wait("the reason", |pair| Ok(pair.alpha.shown()["troubles"].to_string().contains("shop is not usable")));
+    wait_for_quorum_rule(&pair, "pair");
+    pair.wait("the reason", |pair| Ok(pair.alpha.cli_status()["troubles"].to_string().contains("shop is not usable")));
     pi.node.silence(false).unwrap();
-    reload_periodically(&pair, "majority");
-    pair.undisturbed("beta", from);
+    wait_for_quorum_rule(&pair, "majority");
+    pair.assert_undisturbed("beta", from);
     let cut = pair.beta.power_cut();
-    pair.page("alpha", cut);
+    pair.wait_for_response("alpha", cut);
 }
 
 /// This happens if the share is not mounted. Each directory would vote for its own node.
 #[test]
-fn two_folders_of_one_name_do_not_count() {
-    let (mut pair, _pi) = three(TIMES, "#@ witness dir:/var/nas");
+fn unshared_directories_with_the_same_path_give_no_quorum() {
+    let (mut pair, _pi) = pair_and_third_host(TIMES, "#@ witness dir:/var/nas");
     for member in pair.both() {
-        says(member, &["witness", "setup"], 0, "It is on a local disk");
+        assert_command(member, &["witness", "setup"], 0, "It is on a local disk");
     }
     pair.up();
-    reload_periodically(&pair, "pair");
-    shows(&pair, &pair.alpha, 1, "the quorum does not work because of node beta:");
-    shows(&pair, &pair.alpha, 1, "points to a different directory than on this node");
+    wait_for_quorum_rule(&pair, "pair");
+    wait_for_status(&pair, &pair.alpha, 1, "the quorum does not work because of node beta:");
+    wait_for_status(&pair, &pair.alpha, 1, "points to a different directory than on this node");
     let quorum = quorum_status(&pair.beta);
     assert!(quorum["rule"] == "pair" && quorum["lease_ms"].is_null(), "{quorum}");
 }
@@ -86,7 +89,7 @@ fn two_folders_of_one_name_do_not_count() {
 fn the_commands_end_although_the_mount_hangs() {
     let disk = std::fs::File::options().read(true).write(true).open("/dev/fuse");
     let disk = disk.unwrap_or_else(|error| skip(format_args!("/dev/fuse: {error}")));
-    let (pair, _pi) = three(TIMES, "#@ witness dir:/var/nas/ha");
+    let (pair, _pi) = pair_and_third_host(TIMES, "#@ witness dir:/var/nas/ha");
     pair.alpha.sh("mkdir /var/nas");
     // No process serves this FUSE mount, so every access hangs.
     let mut mount = Command::new("nsenter");
@@ -99,9 +102,9 @@ fn the_commands_end_although_the_mount_hangs() {
             .node
             .sh(&format!("SYSTOLE_TEST_TIMERS=witness-store-timeout=1000 systole witness {verb} 2>&1"))
             .unwrap();
-        let said = done.out.split_whitespace().collect::<Vec<_>>().join(" ");
+        let output = done.out.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(
-            done.code() == Some(1) && said.contains("is not usable: the witness store does not answer within 1 s"),
+            done.code() == Some(1) && output.contains("is not usable: the witness store does not answer within 1 s"),
             "{done:?}"
         );
     }

@@ -1,6 +1,6 @@
 //! The figures of docs/witness.md. They are printed, and none is asserted.
 
-use super::{KEYS, THIRD, directories, reload_periodically, split, three, witnessed};
+use super::{KEYS, THIRD, directories, pair_and_third_host, set_partition, start_with_witness, wait_for_quorum_rule};
 use crate::pair::TestPair;
 use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
@@ -18,16 +18,16 @@ const PAIRS: usize = 1000;
 fn with_each<T: std::fmt::Debug>(what: &str, runs: usize, measure: impl Fn(&mut TestPair) -> T) {
     let mut all = [const { Vec::new() }; 3];
     for _ in 0..runs {
-        let (mut pair, _pi) = three(TUTORIAL, "");
+        let (mut pair, _pi) = pair_and_third_host(TUTORIAL, "");
         pair.up();
         all[0].push(measure(&mut pair));
-        let (mut pair, _pi) = witnessed(TUTORIAL, &format!("#@ witness pi {THIRD}"));
+        let (mut pair, _pi) = start_with_witness(TUTORIAL, &format!("#@ witness pi {THIRD}"));
         all[1].push(measure(&mut pair));
-        let (mut pair, pi) = three(TUTORIAL, &format!("#@ witness ssh:ha@{THIRD}/shop"));
+        let (mut pair, pi) = pair_and_third_host(TUTORIAL, &format!("#@ witness ssh:ha@{THIRD}/shop"));
         let _sshd = directories::nas(&pair, &pi);
         pair.both().into_iter().for_each(|member| drop(member.sh("systole witness setup")));
         pair.up();
-        reload_periodically(&pair, "majority");
+        wait_for_quorum_rule(&pair, "majority");
         all[2].push(measure(&mut pair));
     }
     ["no witness", "a machine", "a folder"]
@@ -41,7 +41,7 @@ fn with_each<T: std::fmt::Debug>(what: &str, runs: usize, measure: impl Fn(&mut 
 fn power_cuts() {
     let _alone = TestPermit::alone();
     with_each("power cut to the page", 5, |pair| {
-        pair.browse(Duration::from_millis(5)).unwrap();
+        pair.start_probing(Duration::from_millis(5)).unwrap();
         // After its first read of the witness store, a node needs one more heartbeat before it uses fast failure
         // detection.
         pair.idle(Duration::from_secs(4)).unwrap();
@@ -55,9 +55,9 @@ fn power_cuts() {
 fn splits() {
     with_each("partition of 18 s: split brain, and the longest outage", 1, |pair| {
         let from = Instant::now();
-        split(pair, true);
+        set_partition(pair, true);
         pair.idle(Duration::from_secs(18)).unwrap();
-        (pair.split_brain_since(from).unwrap(), pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length)
+        (pair.split_brain_since(from).unwrap(), pair.prober.query(|seen| seen.longest_gap(from, Instant::now())).length)
     });
 }
 

@@ -25,12 +25,12 @@ pub const TIMES: &str = "keepalive 200ms\ndeadtime 3\ninitdead 6\n";
 /// For stores that start several processes for each request, which is slow on a busy machine.
 pub const STORE_TIMES: &str = "keepalive 500ms\ndeadtime 8\n";
 /// For tests that wait for no deadtime. `witness test` fails if a store is slower than a lease allows.
-pub const PATIENT_TIMES: &str = "keepalive 500ms\ndeadtime 30\n";
+pub const RELAXED_TIMES: &str = "keepalive 500ms\ndeadtime 30\n";
 const KEYS: &str = "auth 1\n1 sealed 3f9c1d7be2a04856b1f0c9d8e7a6b5c43f9c1d7be2a04856b1f0c9d8e7a6b5c4\n";
 pub const THIRD: &str = "192.168.1.3";
 
 /// A pair with those lines in ha.cf, and a third machine with the same files. No daemon runs yet.
-pub fn three(times: &str, lines: &str) -> (TestPair, TestNode) {
+pub fn pair_and_third_host(times: &str, lines: &str) -> (TestPair, TestNode) {
     let pair = pair_with(&format!("{times}bcast eth0\nauto_failback off\nnode alpha beta\n{lines}\n"));
     pair.write("authkeys", KEYS, 0o600);
     let program = Some(env!("CARGO_BIN_EXE_systole").into());
@@ -48,11 +48,11 @@ pub fn three(times: &str, lines: &str) -> (TestPair, TestNode) {
 }
 
 /// Returns a pair with alpha active and a working witness daemon.
-fn witnessed(times: &str, line: &str) -> (TestPair, TestNode) {
-    let (mut pair, mut pi) = three(times, line);
+fn start_with_witness(times: &str, line: &str) -> (TestPair, TestNode) {
+    let (mut pair, mut pi) = pair_and_third_host(times, line);
     pi.start();
     pair.up();
-    reload_periodically(&pair, "majority");
+    wait_for_quorum_rule(&pair, "majority");
     (pair, pi)
 }
 
@@ -61,7 +61,7 @@ fn quorum_status(member: &TestNode) -> serde_json::Value {
 }
 
 /// Waits until every powered-on node uses this quorum rule.
-pub fn reload_periodically(pair: &TestPair, rule: &str) {
+pub fn wait_for_quorum_rule(pair: &TestPair, rule: &str) {
     pair.wait(&format!("the rule {rule}"), |pair| {
         Ok(pair
             .both()
@@ -72,7 +72,7 @@ pub fn reload_periodically(pair: &TestPair, rule: &str) {
 }
 
 /// Blocks or unblocks the traffic between the two nodes. Both still reach all other hosts.
-pub fn split(pair: &TestPair, on: bool) {
+pub fn set_partition(pair: &TestPair, on: bool) {
     for member in pair.both() {
         let words =
             ["bridge", "link", "set", "dev", member.node.port().unwrap(), "isolated", if on { "on" } else { "off" }];
@@ -83,39 +83,39 @@ pub fn split(pair: &TestPair, on: bool) {
 /// Asserts, for any witness, that a partition moves nothing and that an isolated active node stops its services.
 pub fn assert_no_split_brain(pair: &TestPair) {
     let from = Instant::now();
-    split(pair, true);
+    set_partition(pair, true);
     // In upgrade tests beta may run a released version, which prints "hears it".
     pair.wait("beta to say why it waits", |pair| {
         let why = pair.beta.why();
         Ok(why.contains("still sees it") || why.contains("hears it"))
     });
-    pair.settled("alpha");
-    split(pair, false);
-    pair.both_active();
-    pair.undisturbed("alpha", from);
-    reload_periodically(pair, "majority");
+    pair.wait_until_serving("alpha");
+    set_partition(pair, false);
+    pair.wait_until_both_active();
+    pair.assert_undisturbed("alpha", from);
+    wait_for_quorum_rule(pair, "majority");
 
     let cut = pair.alpha.node.silence(true).unwrap();
-    pair.page("beta", cut);
+    pair.wait_for_response("beta", cut);
     pair.wait("alpha to stop its services", |pair| Ok(pair.alpha.apache().is_empty()));
     // A released version prints "agrees".
     let why = pair.beta.why();
     assert!(why.contains("confirmed by") || why.contains("agrees"), "{why}");
     pair.alpha.node.silence(false).unwrap();
-    pair.both_active();
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_until_both_active();
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
 }
 
 #[track_caller]
-pub fn says(member: &TestNode, words: &[&str], code: i32, text: &str) {
-    let (got, said) = output(member, words);
-    assert!(got == Some(code) && said.contains(text), "{words:?}: {got:?}: {said}");
+pub fn assert_command(member: &TestNode, words: &[&str], code: i32, text: &str) {
+    let (got, printed) = output(member, words);
+    assert!(got == Some(code) && printed.contains(text), "{words:?}: {got:?}: {printed}");
 }
 
 /// Waits until `systole status --verbose` has this exit status and text. Peer states lag by a heartbeat.
 #[track_caller]
-pub fn shows(pair: &TestPair, member: &TestNode, code: i32, text: &str) {
+pub fn wait_for_status(pair: &TestPair, member: &TestNode, code: i32, text: &str) {
     let mut last = (None, String::new());
     let shown = pair.until(text, |pair| {
         // Poll slowly: each poll starts a process, and other tests need the processors.
@@ -134,11 +134,11 @@ pub fn output(member: &TestNode, words: &[&str]) -> (Option<i32>, String) {
 
 #[test]
 fn witness_daemon_prevents_split_brain() {
-    let (pair, pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
-    shows(&pair, &pair.alpha, 0, "Quorum: 3 of 3 votes (2 needed); witness pi sees both nodes");
-    says(&pair.beta, &["check"], 0, "Protection level 3 of 4: no partition causes a split brain");
-    shows(&pair, &pi, 0, "This machine is a witness: it sees every node");
-    says(&pi, &["standby"], 1, "this machine is a witness; run this command on a cluster node");
+    let (pair, pi) = start_with_witness(TIMES, &format!("#@ witness pi {THIRD}"));
+    wait_for_status(&pair, &pair.alpha, 0, "Quorum: 3 of 3 votes (2 needed); witness pi sees both nodes");
+    assert_command(&pair.beta, &["check"], 0, "Protection level 3 of 4: no partition causes a split brain");
+    wait_for_status(&pair, &pi, 0, "This machine is a witness: it sees every node");
+    assert_command(&pi, &["standby"], 1, "this machine is a witness; run this command on a cluster node");
     assert_no_split_brain(&pair);
     assert!(
         pi.daemon_log().contains("voted to exclude alpha from the quorum at the request of beta"),
@@ -148,57 +148,57 @@ fn witness_daemon_prevents_split_brain() {
 }
 
 #[test]
-fn a_witness_is_found_by_its_name_alone_and_a_wrong_key_is_told_on_both_sides() {
-    let (mut pair, mut pi) = three(TIMES, "#@ witness Pi");
-    says(&pair.alpha, &["witness", "test"], 1, "nothing answers at 192.168.1.255:694");
-    says(&pi, &["check"], 0, "This machine is pi, the witness of alpha and beta");
+fn witness_is_found_by_name_and_both_sides_report_a_wrong_key() {
+    let (mut pair, mut pi) = pair_and_third_host(TIMES, "#@ witness Pi");
+    assert_command(&pair.alpha, &["witness", "test"], 1, "nothing answers at 192.168.1.255:694");
+    assert_command(&pi, &["check"], 0, "This machine is pi, the witness of alpha and beta");
     write(&pi.node, "authkeys", "auth 1\n1 sha1 the-key-of-another-pair\n", 0o600);
     pi.start();
     pair.up();
-    reload_periodically(&pair, "pair");
-    shows(&pair, &pair.alpha, 1, "the witness pi is not usable: it does not answer");
+    wait_for_quorum_rule(&pair, "pair");
+    wait_for_status(&pair, &pair.alpha, 1, "the witness pi is not usable: it does not answer");
     pair.wait("the witness to say why", |_| {
         Ok(pi.daemon_log().contains("match no cluster configured on this witness"))
     });
     write(&pi.node, "authkeys", KEYS, 0o600);
-    reload_periodically(&pair, "majority");
-    says(&pair.alpha, &["witness", "test"], 0, "The witness pi answers in");
+    wait_for_quorum_rule(&pair, "majority");
+    assert_command(&pair.alpha, &["witness", "test"], 0, "The witness pi answers in");
 }
 
 #[test]
-fn a_witness_that_is_restarted_or_gone_stops_nobody_and_the_pair_goes_on_as_a_pair() {
-    let (mut pair, mut pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
+fn pair_keeps_serving_when_the_witness_restarts_or_fails() {
+    let (mut pair, mut pi) = start_with_witness(TIMES, &format!("#@ witness pi {THIRD}"));
     let from = Instant::now();
     pi.stop();
     pi.start();
-    pair.settled("alpha");
-    reload_periodically(&pair, "majority");
+    pair.wait_until_serving("alpha");
+    wait_for_quorum_rule(&pair, "majority");
     pi.power_cut();
-    reload_periodically(&pair, "pair");
-    pair.undisturbed("alpha", from);
+    wait_for_quorum_rule(&pair, "pair");
+    pair.assert_undisturbed("alpha", from);
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
+    pair.wait_for_response("beta", cut);
 }
 
 #[test]
 fn node_without_quorum_waits_for_an_operator_after_a_restart() {
-    let (mut pair, mut pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
+    let (mut pair, mut pi) = start_with_witness(TIMES, &format!("#@ witness pi {THIRD}"));
     pair.beta.stop();
     pi.power_cut();
     let cut = pair.alpha.power_cut();
     pair.beta.start();
     pair.wait("beta to say what is missing", |pair| Ok(pair.beta.why().contains("takeover --now")));
     assert_eq!(pair.holders.now().unwrap(), [""; 0]);
-    says(&pair.beta, &["takeover", "--now"], 0, "");
-    pair.page("beta", cut);
-    shows(&pair, &pair.beta, 1, "this node is running without quorum");
+    assert_command(&pair.beta, &["takeover", "--now"], 0, "");
+    pair.wait_for_response("beta", cut);
+    wait_for_status(&pair, &pair.beta, 1, "this node is running without quorum");
 }
 
 #[test]
-fn the_line_is_added_and_removed_node_by_node_without_an_outage() {
-    let (mut pair, mut pi) = three(TIMES, "");
+fn witness_is_added_and_removed_without_an_outage() {
+    let (mut pair, mut pi) = pair_and_third_host(TIMES, "");
     pair.up();
-    says(&pair.alpha, &["check"], 0, "A witness prevents a split brain during a partition");
+    assert_command(&pair.alpha, &["check"], 0, "A witness prevents a split brain during a partition");
     let from = Instant::now();
     let line = format!("#@ witness pi {THIRD}\n");
     pair.edit(|text| format!("{text}{line}"));
@@ -206,17 +206,17 @@ fn the_line_is_added_and_removed_node_by_node_without_an_outage() {
     pi.start();
     let reload = |pair: &mut TestPair| {
         for side in systole_lab::PairSide::BOTH {
-            says(pair.at(side), &["reload", "--no-wait"], 0, "");
+            assert_command(pair.at(side), &["reload", "--no-wait"], 0, "");
             pair.wait("its end", |pair| Ok(pair.at(side).alive().is_err()));
             pair.at_mut(side).start();
-            pair.both_active();
-            pair.settled("alpha");
+            pair.wait_until_both_active();
+            pair.wait_until_serving("alpha");
         }
     };
     reload(&mut pair);
-    reload_periodically(&pair, "majority");
+    wait_for_quorum_rule(&pair, "majority");
     pair.edit(|text| text.replace(&line, ""));
     reload(&mut pair);
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     assert_eq!(pair.holders.gained(from, Instant::now()).unwrap(), 0, "{}", pair.logs());
 }

@@ -2,7 +2,10 @@
 
 use super::directories::nas;
 use super::readiness::wait_until_verified;
-use super::{STORE_TIMES, THIRD, assert_no_split_brain, reload_periodically, says, shows, three};
+use super::{
+    STORE_TIMES, THIRD, assert_command, assert_no_split_brain, pair_and_third_host, wait_for_quorum_rule,
+    wait_for_status,
+};
 use crate::pair::{TestNode, TestPair};
 use systole_lab::{LabProcess, require_program, skip};
 
@@ -25,7 +28,7 @@ fn mount(pair: &TestPair, member: &TestNode, command: &str) -> LabProcess {
 /// A pair whose witness is on a small disk of the third machine, at /var/share.
 pub(super) fn with_sshfs(times: &str) -> (TestPair, TestNode, Vec<LabProcess>) {
     require_program("sshfs");
-    let (pair, pi) = three(times, LINE);
+    let (pair, pi) = pair_and_third_host(times, LINE);
     let mut processes = vec![nas(&pair, &pi)];
     pi.sh("mkdir /var/share; mount -t tmpfs -o size=1m share /var/share; install -d -o 4000 /var/share/ha");
     let command = format!("sshfs -f -o StrictHostKeyChecking=accept-new ha@{THIRD}:/var/share /var/nas");
@@ -36,7 +39,7 @@ pub(super) fn with_sshfs(times: &str) -> (TestPair, TestNode, Vec<LabProcess>) {
 #[test]
 fn sshfs_passes_the_challenge_and_prevents_split_brain() {
     let (mut pair, _pi, _processes) = with_sshfs(STORE_TIMES);
-    pair.both().into_iter().for_each(|member| says(member, &["witness", "setup"], 0, "answers in"));
+    pair.both().into_iter().for_each(|member| assert_command(member, &["witness", "setup"], 0, "answers in"));
     pair.up();
     wait_until_verified(&pair);
     assert_no_split_brain(&pair);
@@ -50,27 +53,27 @@ fn a_write_that_a_mount_loses_without_an_error_is_noticed() {
     wait_until_verified(&pair);
     // Hard-link the entries first, so that removing old ones frees no space.
     pi.sh("cp -al /var/share/ha /var/share/snapshot; cat /dev/zero >/var/share/film; true");
-    shows(&pair, &pair.beta, 1, "data written to the witness store cannot be read back");
-    reload_periodically(&pair, "pair");
-    says(&pair.beta, &["witness", "test"], 1, "cannot be read back");
+    wait_for_status(&pair, &pair.beta, 1, "data written to the witness store cannot be read back");
+    wait_for_quorum_rule(&pair, "pair");
+    assert_command(&pair.beta, &["witness", "test"], 1, "cannot be read back");
 }
 
 #[test]
 fn an_rclone_mount_answers_from_its_cache_and_never_counts() {
     require_program("rclone");
-    let (mut pair, pi) = three(STORE_TIMES, LINE);
+    let (mut pair, pi) = pair_and_third_host(STORE_TIMES, LINE);
     pi.sh("mkdir -p /var/share/ha");
     let _server = pi.node.spawn("webdav", &["rclone", "serve", "webdav", "/var/share", "--addr", ":8080"]).unwrap();
     pair.wait("the server", |_| Ok(pi.sh("ss -Hltn").contains(":8080 ")));
     let _mounts = pair.both().map(|member| {
         let process = mount(&pair, member, &format!("rclone mount :webdav: --webdav-url http://{THIRD}:8080 /var/nas"));
         // One node alone cannot tell.
-        says(member, &["witness", "setup"], 0, "");
+        assert_command(member, &["witness", "setup"], 0, "");
         process
     });
     pair.up();
     for member in pair.both() {
-        shows(&pair, member, 1, "a mount serves cached data");
+        wait_for_status(&pair, member, 1, "a mount serves cached data");
     }
-    reload_periodically(&pair, "pair");
+    wait_for_quorum_rule(&pair, "pair");
 }

@@ -1,7 +1,10 @@
 //! A majority makes progress past a full disk and past a node without quorum, and an operator's override is obeyed.
 
 use super::readiness::wait_until_verified;
-use super::{STORE_TIMES, THIRD, TIMES, directories, quorum_status, says, shows, three, witnessed};
+use super::{
+    STORE_TIMES, THIRD, TIMES, assert_command, directories, pair_and_third_host, quorum_status, start_with_witness,
+    wait_for_status,
+};
 use crate::pair::{TestNode, TestPair};
 use std::time::Instant;
 use systole_lab::PairSide;
@@ -41,7 +44,7 @@ pub(super) fn fill_state_directory(member: &TestNode) {
 
 /// A pair in which one node could not persist a change of the quorum rule while the witness was restarted.
 fn with_unpersisted_rule(full: PairSide) -> (TestPair, TestNode) {
-    let (pair, mut pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
+    let (pair, mut pi) = start_with_witness(TIMES, &format!("#@ witness pi {THIRD}"));
     wait_until_verified(&pair);
     let rule_file = |member: &TestNode| member.sh(&format!("cat {STATE}/rule"));
     pair.wait("one rule on both disks", |pair| Ok(rule_file(&pair.alpha) == rule_file(&pair.beta)));
@@ -50,89 +53,89 @@ fn with_unpersisted_rule(full: PairSide) -> (TestPair, TestNode) {
     pair.wait("one node to change its rule", |pair| Ok(rule_file(&pair.alpha) != rule_file(&pair.beta)));
     pi.start();
     let finding = format!("{} cannot save its quorum state", pair.at(full).name());
-    pair.both().into_iter().for_each(|member| shows(&pair, member, 1, &finding));
+    pair.both().into_iter().for_each(|member| wait_for_status(&pair, member, 1, &finding));
     (pair, pi)
 }
 
 #[test]
 fn a_full_disk_on_the_active_node_degrades_both_nodes_and_does_not_cost_the_failover() {
     let (mut pair, _pi) = with_unpersisted_rule(PairSide::Alpha);
-    assert!(pair.beta.shown()["level"].as_u64().unwrap() < 3);
+    assert!(pair.beta.cli_status()["level"].as_u64().unwrap() < 3);
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
+    pair.wait_for_response("beta", cut);
 }
 
 #[test]
 fn freeing_the_disk_of_the_surviving_node_stops_nothing() {
     let (mut pair, _pi) = with_unpersisted_rule(PairSide::Beta);
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
+    pair.wait_for_response("beta", cut);
     pair.beta.sh(&format!("rm {STATE}/filler"));
-    shows(&pair, &pair.beta, 1, "the witness pi healthy");
-    pair.settled("beta");
+    wait_for_status(&pair, &pair.beta, 1, "the witness pi healthy");
+    pair.wait_until_serving("beta");
     assert!(!pair.beta.daemon_log().contains("Releasing resource group"), "{}", pair.logs());
 }
 
 /// Of two nodes that probe for an address, the one with the lower hardware address wins, so each is cut off once.
 #[test]
 fn the_arp_probes_of_a_node_without_quorum_do_not_hold_the_majority_back() {
-    let (mut pair, mut pi) = three(TIMES, &format!("#@ witness pi {THIRD}\n#@ fastdead off"));
+    let (mut pair, mut pi) = pair_and_third_host(TIMES, &format!("#@ witness pi {THIRD}\n#@ fastdead off"));
     pi.start();
     pair.up();
     for (active, standby) in [(&pair.alpha, &pair.beta), (&pair.beta, &pair.alpha)] {
-        pair.both().into_iter().for_each(|member| shows(&pair, member, 0, "3 of 3 votes (2 needed)"));
+        pair.both().into_iter().for_each(|member| wait_for_status(&pair, member, 0, "3 of 3 votes (2 needed)"));
         let from = Instant::now();
         firewall(active, "output");
         firewall(active, "input");
-        pair.page(standby.name(), from);
-        pair.never_two(from);
+        pair.wait_for_response(standby.name(), from);
+        pair.assert_single_holder(from);
         remove_firewall(active);
-        pair.both_active();
+        pair.wait_until_both_active();
     }
 }
 
 #[test]
 fn two_of_three_nodes_take_over_from_an_active_node_that_hears_nothing() {
-    let (pair, pi) = witnessed(TIMES, "node pi");
+    let (pair, pi) = start_with_witness(TIMES, "node pi");
     pair.wait("the third node to count", |_| Ok(quorum_status(&pi)["rule"] == "majority"));
     let from = Instant::now();
     firewall(&pair.alpha, "input");
-    pair.page("beta", from);
-    pair.never_two(from);
+    pair.wait_for_response("beta", from);
+    pair.assert_single_holder(from);
 }
 
 #[test]
 fn a_witness_that_returns_does_not_stop_a_node_that_was_told_to_take_over() {
-    let (mut pair, pi) = three(STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
+    let (mut pair, pi) = pair_and_third_host(STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     let _sshd = directories::nas(&pair, &pi);
-    pair.both().into_iter().for_each(|member| says(member, &["witness", "setup"], 0, ""));
+    pair.both().into_iter().for_each(|member| assert_command(member, &["witness", "setup"], 0, ""));
     pair.up();
     wait_until_verified(&pair);
     // The newest number in the directory is then a vote against alpha.
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
+    pair.wait_for_response("beta", cut);
     pair.beta.power_cut();
     pi.sh("chmod 0 /var/ha");
     pair.alpha.node.power_on().unwrap();
     pair.alpha.start();
     pair.wait_for_reason(&pair.alpha, "takeover --now");
-    says(&pair.alpha, &["takeover", "--now"], 0, "");
-    pair.settled("alpha");
+    assert_command(&pair.alpha, &["takeover", "--now"], 0, "");
+    pair.wait_until_serving("alpha");
 
     pi.sh("chmod 755 /var/ha");
     pair.wait("a lease from the witness", |pair| Ok(quorum_status(&pair.alpha)["lease_ms"].as_u64() > Some(0)));
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     assert!(!pair.alpha.daemon_log().contains("Releasing resource group"), "{}", pair.logs());
 }
 
 #[test]
 fn accept_loss_reports_success_when_it_has_started_the_group() {
-    let (mut pair, mut pi) = three(TIMES, &format!("#@ witness pi {THIRD}"));
+    let (mut pair, mut pi) = pair_and_third_host(TIMES, &format!("#@ witness pi {THIRD}"));
     pair.write("resource.d/replica", LONE_REPLICA, 0o755);
     pair.write("haresources", "alpha replica 192.168.1.236/24/eth0 apache2\n", 0o644);
     pi.start();
     pair.alpha.start();
     pair.wait_for_reason(&pair.alpha, "--accept-loss");
-    says(&pair.alpha, &["takeover", "--now", "--accept-loss"], 0, "runs on alpha");
-    pair.settled("alpha");
+    assert_command(&pair.alpha, &["takeover", "--now", "--accept-loss"], 0, "runs on alpha");
+    pair.wait_until_serving("alpha");
 }

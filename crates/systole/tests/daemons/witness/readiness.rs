@@ -1,7 +1,10 @@
 //! A quorum that is half broken: either the next failover works, or `status` says beforehand that it will not.
 
 use super::directories::nas;
-use super::{THIRD, TIMES, assert_no_split_brain, reload_periodically, says, shows, split, three, witnessed};
+use super::{
+    THIRD, TIMES, assert_command, assert_no_split_brain, pair_and_third_host, set_partition, start_with_witness,
+    wait_for_quorum_rule, wait_for_status,
+};
 use crate::pair::{TestNode, TestPair};
 use std::time::Instant;
 use systole_lab::LabProcess;
@@ -10,13 +13,13 @@ const DEAF: &str = "nft 'add table inet deaf; add chain inet deaf in { type filt
                     add rule inet deaf in iif lo accept'";
 
 fn with_machine() -> (TestPair, TestNode) {
-    witnessed(TIMES, &format!("#@ witness pi {THIRD}"))
+    start_with_witness(TIMES, &format!("#@ witness pi {THIRD}"))
 }
 
 fn with_directory() -> (TestPair, TestNode, LabProcess) {
-    let (mut pair, pi) = three(super::STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
+    let (mut pair, pi) = pair_and_third_host(super::STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     let sshd = nas(&pair, &pi);
-    pair.both().into_iter().for_each(|member| says(member, &["witness", "setup"], 0, ""));
+    pair.both().into_iter().for_each(|member| assert_command(member, &["witness", "setup"], 0, ""));
     pair.up();
     wait_until_verified(&pair);
     (pair, pi, sshd)
@@ -24,7 +27,7 @@ fn with_directory() -> (TestPair, TestNode, LabProcess) {
 
 /// A released version reports no evidence, so for that the rule must do.
 pub fn wait_until_verified(pair: &TestPair) {
-    reload_periodically(pair, "majority");
+    wait_for_quorum_rule(pair, "majority");
     let is_healthy = |member: &TestNode| {
         let status = crate::support::control_socket::status(&member.node);
         status["voices"]["rule"] == "majority"
@@ -37,11 +40,11 @@ pub fn wait_until_verified(pair: &TestPair) {
 fn a_directory_that_is_restored_from_a_backup_is_repaired_before_it_counts_again() {
     let (pair, pi, _sshd) = with_directory();
     pi.sh("mkdir /var/ha/backup; cp -a /var/ha/shop/mark.* /var/ha/shop/right.009000000000.* /var/ha/backup; chown 4000 /var/ha/backup");
-    split(&pair, true);
+    set_partition(&pair, true);
     pair.wait("numbers of the lease", |_| Ok(pi.sh("ls /var/ha/shop").contains("000000000003\n")));
     pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("still sees it")));
-    split(&pair, false);
-    pair.both_active();
+    set_partition(&pair, false);
+    pair.wait_until_both_active();
     wait_until_verified(&pair);
 
     let from = Instant::now();
@@ -50,15 +53,20 @@ fn a_directory_that_is_restored_from_a_backup_is_repaired_before_it_counts_again
         Ok(pair.both().iter().any(|member| member.daemon_log().contains("has lost writes")))
     });
     wait_until_verified(&pair);
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     assert_no_split_brain(&pair);
 }
 
 #[test]
 fn a_node_that_cannot_reach_the_active_one_says_where_the_service_runs() {
     let (pair, _pi) = with_machine();
-    split(&pair, true);
-    shows(&pair, &pair.beta, 1, "runs on alpha, which this node cannot reach; the witness pi still sees alpha");
+    set_partition(&pair, true);
+    wait_for_status(
+        &pair,
+        &pair.beta,
+        1,
+        "runs on alpha, which this node cannot reach; the witness pi still sees alpha",
+    );
 }
 
 #[test]
@@ -66,11 +74,11 @@ fn the_standby_takes_over_from_an_active_node_that_hears_nothing() {
     let (pair, _pi) = with_machine();
     let from = Instant::now();
     pair.alpha.sh(DEAF);
-    pair.page("beta", from);
+    pair.wait_for_response("beta", from);
     pair.alpha.sh("nft delete table inet deaf");
-    pair.both_active();
-    pair.settled("beta");
-    pair.never_two(from);
+    pair.wait_until_both_active();
+    pair.wait_until_serving("beta");
+    pair.assert_single_holder(from);
 }
 
 #[test]
@@ -78,25 +86,25 @@ fn a_standby_that_shuts_down_leaves_a_service_that_needs_no_witness() {
     let (mut pair, mut pi) = with_machine();
     let from = Instant::now();
     pair.beta.stop();
-    shows(&pair, &pair.alpha, 1, "node beta was shut down");
+    wait_for_status(&pair, &pair.alpha, 1, "node beta was shut down");
     pi.power_cut();
-    shows(&pair, &pair.alpha, 1, "the witness pi is not usable");
-    pair.undisturbed("alpha", from);
+    wait_for_status(&pair, &pair.alpha, 1, "the witness pi is not usable");
+    pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
 fn two_nodes_stay_a_pair_until_the_third_is_heard() {
-    let (mut pair, _pi) = three(TIMES, "");
+    let (mut pair, _pi) = pair_and_third_host(TIMES, "");
     pair.up();
     pair.edit(|text| format!("{text}node pi\n"));
     for side in systole_lab::PairSide::BOTH {
-        says(pair.at(side), &["reload", "--no-wait"], 0, "");
+        assert_command(pair.at(side), &["reload", "--no-wait"], 0, "");
         pair.wait("its end", |pair| Ok(pair.at(side).alive().is_err()));
         pair.at_mut(side).start();
-        pair.both_active();
-        pair.settled("alpha");
+        pair.wait_until_both_active();
+        pair.wait_until_serving("alpha");
     }
-    shows(&pair, &pair.beta, 1, "pi has never joined the cluster, so the other two nodes act as a pair");
+    wait_for_status(&pair, &pair.beta, 1, "pi has never joined the cluster, so the other two nodes act as a pair");
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
+    pair.wait_for_response("beta", cut);
 }

@@ -1,7 +1,10 @@
 //! An object store as the witness: MinIO, and a proxy before it that plays the faults of other stores.
 
 use super::readiness::wait_until_verified;
-use super::{PATIENT_TIMES, STORE_TIMES, THIRD, assert_no_split_brain, says, shows, split, three};
+use super::{
+    RELAXED_TIMES, STORE_TIMES, THIRD, assert_command, assert_no_split_brain, pair_and_third_host, set_partition,
+    wait_for_status,
+};
 use crate::pair::{TestNode, TestPair};
 use crate::support::http::{MockHttpRequest, MockHttpServer, response};
 use std::collections::BTreeSet;
@@ -14,7 +17,7 @@ const PROXY: u16 = 8000;
 
 /// A pair that has the keys, and uses the store on that port of the third machine.
 pub(super) fn with_store(times: &str, port: u16) -> (TestPair, TestNode, Minio) {
-    let (pair, pi) = three(times, &format!("#@ witness s3:http://{THIRD}:{port}/shop/ha"));
+    let (pair, pi) = pair_and_third_host(times, &format!("#@ witness s3:http://{THIRD}:{port}/shop/ha"));
     let minio = Minio::start(pi.node.pid().unwrap()).unwrap();
     pair.write("witness.s3", Minio::KEYS, 0o600);
     (pair, pi, minio)
@@ -30,13 +33,13 @@ fn outlasts(pair: &mut TestPair, fault: impl FnOnce(&mut TestPair)) {
     pair.edit(|text| format!("{text}#@ fastdead off\n"));
     pair.up();
     wait_until_verified(pair);
-    let from = pair.browse_patiently();
+    let from = pair.use_tolerant_client();
     fault(pair);
     let silence = |pair: &TestPair| pair.alpha.live_status().node("beta").last_beat_ms.unwrap();
     let before = silence(pair);
     pair.wait("the end of a lease", |pair| Ok(silence(pair) > before + 9000));
     assert_eq!(pair.holders.changes(from).unwrap(), [], "the address was released\n{}", pair.logs());
-    pair.uninterrupted("alpha", from);
+    pair.assert_uninterrupted("alpha", from);
 }
 
 #[test]
@@ -44,7 +47,7 @@ fn object_store_prevents_split_brain() {
     let (mut pair, _pi, _minio) = with_store(STORE_TIMES, MINIO);
     let (key, secret) = Minio::KEYS.split_once(':').unwrap();
     pair.alpha.node.write("witness.s3", &format!("{key}:wrong"), 0o600).unwrap();
-    says(&pair.alpha, &["witness", "test"], 1, "returned HTTP 403 (SignatureDoesNotMatch");
+    assert_command(&pair.alpha, &["witness", "test"], 1, "returned HTTP 403 (SignatureDoesNotMatch");
     pair.alpha.sh(&format!("AWS_ACCESS_KEY_ID={key} AWS_SECRET_ACCESS_KEY={secret} systole witness setup"));
     pair.beta.sh(&format!("rm /etc/ha.d/witness.s3; printf '{key}\\r\\n{secret}\\r\\n' | systole witness setup"));
     assert_eq!(pair.beta.sh("stat -c %a /etc/ha.d/witness.s3"), "600\n");
@@ -60,7 +63,7 @@ fn the_standby_may_shut_down_before_the_loss_of_the_store_is_noticed() {
         drop(minio);
         pair.beta.stop();
     });
-    shows(&pair, &pair.alpha, 1, "shop/ha is not usable");
+    wait_for_status(&pair, &pair.alpha, 1, "shop/ha is not usable");
 }
 
 #[test]
@@ -73,7 +76,7 @@ fn after_a_shutdown_of_the_standby_a_slow_store_stops_nothing() {
 }
 
 #[test]
-fn the_removal_of_old_numbers_takes_no_time_from_a_lease() {
+fn deleting_old_entries_does_not_delay_lease_renewal() {
     let (mut pair, pi, minio) = with_store(STORE_TIMES, PROXY);
     for number in 1..=8 {
         minio.request("PUT", &format!("shop/ha/{number:012}"), "000000000000 alpha holds\n").unwrap();
@@ -84,15 +87,15 @@ fn the_removal_of_old_numbers_takes_no_time_from_a_lease() {
         if is_removal(request) { None } else { reply }
     });
     outlasts(&mut pair, |pair| {
-        split(pair, true);
+        set_partition(pair, true);
         pair.wait("a removal that is never answered", |_| Ok(proxy.requests().iter().any(is_removal)));
     });
     pair.wait("the oldest number to be gone", |_| Ok(!minio.request("GET", "shop", "")?.contains("ha/000000000001")));
 }
 
 #[test]
-fn a_store_that_fails_is_asked_less_and_less_often() {
-    let (mut pair, pi) = three(PATIENT_TIMES, &format!("#@ witness s3:http://{THIRD}:{PROXY}/shop/ha"));
+fn requests_to_a_failing_store_back_off() {
+    let (mut pair, pi) = pair_and_third_host(RELAXED_TIMES, &format!("#@ witness s3:http://{THIRD}:{PROXY}/shop/ha"));
     pair.write("witness.s3", Minio::KEYS, 0o600);
     let store = proxy(&pi, |_| Some(response(503, "")));
     pair.alpha.start();
@@ -107,7 +110,7 @@ fn a_store_that_fails_is_asked_less_and_less_often() {
 
 #[test]
 fn a_store_that_checks_first_and_writes_later_fails_the_test() {
-    let (pair, pi, _minio) = with_store(PATIENT_TIMES, PROXY);
+    let (pair, pi, _minio) = with_store(RELAXED_TIMES, PROXY);
     let written = Mutex::new(BTreeSet::new());
     let _proxy = proxy(&pi, move |request| {
         let is_free = request.method == "PUT" && !written.lock().unwrap().contains(&request.path);
@@ -121,7 +124,7 @@ fn a_store_that_checks_first_and_writes_later_fails_the_test() {
         written.lock().unwrap().insert(request.path.clone());
         Some(response(200, ""))
     });
-    says(&pair.alpha, &["witness", "test"], 1, "does not create files atomically");
+    assert_command(&pair.alpha, &["witness", "test"], 1, "does not create files atomically");
 }
 
 #[test]
@@ -131,6 +134,6 @@ fn a_lease_does_not_depend_on_the_name_service() {
     pair.both().into_iter().for_each(|member| drop(member.sh(&format!("echo {THIRD} store >>/etc/hosts"))));
     outlasts(&mut pair, |pair| {
         pair.alpha.sh("sed -i /store/d /etc/hosts");
-        split(pair, true);
+        set_partition(pair, true);
     });
 }

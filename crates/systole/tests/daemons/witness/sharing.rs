@@ -1,7 +1,7 @@
 //! Two clusters in one witness directory.
 
 use super::readiness::wait_until_verified;
-use super::{STORE_TIMES, shows};
+use super::{STORE_TIMES, wait_for_status};
 use crate::pair::{HARESOURCES, TestNode, TestPair, pair_with, write};
 use crate::postgresql::disk::LoopDisk;
 
@@ -15,7 +15,7 @@ fn cluster(disk: &LoopDisk, nodes: [&str; 2]) -> TestPair {
         disk.mount(member);
     }
     pair.both_mut().into_iter().for_each(TestNode::start);
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     pair
 }
 
@@ -30,8 +30,8 @@ fn the_lease_of_another_cluster_does_not_prevent_a_failover() {
     let holds = "cat /var/nas/*/by | grep -q 'mail1 \\(holds\\|takes\\)'";
     mail.wait("a lease from the store", |mail| Ok(mail.alpha.node.sh(holds)?.status.success()));
     let cut = shop.alpha.power_cut();
-    shop.page("beta", cut);
-    mail.undisturbed("alpha", from);
+    shop.wait_for_response("beta", cut);
+    mail.assert_undisturbed("alpha", from);
 }
 
 #[test]
@@ -39,6 +39,6 @@ fn two_clusters_with_the_same_node_names_are_both_degraded() {
     LoopDisk::require();
     let disk = LoopDisk::new("/var/nas");
     for pair in &[cluster(&disk, ["alpha", "beta"]), cluster(&disk, ["alpha", "beta"])] {
-        shows(pair, &pair.alpha, 1, "give each cluster its own directory");
+        wait_for_status(pair, &pair.alpha, 1, "give each cluster its own directory");
     }
 }

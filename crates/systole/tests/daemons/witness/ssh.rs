@@ -1,7 +1,7 @@
 //! `systole witness setup` against real SSH servers, and what it says when it cannot work.
 
 use super::directories::{account, nas, sshd};
-use super::{PATIENT_TIMES, THIRD, says, three};
+use super::{RELAXED_TIMES, THIRD, assert_command, pair_and_third_host};
 use crate::pair::{TestNode, TestPair};
 use crate::postgresql::disk::LoopDisk;
 use systole_lab::{LabProcess, require_program};
@@ -11,46 +11,46 @@ const WORKS: &str = "answers in";
 #[test]
 fn dropbear_accepts_the_key_that_setup_installs() {
     require_program("dropbear");
-    let (pair, pi) = three(PATIENT_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
+    let (pair, pi) = pair_and_third_host(RELAXED_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     account(&pair, &pi);
     pi.sh("dropbearkey -t ed25519 -f /etc/host_key");
     let _server = pi.node.spawn("dropbear", &["/usr/sbin/dropbear", "-FE", "-r", "/etc/host_key"]).unwrap();
     pair.wait("dropbear", |_| Ok(pi.sh("ss -Hltn").contains(":22 ")));
-    says(&pair.alpha, &["witness", "setup"], 0, WORKS);
+    assert_command(&pair.alpha, &["witness", "setup"], 0, WORKS);
 }
 
 #[test]
 fn a_changed_directory_is_noticed_and_setup_replaces_the_line_of_the_key() {
-    let (pair, pi) = three(PATIENT_TIMES, &format!("#@ witness ssh:ha@{THIRD}/first"));
+    let (pair, pi) = pair_and_third_host(RELAXED_TIMES, &format!("#@ witness ssh:ha@{THIRD}/first"));
     let _sshd = nas(&pair, &pi);
-    says(&pair.alpha, &["witness", "setup"], 0, WORKS);
+    assert_command(&pair.alpha, &["witness", "setup"], 0, WORKS);
     pair.edit(|text| text.replace("/first", "/second"));
-    says(
+    assert_command(
         &pair.alpha,
         &["witness", "test"],
         1,
         "the SSH key is restricted to the directory first. Run: systole witness setup",
     );
-    says(&pair.alpha, &["witness", "setup"], 0, WORKS);
+    assert_command(&pair.alpha, &["witness", "setup"], 0, WORKS);
     assert_eq!(pi.sh("test -d /var/ha/second && grep -c ^command= /var/ha/.ssh/authorized_keys"), "1\n");
 }
 
 #[test]
 fn a_new_host_key_names_the_file_and_the_command_that_forgets_the_old_one() {
-    let (pair, pi) = three(PATIENT_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
+    let (pair, pi) = pair_and_third_host(RELAXED_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     let _sshd = nas(&pair, &pi);
-    says(&pair.alpha, &["witness", "setup"], 0, WORKS);
+    assert_command(&pair.alpha, &["witness", "setup"], 0, WORKS);
     // sshd reads its host key again for each connection.
     pi.sh("rm /etc/host_key*; ssh-keygen -qt ed25519 -N '' -f /etc/host_key");
     let cure = format!("ssh-keygen -f /etc/ha.d/witness.hosts -R {THIRD}");
-    says(&pair.alpha, &["witness", "setup"], 1, &cure);
+    assert_command(&pair.alpha, &["witness", "setup"], 1, &cure);
     pair.alpha.sh(&cure);
-    says(&pair.alpha, &["witness", "setup"], 0, WORKS);
+    assert_command(&pair.alpha, &["witness", "setup"], 0, WORKS);
 }
 
 /// Prepares the account with a line of shell. The person's login does not depend on the home directory, as with a password.
 fn with_account(preparation: &str) -> (TestPair, TestNode, LabProcess) {
-    let (pair, pi) = three(PATIENT_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
+    let (pair, pi) = pair_and_third_host(RELAXED_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     account(&pair, &pi);
     pi.sh("install -m 644 /var/ha/.ssh/authorized_keys /etc/people; \
            echo 'AuthorizedKeysFile /etc/people .ssh/authorized_keys' >/etc/sshd_config");
@@ -62,35 +62,35 @@ fn with_account(preparation: &str) -> (TestPair, TestNode, LabProcess) {
 #[test]
 fn an_account_for_sftp_only_is_told_to_use_a_mount() {
     let (pair, _pi, _sshd) = with_account("echo 'ForceCommand internal-sftp' >>/etc/sshd_config");
-    says(&pair.alpha, &["witness", "setup"], 1, "if it allows only SFTP, mount it with sshfs and use `dir:`");
+    assert_command(&pair.alpha, &["witness", "setup"], 1, "if it allows only SFTP, mount it with sshfs and use `dir:`");
 }
 
 #[test]
 fn an_account_without_a_shell_is_named_as_the_cause() {
     let (pair, pi, _sshd) = with_account("sed -i '/^ha:/s|/bin/sh|/usr/sbin/nologin|' /etc/passwd");
-    says(&pair.alpha, &["witness", "setup"], 1, "the account needs a shell");
+    assert_command(&pair.alpha, &["witness", "setup"], 1, "the account needs a shell");
     // The same after the key was installed by hand.
     pi.sh(&format!("echo '{}' >>/var/ha/.ssh/authorized_keys", pair.alpha.sh("cat /etc/ha.d/witness.key.pub")));
-    says(&pair.alpha, &["witness", "test"], 1, "the account needs a shell");
+    assert_command(&pair.alpha, &["witness", "test"], 1, "the account needs a shell");
 }
 
 #[test]
 fn an_account_without_a_home_is_named_as_the_cause() {
     let (pair, _pi, _sshd) = with_account("rm -r /var/ha");
-    says(&pair.alpha, &["witness", "setup"], 1, "a writable home directory");
+    assert_command(&pair.alpha, &["witness", "setup"], 1, "a writable home directory");
 }
 
 #[test]
 fn a_home_that_all_may_write_is_named_with_its_fix_and_gets_one_line() {
     let (pair, pi, _sshd) = with_account("chmod 777 /var/ha");
     let fix = "chmod go-w ~ ~/.ssh ~/.ssh/authorized_keys";
-    (0..2).for_each(|_| says(&pair.alpha, &["witness", "setup"], 1, fix));
+    (0..2).for_each(|_| assert_command(&pair.alpha, &["witness", "setup"], 1, fix));
     assert_eq!(pi.sh("grep -c ^command= /var/ha/.ssh/authorized_keys"), "1\n");
     // A person who logs in with a key is refused for the same cause.
     pi.sh("rm /etc/people");
-    says(&pair.alpha, &["witness", "setup"], 1, fix);
+    assert_command(&pair.alpha, &["witness", "setup"], 1, fix);
     pi.sh(&format!("HOME=/var/ha; {fix}"));
-    says(&pair.alpha, &["witness", "setup"], 0, WORKS);
+    assert_command(&pair.alpha, &["witness", "setup"], 0, WORKS);
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn a_write_grant_survives_a_power_cut_of_the_server() {
     let disk = LoopDisk::new("/var/ha/shop");
     disk.mount(&pi);
     pi.sh("chown 4000 /var/ha/shop");
-    says(&pair.alpha, &["witness", "setup"], 0, WORKS);
+    assert_command(&pair.alpha, &["witness", "setup"], 0, WORKS);
     let ssh = format!("ssh -Ti /etc/ha.d/witness.key -o UserKnownHostsFile=/etc/ha.d/witness.hosts ha@{THIRD}");
     let answer = pair.alpha.sh(&format!("echo right.000000000007 000000000005 000000000000 alpha alone | {ssh}"));
     assert!(answer.contains("alpha alone"), "{answer}");
@@ -134,7 +134,7 @@ fn a_removed_key_shows_although_the_connection_stays() {
     pair.alpha.start();
     pair.wait("an answer of the store", |pair| Ok(super::quorum_status(&pair.alpha)["voices"][1]["word_ms"].is_u64()));
     pi.sh("sed -i /^command=/d /var/ha/.ssh/authorized_keys");
-    let is_shown = |pair: &TestPair| pair.alpha.shown()["troubles"].to_string().contains("refuses a new login");
+    let is_shown = |pair: &TestPair| pair.alpha.cli_status()["troubles"].to_string().contains("refuses a new login");
     pair.wait("the finding", |pair| Ok(is_shown(pair)));
     pair.alpha.sh("systole witness setup");
     pair.wait("its end", |pair| Ok(!is_shown(pair)));

@@ -103,25 +103,25 @@ fn claims() -> impl Strategy<Value = Vec<Claim>> {
 }
 
 fn beats() -> impl Strategy<Value = Beat> {
-    let hears = btree_map(nodes(), (any::<u64>(), any::<u64>()), 0..=32usize).prop_map(|heard: BTreeMap<_, _>| {
+    let acks = btree_map(nodes(), (any::<u64>(), any::<u64>()), 0..=32usize).prop_map(|heard: BTreeMap<_, _>| {
         let one = |(node, (g, s))| PeerAck { node, generation: Generation(g), sequence: Sequence(s) };
         heard.into_iter().map(one).collect::<Vec<_>>()
     });
-    let parts = (1..=u16::MAX, any::<u32>(), any::<u32>(), any::<bool>(), hears, claims());
-    parts.prop_map(|(version, configuration, stalled_ms, leaving, hears, claims)| Beat {
+    let parts = (1..=u16::MAX, any::<u32>(), any::<u32>(), any::<bool>(), acks, claims());
+    parts.prop_map(|(version, configuration, stalled_ms, leaving, acks, claims)| Beat {
         version,
         configuration,
         stalled_ms,
         leaving,
         back_within_ms: (version >= 3 && leaving).then_some(stalled_ms),
-        waits: if version >= 3 { hears_waits(&hears, configuration) } else { Vec::new() },
+        waits: if version >= 3 { restart_waits(&acks, configuration) } else { Vec::new() },
         neighbours: (version >= 4 && leaving).then(|| reachability(&claims, version)),
-        maintenance: (version >= 4 && !leaving).then(|| pause(&claims, stalled_ms)),
+        maintenance: (version >= 4 && !leaving).then(|| maintenance(&claims, stalled_ms)),
         pings: (version >= 2 && leaving).then_some((configuration >> 16) as u16),
-        acks: hears,
+        acks,
         claims,
         vote: None,
-        copies: Vec::new(),
+        grants: Vec::new(),
         replicas: Vec::new(),
     })
 }
@@ -134,7 +134,7 @@ fn reachability(claims: &[Claim], version: u16) -> NeighbourReport {
     NeighbourReport { misses: version.is_multiple_of(2), seen: seen.collect() }
 }
 
-fn pause(claims: &[Claim], left_ms: u32) -> MaintenanceRecord {
+fn maintenance(claims: &[Claim], left_ms: u32) -> MaintenanceRecord {
     let groups = claims.iter().take(32).map(|claim| claim.group).collect();
     MaintenanceRecord {
         number: left_ms.into(),
@@ -145,8 +145,8 @@ fn pause(claims: &[Claim], left_ms: u32) -> MaintenanceRecord {
     }
 }
 
-fn hears_waits(hears: &[PeerAck], for_ms: u32) -> Vec<RestartWait> {
-    hears.iter().step_by(2).map(|h| RestartWait { node: h.node.clone(), for_ms }).collect()
+fn restart_waits(acks: &[PeerAck], for_ms: u32) -> Vec<RestartWait> {
+    acks.iter().step_by(2).map(|h| RestartWait { node: h.node.clone(), for_ms }).collect()
 }
 
 fn bodies() -> impl Strategy<Value = MessageBody> {

@@ -15,8 +15,9 @@ fn answered(serves: bool) -> ArpProbeResult {
     ArpProbeResult::Answered { address: "192.0.2.36".into(), by: "02:00:00:00:00:0a".into(), serves: Some(serves) }
 }
 
-fn refusals(world: &TestCluster, word: &str) -> usize {
-    let refused = |e: &Event| matches!(e, Event::Group { change: GroupChange::Refused, why, .. } if why.contains(word));
+fn refusals(world: &TestCluster, expected: &str) -> usize {
+    let refused =
+        |e: &Event| matches!(e, Event::Group { change: GroupChange::Refused, why, .. } if why.contains(expected));
     world.count_events("b", refused)
 }
 

@@ -93,6 +93,6 @@ fn a_dead_node_is_asked_no_more_than_a_serial_line_holds() {
     let before = world.send_times("b").len();
     world.power_cut("a");
     world.until(secs(30), "b serves", |w| w.serves("b"));
-    let said = world.send_times("b").len() - before;
-    assert!((40..140).contains(&said), "{said}");
+    let sent = world.send_times("b").len() - before;
+    assert!((40..140).contains(&sent), "{sent}");
 }

@@ -207,8 +207,8 @@ fn heartbeats_are_faster_after_a_failover() {
     world.until(secs(15), "b took it", |w| w.here("b") == ClaimState::Running);
     let before = world.send_times("b").len();
     world.run(secs(1));
-    let said = world.send_times("b").len() - before;
-    assert!((5..=12).contains(&said), "{said} beats in a second");
+    let sent = world.send_times("b").len() - before;
+    assert!((5..=12).contains(&sent), "{sent} beats in a second");
 }
 
 /// A null-modem cable and a direct Ethernet cable lose their signals at the same time.

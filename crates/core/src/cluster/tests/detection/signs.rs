@@ -109,8 +109,8 @@ fn carrier_loss_on_a_direct_cable_triggers_liveness_requests() {
         world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: false });
         world.run(millis(150));
         // One message is the heartbeat for the carrier change. The rest are liveness requests.
-        let said = world.send_times("b").len() - before;
-        assert_eq!(said > 4, asks, "{interface}: {said}");
+        let sent = world.send_times("b").len() - before;
+        assert_eq!(sent > 4, asks, "{interface}: {sent}");
     }
 }
 

@@ -77,11 +77,11 @@ impl LegacyFixture {
 
     /// Takes the resource protocol messages sent since the last call.
     fn resources(&mut self) -> Vec<MessageBody> {
-        let said = std::mem::take(&mut self.said).into_iter().map(|(_, m)| m.body);
+        let sent = std::mem::take(&mut self.sent).into_iter().map(|(_, m)| m.body);
         let numbers = |b: &MessageBody| {
             matches!(b, MessageBody::Status { .. } | MessageBody::Ack { .. } | MessageBody::Rexmit { .. })
         };
-        said.filter(|b| !numbers(b)).collect()
+        sent.filter(|b| !numbers(b)).collect()
     }
 
     fn nothing_runs(&mut self) {
@@ -162,7 +162,7 @@ fn nothing_is_taken_from_a_live_peer_that_does_not_answer() {
     b.resources();
     b.pass_beating(60);
     assert_eq!(b.work(), []);
-    let asked = b.resources().iter().filter(|said| **said == MessageBody::Starting).count();
+    let asked = b.resources().iter().filter(|sent| **sent == MessageBody::Starting).count();
     assert!((5..=6).contains(&asked), "{asked} times in a minute");
 }
 
@@ -218,10 +218,10 @@ fn expired_offer_is_requested_again() {
     b.pass_beating(5);
     b.nothing_runs();
     b.pass_beating(4);
-    let said = b.resources();
+    let sent = b.resources();
     let takeover = MessageBody::Takeover { hold: LegacyGroupSet::Local };
-    assert!(!said.contains(&ask(LegacyGroupSet::Foreign, "other")), "it may have dropped its offer by then: {said:?}");
-    assert!(!said.contains(&takeover), "it would ignore that until then");
+    assert!(!sent.contains(&ask(LegacyGroupSet::Foreign, "other")), "it may have dropped its offer by then: {sent:?}");
+    assert!(!sent.contains(&takeover), "it would ignore that until then");
     b.pass_beating(2);
     assert_eq!(b.resources(), [takeover]);
     b.peer_sends(ask(LegacyGroupSet::Foreign, "me"));
@@ -235,14 +235,14 @@ fn failover_takes_all_groups_and_failback_follows_the_setting() {
         let mut b = settled(failback);
         b.dies();
         b.returns();
-        let said = b.resources();
+        let sent = b.resources();
         if failback == Failback::Off {
-            assert_eq!(said.last(), Some(&report(LegacyGroupSet::All, true)));
+            assert_eq!(sent.last(), Some(&report(LegacyGroupSet::All, true)));
             b.pass_beating(60);
             assert_eq!((b.work(), b.resources()), (vec![], vec![]));
             continue;
         }
-        assert_eq!(said.last(), Some(&ask(LegacyGroupSet::Foreign, "me")), "{said:?}");
+        assert_eq!(sent.last(), Some(&ask(LegacyGroupSet::Foreign, "me")), "{sent:?}");
         assert_eq!(b.work(), [], "not before it can take");
         b.peer_sends(ask(LegacyGroupSet::Foreign, "other"));
         assert_eq!(b.work(), [(JobKind::Stop, THEIRS)]);
@@ -298,10 +298,10 @@ fn shutdown_notice_follows_the_release_and_can_be_retransmitted() {
     assert_eq!(b.resources(), [MessageBody::ShutDone]);
     b.pass(millis(500));
     let number = b.core.sender.last_sequence.0;
-    b.said.clear();
+    b.sent.clear();
     (number - 4..=number)
         .for_each(|n| b.peer_sends_unsequenced(MessageBody::Rexmit { first: Sequence(n), last: Sequence(n) }));
-    assert!(b.said.iter().any(|(_, m)| m.body == MessageBody::ShutDone), "{:?}", b.said);
+    assert!(b.sent.iter().any(|(_, m)| m.body == MessageBody::ShutDone), "{:?}", b.sent);
     assert!(!b.core.incarnation.has_ended());
     b.pass(secs(3));
     assert!(b.core.incarnation.has_ended());

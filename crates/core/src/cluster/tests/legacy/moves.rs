@@ -195,9 +195,9 @@ fn a_group_that_fails_here_is_offered_and_no_longer_claimed() {
         outcome: JobOutcome::Failed { why: "no such thing".into() },
     });
     b.peer_sends(report(LegacyGroupSet::Local, true));
-    let said = b.resources();
-    assert!(said.contains(&report(LegacyGroupSet::None, true)), "{said:?}");
-    assert_eq!(said.last(), Some(&ask(LegacyGroupSet::Local, "me")));
+    let sent = b.resources();
+    assert!(sent.contains(&report(LegacyGroupSet::None, true)), "{sent:?}");
+    assert_eq!(sent.last(), Some(&ask(LegacyGroupSet::Local, "me")));
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn an_offer_that_is_never_answered_is_repeated_ever_more_rarely() {
     let mut b = settled(Failback::Off);
     b.input(Input::CarrierChanged { interface: "eth0".into(), carrier: false });
     b.pass_beating(3600);
-    let offers = b.resources().iter().filter(|said| **said == ask(LegacyGroupSet::Local, "me")).count();
+    let offers = b.resources().iter().filter(|sent| **sent == ask(LegacyGroupSet::Local, "me")).count();
     assert!((8..=12).contains(&offers), "{offers} in an hour");
     assert!(b.runs(MINE));
 }
@@ -245,15 +245,16 @@ fn in_legacy_mode_each_group_is_asked_for_by_its_key() {
 
 #[test]
 fn failback_mode_mismatch_is_reported_once_and_moves_nothing() {
-    let told = |b: &LegacyFixture| b.count_events(|e| matches!(e, systole_types::Event::ConfigurationDiffers { .. }));
+    let reported =
+        |b: &LegacyFixture| b.count_events(|e| matches!(e, systole_types::Event::ConfigurationDiffers { .. }));
     let mut b = settled(Failback::On);
     for _ in 0..3 {
         b.peer_sends(MessageBody::IpRequest { key: MINE.into() });
         b.peer_sends(status(NodeState::Active));
     }
-    assert_eq!((told(&b), b.work()), (1, vec![]));
+    assert_eq!((reported(&b), b.work()), (1, vec![]));
     let mut b = pair(Failback::Legacy);
     b.meets();
     b.peer_sends(report(LegacyGroupSet::All, true));
-    assert_eq!((told(&b), b.work()), (1, vec![]));
+    assert_eq!((reported(&b), b.work()), (1, vec![]));
 }

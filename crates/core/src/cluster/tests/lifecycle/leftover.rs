@@ -18,10 +18,10 @@ fn jobs(world: &TestCluster, text: &str) -> (u32, u32) {
     (node.starts, node.stops)
 }
 
-fn changes(world: &TestCluster, text: &str, wanted: GroupChange, word: &str) -> usize {
+fn changes(world: &TestCluster, text: &str, wanted: GroupChange, expected: &str) -> usize {
     world.count_events(
         text,
-        |e| matches!(e, Event::Group { change, why, .. } if *change == wanted && why.contains(word)),
+        |e| matches!(e, Event::Group { change, why, .. } if *change == wanted && why.contains(expected)),
     )
 }
 
@@ -42,7 +42,7 @@ fn leftover_is_stopped_if_the_peer_has_taken_over() {
 fn without_a_peer_the_arp_probe_decides_on_a_leftover() {
     let conflicting =
         ArpProbeResult::Answered { address: "192.0.2.36".into(), by: "02:00:00:00:00:0b".into(), serves: Some(true) };
-    for (wire, kept) in
+    for (arp, kept) in
         [(ArpProbeResult::Silent, 1), (conflicting, 0), (ArpProbeResult::Useless { why: "all is answered".into() }, 0)]
     {
         let mut world = world(ArpProbeMode::On);
@@ -50,12 +50,12 @@ fn without_a_peer_the_arp_probe_decides_on_a_leftover() {
         world.run(secs(60));
         let before = jobs(&world, "a");
         world.kill("a", Some(8));
-        world.arp_result = Some(wire.clone());
+        world.arp_result = Some(arp.clone());
         world.run(secs(1));
         world.boot("a");
         world.run(secs(20));
-        assert_eq!(changes(&world, "a", GroupChange::Kept, "no heartbeat from b yet"), kept, "{wire:?}");
-        assert_eq!(changes(&world, "a", GroupChange::Releasing, "left over"), 1 - kept, "{wire:?}");
+        assert_eq!(changes(&world, "a", GroupChange::Kept, "no heartbeat from b yet"), kept, "{arp:?}");
+        assert_eq!(changes(&world, "a", GroupChange::Releasing, "left over"), 1 - kept, "{arp:?}");
         assert_eq!(jobs(&world, "a") == before, kept == 1);
     }
 }

@@ -20,21 +20,22 @@ fn renamed(probe: ArpProbeMode, nodes: &[&str]) -> TestCluster {
     world
 }
 
-fn refused(world: &TestCluster, node: &str, word: &str) -> usize {
-    let refusal = |e: &Event| matches!(e, Event::Group { change: GroupChange::Refused, why, .. } if why.contains(word));
+fn refused(world: &TestCluster, node: &str, expected: &str) -> usize {
+    let refusal =
+        |e: &Event| matches!(e, Event::Group { change: GroupChange::Refused, why, .. } if why.contains(expected));
     world.count_events(node, refusal)
 }
 
 #[test]
 fn group_running_under_another_name_is_not_taken() {
-    for (probe, word) in
+    for (probe, expected) in
         [(ArpProbeMode::On, "answers for 192.0.2.36"), (ArpProbeMode::Off, "not in this node's haresources")]
     {
         for nodes in [&["a", "b"][..], &["a", "b", "c"]] {
             let mut world = renamed(probe, nodes);
             world.run(secs(300));
             assert_eq!((world.active_nodes(), world.both), (vec!["a"], millis(0)), "{probe:?}");
-            assert!(refused(&world, "b", word) > 0, "{probe:?}: {:?}", world.nodes[&name("b")].events);
+            assert!(refused(&world, "b", expected) > 0, "{probe:?}: {:?}", world.nodes[&name("b")].events);
         }
     }
 }

@@ -27,10 +27,10 @@ fn has_ended(world: &TestCluster) -> bool {
     world.nodes[&name("a")].core.is_none()
 }
 
-fn refused(world: &mut TestCluster, id: RequestId, word: &str) {
+fn refused(world: &mut TestCluster, id: RequestId, expected: &str) {
     world.run(secs(3));
     match world.answer("a", id) {
-        Some(ClusterResponse::Refused { why }) => assert!(why.contains(word), "{why}"),
+        Some(ClusterResponse::Refused { why }) => assert!(why.contains(expected), "{why}"),
         other => panic!("not refused: {other:?}"),
     }
     assert!(!has_ended(world));
@@ -114,9 +114,9 @@ fn an_earlier_version_is_not_relied_on() {
 #[test]
 fn restart_is_refused_while_busy_or_with_an_invalid_timeout() {
     let mut world = world();
-    for (within, word) in [(1, "2 s to 60 s"), (61, "2 s to 60 s")] {
+    for (within, expected) in [(1, "2 s to 60 s"), (61, "2 s to 60 s")] {
         let id = restart(&mut world, Some(within));
-        refused(&mut world, id, word);
+        refused(&mut world, id, expected);
     }
     let id = restart(&mut world, None);
     let second = restart(&mut world, None);

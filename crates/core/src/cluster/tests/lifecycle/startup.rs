@@ -162,11 +162,11 @@ fn old_acknowledgement_allows_no_start() {
     world.boot("a");
     world.until(secs(5), "a wishes", |w| w.here("a") == ClaimState::Want);
     world.run(secs(1));
-    let said = |world: &TestCluster| world.core("a").sender.last_sequence;
-    let early = said(&world);
+    let sent = |world: &TestCluster| world.core("a").sender.last_sequence;
+    let early = sent(&world);
     world.run(secs(15));
     for (number, then) in [(1, ClaimState::Want), (2, ClaimState::Starting)] {
-        let heard = if number == 1 { early } else { said(&world) };
+        let heard = if number == 1 { early } else { sent(&world) };
         let a = world.core("a");
         let hears = vec![systole_types::PeerAck {
             node: name("a"),

@@ -17,7 +17,7 @@ pub struct LegacyFixture {
     pub core: Cluster,
     pub now: Moment,
     pub wake: Moment,
-    pub said: Vec<(Moment, Message)>,
+    pub sent: Vec<(Moment, Message)>,
     pub events: Vec<Event>,
     pub jobs: Vec<Job>,
     pub answered: Vec<ClusterResponse>,
@@ -72,7 +72,7 @@ impl LegacyFixture {
         let now = Moment::from_ms(1_000_000);
         let found = settings.groups.iter().map(|g| (g.id, GroupCondition::Stopped)).collect();
         let core = Cluster::new(settings, identity, now);
-        let said = vec![];
+        let sent = vec![];
         let events = vec![];
         let remembered = vec![];
         let jobs = vec![];
@@ -80,7 +80,7 @@ impl LegacyFixture {
         let generation = 500;
         let number = 0;
         let mut beside =
-            LegacyFixture { core, now, wake: now, said, events, jobs, answered, remembered, generation, number };
+            LegacyFixture { core, now, wake: now, sent, events, jobs, answered, remembered, generation, number };
         for link in LINKS {
             beside.input(Input::LinkChanged { link: LinkName(link.into()), open: true, why: "open".into() });
         }
@@ -105,7 +105,7 @@ impl LegacyFixture {
                     self.wake = at;
                     return;
                 }
-                Output::Send(message) => self.said.push((self.now, message)),
+                Output::Send(message) => self.sent.push((self.now, message)),
                 Output::Report(event) => self.events.push(event),
                 Output::Run(job) => self.jobs.push(job),
                 Output::Answer { answer, .. } => self.answered.push(answer),
@@ -121,7 +121,7 @@ impl LegacyFixture {
     pub fn pass(&mut self, span: Duration) {
         let end = self.now + span;
         while self.wake <= end && !self.core.incarnation.has_ended() {
-            assert!(self.wake > self.now || self.said.len() < 100_000, "it never sleeps");
+            assert!(self.wake > self.now || self.sent.len() < 100_000, "it never sleeps");
             self.now = self.now.max(self.wake);
             self.input(Input::Tick);
         }
@@ -174,11 +174,11 @@ impl LegacyFixture {
 
     /// Takes the messages sent since the last call, except heartbeats and resource reports.
     pub fn answers(&mut self) -> Vec<MessageBody> {
-        let said = std::mem::take(&mut self.said);
+        let sent = std::mem::take(&mut self.sent);
         let other = |b: &MessageBody| {
             matches!(b, MessageBody::Status { .. } | MessageBody::Starting | MessageBody::Resource { .. })
         };
-        said.into_iter().map(|(_, m)| m.body).filter(|b| !other(b)).collect()
+        sent.into_iter().map(|(_, m)| m.body).filter(|b| !other(b)).collect()
     }
 
     pub fn acks(&mut self) -> Vec<u64> {
@@ -196,7 +196,7 @@ impl LegacyFixture {
 
     /// Returns the heartbeats that the core has sent, oldest first.
     pub fn beats(&self) -> Vec<&Message> {
-        self.said.iter().map(|(_, m)| m).filter(|m| matches!(m.body, MessageBody::Status { .. })).collect()
+        self.sent.iter().map(|(_, m)| m).filter(|m| matches!(m.body, MessageBody::Status { .. })).collect()
     }
 
     pub fn count_events(&self, matches: impl Fn(&Event) -> bool) -> usize {

@@ -6,8 +6,9 @@ use crate::node::NodeIdentity;
 use crate::node::before_first;
 use systole_types::{Event, Generation, Input, LinkName, Message, MessageBody, NodeState, Sequence, Uuid};
 
-fn known(life: u64, number: u64) -> LegacyFixture {
-    let known = vec![(name("stranger"), Generation(7), Sequence(7)), (name("a"), Generation(life), Sequence(number))];
+fn known(generation: u64, number: u64) -> LegacyFixture {
+    let known =
+        vec![(name("stranger"), Generation(7), Sequence(7)), (name("a"), Generation(generation), Sequence(number))];
     LegacyFixture::with(NodeIdentity {
         uuid: OURS,
         generation: Generation(1004),
@@ -36,9 +37,9 @@ fn a_replay_from_before_our_start_does_not_make_a_dead_peer_alive() {
     b.generation = 499;
     b.receive(b.frame(5000, status(NodeState::Active)));
     assert!(!b.core.peers[&name("a")].is_alive());
-    let told: Vec<_> = b.events.iter().filter(|e| matches!(e, Event::OldGeneration { .. })).collect();
+    let reported: Vec<_> = b.events.iter().filter(|e| matches!(e, Event::OldGeneration { .. })).collect();
     let known = Generation(500);
-    assert_eq!(told, [&Event::OldGeneration { node: name("a"), heard: known, known }]);
+    assert_eq!(reported, [&Event::OldGeneration { node: name("a"), heard: known, known }]);
     b.generation = 500;
     b.receive(b.frame(1001, status(NodeState::Active)));
     assert!(b.core.peers[&name("a")].is_alive());
@@ -81,7 +82,7 @@ fn deferred_message_keeps_its_link_up() {
 #[test]
 fn heartbeat_acknowledges_the_persisted_number_to_a_peer_below_it() {
     let mut b = known(500, 1000);
-    b.said.clear();
+    b.sent.clear();
     b.receive(b.frame(3, status(NodeState::Up)));
     let MessageBody::Status { beat: Some(beat), .. } = &b.beats()[0].body else { panic!("no beat") };
     assert_eq!((beat.acks[0].generation, beat.acks[0].sequence), (Generation(500), Sequence(1000)));
@@ -177,7 +178,7 @@ fn a_peer_that_was_gone_has_to_acknowledge_something_newer() {
 #[test]
 fn heartbeats_go_out_faster_until_an_old_peer_has_acknowledged_one_and_never_more_than_25() {
     let mut b = LegacyFixture::joined();
-    b.said.clear();
+    b.sent.clear();
     b.pass(millis(1000));
     assert!((5..=7).contains(&b.beats().len()), "{}", b.beats().len());
     b.pass_beating(9);
@@ -186,7 +187,7 @@ fn heartbeats_go_out_faster_until_an_old_peer_has_acknowledged_one_and_never_mor
 
     let mut b = LegacyFixture::joined();
     b.peer_sends_unsequenced(ack(b.core.sender.last_sequence.0));
-    b.said.clear();
+    b.sent.clear();
     b.pass_beating(10);
     assert_eq!(b.beats().len(), 10, "proven: one a keepalive");
 }
@@ -210,10 +211,10 @@ fn deferred_messages_are_bounded_and_ordered() {
     let mut b = LegacyFixture::joined();
     (0..50).for_each(|_| b.peer_sends(MessageBody::Starting));
     let kept: Vec<u64> =
-        b.core.peers[&name("a")].incarnation.proof.kept.iter().map(|m| m.sequence.unwrap().0).collect();
+        b.core.peers[&name("a")].incarnation.proof.deferred.iter().map(|m| m.sequence.unwrap().0).collect();
     assert_eq!(kept, (38..=53).collect::<Vec<_>>());
     b.peer_sends_unsequenced(ack(b.core.sender.last_sequence.0));
-    assert!(b.core.peers[&name("a")].incarnation.proof.kept.is_empty());
+    assert!(b.core.peers[&name("a")].incarnation.proof.deferred.is_empty());
 }
 
 #[test]

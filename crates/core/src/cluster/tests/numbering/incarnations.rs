@@ -95,7 +95,7 @@ fn a_restarting_node_hears_us_at_once() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(5);
     b.pass(millis(300));
-    b.said.clear();
+    b.sent.clear();
     b.generation = 501;
     b.receive(b.frame(1, status(NodeState::Init)));
     assert_eq!(b.beats().len(), 1);
@@ -302,7 +302,7 @@ fn sequence_numbers_do_not_repeat_in_the_highest_generation() {
         });
         b.pass(secs(1));
     }
-    let numbers: Vec<_> = b.said.iter().filter_map(|(_, message)| message.sequence).collect();
+    let numbers: Vec<_> = b.sent.iter().filter_map(|(_, message)| message.sequence).collect();
     assert!(numbers.len() > 3 && numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
     assert_eq!(b.count_events(|e| matches!(e, Event::GenerationRaised { .. })), 0);
 }

@@ -18,7 +18,7 @@ fn every_tenth_message_is_acknowledged_to_its_sender_alone() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(30);
     let acks: Vec<Message> =
-        b.said.iter().map(|(_, m)| m.clone()).filter(|m| matches!(m.body, MessageBody::Ack { .. })).collect();
+        b.sent.iter().map(|(_, m)| m.clone()).filter(|m| matches!(m.body, MessageBody::Ack { .. })).collect();
     assert!(acks.iter().all(|m| m.to == Some(name("a")) && m.to_uuid == Some(THEIRS) && m.sequence.is_none()));
     assert_eq!(b.acks(), [4, 14, 24]);
 }
@@ -60,7 +60,7 @@ fn node_list_request_is_answered_from_ha_cf() {
     message.to = Some(name("b"));
     message.to_uuid = Some(OURS);
     b.receive(message);
-    let (_, answer) = b.said.iter().find(|(_, m)| matches!(m.body, MessageBody::RepNodes { .. })).unwrap();
+    let (_, answer) = b.sent.iter().find(|(_, m)| matches!(m.body, MessageBody::RepNodes { .. })).unwrap();
     assert_eq!(answer.body, MessageBody::RepNodes { nodes: vec![name("a"), name("b")], deleted: vec![] });
     assert_eq!((answer.to.clone(), answer.to_uuid), (Some(name("a")), Some(THEIRS)));
     assert!(answer.sequence.is_some());
@@ -138,10 +138,10 @@ fn own_message_is_retransmitted_unchanged() {
     b.pass_beating(3);
     let beat = b.beats()[2].clone();
     let number = beat.sequence.unwrap().0;
-    b.said.clear();
+    b.sent.clear();
     b.peer_sends_unsequenced(rexmit(number));
-    assert_eq!(b.said.iter().filter(|(_, m)| *m == beat).count(), 1);
-    b.said.clear();
+    assert_eq!(b.sent.iter().filter(|(_, m)| *m == beat).count(), 1);
+    b.sent.clear();
     b.peer_sends_unsequenced(rexmit(number));
     assert_eq!(b.beats(), Vec::<&Message>::new(), "not twice within 240 ms");
 }
@@ -151,7 +151,7 @@ fn requests_for_others_or_of_another_incarnation_are_not_answered() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(3);
     let number = b.beats()[0].sequence.unwrap().0;
-    b.said.clear();
+    b.sent.clear();
     let mut message = b.frame(0, rexmit(number));
     message.sequence = None;
     message.to = Some(name("c"));
@@ -159,7 +159,7 @@ fn requests_for_others_or_of_another_incarnation_are_not_answered() {
     message.to = Some(name("b"));
     message.generation = Some(systole_types::Generation(499));
     b.receive(message);
-    assert!(b.said.is_empty(), "{:?}", b.said);
+    assert!(b.sent.is_empty(), "{:?}", b.sent);
 }
 
 #[test]
@@ -180,26 +180,26 @@ fn a_flood_of_requests_is_no_flood_of_answers() {
     b.pass_beating(120);
     let first = b.beats()[0].sequence.unwrap().0;
     let last = b.core.sender.last_sequence.0;
-    b.said.clear();
+    b.sent.clear();
     for _ in 0..100 {
         b.peer_sends_unsequenced(MessageBody::Rexmit { first: Sequence(first), last: Sequence(u64::MAX) });
         (first..=last).for_each(|n| b.peer_sends_unsequenced(rexmit(n)));
     }
-    assert_eq!(b.said.len(), 50);
+    assert_eq!(b.sent.len(), 50);
 }
 
 #[test]
 fn a_flood_of_changes_is_no_flood_of_heartbeats() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(3);
-    b.said.clear();
+    b.sent.clear();
     for round in 0..1000_u32 {
         b.input(systole_types::Input::CarrierChanged { interface: "eth0".into(), carrier: round % 2 == 1 });
         b.pass(millis(1));
     }
     let beats = b.beats().len();
     assert!((100..=220).contains(&beats), "{beats} beats in a second");
-    b.said.clear();
+    b.sent.clear();
     b.pass(millis(200));
     b.input(systole_types::Input::CarrierChanged { interface: "eth0".into(), carrier: false });
     assert_eq!(b.beats().len(), 1, "at once again");

@@ -9,11 +9,11 @@ use systole_types::{
     MessageBody, NodeState, PeerAck, RetryLimit, Sequence,
 };
 
-fn identity(chance: u32) -> NodeIdentity {
+fn identity(seed: u32) -> NodeIdentity {
     NodeIdentity {
         uuid: OURS,
         generation: Generation(1004),
-        sequence_seed: chance,
+        sequence_seed: seed,
         known: vec![],
         unstopped: Default::default(),
         agreed: Default::default(),
@@ -22,7 +22,7 @@ fn identity(chance: u32) -> NodeIdentity {
 }
 
 /// Returns node b, the home node of one group.
-fn home(chance: u32) -> LegacyFixture {
+fn home(seed: u32) -> LegacyFixture {
     let group = GroupSettings {
         id: GroupId::of_key(KEY),
         key: KEY.to_owned(),
@@ -36,7 +36,7 @@ fn home(chance: u32) -> LegacyFixture {
         follows: false,
         replica: None,
     };
-    LegacyFixture::of(systole_types::ClusterSettings { groups: vec![group], ..settings() }, identity(chance))
+    LegacyFixture::of(systole_types::ClusterSettings { groups: vec![group], ..settings() }, identity(seed))
 }
 
 /// Builds a heartbeat of a that claims no group and acknowledges everything that b has sent.
@@ -63,47 +63,47 @@ fn replayed_acks_of_a_reused_generation_allow_no_start() {
     let mut former = home(1 << 20);
     let mut recorded = Vec::new();
     for number in 1..30 {
-        let said = answer(&former, number);
-        recorded.push(said.clone());
-        former.receive(said);
+        let sent = answer(&former, number);
+        recorded.push(sent.clone());
+        former.receive(sent);
         former.pass(millis(100));
     }
     assert!(starts(&former), "they were answers when they were said");
     // Try sequence numbers both below and above those of the previous incarnation.
-    for chance in [1, 1 << 29] {
-        let mut again = home(chance);
-        for said in &recorded {
-            again.receive(said.clone());
+    for seed in [1, 1 << 29] {
+        let mut again = home(seed);
+        for sent in &recorded {
+            again.receive(sent.clone());
             again.pass(millis(100));
         }
-        assert!(!starts(&again) && !again.core.peers[&name("a")].incarnation.proof.given, "{chance}");
-        assert_ne!(again.core.peers[&name("a")].hears_us(&again.core), Some(true), "{chance}");
+        assert!(!starts(&again) && !again.core.peers[&name("a")].incarnation.proof.given, "{seed}");
+        assert_ne!(again.core.peers[&name("a")].hears_us(&again.core), Some(true), "{seed}");
         // Fresh acknowledgements are still accepted.
         for number in 30..40 {
             again.receive(answer(&again, number));
             again.pass(millis(100));
         }
-        assert!(starts(&again), "{chance}");
+        assert!(starts(&again), "{seed}");
     }
 }
 
 /// A legacy peer's acknowledgement contains only a sequence number, and not our generation.
 #[test]
 fn replayed_legacy_acks_of_a_reused_generation_are_ignored() {
-    let joined = |chance| {
-        let mut b = LegacyFixture::with(identity(chance));
+    let joined = |seed| {
+        let mut b = LegacyFixture::with(identity(seed));
         (0..3).for_each(|_| b.peer_sends(status(NodeState::Up)));
         b.pass(secs(2));
         b
     };
     let acknowledged = joined(1 << 20).core.sender.last_sequence;
-    for chance in [1, 1 << 29] {
-        let mut again = joined(chance);
+    for seed in [1, 1 << 29] {
+        let mut again = joined(seed);
         again.peer_sends_unsequenced(MessageBody::Ack { sequence: acknowledged });
         again.peer_sends(MessageBody::ShutDone);
-        assert_eq!(again.count_events(|e| matches!(e, Event::PeerLeft { .. })), 0, "{chance}");
+        assert_eq!(again.count_events(|e| matches!(e, Event::PeerLeft { .. })), 0, "{seed}");
         again.peer_sends_unsequenced(MessageBody::Ack { sequence: Sequence(again.core.sender.last_sequence.0) });
-        assert_eq!(again.count_events(|e| matches!(e, Event::PeerLeft { .. })), 1, "{chance}");
+        assert_eq!(again.count_events(|e| matches!(e, Event::PeerLeft { .. })), 1, "{seed}");
     }
 }
 
@@ -112,15 +112,15 @@ fn replayed_legacy_acks_of_a_reused_generation_are_ignored() {
 fn failed_stop_of_a_candidate_incarnation_blocks_the_group() {
     for (state, free) in [(ClaimState::Idle, true), (ClaimState::Blocked, false)] {
         let mut b = home(1 << 20);
-        let hears = |b: &mut LegacyFixture, life: u64, number: u64, state: ClaimState| {
-            let mut said = answer(b, number);
-            said.generation = Some(Generation(life));
-            if let MessageBody::Status { beat: Some(beat), .. } = &mut said.body {
+        let hears = |b: &mut LegacyFixture, generation: u64, number: u64, state: ClaimState| {
+            let mut sent = answer(b, number);
+            sent.generation = Some(Generation(generation));
+            if let MessageBody::Status { beat: Some(beat), .. } = &mut sent.body {
                 let beat = std::sync::Arc::make_mut(beat);
                 beat.acks.clear();
                 beat.claims[0].state = state;
             }
-            b.receive(said);
+            b.receive(sent);
             b.pass(millis(100));
         };
         (1..4).for_each(|number| hears(&mut b, 500, number, ClaimState::Idle));

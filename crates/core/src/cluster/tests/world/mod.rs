@@ -265,14 +265,14 @@ impl TestCluster {
         let node = self.nodes.get_mut(&me).unwrap();
         node.generation += 1;
         let uuid = Uuid([text.as_bytes()[0]; 16]);
-        let known = node.peers.iter().map(|(n, (life, number))| (n.clone(), *life, *number)).collect();
+        let known = node.peers.iter().map(|(n, (generation, number))| (n.clone(), *generation, *number)).collect();
         let generation = Generation(node.generation);
-        let chance = node.chance;
+        let seed = node.chance;
         let unstopped = node.unstopped.clone();
         let identity = NodeIdentity {
             uuid,
             generation,
-            sequence_seed: chance,
+            sequence_seed: seed,
             known,
             unstopped,
             agreed: Default::default(),

@@ -8,11 +8,11 @@ impl TestCluster {
         let others: Vec<NodeName> = self.nodes.keys().filter(|n| **n != name(text)).cloned().collect();
         for other in others {
             for pair in [(name(text), other.clone()), (other, name(text))] {
-                let wire = (pair.0, pair.1, LINKS[0]);
+                let arp = (pair.0, pair.1, LINKS[0]);
                 if carrier {
-                    self.cut.remove(&wire)
+                    self.cut.remove(&arp)
                 } else {
-                    self.cut.insert(wire)
+                    self.cut.insert(arp)
                 };
             }
         }
@@ -29,11 +29,11 @@ impl TestCluster {
     pub fn partition(&mut self, a: &str, b: &str, cut: bool) {
         for (from, to) in [(a, b), (b, a)] {
             for link in LINKS {
-                let wire = (name(from), name(to), link);
+                let arp = (name(from), name(to), link);
                 if cut {
-                    self.cut.insert(wire)
+                    self.cut.insert(arp)
                 } else {
-                    self.cut.remove(&wire)
+                    self.cut.remove(&arp)
                 };
             }
         }

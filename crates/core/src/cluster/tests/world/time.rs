@@ -83,8 +83,8 @@ impl TestCluster {
                     self.finish(&node, &job);
                 }
                 QueuedEvent::Probed { node, generation, group } if self.nodes[&node].generation == generation => {
-                    if let Some(wire) = self.answer_of_wire(&node) {
-                        self.give(&node, Input::Reply(NetworkResponse::Probed { group, wire }));
+                    if let Some(arp) = self.answer_of_wire(&node) {
+                        self.give(&node, Input::Reply(NetworkResponse::Probed { group, wire: arp }));
                     }
                 }
                 QueuedEvent::Examined { by, node, result: host_probe } => {
@@ -109,14 +109,14 @@ impl TestCluster {
             answers: !silent.contains(&by),
         };
         let hosts = vec![host(1, true, &self.unrouted), host(2, false, &self.unseen)];
-        let looks = self.nodes[&by].looks.clone();
-        for interface in &looks {
+        let interfaces = self.nodes[&by].looks.clone();
+        for interface in &interfaces {
             self.give(
                 &by,
                 Input::Reply(NetworkResponse::Outside { interface: interface.clone(), hosts: hosts.clone() }),
             );
         }
-        if !looks.is_empty() {
+        if !interfaces.is_empty() {
             self.push(self.now + secs(1), QueuedEvent::Looked { by });
         }
     }

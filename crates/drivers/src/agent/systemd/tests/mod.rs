@@ -242,7 +242,7 @@ async fn unit_exit_is_a_failure_but_manual_restart_is_not() {
 }
 
 #[tokio::test]
-async fn a_unit_that_hangs_is_seen_by_its_watchdog_and_one_that_systemd_starts_again_has_not_ended() {
+async fn watchdog_timeout_is_a_failure_but_automatic_restart_is_not() {
     let unit_of = |rest: &str| format!("[Unit]\nDefaultDependencies=no\n[Service]\n{rest}");
     let hangs = unit_of(
         "Type=notify\nNotifyAccess=all\nWatchdogSec=1h\nExecStart=/bin/sh -c 'systemd-notify --ready; \
@@ -371,7 +371,7 @@ async fn start_survives_daemon_reexec() {
 }
 
 #[tokio::test]
-async fn a_unit_that_rests_is_read_once_for_its_status() {
+async fn inactive_unit_is_loaded_once_for_its_status() {
     let systemd = boot(&UNITS);
     let bus = bus(&systemd);
     let mut forgotten = [bus.manager().await.unwrap().receive_signal("UnitRemoved").await.unwrap()];

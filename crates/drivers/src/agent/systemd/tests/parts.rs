@@ -56,7 +56,7 @@ struct SystemdFixture {
 
 /// A unit that is being watched, and the states that were reported of it.
 struct MonitoredUnit {
-    told: Arc<Mutex<Vec<Option<ServiceActivity>>>>,
+    reported: Arc<Mutex<Vec<Option<ServiceActivity>>>>,
     end: JoinHandle<String>,
 }
 
@@ -65,8 +65,8 @@ impl MonitoredUnit {
         end_of(self.end).await
     }
 
-    async fn is_told(&self, wanted: Option<ServiceActivity>) {
-        until(&format!("{wanted:?} is reported"), || self.told.lock().unwrap().last() == Some(&wanted)).await;
+    async fn wait_for_report(&self, wanted: Option<ServiceActivity>) {
+        until(&format!("{wanted:?} is reported"), || self.reported.lock().unwrap().last() == Some(&wanted)).await;
         assert!(!self.end.is_finished());
     }
 }
@@ -99,14 +99,14 @@ impl SystemdFixture {
 
     /// Starts monitoring a unit, and returns after the first report.
     async fn watch(&self, unit: Arc<SystemdUnit>, timeout: Duration) -> MonitoredUnit {
-        let told = Arc::new(Mutex::new(Vec::new()));
-        let noted = Arc::clone(&told);
+        let reported = Arc::new(Mutex::new(Vec::new()));
+        let noted = Arc::clone(&reported);
         let end = tokio::spawn(async move {
-            let tell = move |what| noted.lock().unwrap().push(what);
-            unit.wait_for_exit(timeout, &tell).await
+            let on_state = move |what| noted.lock().unwrap().push(what);
+            unit.wait_for_exit(timeout, &on_state).await
         });
-        let watched = MonitoredUnit { told, end };
-        until("the watch begins", || !watched.told.lock().unwrap().is_empty() || watched.end.is_finished()).await;
+        let watched = MonitoredUnit { reported, end };
+        until("the watch begins", || !watched.reported.lock().unwrap().is_empty() || watched.end.is_finished()).await;
         watched
     }
 
@@ -122,122 +122,122 @@ async fn a_unit_without_a_process_is_judged_by_those_that_do_its_work() {
         .map(|(name, head, rest)| (*name, format!("[Unit]\nDefaultDependencies=no\n{head}\n{rest}")))
         .collect();
     let systemd = boot(&files.iter().map(|(name, text)| (*name, text.as_str())).collect::<Vec<_>>());
-    let bed = &SystemdFixture { bus: bus(&systemd), systemd };
-    bed.ctl("systemctl enable idle.socket");
+    let fixture = &SystemdFixture { bus: bus(&systemd), systemd };
+    fixture.ctl("systemctl enable idle.socket");
     // The cases mostly wait, so run them concurrently.
     tokio::join!(
-        an_umbrella(bed),
-        one_of_two(bed),
-        a_target(bed),
-        what_nobody_sees(bed),
-        what_hangs(bed),
-        what_a_socket_starts(bed)
+        an_umbrella(fixture),
+        one_of_two(fixture),
+        a_target(fixture),
+        units_without_a_main_process(fixture),
+        hung_unit(fixture),
+        socket_activated_unit(fixture)
     );
 }
 
-async fn an_umbrella(bed: &SystemdFixture) {
-    assert_eq!(bed.state("base").await, AgentStatus::Stopped);
-    bed.start("base").await.unwrap();
-    assert_eq!(bed.state("base").await, AgentStatus::Running);
-    let watched = bed.watch_long("base").await;
-    bed.ctl("systemctl restart base");
-    assert_eq!(bed.state("base").await, AgentStatus::Running);
+async fn an_umbrella(fixture: &SystemdFixture) {
+    assert_eq!(fixture.state("base").await, AgentStatus::Stopped);
+    fixture.start("base").await.unwrap();
+    assert_eq!(fixture.state("base").await, AgentStatus::Running);
+    let watched = fixture.watch_long("base").await;
+    fixture.ctl("systemctl restart base");
+    assert_eq!(fixture.state("base").await, AgentStatus::Running);
     assert!(!watched.end.is_finished(), "a restart by hand is no failure");
-    bed.ctl("systemctl kill -sKILL --kill-who=main base@one");
+    fixture.ctl("systemctl kill -sKILL --kill-who=main base@one");
     assert_eq!(
         watched.end().await,
         "base@one.service exited with result 'signal' (see: systemctl status base@one.service)"
     );
-    assert_eq!(bed.state("base").await, AgentStatus::Stopped);
-    bed.start("base").await.unwrap();
-    assert_eq!(bed.state("base").await, AgentStatus::Running);
+    assert_eq!(fixture.state("base").await, AgentStatus::Stopped);
+    fixture.start("base").await.unwrap();
+    assert_eq!(fixture.state("base").await, AgentStatus::Running);
     // systemd calls the umbrella stopped a second before its server is.
-    bed.stop("base").await;
-    assert_eq!(bed.state("base@one").await, AgentStatus::Stopped);
-    assert_eq!(bed.state("base").await, AgentStatus::Stopped);
-    assert_eq!(bed.state("helper").await, AgentStatus::Running, "who made them has not bound it to the umbrella");
+    fixture.stop("base").await;
+    assert_eq!(fixture.state("base@one").await, AgentStatus::Stopped);
+    assert_eq!(fixture.state("base").await, AgentStatus::Stopped);
+    assert_eq!(fixture.state("helper").await, AgentStatus::Running, "who made them has not bound it to the umbrella");
 
-    let why = bed.start("bad").await.unwrap_err();
+    let why = fixture.start("bad").await.unwrap_err();
     let wanted = "start of bad.service left nothing running: bad@one.service exited with result 'protocol' \
                   (see: systemctl status bad@one.service)";
     assert_eq!(why, wanted);
 }
 
 /// An instance that never runs on this node, such as an obsolete VPN tunnel, does not fail the whole unit.
-async fn one_of_two(bed: &SystemdFixture) {
-    bed.start("two").await.unwrap();
+async fn one_of_two(fixture: &SystemdFixture) {
+    fixture.start("two").await.unwrap();
     let degraded = "two@bad.service is failed".to_owned();
-    assert_eq!(bed.state("two").await, AgentStatus::Degraded(degraded.clone()));
-    let watched = bed.watch_long("two").await;
-    watched.is_told(Some(ServiceActivity::Degraded(degraded))).await;
-    bed.ctl("systemctl kill -sKILL two@good");
+    assert_eq!(fixture.state("two").await, AgentStatus::Degraded(degraded.clone()));
+    let watched = fixture.watch_long("two").await;
+    watched.wait_for_report(Some(ServiceActivity::Degraded(degraded))).await;
+    fixture.ctl("systemctl kill -sKILL two@good");
     assert_eq!(
         watched.end().await,
         "two@good.service exited with result 'signal' (see: systemctl status two@good.service)"
     );
 }
 
-async fn a_target(bed: &SystemdFixture) {
-    bed.start("machine.target").await.unwrap();
-    bed.start("shop.target").await.unwrap();
+async fn a_target(fixture: &SystemdFixture) {
+    fixture.start("machine.target").await.unwrap();
+    fixture.start("shop.target").await.unwrap();
     for part in ["shop-web", "shared"] {
-        bed.start("shop.target").await.unwrap();
-        assert_eq!(bed.state("shop.target").await, AgentStatus::Running);
-        let watched = bed.watch_long("shop.target").await;
-        bed.ctl(&format!("systemctl kill -sKILL {part}"));
+        fixture.start("shop.target").await.unwrap();
+        assert_eq!(fixture.state("shop.target").await, AgentStatus::Running);
+        let watched = fixture.watch_long("shop.target").await;
+        fixture.ctl(&format!("systemctl kill -sKILL {part}"));
         assert!(watched.end().await.starts_with(&format!("{part}.service exited with result 'signal'")));
     }
-    bed.start("shop.target").await.unwrap();
-    bed.stop("shop.target").await;
-    assert_eq!(bed.state("shop-web").await, AgentStatus::Stopped);
-    assert_eq!(bed.state("shared").await, AgentStatus::Running, "the machine wants it as well");
+    fixture.start("shop.target").await.unwrap();
+    fixture.stop("shop.target").await;
+    assert_eq!(fixture.state("shop-web").await, AgentStatus::Stopped);
+    assert_eq!(fixture.state("shared").await, AgentStatus::Running, "the machine wants it as well");
 }
 
-async fn what_nobody_sees(bed: &SystemdFixture) {
-    bed.start("container").await.unwrap();
-    assert_eq!(bed.state("container").await, AgentStatus::Running);
-    let watched = bed.watch_long("container").await;
-    watched.is_told(Some(ServiceActivity::NotWatched)).await;
+async fn units_without_a_main_process(fixture: &SystemdFixture) {
+    fixture.start("container").await.unwrap();
+    assert_eq!(fixture.state("container").await, AgentStatus::Running);
+    let watched = fixture.watch_long("container").await;
+    watched.wait_for_report(Some(ServiceActivity::NotWatched)).await;
     watched.end.abort();
 
     // systemd shows both units as exited, but the script's daemon is found in the control group.
-    bed.start("script").await.unwrap();
-    let watched = bed.watch_long("script").await;
-    watched.is_told(None).await;
-    bed.ctl("systemctl kill -sKILL script");
+    fixture.start("script").await.unwrap();
+    let watched = fixture.watch_long("script").await;
+    watched.wait_for_report(None).await;
+    fixture.ctl("systemctl kill -sKILL script");
     assert_eq!(watched.end().await, "script.service has no processes left (see: systemctl status script.service)");
 }
 
-async fn what_hangs(bed: &SystemdFixture) {
-    let hangs = Arc::new(bed.unit("hangs"));
-    bed.start("hangs").await.unwrap();
-    let watched = bed.watch(Arc::clone(&hangs), Duration::from_millis(500)).await;
-    bed.ctl("systemctl kill -sKILL --kill-who=main hangs");
-    let told = Arc::clone(&watched.told);
+async fn hung_unit(fixture: &SystemdFixture) {
+    let hangs = Arc::new(fixture.unit("hangs"));
+    fixture.start("hangs").await.unwrap();
+    let watched = fixture.watch(Arc::clone(&hangs), Duration::from_millis(500)).await;
+    fixture.ctl("systemctl kill -sKILL --kill-who=main hangs");
+    let reported = Arc::clone(&watched.reported);
     let why = watched.end().await;
-    assert_eq!(told.lock().unwrap().last(), Some(&Some(ServiceActivity::InTransition("deactivating".to_owned()))));
+    assert_eq!(reported.lock().unwrap().last(), Some(&Some(ServiceActivity::InTransition("deactivating".to_owned()))));
     assert!(why.starts_with("hangs.service has been deactivating for 0 s, which Systole did not request"), "{why}");
     // systemd would wait for ever.
     hangs.act(AgentAction::Stop, &ActionTimeouts::default()).await.unwrap();
-    assert_eq!(bed.state("hangs").await, AgentStatus::Stopped);
+    assert_eq!(fixture.state("hangs").await, AgentStatus::Stopped);
 }
 
-async fn what_a_socket_starts(bed: &SystemdFixture) {
-    bed.start("idle.socket").await.unwrap();
-    bed.start("idle").await.unwrap();
-    let watched = bed.watch_long("idle").await;
+async fn socket_activated_unit(fixture: &SystemdFixture) {
+    fixture.start("idle.socket").await.unwrap();
+    fixture.start("idle").await.unwrap();
+    let watched = fixture.watch_long("idle").await;
     for round in 1..=2 {
         // The service handles one request and exits.
-        std::fs::write(bed.systemd.path("/run/idle"), "x\n").unwrap();
-        let served = || std::fs::read_to_string(bed.systemd.path("/run/served")).ok();
+        std::fs::write(fixture.systemd.path("/run/idle"), "x\n").unwrap();
+        let served = || std::fs::read_to_string(fixture.systemd.path("/run/served")).ok();
         until("the request is served", || served() == Some("x\n".repeat(round))).await;
-        until_state(&bed.unit("idle"), |state| *state == AgentStatus::Inconclusive).await;
+        until_state(&fixture.unit("idle"), |state| *state == AgentStatus::Inconclusive).await;
     }
     assert!(!watched.end.is_finished(), "a good end is no failure");
-    bed.ctl("systemctl stop idle.socket");
+    fixture.ctl("systemctl stop idle.socket");
     let why = watched.end().await;
     assert_eq!(why, "idle.service exited, and idle.socket is not listening (see: systemctl status idle.socket)");
     // Starting the service restarts its socket.
-    bed.start("idle").await.unwrap();
-    assert_eq!(bed.state("idle.socket").await, AgentStatus::Running);
+    fixture.start("idle").await.unwrap();
+    assert_eq!(fixture.state("idle.socket").await, AgentStatus::Running);
 }

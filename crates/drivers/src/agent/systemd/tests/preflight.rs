@@ -36,13 +36,13 @@ async fn a_unit_that_could_not_be_started_says_why_and_is_not_started() {
         ("nosuch", Some("there is no unit nosuch.service")),
         ("good2", Some("good2.service is masked (systemctl unmask good2.service)")),
     ] {
-        let said = SystemdUnit::new(name, bus.clone())
+        let result = SystemdUnit::new(name, bus.clone())
             .preflight(ActionTimeouts::default().monitor)
             .await
             .map_err(|error| error.to_string());
         match why {
-            None => assert_eq!(said, Ok(()), "{name}"),
-            Some(why) => assert!(said.as_ref().is_err_and(|said| said.contains(why)), "{name}: {said:?}"),
+            None => assert_eq!(result, Ok(()), "{name}"),
+            Some(why) => assert!(result.as_ref().is_err_and(|result| result.contains(why)), "{name}: {result:?}"),
         }
     }
     assert!(!systemd.path("/run/started").exists());

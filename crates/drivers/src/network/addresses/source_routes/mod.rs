@@ -76,9 +76,9 @@ impl SourceRoutes {
         let &SourceRoute { to, prefix, router, index, source, .. } = route;
         let instead = other_source(route);
         let to = if prefix == 0 { "default".to_owned() } else { format!("{to}/{prefix}") };
-        let way =
+        let next_hop =
             router.map_or(NextHop::Neighbour { index }, |router| NextHop::Router { index, router: router.into() });
-        let spelt = kernel::format_route(&to, way);
+        let spelt = kernel::format_route(&to, next_hop);
         let lost = format!("the route {spelt} was removed with its source address {source}");
         match netlink(|netlink| netlink.add_route_from(route, instead)) {
             Ok(AddOutcome::New) => {

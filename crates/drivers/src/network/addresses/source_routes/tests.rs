@@ -41,10 +41,10 @@ fn routes_from_an_address_that_goes_without_its_script_are_back() {
         network.addresses.lock().source_routes.learn(&specs);
         network.release(&specs).unwrap();
         assert_eq!(routes(), [DEFAULT, NEIGHBOURS]);
-        let told = logged(&mut reports);
+        let lines = logged(&mut reports);
         assert!(
-            told.iter().any(|text| text.contains("default via 10.9.0.2 dev left was removed with its source address 10.9.0.7")),
-            "{told:?}"
+            lines.iter().any(|text| text.contains("default via 10.9.0.2 dev left was removed with its source address 10.9.0.7")),
+            "{lines:?}"
         );
         // The address disappears while no daemon is running.
         network.take(&specs).await.unwrap();
@@ -62,7 +62,7 @@ fn routes_from_an_address_that_goes_without_its_script_are_back() {
 }
 
 #[test]
-fn what_a_script_removed_in_good_order_stays_so() {
+fn route_removed_by_its_script_is_not_restored() {
     in_private_network(|| async {
         veth_pair();
         let run_dir = tempfile::tempdir().unwrap();

@@ -27,7 +27,7 @@ pub struct AddressWriter {
     /// For each address, the end of its kernel lifetime and the time of its last late renewal.
     ends: BTreeMap<IpAddr, (Instant, Option<Instant>)>,
     /// Addresses whose lifetime was refused, and the list of them that was reported last.
-    fixed: BTreeMap<IpAddr, PermanentAddress>,
+    permanent: BTreeMap<IpAddr, PermanentAddress>,
     reported: Vec<PermanentAddress>,
     /// Linux refuses no lifetime except zero, so a test lowers this to see a refusal.
     longest_s: u32,
@@ -40,7 +40,7 @@ impl AddressWriter {
         AddressWriter {
             removals: BTreeMap::new(),
             ends: BTreeMap::new(),
-            fixed: BTreeMap::new(),
+            permanent: BTreeMap::new(),
             reported: Vec::new(),
             longest_s: FOREVER,
             reporter,
@@ -74,10 +74,10 @@ impl AddressWriter {
         for (place, result) in places.iter().zip(refresh(places, seconds.min(self.longest_s))?) {
             match result {
                 Ok(()) => {
-                    self.fixed.remove(&place.ip);
+                    self.permanent.remove(&place.ip);
                     self.written(place.ip, seconds);
                 }
-                Err(error) if self.fixed.contains_key(&place.ip) || self.make_permanent(place, &error) => {}
+                Err(error) if self.permanent.contains_key(&place.ip) || self.make_permanent(place, &error) => {}
                 Err(error) => renewed = renewed.and(Err(cannot_keep(place, error))),
             }
         }
@@ -122,7 +122,7 @@ impl AddressWriter {
     /// Clears the state of released addresses.
     pub fn forget(&mut self, ips: &BTreeSet<IpAddr>) {
         self.ends.retain(|ip, _| !ips.contains(ip));
-        self.fixed.retain(|ip, _| !ips.contains(ip));
+        self.permanent.retain(|ip, _| !ips.contains(ip));
         self.report();
     }
 
@@ -131,7 +131,7 @@ impl AddressWriter {
         let lasts =
             matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::PermissionDenied | ErrorKind::Unsupported);
         let helped = lasts && expire(from_ref(place), FOREVER).is_ok();
-        if helped && !self.fixed.contains_key(&place.ip) {
+        if helped && !self.permanent.contains_key(&place.ip) {
             let address = place.ip;
             let interface = kernel::interface_name(place.index);
             let text = format!(
@@ -139,17 +139,17 @@ impl AddressWriter {
                  instead, and will not expire if this daemon hangs or is killed"
             );
             self.reporter.log(LogLevel::Warn, text);
-            self.fixed.insert(address, PermanentAddress { address, interface, why: error.to_string() });
+            self.permanent.insert(address, PermanentAddress { address, interface, why: error.to_string() });
         }
         helped
     }
 
     fn report(&mut self) {
-        if !self.fixed.values().eq(&self.reported) {
-            self.reported = self.fixed.values().cloned().collect();
+        if !self.permanent.values().eq(&self.reported) {
+            self.reported = self.permanent.values().cloned().collect();
             self.reporter.send(TaskReport::Listed(
                 FindingSource::Fixed,
-                self.reported.iter().cloned().map(FindingDetail::Fixed).collect(),
+                self.reported.iter().cloned().map(FindingDetail::PermanentAddress).collect(),
             ));
         }
     }

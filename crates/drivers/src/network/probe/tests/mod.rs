@@ -19,7 +19,7 @@ async fn rest() {
 async fn answer(probes: &AddressProber, specs: &[AddressSpec]) -> AddressResponder {
     rest().await;
     match probes.probe(specs, SPAN).await {
-        AddressProbeResult::Held(living) => living,
+        AddressProbeResult::Held(held) => held,
         other => panic!("{other:?} for {specs:?}"),
     }
 }
@@ -133,7 +133,7 @@ fn rate_limited_probe_still_sends_one_request_with_intent() {
         busy();
         assert_eq!(probes.probe(&specs, SPAN * 2).await, AddressProbeResult::Silent);
         let heard = wire.receive().unwrap();
-        assert!(heard.iter().any(|heard| heard.asks && Some(heard.mac) == left.mac), "{heard:?}");
+        assert!(heard.iter().any(|heard| heard.is_probe && Some(heard.mac) == left.mac), "{heard:?}");
         let other = FarHost::with(&[]);
         other.run(DROP_UNNAMED);
         other.run("ip addr add 10.9.0.50/24 dev right");
@@ -187,7 +187,7 @@ async fn keeps_silent(other: &FarHost, first: &str, rounds: f64, then: &str) -> 
 }
 
 #[test]
-fn an_address_that_ends_while_its_service_is_asked_is_no_living_address() {
+fn address_that_expires_during_the_service_check_is_free() {
     const LOSE: &str = "ip addr del 10.9.0.50/24 dev right";
     const ADD: &str = "ip addr add 10.9.0.50/24 dev right";
     in_private_network(|| async {
@@ -197,7 +197,7 @@ fn an_address_that_ends_while_its_service_is_asked_is_no_living_address() {
         let probes = AddressProber::default();
         let specs = [spec("10.9.0.50/24/left")];
         let lives = |wire: &ArpProbeResult| matches!(wire, ArpProbeResult::Answered { serves: Some(false), .. });
-        for (first, rounds, then, living) in [
+        for (first, rounds, then, held) in [
             ("true", 0.0, "true", true),
             ("true", 1.5, "true", true),
             (LOSE, 0.5, "true", false),
@@ -207,7 +207,7 @@ fn an_address_that_ends_while_its_service_is_asked_is_no_living_address() {
             other.run(&format!("{LOSE} 2>&-; {ADD}"));
             let wire = probes.probe_with_service(&specs, SPAN, |_| keeps_silent(&other, first, rounds, then)).await;
             assert!(
-                lives(&wire) == living && (living || wire == ArpProbeResult::Silent),
+                lives(&wire) == held && (held || wire == ArpProbeResult::Silent),
                 "{first} {rounds} {then}: {wire:?}"
             );
         }
@@ -230,12 +230,12 @@ fn proxy_arp_makes_the_probe_inconclusive() {
         let _time = VirtualTime::start();
         // The far end answers every request, as some routers and clouds do.
         let right = beyond();
-        let ear = NeighbourSocket::on(&right, false).unwrap();
-        let mouth = systole_sys::announce::Announcer::on(&right).unwrap();
+        let listener = NeighbourSocket::on(&right, false).unwrap();
+        let announcer = systole_sys::announce::Announcer::on(&right).unwrap();
         let proxy = tokio::spawn(async move {
             loop {
-                for asked in ear.receive().unwrap().into_iter().filter_map(|heard| heard.wants) {
-                    mouth.announce(asked).unwrap();
+                for asked in listener.receive().unwrap().into_iter().filter_map(|heard| heard.wants) {
+                    announcer.announce(asked).unwrap();
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
@@ -252,24 +252,24 @@ fn proxy_arp_makes_the_probe_inconclusive() {
 }
 
 #[test]
-fn a_proxy_that_takes_its_time_is_found_out_and_a_host_with_one_of_the_decoys_is_none() {
+fn slow_proxy_is_detected_but_one_decoy_is_not_enough() {
     for (others_after_ms, proxy) in [(150, true), (10_000, false)] {
         in_private_network(move || async move {
             veth_pair();
             let _time = VirtualTime::start();
             let right = beyond();
-            let ear = NeighbourSocket::on(&right, false).unwrap();
-            let mouth = systole_sys::announce::Announcer::on(&right).unwrap();
+            let listener = NeighbourSocket::on(&right, false).unwrap();
+            let announcer = systole_sys::announce::Announcer::on(&right).unwrap();
             // The far end answers for the service address and one decoy at once, and for the others later.
             let slow = tokio::spawn(async move {
                 let start = tokio::time::Instant::now();
                 let ours = "10.9.0.50".parse::<IpAddr>().unwrap();
                 let mut first = None;
                 loop {
-                    for asked in ear.receive().unwrap().into_iter().filter_map(|heard| heard.wants) {
+                    for asked in listener.receive().unwrap().into_iter().filter_map(|heard| heard.wants) {
                         let now = asked == ours || asked == *first.get_or_insert(asked);
                         if now || start.elapsed() > Duration::from_millis(others_after_ms) {
-                            mouth.announce(asked).unwrap();
+                            announcer.announce(asked).unwrap();
                         }
                     }
                     tokio::time::sleep(Duration::from_millis(5)).await;
@@ -280,8 +280,8 @@ fn a_proxy_that_takes_its_time_is_found_out_and_a_host_with_one_of_the_decoys_is
                 AddressProbeResult::Inconclusive(why) => {
                     assert!(proxy && matches!(why, AddressProbeError::ProxyArp { .. }), "{why}")
                 }
-                AddressProbeResult::Held(living) => {
-                    assert!(!proxy && living.ip.to_string() == "10.9.0.50", "{living:?}")
+                AddressProbeResult::Held(held) => {
+                    assert!(!proxy && held.ip.to_string() == "10.9.0.50", "{held:?}")
                 }
                 AddressProbeResult::Silent => panic!("silent"),
             }

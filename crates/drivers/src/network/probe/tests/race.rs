@@ -28,7 +28,7 @@ impl RacingNode {
     }
 
     /// Probes all groups at once, and keeps those that no other host has or wants.
-    async fn asks(&mut self) {
+    async fn run_probes(&mut self) {
         let mut rounds = tokio::task::JoinSet::new();
         for group in self.groups.clone() {
             let probes = self.network.probes.clone();
@@ -82,7 +82,7 @@ fn second(
             questions >= heard
         })
         .await;
-        machine.asks().await;
+        machine.run_probes().await;
         takes_in_turn(&machine, goes_first, both).await
     })
 }
@@ -91,7 +91,7 @@ fn second(
 ///
 /// Each machine needs a thread for its network namespace. Their virtual clocks run in lockstep.
 fn taken(groups: u8, heard: usize, first: bool, stall: Duration) -> [usize; 2] {
-    let (tell, told) = std::sync::mpsc::channel();
+    let (sender, receiver) = std::sync::mpsc::channel();
     in_private_network(move || async move {
         veth_pair();
         // The lower MAC address wins.
@@ -111,7 +111,7 @@ fn taken(groups: u8, heard: usize, first: bool, stall: Duration) -> [usize; 2] {
         let time = VirtualTime::in_lockstep(our_clock);
         let mut machine = RacingNode::new(groups, "left");
         both.wait().await;
-        machine.asks().await;
+        machine.run_probes().await;
         // To a process that was stopped, its clock seems to jump.
         tokio::time::advance(stall).await;
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -119,9 +119,9 @@ fn taken(groups: u8, heard: usize, first: bool, stall: Duration) -> [usize; 2] {
         // The other clock must not wait for this one while this thread blocks.
         drop(time);
         tokio::task::yield_now().await;
-        tell.send([ours, later.join().unwrap()]).unwrap();
+        sender.send([ours, later.join().unwrap()]).unwrap();
     });
-    told.recv().unwrap()
+    receiver.recv().unwrap()
 }
 
 /// This holds under the ARP rate limit, and even if one node missed all requests of the other.
@@ -134,7 +134,7 @@ fn of_two_that_take_many_groups_each_is_taken_once() {
 }
 
 #[test]
-fn one_that_stood_still_before_its_start_has_not_stopped_listening() {
+fn stalled_node_keeps_listening_until_its_start() {
     let [ours, theirs] = taken(5, 2, false, Duration::from_secs(4));
     assert_eq!(ours + theirs, 5, "{ours} and {theirs}");
 }

@@ -76,7 +76,7 @@ impl RouteMonitor {
         self.check_default(&addresses.reporter);
         let held = held_subnets(addresses);
         let released = self.subnets.extract_if(.., |subnet, _| !held.contains_key(subnet));
-        released.for_each(|(subnet, _)| addresses.ledger.forget(Interference::Route(subnet)));
+        released.for_each(|(subnet, _)| addresses.interference.forget(Interference::Route(subnet)));
         for (subnet, ips) in held {
             let Some(ip) = ips.first().copied() else { continue };
             match subnet_route(subnet, ip) {
@@ -95,9 +95,9 @@ impl RouteMonitor {
 
     fn check_default(&mut self, reporter: &NetworkReporter) {
         match (netlink(|netlink| netlink.next_hop(None, FAR)), &self.default, &self.lost_default) {
-            (Ok(Some(way)), Some((known, _)), None) if way == *known => {}
-            (Ok(Some(way)), ..) => {
-                let (_, route) = self.default.insert((way, format_route("default", way)));
+            (Ok(Some(next_hop)), Some((known, _)), None) if next_hop == *known => {}
+            (Ok(Some(next_hop)), ..) => {
+                let (_, route) = self.default.insert((next_hop, format_route("default", next_hop)));
                 if self.lost_default.take().is_some() {
                     reporter.log(LogLevel::Info, format!("the default route is back: {route}"));
                 }
@@ -113,8 +113,8 @@ impl RouteMonitor {
     /// Puts the route to a subnet back, or says once why that fails. `ip` is the first of the held `ips` there.
     fn restore(&mut self, addresses: &mut HeldAddresses, subnet: Subnet, ip: Ipv4Addr, ips: &[Ipv4Addr], now: Instant) {
         let Subnet { index, first, prefix } = subnet;
-        let fight = Interference::Route(subnet);
-        if addresses.ledger.count(fight, now) >= fight.limit().0 {
+        let kind = Interference::Route(subnet);
+        if addresses.interference.count(kind, now) >= kind.limit().0 {
             return;
         }
         // A route that was never seen may be missing on purpose: by `noprefixroute`, or by a rule.
@@ -128,10 +128,10 @@ impl RouteMonitor {
             }
             Err(error) => Some(error.to_string()),
         };
-        addresses.ledger.record(fight, now);
+        addresses.interference.record(kind, now);
         let route = format_route(&format!("{first}/{prefix}"), NextHop::Neighbour { index });
         if why.is_none() {
-            ips.iter().for_each(|ip| addresses.ledger.repaired((*ip).into()));
+            ips.iter().for_each(|ip| addresses.interference.repaired((*ip).into()));
             let text = format!("the subnet route of {ip} ({route}) was removed by another program");
             addresses.reporter.log(LogLevel::Warn, format!("{text}; restored it"));
         }
@@ -160,14 +160,14 @@ fn held_subnets(addresses: &mut HeldAddresses) -> BTreeMap<Subnet, Vec<Ipv4Addr>
 fn subnet_route(Subnet { first, prefix, .. }: Subnet, ip: Ipv4Addr) -> Result<Option<NextHop>, NetworkError> {
     let hosts = first.to_bits() + 1..first.to_bits() | (u32::MAX >> prefix);
     let near = (1..=8).map(|n| ip.to_bits() ^ n).filter(|to| hosts.contains(to));
-    let mut ways = near.map(|to| netlink(|netlink| netlink.next_hop(Some(ip), Ipv4Addr::from_bits(to))));
-    ways.find(|way| *way != Ok(Some(NextHop::Here))).unwrap_or(Ok(Some(NextHop::Here)))
+    let mut next_hops = near.map(|to| netlink(|netlink| netlink.next_hop(Some(ip), Ipv4Addr::from_bits(to))));
+    next_hops.find(|next_hop| *next_hop != Ok(Some(NextHop::Here))).unwrap_or(Ok(Some(NextHop::Here)))
 }
 
 /// The primary address of a subnet, and whether it has `noprefixroute`. `None` if the interface is down, since its routes come back
 /// with it. `None` also if `ip` is gone or in a VRF, whose tables are not ours to fill.
 fn primary(subnet: Subnet, ip: Ipv4Addr) -> Option<(Ipv4Addr, bool)> {
-    netlink(|netlink| netlink.next_hop(None, ip)).ok()?.filter(|way| *way == NextHop::Here)?;
+    netlink(|netlink| netlink.next_hop(None, ip)).ok()?.filter(|next_hop| *next_hop == NextHop::Here)?;
     let snapshot = kernel::snapshot().ok()?;
     snapshot.interface(subnet.index).filter(|interface| interface.up)?;
     let primary = snapshot.within(subnet).find(|on| !on.secondary)?;

@@ -60,8 +60,8 @@ fn the_route_to_the_neighbours_of_a_held_address_is_put_back_and_counted() {
             network.take(&specs).await.unwrap();
             let now = Instant::now();
             let mut check = || routes.check(&mut network.addresses.lock(), now);
-            let later = || network.addresses.lock().ledger = InterferenceCounts::default();
-            let repairs = || network.addresses.lock().ledger.repairs[&specs[0].ip];
+            let later = || network.addresses.lock().interference = InterferenceCounts::default();
+            let repairs = || network.addresses.lock().interference.repairs[&specs[0].ip];
             let shown = || ip("route show dev left");
             let before = shown();
             for _ in 0..2 {
@@ -69,10 +69,10 @@ fn the_route_to_the_neighbours_of_a_held_address_is_put_back_and_counted() {
                 ip(FLUSH);
                 assert_eq!(check(), []);
                 assert_eq!(repairs(), 1);
-                let said = logged(&mut reports);
+                let lines = logged(&mut reports);
                 assert!(
-                    said.len() == 1 && said[0].ends_with("was removed by another program; restored it"),
-                    "{said:?}"
+                    lines.len() == 1 && lines[0].ends_with("was removed by another program; restored it"),
+                    "{lines:?}"
                 );
                 let route = before.lines().find(|line| line.starts_with(&word[..4])).unwrap();
                 assert!(shown().contains(route), "{route} is not in {}", shown());
@@ -104,7 +104,7 @@ fn what_cannot_be_put_back_is_named_once_and_what_never_was_there_is_left_so() {
         network.take(&specs).await.unwrap();
         let now = Instant::now();
         let mut check = || routes.check(&mut network.addresses.lock(), now);
-        let later = || network.addresses.lock().ledger = InterferenceCounts::default();
+        let later = || network.addresses.lock().interference = InterferenceCounts::default();
         assert_eq!(check(), []);
         assert_eq!(ip("route show dev left"), "", "who adds an address so wants it so");
         ip("addr flush dev left");

@@ -3,7 +3,7 @@
 
 mod hanging;
 
-use super::{AGAIN, HANGS, IdentityPersister};
+use super::{HANGS, IdentityPersister, RETRY_INTERVAL};
 use rustix::mount::MountFlags;
 use std::path::Path;
 use std::time::Duration;
@@ -20,14 +20,14 @@ fn node(name: &str) -> NodeName {
 }
 
 /// Starts the writer for node alpha in generation 5, and returns it with its reports.
-fn memory(dir: &Path) -> (IdentityPersister, UnboundedReceiver<TaskReport>) {
+fn start_persister(dir: &Path) -> (IdentityPersister, UnboundedReceiver<TaskReport>) {
     let (notes, reports) = unbounded_channel();
-    let mut memory = IdentityPersister::new(&crate::tests::begin(dir), notes);
-    memory.begin();
-    (memory, reports)
+    let mut persister = IdentityPersister::new(&crate::tests::startup_message(dir), notes);
+    persister.begin();
+    (persister, reports)
 }
 
-async fn said(reports: &mut UnboundedReceiver<TaskReport>) -> String {
+async fn next_report(reports: &mut UnboundedReceiver<TaskReport>) -> String {
     match reports.recv().await.unwrap() {
         TaskReport::Log { text, .. } | TaskReport::Found(Finding { text, .. }) => text,
         other => panic!("{other:?}"),
@@ -39,102 +39,105 @@ async fn peers_that_are_not_heard_now_keep_their_line_and_strangers_lose_it() {
     let dir = tempfile::tempdir().unwrap();
     let state = dir.path().join("state");
     std::fs::create_dir(&state).unwrap();
-    let heard =
-        |life, number| StoredPeer { life: Generation(life), number: Sequence(number), unstopped: Default::default() };
-    let place = |name: &str, life, number| (node(name), heard(life, number));
+    let heard = |generation, number| StoredPeer {
+        generation: Generation(generation),
+        sequence: Sequence(number),
+        unstopped: Default::default(),
+    };
+    let place = |name: &str, generation, number| (node(name), heard(generation, number));
     let before = [place("alpha", 3, 4), place("beta", 5, 6), place("former", 7, 8)].into();
     std::fs::write(state.join("peers"), peers::text(&before)).unwrap();
-    let (mut memory, _reports) = memory(dir.path());
-    memory.remember_peer(node("beta"), heard(6, 1));
-    memory.close(Duration::from_secs(30)).await;
+    let (mut persister, _reports) = start_persister(dir.path());
+    persister.remember_peer(node("beta"), heard(6, 1));
+    persister.close(Duration::from_secs(30)).await;
     let (after, damage) = peers::load(&StateStore::new(DiskDirectory::new(&state), WriterProcess::Hands));
     assert_eq!(after, [place("alpha", 3, 4), place("beta", 6, 1)].into());
     assert_eq!(damage, None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_directory_that_is_removed_while_it_runs_is_written_again_and_told_of() {
+async fn removed_directory_is_restored_and_logged() {
     let dir = tempfile::tempdir().unwrap();
     let state = dir.path().join("state");
-    let (mut memory, mut reports) = memory(dir.path());
-    memory.remember(7);
+    let (mut persister, mut reports) = start_persister(dir.path());
+    persister.remember(7);
     // Let the first check finish.
-    tokio::time::sleep(AGAIN.get() / 2).await;
+    tokio::time::sleep(RETRY_INTERVAL.get() / 2).await;
     std::fs::remove_dir_all(&state).unwrap();
-    let text = said(&mut reports).await;
+    let text = next_report(&mut reports).await;
     assert!(text.contains("hb_generation, hb_uuid, life in ") && text.starts_with("Rewrote "), "{text}");
     assert_eq!(std::fs::read_to_string(state.join("hb_generation")).unwrap(), "              7\n");
-    memory.close(Duration::from_secs(30)).await;
+    persister.close(Duration::from_secs(30)).await;
 }
 
 #[tokio::test]
 async fn before_the_lock_is_ours_nothing_is_written() {
     let dir = tempfile::tempdir().unwrap();
-    let (notes, _reports) = unbounded_channel();
-    let mut memory = IdentityPersister::new(&crate::tests::begin(dir.path()), notes);
-    memory.remember(7);
-    memory.close(Duration::from_secs(30)).await;
+    let (reports, _reports) = unbounded_channel();
+    let mut persister = IdentityPersister::new(&crate::tests::startup_message(dir.path()), reports);
+    persister.remember(7);
+    persister.close(Duration::from_secs(30)).await;
     assert!(!dir.path().join("state").exists());
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_written_is_told_once_tried_again_and_told_when_done() {
+async fn failed_write_is_reported_once_and_retried() {
     let dir = tempfile::tempdir().unwrap();
     let state = dir.path().join("state");
     std::fs::write(&state, "").unwrap();
-    let (mut memory, mut reports) = memory(dir.path());
-    assert!(said(&mut reports).await.starts_with("Cannot save generation 5: "));
-    tokio::time::sleep(AGAIN.get() * 3).await;
+    let (mut persister, mut reports) = start_persister(dir.path());
+    assert!(next_report(&mut reports).await.starts_with("Cannot save generation 5: "));
+    tokio::time::sleep(RETRY_INTERVAL.get() * 3).await;
     std::fs::remove_file(&state).unwrap();
-    let text = said(&mut reports).await;
+    let text = next_report(&mut reports).await;
     assert!(text.contains("can be written again"), "{text}");
     assert_eq!(std::fs::read_to_string(state.join("hb_generation")).unwrap(), "              5\n");
-    memory.close(Duration::from_secs(30)).await;
+    persister.close(Duration::from_secs(30)).await;
 }
 
 #[test]
-fn a_disk_that_fills_up_is_told_of_before_anything_has_to_be_kept() {
+fn full_disk_is_reported_before_a_write_is_needed() {
     in_private_network(|| async {
         let dir = tempfile::tempdir().unwrap();
         let state = dir.path().join("state");
         std::fs::create_dir(&state).unwrap();
         rustix::mount::mount("tmpfs", &state, "tmpfs", MountFlags::empty(), Some(c"size=64k")).unwrap();
-        let (mut memory, mut reports) = memory(dir.path());
+        let (mut persister, mut reports) = start_persister(dir.path());
         until("the files", || state.join("life").exists() && state.join("hb_uuid").exists()).await;
         let fill = state.join("fill");
         std::fs::write(&fill, [0; 65_536]).unwrap_err();
         // An unchanged value still triggers a check.
-        memory.remember(5);
-        let text = said(&mut reports).await;
+        persister.remember(5);
+        let text = next_report(&mut reports).await;
         assert!(text.contains("No space left on device") && text.contains("Free disk space"), "{text}");
         std::fs::remove_file(&fill).unwrap();
-        memory.remember(5);
-        let text = said(&mut reports).await;
+        persister.remember(5);
+        let text = next_report(&mut reports).await;
         assert!(text.contains("can be written again"), "{text}");
         assert_eq!(reports.recv().await, Some(TaskReport::Resolved(FindingKind::StateDirectory.into())));
         rustix::mount::mount_remount(&state, MountFlags::RDONLY, c"").unwrap();
-        memory.remember(5);
-        let text = said(&mut reports).await;
+        persister.remember(5);
+        let text = next_report(&mut reports).await;
         assert!(text.contains("Read-only file system"), "{text}");
-        memory.close(Duration::from_secs(30)).await;
+        persister.close(Duration::from_secs(30)).await;
     });
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_hangs_is_told_of_and_holds_nobody_up() {
+async fn hung_disk_is_reported_without_blocking() {
     let dir = tempfile::tempdir().unwrap();
     let state = dir.path().join("state");
     let (notes, mut reports) = unbounded_channel();
     let disk = hanging::Hanging::new(&state);
-    let mut memory = IdentityPersister::on(disk.clone(), &crate::tests::begin(dir.path()), notes);
-    memory.begin();
+    let mut persister = IdentityPersister::on(disk.clone(), &crate::tests::startup_message(dir.path()), notes);
+    persister.begin();
     while !disk.hangs() {
         tokio::task::yield_now().await;
     }
     tokio::time::advance(HANGS * 2).await;
-    assert!(said(&mut reports).await.contains("hangs; the node keeps running"));
-    memory.remember(8);
+    assert!(next_report(&mut reports).await.contains("hangs; the node keeps running"));
+    persister.remember(8);
     disk.recover();
-    memory.close(Duration::from_secs(30)).await;
+    persister.close(Duration::from_secs(30)).await;
     assert_eq!(std::fs::read_to_string(state.join("hb_generation")).unwrap(), "              8\n");
 }

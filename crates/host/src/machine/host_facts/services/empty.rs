@@ -14,17 +14,17 @@ pub fn has_no_process(unit: &str, root: &Path) -> bool {
     let directories: Vec<PathBuf> =
         UNIT_DIRECTORIES.iter().chain(&GENERATED).map(|path| root.join(path.trim_start_matches('/'))).collect();
     let file = directories.iter().map(|directory| directory.join(unit)).find(|file| file.exists());
-    let more =
+    let drop_ins =
         directories.iter().flat_map(|directory| entries(&directory.join(format!("{unit}.d"))).collect::<Vec<_>>());
     let texts: Vec<String> =
-        file.into_iter().chain(more).filter_map(|file| std::fs::read_to_string(file).ok()).collect();
+        file.into_iter().chain(drop_ins).filter_map(|file| std::fs::read_to_string(file).ok()).collect();
     let values = |key: &str| {
         let lines = texts.iter().flat_map(|text| text.lines()).filter_map(|line| line.trim().split_once('='));
         lines.filter(|(known, _)| known.trim() == key).map(|(_, value)| value.trim()).collect::<Vec<_>>()
     };
     let is = |key: &str, words: &[&str]| values(key).last().is_some_and(|word| words.contains(word));
-    let stays = is("Type", &["oneshot"]) && is("RemainAfterExit", &["yes", "true", "on", "1"]);
-    if !stays && !unit.ends_with(".target") {
+    let remains_active = is("Type", &["oneshot"]) && is("RemainAfterExit", &["yes", "true", "on", "1"]);
+    if !remains_active && !unit.ends_with(".target") {
         return false;
     }
     let works = |name: &str| WORKERS.iter().any(|kind| name.ends_with(kind));
@@ -35,8 +35,8 @@ pub fn has_no_process(unit: &str, root: &Path) -> bool {
         of.into_iter().flat_map(|of| entries(&of).collect::<Vec<_>>())
     });
     let group = root.join("sys/fs/cgroup/system.slice").join(unit).join("cgroup.events");
-    let lives = std::fs::read_to_string(group).is_ok_and(|text| text.contains("populated 1"));
-    !written && !linked.map(|path| name(&path)).any(|name| works(&name)) && !lives
+    let is_populated = std::fs::read_to_string(group).is_ok_and(|text| text.contains("populated 1"));
+    !written && !linked.map(|path| name(&path)).any(|name| works(&name)) && !is_populated
 }
 
 #[cfg(test)]
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_unit_whose_work_nobody_can_see_is_known_by_its_files() {
+    fn unit_without_a_process_is_detected_from_its_files() {
         let root = tempfile::tempdir().unwrap();
         let umbrella = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n";
         for (file, text) in [

@@ -30,9 +30,11 @@ pub fn catalogue(configuration: &Path, written: &str) -> ResourceCatalogue {
     let lsb = scripts(Path::new("/etc/init.d"));
     let shipped = shipped().map(|directory| scripts(&directory)).unwrap_or_default();
     let reporting = resource_d.values().chain(shipped.values()).filter(|path| has_protocol_2(path)).cloned().collect();
-    let copies = resource_d.values().chain(shipped.values()).filter(|path| is_replica_script(path)).cloned().collect();
+    let replica_scripts =
+        resource_d.values().chain(shipped.values()).filter(|path| is_replica_script(path)).cloned().collect();
     let is_written = |unit: &str| unit.split(['@', '.']).next().is_some_and(|name| written.contains(name));
-    let deaf = resource_d.values().chain(lsb.values()).filter(|path| lacks_status_action(path)).cloned().collect();
+    let without_status =
+        resource_d.values().chain(lsb.values()).filter(|path| lacks_status_action(path)).cloned().collect();
     let UnitFiles { usable, masked } = units(UNIT_DIRECTORIES.map(Path::new));
     let mut aliases = aliases(UNIT_DIRECTORIES.map(Path::new));
     let unknown: BTreeSet<String> = written
@@ -46,10 +48,10 @@ pub fn catalogue(configuration: &Path, written: &str) -> ResourceCatalogue {
     ResourceCatalogue {
         resource_d,
         shipped,
-        replica_scripts: copies,
+        replica_scripts,
         reporting,
         lsb,
-        without_status: deaf,
+        without_status,
         empty: usable
             .iter()
             .filter(|unit| is_written(unit) && empty::has_no_process(unit, Path::new("/")))
@@ -180,7 +182,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     #[test]
-    fn links_say_what_is_started() {
+    fn enabled_services_are_found_by_their_symlinks() {
         let root = tempfile::tempdir().unwrap();
         let rc = root.path().join("rc2.d");
         let wants = root.path().join("multi-user.target.wants");
@@ -212,11 +214,11 @@ mod tests {
     fn alias_of_a_disabled_unit_is_found() {
         let root = tempfile::tempdir().unwrap();
         fs::write(root.path().join("redis-server.service"), "[Install]\nAlias=redis.service other.service\n").unwrap();
-        let asleep =
+        let disabled =
             |names: &[&str]| disabled_aliases(&names.iter().map(|name| (*name).to_owned()).collect(), [root.path()]);
         let own = |name: &str| (name.to_owned(), "redis-server.service".to_owned());
-        assert_eq!(asleep(&["redis.service", "alpha.service"]), [own("redis.service")].into());
-        assert_eq!(asleep(&[]), BTreeMap::new());
+        assert_eq!(disabled(&["redis.service", "alpha.service"]), [own("redis.service")].into());
+        assert_eq!(disabled(&[]), BTreeMap::new());
     }
 
     #[test]

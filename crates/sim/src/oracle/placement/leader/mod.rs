@@ -10,7 +10,7 @@ use systole_types::{GroupId, Input, LeaderState};
 impl SimWorld {
     /// Records the leader checks among a core's inputs.
     pub(crate) fn note_lead(&mut self, index: usize, input: &Input) {
-        let led = &mut self.oracle.watches[index].led;
+        let led = &mut self.oracle.observations[index].leader_checks;
         match input {
             Input::LeaderChecked { group, lead, .. } => drop(led.insert(*group, *lead)),
             Input::HandsDown => led.clear(),
@@ -21,7 +21,7 @@ impl SimWorld {
     /// Returns the last result of the leader check that the node's core received.
     pub(crate) fn reported_lead(&self, index: usize, group: usize) -> LeaderState {
         let id = self.plan.groups()[group].id;
-        self.oracle.watches[index].led.get(&id).copied().unwrap_or_default()
+        self.oracle.observations[index].leader_checks.get(&id).copied().unwrap_or_default()
     }
 
     /// Does the group follow no leader, or is this node the leader as far as it knows?
@@ -68,11 +68,11 @@ impl SimWorld {
                     && (0..self.nodes.len()).all(|node| !self.oracle.is_cloned(node, self.now))
                     && (0..self.nodes.len()).any(could);
                 if !wanted {
-                    self.oracle.watches[index].unled.remove(&group);
+                    self.oracle.observations[index].on_follower_since.remove(&group);
                     continue;
                 }
                 self.quiet = false;
-                let since = *self.oracle.watches[index].unled.entry(group).or_insert(self.now);
+                let since = *self.oracle.observations[index].on_follower_since.entry(group).or_insert(self.now);
                 if self.now - since > 2 * nanos(self.plan.timing().keepalive()) + 2 * SECOND {
                     let ms = (self.now - since) / MS;
                     let what =

@@ -73,6 +73,6 @@ fn group_that_stays_on_a_follower_is_found() {
     world.input(1, Input::LeaderChecked { group, lead: LeaderState::Here, said: String::new() });
     world.run(10 * SECOND).unwrap();
     assert_eq!(holder(&world), Some(0), "where both lead nothing moves");
-    world.oracle.watches[0].led.insert(group, LeaderState::NotHere);
+    world.oracle.observations[0].leader_checks.insert(group, LeaderState::NotHere);
     assert_eq!(world.run(10 * SECOND).unwrap_err().invariant, Invariant::W4);
 }

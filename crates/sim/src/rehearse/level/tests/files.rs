@@ -127,11 +127,11 @@ impl GeneratedFiles {
             haresources: file("haresources", &self.haresources),
             authkeys: file("authkeys", "auth 1\n1 sha1 a-key-that-protects-nothing\n"),
         };
-        let mut around = HostFacts { uname: NODES[0].into(), ..HostFacts::default() };
+        let mut host_facts = HostFacts { uname: NODES[0].into(), ..HostFacts::default() };
         let script = |name: &str| (name.to_owned(), format!("/usr/lib/systole/resource.d/{name}").into());
-        around.catalogue.shipped = ["drbd", "drbddisk", "Filesystem", "mysql", "job"].map(script).into();
-        around.catalogue.replica_scripts = [script("drbd").1].into();
-        read(&sources, &around)
+        host_facts.catalogue.shipped = ["drbd", "drbddisk", "Filesystem", "mysql", "job"].map(script).into();
+        host_facts.catalogue.replica_scripts = [script("drbd").1].into();
+        read(&sources, &host_facts)
     }
 }
 

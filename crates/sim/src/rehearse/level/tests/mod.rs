@@ -14,23 +14,23 @@ const SEEDS: usize = 20;
 /// The number of seeds if `EVERY_SEED` is set in the environment.
 const ALL_SEEDS: usize = 120;
 
-fn stage(files: &GeneratedFiles) -> RehearsalCluster {
+fn start_cluster(files: &GeneratedFiles) -> RehearsalCluster {
     RehearsalCluster::start(ClusterPlan::of(&files.read())).unwrap_or_else(|why| panic!("{why}{files}"))
 }
 
 /// The catalogue has partitions only where there is a quorum. A fence that stands in for one must survive them too.
-fn incidents(stage: &RehearsalCluster) -> Vec<RehearsedIncident> {
-    let mut all = stage.catalogue();
-    if stage.plan().third().is_none() && stage.plan().ceiling.level() > 2 {
-        let acts = vec![TimedAction {
+fn incidents(cluster: &RehearsalCluster) -> Vec<RehearsedIncident> {
+    let mut all = cluster.catalogue();
+    if cluster.plan().third().is_none() && cluster.plan().ceiling.level() > 2 {
+        let actions = vec![TimedAction {
             at_ms: 0,
-            act: SimAction::Fault { trouble: LastingFault::Alone { node: 0 }, ms: None },
+            action: SimAction::Fault { fault: LastingFault::Alone { node: 0 }, ms: None },
         }];
         all.push(RehearsedIncident {
             name: "partition".into(),
             what: "partition".into(),
             kind: IncidentKind::Split,
-            acts,
+            actions,
             lasts_ms: None,
         });
     }
@@ -40,22 +40,22 @@ fn incidents(stage: &RehearsalCluster) -> Vec<RehearsedIncident> {
 
 /// Plays most faults once instead of at several moments, which leaves time for more configurations. After a killed daemon the
 /// overlap can be so short that the moment decides, so those faults are played as `rehearse` plays them.
-fn rehearsed(stage: &RehearsalCluster, seed: u64) -> RehearsedLevel {
+fn rehearsed(cluster: &RehearsalCluster, seed: u64) -> RehearsedLevel {
     let mut rows = Vec::new();
-    for incident in incidents(stage) {
+    for incident in incidents(cluster) {
         let moments = if incident.kind == IncidentKind::LinkWithoutDaemon {
             1..=crate::rehearse::trial::RUNS_PER_INCIDENT
         } else {
             seed..=seed
         };
-        let row = IncidentResult { runs: moments.map(|moment| stage.play(&incident, moment)).collect(), incident };
+        let row = IncidentResult { runs: moments.map(|moment| cluster.play(&incident, moment)).collect(), incident };
         let decides = row.has_split_brain();
         rows.push(row);
         if decides {
             break;
         }
     }
-    RehearsedLevel::of(stage.plan(), &rows)
+    RehearsedLevel::of(cluster.plan(), &rows)
 }
 
 /// Writes each possible change into ha.cf, the smallest first, and returns the first that helps in the rehearsal.
@@ -69,7 +69,7 @@ fn rehearsed_raise(files: &GeneratedFiles, seed: u64) -> Option<LevelUpgrade> {
             better.ha_cf = better.ha_cf.replace("#@ expire off", "#@ expire on");
         }
         better.ha_cf.extend(link.iter().map(|link| text::line(link) + "\n"));
-        let level = rehearsed(&stage(&better), seed).number;
+        let level = rehearsed(&start_cluster(&better), seed).number;
         (level > 0).then_some(LevelUpgrade { link, expire, level })
     })
 }
@@ -77,15 +77,15 @@ fn rehearsed_raise(files: &GeneratedFiles, seed: u64) -> Option<LevelUpgrade> {
 /// The level on which both agree, or `None` if the files are a deliberate exception.
 fn compare(seed: u64) -> Result<Option<(u8, bool)>, String> {
     let files = GeneratedFiles::drawn(seed);
-    let stage = match RehearsalCluster::start(ClusterPlan::of(&files.read())) {
-        Ok(stage) => stage,
+    let cluster = match RehearsalCluster::start(ClusterPlan::of(&files.read())) {
+        Ok(cluster) => cluster,
         // A cluster that never serves has no rehearsal to compare with. `check` must have warned about it.
         Err(_) if files.has_short_lease() => return Ok(None),
         Err(why) => return Err(format!("seed {seed}: {why}{files}")),
     };
     let safeguards = files.read().safeguards();
     let rule = level(&safeguards, &SafeguardEvidence::default()).unwrap();
-    let found = rehearsed(&stage, seed);
+    let found = rehearsed(&cluster, seed);
     let differ = |what: String| Err(format!("seed {seed}: {what}\nrule: {rule:?}\nrehearsal: {found:?}{files}"));
     if let Some(uncounted) = files.uncounted {
         return if rule.number() <= found.number { Ok(None) } else { differ(format!("too high with {uncounted:?}")) };
@@ -94,11 +94,11 @@ fn compare(seed: u64) -> Result<Option<(u8, bool)>, String> {
         return differ("the levels differ".into());
     }
     let fault = text::fault(&rule.limit, &safeguards.timing);
-    let is_guilty = |fault: &String| {
-        let (name, acts) = stage.read(fault).unwrap();
-        stage.situation(name, acts).has_split_brain()
+    let causes_split_brain = |fault: &String| {
+        let (name, actions) = cluster.read(fault).unwrap();
+        cluster.situation(name, actions).has_split_brain()
     };
-    if fault.iter().any(is_guilty) != (found.number < 2) {
+    if fault.iter().any(causes_split_brain) != (found.number < 2) {
         return differ(format!("the limiting fault {fault:?} causes no split brain"));
     }
     let raise = if found.number == 0 { rehearsed_raise(&files, seed) } else { None };

@@ -10,25 +10,25 @@ use systole_types::{ClusterStatus, LinkName, NodeName, NodeState};
 const WEIGHT: u32 = 100;
 
 /// Answers one query.
-pub fn answer(sub: StatusSubcommand, words: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
+pub fn answer(sub: StatusSubcommand, arguments: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
     let status = &with_pings(status);
     match sub {
-        StatusSubcommand::HbStatus => ToolOutput::out(0, hb_status(words, status)),
-        StatusSubcommand::ListNodes => ToolOutput::out(0, list_nodes(words, status)),
+        StatusSubcommand::HbStatus => ToolOutput::out(0, hb_status(arguments, status)),
+        StatusSubcommand::ListNodes => ToolOutput::out(0, list_nodes(arguments, status)),
         StatusSubcommand::RscStatus => {
             let held = held(status);
             ToolOutput::out(
                 0,
-                if words.sentence { format!("This node is holding {held} resources.\n") } else { line(held) },
+                if arguments.sentence { format!("This node is holding {held} resources.\n") } else { line(held) },
             )
         }
         StatusSubcommand::NodeStatus
         | StatusSubcommand::NodeType
         | StatusSubcommand::NodeWeight
-        | StatusSubcommand::NodeSite => of_node(sub, words, status),
-        StatusSubcommand::ListHbLinks => list_links(words, status),
-        StatusSubcommand::HbLinkStatus => link_status(words, status),
-        StatusSubcommand::ClientStatus => client_status(words, status),
+        | StatusSubcommand::NodeSite => of_node(sub, arguments, status),
+        StatusSubcommand::ListHbLinks => list_links(arguments, status),
+        StatusSubcommand::HbLinkStatus => link_status(arguments, status),
+        StatusSubcommand::ClientStatus => client_status(arguments, status),
         StatusSubcommand::HbParameter => ToolOutput::error(OTHER, "hbparameter is answered from ha.cf"),
     }
 }
@@ -64,28 +64,28 @@ fn line(word: &str) -> String {
     format!("{word}\n")
 }
 
-fn hb_status(words: &ToolArguments, status: &ClusterStatus) -> String {
-    if !words.verbose {
+fn hb_status(arguments: &ToolArguments, status: &ClusterStatus) -> String {
+    if !arguments.verbose {
         return line("Heartbeat is running on this machine.");
     }
-    let (version, manager) = if words.sentence {
+    let (version, manager) = if arguments.sentence {
         ("Heartbeat version", "Resources controlled by \"haresources\"")
     } else {
         ("version:\t", "managed by:\t\"haresources\"")
     };
-    let gap = if words.sentence { " " } else { "" };
-    let all = ToolArguments { sentence: words.sentence, verbose: true, ..ToolArguments::default() };
+    let gap = if arguments.sentence { " " } else { "" };
+    let all = ToolArguments { sentence: arguments.sentence, verbose: true, ..ToolArguments::default() };
     format!("{version}{gap}systole {VERSION}\n{manager}\n{}", list_nodes(&all, status))
 }
 
 /// Last node first, as Heartbeat lists them.
-fn list_nodes(words: &ToolArguments, status: &ClusterStatus) -> String {
-    let mut text = if words.sentence { line("The nodes are as follow:") } else { String::new() };
-    let wanted = |node: &&NodeStatus| words.normal == words.ping || words.ping == is_ping(node, status);
+fn list_nodes(arguments: &ToolArguments, status: &ClusterStatus) -> String {
+    let mut text = if arguments.sentence { line("The nodes are as follow:") } else { String::new() };
+    let wanted = |node: &&NodeStatus| arguments.normal == arguments.ping || arguments.ping == is_ping(node, status);
     for node in status.nodes.iter().rev().filter(wanted) {
-        if words.verbose {
+        if arguments.verbose {
             text.push_str(&format!("\n{}\t{}\t(nodetype: {})\n", node.name, node.state.as_str(), kind(node, status)));
-            text.push_str(&links_text(words, &links(node, status)));
+            text.push_str(&links_text(arguments, &links(node, status)));
         } else {
             text.push_str(&line(node.name.as_str()));
         }
@@ -106,8 +106,8 @@ fn find<'s>(name: &str, status: &'s ClusterStatus) -> Option<&'s NodeStatus> {
     status.nodes.iter().find(|node| node.name == name)
 }
 
-fn of_node(sub: StatusSubcommand, words: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
-    let Some(name) = words.rest.first() else { return ToolOutput::plain(BAD_PARAMETER, "Not enough parameters.") };
+fn of_node(sub: StatusSubcommand, arguments: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
+    let Some(name) = arguments.rest.first() else { return ToolOutput::plain(BAD_PARAMETER, "Not enough parameters.") };
     let Some(node) = find(name, status) else {
         return ToolOutput::plain(BAD_PARAMETER, "Error. May be due to incorrect node name");
     };
@@ -116,12 +116,12 @@ fn of_node(sub: StatusSubcommand, words: &ToolArguments, status: &ClusterStatus)
         StatusSubcommand::NodeWeight => (0, format!("The weight of the cluster node {name} is "), WEIGHT.to_string()),
         StatusSubcommand::NodeSite => (0, format!("The site of the cluster node {name} is "), String::new()),
         _ => {
-            let well = matches!(node.state, NodeState::Active | NodeState::Up | NodeState::Ping);
+            let healthy = matches!(node.state, NodeState::Active | NodeState::Up | NodeState::Ping);
             let sentence = format!("The cluster node {name} is ");
-            (u8::from(!well), sentence, node.state.as_str().to_owned())
+            (u8::from(!healthy), sentence, node.state.as_str().to_owned())
         }
     };
-    ToolOutput::out(code, if words.sentence { line(&format!("{sentence}{word}")) } else { line(&word) })
+    ToolOutput::out(code, if arguments.sentence { line(&format!("{sentence}{word}")) } else { line(&word) })
 }
 
 /// Returns the name and state of each link to a node, in reverse order as in Heartbeat. For the local node, a link is
@@ -129,7 +129,7 @@ fn of_node(sub: StatusSubcommand, words: &ToolArguments, status: &ClusterStatus)
 /// link dead.
 fn links(node: &NodeStatus, status: &ClusterStatus) -> Vec<(String, bool)> {
     if node.me {
-        return status.media.iter().rev().map(|medium| (medium.link.to_string(), medium.open)).collect();
+        return status.media.iter().rev().map(|local_link| (local_link.link.to_string(), local_link.open)).collect();
     }
     node.links.iter().rev().map(|LinkStatus { link, up, .. }| (link.to_string(), *up)).collect()
 }
@@ -138,26 +138,27 @@ fn up_word(up: bool) -> &'static str {
     if up { "up" } else { "dead" }
 }
 
-fn links_text(words: &ToolArguments, links: &[(String, bool)]) -> String {
-    let mut text = if words.sentence { line("\tthis node has the following heartbeat links:") } else { String::new() };
+fn links_text(arguments: &ToolArguments, links: &[(String, bool)]) -> String {
+    let mut text =
+        if arguments.sentence { line("\tthis node has the following heartbeat links:") } else { String::new() };
     for (link, up) in links {
-        text.push_str(&if words.verbose { format!("\t{link}\t{}\n", up_word(*up)) } else { format!("\t{link}\n") });
+        text.push_str(&if arguments.verbose { format!("\t{link}\t{}\n", up_word(*up)) } else { format!("\t{link}\n") });
     }
     text
 }
 
-fn list_links(words: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
-    let Some(name) = words.rest.first() else { return ToolOutput::plain(BAD_PARAMETER, "No enough parameter.") };
+fn list_links(arguments: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
+    let Some(name) = arguments.rest.first() else { return ToolOutput::plain(BAD_PARAMETER, "No enough parameter.") };
     match find(name, status) {
-        Some(node) => ToolOutput::out(0, links_text(words, &links(node, status))),
+        Some(node) => ToolOutput::out(0, links_text(arguments, &links(node, status))),
         None => {
             ToolOutput::error(OTHER, format!("Cannot start heartbeat link interface walk.\nREASON: no node {name}"))
         }
     }
 }
 
-fn link_status(words: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
-    let [name, link, ..] = words.rest.as_slice() else {
+fn link_status(arguments: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
+    let [name, link, ..] = arguments.rest.as_slice() else {
         return ToolOutput::plain(BAD_PARAMETER, "No enough parameter.");
     };
     let links = find(name, status).map(|node| links(node, status)).unwrap_or_default();
@@ -166,13 +167,14 @@ fn link_status(words: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
         return ToolOutput::error(OTHER, why);
     };
     let word = up_word(*up);
-    let text = if words.sentence { format!("The node {name}'s heartbeat link {link} is {word}\n") } else { line(word) };
+    let text =
+        if arguments.sentence { format!("The node {name}'s heartbeat link {link} is {word}\n") } else { line(word) };
     ToolOutput::out(u8::from(!up), text)
 }
 
 /// Reports every client as offline: none can register, and the function of ipfail is built in.
-fn client_status(words: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
-    let [name, client, ..] = words.rest.as_slice() else {
+fn client_status(arguments: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
+    let [name, client, ..] = arguments.rest.as_slice() else {
         return ToolOutput::plain(BAD_PARAMETER, "No enough parameter.");
     };
     let cannot =

@@ -113,10 +113,10 @@ struct ToolArguments {
 impl ToolArguments {
     /// # Errors
     /// Fails on an unknown option.
-    fn read(sub: StatusSubcommand, words: &[String]) -> anyhow::Result<ToolArguments> {
+    fn read(sub: StatusSubcommand, arguments: &[String]) -> anyhow::Result<ToolArguments> {
         let mut found = ToolArguments::default();
-        let mut words = words.iter();
-        while let Some(word) = words.next() {
+        let mut arguments = arguments.iter();
+        while let Some(word) = arguments.next() {
             let Some(letters) = word.strip_prefix('-').filter(|letters| !letters.is_empty()) else {
                 found.rest.push(word.clone());
                 continue;
@@ -130,7 +130,7 @@ impl ToolArguments {
                     'p' if sub != StatusSubcommand::HbParameter => found.ping = true,
                     'p' => {
                         let glued = letters.by_ref().collect::<String>();
-                        found.parameter = if glued.is_empty() { words.next().cloned() } else { Some(glued) };
+                        found.parameter = if glued.is_empty() { arguments.next().cloned() } else { Some(glued) };
                     }
                     '-' if found.rest.is_empty() && letters.as_str().is_empty() => {}
                     other => anyhow::bail!("unknown option -{other}"),
@@ -143,22 +143,22 @@ impl ToolArguments {
 
 /// Called as `cl_status`.
 pub fn main() -> ExitCode {
-    let words = super::arguments();
-    let said = evaluate(&words, || super::status(&super::paths()), || parameter::file(&super::paths()));
+    let arguments = super::arguments();
+    let output = evaluate(&arguments, || super::status(&super::paths()), || parameter::file(&super::paths()));
     // A closed pipe (`| head`) must not change the exit status.
-    let _ = std::io::stdout().lock().write_all(said.out.as_bytes());
-    let _ = std::io::stderr().lock().write_all(said.plain_error.as_bytes());
-    log_line::error("cl_status", &said.error);
-    ExitCode::from(said.code)
+    let _ = std::io::stdout().lock().write_all(output.out.as_bytes());
+    let _ = std::io::stderr().lock().write_all(output.plain_error.as_bytes());
+    log_line::error("cl_status", &output.error);
+    ExitCode::from(output.code)
 }
 
 /// Evaluates a command line. `ask` fetches the status and is called at most once; `ha_cf` reads that file.
 fn evaluate(
-    words: &[String],
+    arguments: &[String],
     ask: impl FnOnce() -> Result<ClusterStatus, ClientError>,
     ha_cf: impl FnOnce() -> anyhow::Result<String>,
 ) -> ToolOutput {
-    let Some((first, rest)) = words.split_first() else { return ToolOutput::out(0, USAGE) };
+    let Some((first, rest)) = arguments.split_first() else { return ToolOutput::out(0, USAGE) };
     if matches!(first.as_str(), "-h" | "--help" | "-?") {
         return ToolOutput::out(0, USAGE);
     }
@@ -171,8 +171,8 @@ fn evaluate(
         Err(why) => return without(sub, &why),
     };
     match ToolArguments::read(sub, rest) {
-        Ok(words) if sub == StatusSubcommand::HbParameter => parameter::answer(&words, ha_cf),
-        Ok(words) => answers::answer(sub, &words, &status),
+        Ok(arguments) if sub == StatusSubcommand::HbParameter => parameter::answer(&arguments, ha_cf),
+        Ok(arguments) => answers::answer(sub, &arguments, &status),
         Err(text) => ToolOutput::error(BAD_PARAMETER, format!("{first}: {text}")),
     }
 }

@@ -22,14 +22,16 @@ pub fn file(paths: &Paths) -> anyhow::Result<String> {
 }
 
 /// Answers `hbparameter`.
-pub fn answer(words: &ToolArguments, ha_cf: impl FnOnce() -> anyhow::Result<String>) -> ToolOutput {
-    let Some(name) = &words.parameter else { return ToolOutput::error(BAD_PARAMETER, "parameter name required") };
+pub fn answer(arguments: &ToolArguments, ha_cf: impl FnOnce() -> anyhow::Result<String>) -> ToolOutput {
+    let Some(name) = &arguments.parameter else { return ToolOutput::error(BAD_PARAMETER, "parameter name required") };
     let text = match ha_cf() {
         Ok(text) => text,
         Err(why) => return ToolOutput::error(OTHER, format!("{why:#}")),
     };
     match value(&text, name) {
-        Some(value) if words.sentence => ToolOutput::out(0, format!("Heartbeat parameter {name}'s value: {value}\n")),
+        Some(value) if arguments.sentence => {
+            ToolOutput::out(0, format!("Heartbeat parameter {name}'s value: {value}\n"))
+        }
         Some(value) => ToolOutput::out(0, format!("{value}\n")),
         None => ToolOutput::error(
             NO,
@@ -46,8 +48,8 @@ fn value(text: &str, name: &str) -> Option<String> {
     }
     let mut values = text.lines().filter_map(|line| {
         let code = line.split('#').next()?;
-        let mut words = code.split([' ', '\t', ',', '\r']).filter(|word| !word.is_empty());
-        (words.next()? == name).then(|| words.next_back()).flatten()
+        let mut arguments = code.split([' ', '\t', ',', '\r']).filter(|word| !word.is_empty());
+        (arguments.next()? == name).then(|| arguments.next_back()).flatten()
     });
     values.next_back().or_else(|| default_of(name)).map(str::to_owned)
 }

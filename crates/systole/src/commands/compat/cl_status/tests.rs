@@ -9,8 +9,8 @@ use systole_types::{ClaimState, GroupId, NodeName, NodeState};
 const HA_CF: &str = "keepalive 500ms\nnode alpha beta\n";
 
 fn ask_of(status: ClusterStatus, line: &str) -> ToolOutput {
-    let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-    evaluate(&words, || Ok(status), || Ok(HA_CF.to_owned()))
+    let arguments: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+    evaluate(&arguments, || Ok(status), || Ok(HA_CF.to_owned()))
 }
 
 fn ask(line: &str) -> ToolOutput {
@@ -18,8 +18,8 @@ fn ask(line: &str) -> ToolOutput {
 }
 
 fn nobody(line: &str, why: fn() -> ClientError) -> ToolOutput {
-    let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-    evaluate(&words, || Err(why()), || Ok(HA_CF.to_owned()))
+    let arguments: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+    evaluate(&arguments, || Err(why()), || Ok(HA_CF.to_owned()))
 }
 
 fn stopped() -> ClientError {
@@ -127,9 +127,9 @@ fn what_is_wrong_is_said_on_standard_error_only() {
         ("hbparameter -p", 11, "parameter name required"),
         ("hbparameter -p nothing", 1, "Cannot get parameter nothing's value"),
     ] {
-        let said = ask(line);
-        let errors = format!("{}{}", said.plain_error, said.error);
-        assert_eq!((said.code, said.out.as_str()), (code, ""), "cl_status {line}");
+        let output = ask(line);
+        let errors = format!("{}{}", output.plain_error, output.error);
+        assert_eq!((output.code, output.out.as_str()), (code, ""), "cl_status {line}");
         assert!(errors.contains(error), "cl_status {line}: {errors}");
     }
 }
@@ -139,14 +139,18 @@ fn without_a_daemon_nothing_is_known() {
     let down = ToolOutput::out(1, "Heartbeat is stopped on this machine.\n");
     assert_eq!(nobody("hbstatus -v", stopped), down);
     for line in ["listnodes", "nodestatus", "rscstatus", "hbparameter -p keepalive", "listnodes -z"] {
-        let said = nobody(line, stopped);
-        assert_eq!((said.code, said.out.as_str()), (1, ""), "{line}");
-        assert!(said.error.starts_with("Cannot signon with heartbeat\nREASON: "), "{}", said.error);
+        let output = nobody(line, stopped);
+        assert_eq!((output.code, output.out.as_str()), (1, ""), "{line}");
+        assert!(output.error.starts_with("Cannot signon with heartbeat\nREASON: "), "{}", output.error);
     }
     assert_eq!(nobody("foo", stopped).code, 11);
     assert_eq!(nobody("", stopped), ToolOutput::out(0, USAGE));
     for line in ["hbstatus", "rscstatus"] {
-        assert_eq!(nobody(line, || ClientError::Timeout { after: crate::commands::compat::WITHIN }).code, 12, "{line}");
+        assert_eq!(
+            nobody(line, || ClientError::Timeout { after: crate::commands::compat::QUERY_TIMEOUT }).code,
+            12,
+            "{line}"
+        );
         assert_eq!(nobody(line, || ClientError::Refused("too many".into())).code, 13, "{line}");
     }
 }
@@ -189,26 +193,26 @@ fn word(groups: &[(&str, ClaimState)], peer: NodeState) -> &'static str {
 #[test]
 fn rscstatus_reflects_the_running_groups() {
     use ClaimState::{Blocked, Idle, Running, Starting, Stopping, Want};
-    let well = NodeState::Active;
+    let healthy = NodeState::Active;
     let dead = NodeState::Dead;
     for (groups, peer, wanted) in [
-        (&[("a", Running), ("b", Idle)][..], well, "local"),
-        (&[("a", Idle), ("b", Running)], well, "foreign"),
-        (&[("a", Running), ("b", Running)], well, "all"),
-        (&[("a", Idle), ("b", Want)], well, "none"),
+        (&[("a", Running), ("b", Idle)][..], healthy, "local"),
+        (&[("a", Idle), ("b", Running)], healthy, "foreign"),
+        (&[("a", Running), ("b", Running)], healthy, "all"),
+        (&[("a", Idle), ("b", Want)], healthy, "none"),
         // One of two groups failed or was moved manually, which Heartbeat has no word for.
-        (&[("a", Running), ("a", Idle), ("b", Running)], well, "transition"),
-        (&[("a", Running), ("b", Running), ("b", Idle)], well, "transition"),
-        (&[("a", Starting)], well, "transition"),
-        (&[("a", Running), ("b", Stopping)], well, "transition"),
-        (&[("a", Blocked), ("b", Idle)], well, "local"),
+        (&[("a", Running), ("a", Idle), ("b", Running)], healthy, "transition"),
+        (&[("a", Running), ("b", Running), ("b", Idle)], healthy, "transition"),
+        (&[("a", Starting)], healthy, "transition"),
+        (&[("a", Running), ("b", Stopping)], healthy, "transition"),
+        (&[("a", Blocked), ("b", Idle)], healthy, "local"),
         // There are only local groups, or only foreign ones.
-        (&[("a", Running)], well, "local"),
+        (&[("a", Running)], healthy, "local"),
         (&[("a", Running)], dead, "all"),
         (&[("b", Running)], dead, "all"),
-        (&[("b", Idle)], well, "none"),
-        (&[("a", Idle)], well, "none"),
-        (&[], well, "none"),
+        (&[("b", Idle)], healthy, "none"),
+        (&[("a", Idle)], healthy, "none"),
+        (&[], healthy, "none"),
     ] {
         assert_eq!(word(groups, peer), wanted, "{groups:?} {peer:?}");
     }

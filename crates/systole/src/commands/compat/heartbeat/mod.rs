@@ -40,11 +40,11 @@ enum HeartbeatAction {
 
 /// Called as `heartbeat`.
 pub fn main() -> ExitCode {
-    let words = super::arguments();
-    if words.first().is_some_and(|word| word == start::DETACHED) {
+    let args = super::arguments();
+    if args.first().is_some_and(|word| word == start::DETACHED) {
         return start::detached();
     }
-    let (act, remarks) = match read(&words) {
+    let (act, remarks) = match read(&args) {
         Ok(found) => found,
         Err(why) => {
             eprint!("heartbeat: {why}\n{USAGE}");
@@ -70,11 +70,11 @@ pub fn main() -> ExitCode {
 }
 
 /// Parses the options into an action and warnings about ignored options.
-fn read(words: &[String]) -> anyhow::Result<(HeartbeatAction, Vec<&'static str>)> {
+fn read(args: &[String]) -> anyhow::Result<(HeartbeatAction, Vec<&'static str>)> {
     let mut act = None;
     let mut foreground = false;
     let mut remarks = Vec::new();
-    for word in words {
+    for word in args {
         let letters = word.strip_prefix('-').filter(|letters| !letters.is_empty() && !letters.starts_with('-'));
         for letter in letters.with_context(|| format!("unknown option {word}"))?.chars() {
             let wanted = match letter {

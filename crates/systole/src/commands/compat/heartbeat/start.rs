@@ -19,16 +19,16 @@ pub const DETACHED: &str = "--detached";
 /// Heartbeat's exit status for an invalid configuration.
 const BAD_CONFIGURATION: u8 = 6;
 /// The start timeout. A start only takes longer while the previous daemon is still stopping its services.
-const WITHIN: Duration = Duration::from_secs(60);
-const PACE: Duration = Duration::from_millis(50);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Starts the daemon, unless it is already running.
 pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
-    let LoadOutcome { found, files } = load(paths);
+    let LoadOutcome { diagnostics: found, files } = load(paths);
     let runs = running::pid(&paths.run_dir);
     match files {
-        Ok(LoadedConfig { instead: None, .. }) => {}
-        Ok(LoadedConfig { instead: Some(instead), .. }) if runs.is_none() => eprintln!("heartbeat: {instead}"),
+        Ok(LoadedConfig { fallback_reason: None, .. }) => {}
+        Ok(LoadedConfig { fallback_reason: Some(instead), .. }) if runs.is_none() => eprintln!("heartbeat: {instead}"),
         _ => return report_invalid_configuration(&found, "Heartbeat not started: configuration error."),
     }
     if let Some(pid) = runs {
@@ -42,9 +42,9 @@ pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
     }
     // Bypassing the service manager could start the daemon twice.
     if let Some(manager) = ServiceManager::installed() {
-        return through(manager, "start");
+        return delegate_to(manager, "start");
     }
-    match background().and_then(|(child, said)| ready(child, said, paths)) {
+    match background().and_then(|(child, stderr)| ready(child, stderr, paths)) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("heartbeat: cannot start the daemon: {error}");
@@ -58,9 +58,9 @@ pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
 /// # Errors
 /// Returns the exit status, after printing `then`, if the configuration is invalid.
 pub fn check_configuration(paths: &Paths, then: &str) -> Result<(), ExitCode> {
-    let (sources, around) = host_facts::gather(paths);
-    let reading = systole_config::read(&sources, &around);
-    if reading.configuration.is_some() { Ok(()) } else { Err(report_invalid_configuration(&reading.diagnostics, then)) }
+    let (sources, facts) = host_facts::gather(paths);
+    let parsed = systole_config::read(&sources, &facts);
+    if parsed.configuration.is_some() { Ok(()) } else { Err(report_invalid_configuration(&parsed.diagnostics, then)) }
 }
 
 fn report_invalid_configuration(found: &[Diagnostic], then: &str) -> ExitCode {
@@ -103,21 +103,21 @@ pub fn detached() -> ExitCode {
 
 /// Spawns the child with its standard error in a memory file, because a pipe would break when this process exits.
 fn background() -> std::io::Result<(Child, File)> {
-    let said = File::from(rustix::fs::memfd_create("heartbeat-start", rustix::fs::MemfdFlags::CLOEXEC)?);
+    let stderr = File::from(rustix::fs::memfd_create("heartbeat-start", rustix::fs::MemfdFlags::CLOEXEC)?);
     let mut command = Command::new("/proc/self/exe");
     command.arg0("heartbeat").arg(DETACHED);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(said.try_clone()?);
-    Ok((command.spawn()?, said))
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr.try_clone()?);
+    Ok((command.spawn()?, stderr))
 }
 
 /// Waits until the daemon has inspected its resources, or has exited.
-fn ready(mut child: Child, mut said: File, paths: &Paths) -> std::io::Result<ExitCode> {
-    let until = Instant::now() + WITHIN;
+fn ready(mut child: Child, mut stderr: File, paths: &Paths) -> std::io::Result<ExitCode> {
+    let until = Instant::now() + START_TIMEOUT;
     loop {
         if let Some(status) = child.try_wait()? {
             let mut text = String::new();
-            said.rewind()?;
-            said.read_to_string(&mut text)?;
+            stderr.rewind()?;
+            stderr.read_to_string(&mut text)?;
             eprint!("{text}");
             let code = status.code().and_then(|code| u8::try_from(code).ok()).filter(|code| *code != 0);
             return Ok(ExitCode::from(code.unwrap_or(1)));
@@ -127,16 +127,16 @@ fn ready(mut child: Child, mut said: File, paths: &Paths) -> std::io::Result<Exi
             return Ok(ExitCode::SUCCESS);
         }
         if Instant::now() >= until {
-            let seconds = WITHIN.as_secs();
+            let seconds = START_TIMEOUT.as_secs();
             eprintln!("heartbeat: process {} runs, but is not ready after {seconds} s; its log says why", child.id());
             return Ok(ExitCode::SUCCESS);
         }
-        std::thread::sleep(PACE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Delegates the action to the service manager, which waits for the result and reports errors.
-pub fn through(manager: ServiceManager, verb: &str) -> ExitCode {
+pub fn delegate_to(manager: ServiceManager, verb: &str) -> ExitCode {
     let words @ [program, arguments @ ..] = manager.command(verb);
     match Command::new(program).args(arguments).status() {
         Ok(status) if status.success() => ExitCode::SUCCESS,

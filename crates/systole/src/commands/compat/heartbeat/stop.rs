@@ -12,7 +12,7 @@ use systole_sys::spawn::pidfd;
 use systole_sys::wait::{PollFd, PollFlags, poll};
 
 /// Each service may take a minute or more to stop, and they stop one after the other.
-const WITHIN: Duration = Duration::from_secs(600);
+const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Runs `heartbeat -k`.
 pub fn run(paths: &Paths) -> ExitCode {
@@ -21,7 +21,7 @@ pub fn run(paths: &Paths) -> ExitCode {
         return ExitCode::SUCCESS;
     };
     if let Some(manager) = ServiceManager::of(pid) {
-        return start::through(manager, "stop");
+        return start::delegate_to(manager, "stop");
     }
     if running::is_stopped(pid) {
         eprintln!(
@@ -33,7 +33,7 @@ pub fn run(paths: &Paths) -> ExitCode {
     match end(paths, pid) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => {
-            let seconds = WITHIN.as_secs();
+            let seconds = STOP_TIMEOUT.as_secs();
             eprintln!("heartbeat: process {pid} is still running {seconds} s after SIGTERM; check its log");
             ExitCode::from(1)
         }
@@ -52,7 +52,7 @@ fn end(paths: &Paths, pid: u32) -> std::io::Result<bool> {
         return Ok(true);
     }
     pidfd_send_signal(&process, Signal::TERM)?;
-    let until = Instant::now() + WITHIN;
+    let until = Instant::now() + STOP_TIMEOUT;
     loop {
         let left = until.saturating_duration_since(Instant::now());
         let ended = poll(&mut [PollFd::from_borrowed_fd(process.as_fd(), PollFlags::IN)], Some(left))? > 0;

@@ -41,35 +41,34 @@ pub type NodeHistories = BTreeMap<NodeName, NodeHistory>;
 
 /// Runs `systole history`.
 pub fn run(arguments: &HistoryArgs, paths: &Paths) -> ExitCode {
-    let stories = match ControlClient::of(paths).request(History) {
-        Ok(stories) => stories,
+    let histories = match ControlClient::of(paths).request(History) {
+        Ok(histories) => histories,
         Err(error @ (ClientError::Refused(_) | ClientError::Outdated)) => return output::fail(exit::REFUSED, error),
         Err(error) => return output::fail(exit::NO_DAEMON, error),
     };
-    let lines = newest(&stories, arguments.last);
-    let text = if arguments.json { object(&stories, &lines) } else { terminal::fit(&page(&stories, &lines)) };
+    let lines = newest(&histories, arguments.last);
+    let text = if arguments.json { object(&histories, &lines) } else { terminal::fit(&page(&histories, &lines)) };
     output::print(&text, 0)
 }
 
 /// Returns the latest events in order. Without an explicit count, the list never starts in the middle of an incident.
-pub fn newest(stories: &NodeHistories, last: Option<u32>) -> Vec<MergedEvent<'_>> {
-    let mut lines = order::merge(stories);
+pub fn newest(histories: &NodeHistories, last: Option<u32>) -> Vec<MergedEvent<'_>> {
+    let mut lines = order::merge(histories);
     let mut first = lines.len().saturating_sub(last.map_or(DEFAULT_EVENT_COUNT, |last| last as usize));
-    while last.is_none() && first > 0 && lines[first].ours_ms.abs_diff(lines[first - 1].ours_ms) < INCIDENT_MS {
+    while last.is_none() && first > 0 && lines[first].local_ms.abs_diff(lines[first - 1].local_ms) < INCIDENT_MS {
         first -= 1;
     }
     lines.split_off(first)
 }
 
-fn page(stories: &NodeHistories, lines: &[MergedEvent<'_>]) -> String {
-    let width = stories.keys().map(|node| node.as_str().chars().count()).max().unwrap_or_default();
+fn page(histories: &NodeHistories, lines: &[MergedEvent<'_>]) -> String {
+    let width = histories.keys().map(|node| node.as_str().chars().count()).max().unwrap_or_default();
     // Events ordered by timestamp are only marked if the clocks differ.
-    let differs =
-        |story| matches!(story, &NodeHistory::Received { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS);
-    let clocks_differ = stories.values().any(differs);
+    let differs = |history| matches!(history, &NodeHistory::Received { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS);
+    let clocks_differ = histories.values().any(differs);
     let mut text = String::new();
     let mut day = String::new();
-    for MergedEvent { node, entry, sure, .. } in lines {
+    for MergedEvent { node, entry, order_known: sure, .. } in lines {
         let time = LocalTimestamp::at(entry.at_ms);
         let today = time.date();
         let clock = time.tenth();
@@ -83,16 +82,16 @@ fn page(stories: &NodeHistories, lines: &[MergedEvent<'_>]) -> String {
     if lines.is_empty() {
         text.push_str("no events yet\n");
     }
-    if clocks_differ && lines.iter().any(|line| !line.sure) {
+    if clocks_differ && lines.iter().any(|line| !line.order_known) {
         text.push_str("~ marks events whose order is estimated from the clocks of both nodes\n");
     }
-    text.extend(remarks(stories).map(|remark| remark + "\n"));
+    text.extend(remarks(histories).map(|remark| remark + "\n"));
     text
 }
 
 /// Remarks on nodes whose history is missing, or whose clock differs.
-pub fn remarks(stories: &NodeHistories) -> impl Iterator<Item = String> {
-    stories.iter().filter_map(|(node, story)| match story {
+pub fn remarks(histories: &NodeHistories) -> impl Iterator<Item = String> {
+    histories.iter().filter_map(|(node, history)| match history {
         NodeHistory::Unknown { why } => Some(format!("the events of {node} are missing: {}", clean(why, 1000))),
         NodeHistory::Received { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS => {
             let by = ahead_ms.unsigned_abs() / 1000;
@@ -104,13 +103,13 @@ pub fn remarks(stories: &NodeHistories) -> impl Iterator<Item = String> {
 }
 
 /// Renders the JSON output. Keys may be added, but never changed or removed.
-fn object(stories: &NodeHistories, lines: &[MergedEvent<'_>]) -> String {
-    let node = |(node, story): (&NodeName, &NodeHistory)| match story {
+fn object(histories: &NodeHistories, lines: &[MergedEvent<'_>]) -> String {
+    let node = |(node, history): (&NodeName, &NodeHistory)| match history {
         NodeHistory::Received { ahead_ms, .. } => json!({ "node": node, "clock_ahead_ms": ahead_ms }),
         NodeHistory::Unknown { why } => json!({ "node": node, "missing": why }),
     };
-    let line = |line: &MergedEvent<'_>| json!({ "node": line.node, "at_ms": line.entry.at_ms, "text": line.entry.text, "order_known": line.sure });
-    let nodes: Vec<_> = stories.iter().map(node).collect();
+    let line = |line: &MergedEvent<'_>| json!({ "node": line.node, "at_ms": line.entry.at_ms, "text": line.entry.text, "order_known": line.order_known });
+    let nodes: Vec<_> = histories.iter().map(node).collect();
     let events: Vec<_> = lines.iter().map(line).collect();
     serde_json::to_string_pretty(&json!({ "nodes": nodes, "events": events })).unwrap_or_default() + "\n"
 }

@@ -27,17 +27,17 @@ fn stories() -> NodeHistories {
         entry(13, 13 * minute, "shop runs on beta", ("alpha", 2)),
         entry(14, 16 * minute + 1, "alpha is back", ("alpha", 2)),
     ];
-    let told = |ahead_ms, entries| NodeHistory::Received { ahead_ms, entries };
-    BTreeMap::from([(node("alpha"), told(0, alpha)), (node("beta"), told(10 * 60_000, beta))])
+    let build = |ahead_ms, entries| NodeHistory::Received { ahead_ms, entries };
+    BTreeMap::from([(node("alpha"), build(0, alpha)), (node("beta"), build(10 * 60_000, beta))])
 }
 
 #[test]
 fn causal_order_takes_precedence_over_timestamps() {
-    let stories = stories();
-    let lines = order::merge(&stories);
-    let said: Vec<(&str, bool)> = lines.iter().map(|line| (line.entry.text.as_str(), line.sure)).collect();
+    let histories = stories();
+    let lines = order::merge(&histories);
+    let message: Vec<(&str, bool)> = lines.iter().map(|line| (line.entry.text.as_str(), line.order_known)).collect();
     assert_eq!(
-        said,
+        message,
         [
             ("alpha is ready", true),
             ("beta is ready", true),
@@ -49,33 +49,33 @@ fn causal_order_takes_precedence_over_timestamps() {
             ("beta is ready", true),
         ]
     );
-    let text = page(&stories, &lines);
+    let text = page(&histories, &lines);
     assert!(text.contains("the clock of beta is 600 s ahead of ours\n") && text.contains("\n~ "), "{text}");
 }
 
 #[test]
 fn reinstalled_or_unreachable_node_hides_no_events() {
-    let mut stories = stories();
+    let mut histories = stories();
     // The reinstalled node restarts its numbering below the number that beta remembers.
     let again = NodeHistory::Received { ahead_ms: 0, entries: vec![entry(1, 0, "alpha is new", ("beta", 99))] };
-    stories.insert(node("alpha"), again);
-    assert_eq!(order::merge(&stories).len(), 5);
-    stories.insert(node("beta"), NodeHistory::Unknown { why: "beta does\nnot answer".into() });
-    let lines = order::merge(&stories);
-    let text = page(&stories, &lines);
+    histories.insert(node("alpha"), again);
+    assert_eq!(order::merge(&histories).len(), 5);
+    histories.insert(node("beta"), NodeHistory::Unknown { why: "beta does\nnot answer".into() });
+    let lines = order::merge(&histories);
+    let text = page(&histories, &lines);
     assert_eq!(lines.len(), 1);
     assert!(text.contains("the events of beta are missing: beta does"), "{text}");
     assert_eq!(text.lines().count(), 3, "{text}");
-    let object: serde_json::Value = serde_json::from_str(&object(&stories, &lines)).unwrap();
+    let object: serde_json::Value = serde_json::from_str(&object(&histories, &lines)).unwrap();
     assert_eq!((&object["events"][0]["text"], &object["nodes"][1]["node"]), (&"alpha is new".into(), &"beta".into()));
 }
 
 #[test]
 fn default_output_starts_at_the_beginning_of_an_incident() {
-    let told =
+    let build =
         |n| entry(n, if n == 0 { 0 } else { 60_000 + n }, if n == 1 { "beta is dead" } else { "x" }, ("beta", 0));
-    let stories =
-        BTreeMap::from([(node("alpha"), NodeHistory::Received { ahead_ms: 0, entries: (0..52).map(told).collect() })]);
-    assert_eq!(newest(&stories, None)[0].entry.text, "beta is dead");
-    assert_eq!(newest(&stories, Some(5)).len(), 5);
+    let histories =
+        BTreeMap::from([(node("alpha"), NodeHistory::Received { ahead_ms: 0, entries: (0..52).map(build).collect() })]);
+    assert_eq!(newest(&histories, None)[0].entry.text, "beta is dead");
+    assert_eq!(newest(&histories, Some(5)).len(), 5);
 }

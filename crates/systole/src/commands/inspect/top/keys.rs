@@ -20,15 +20,15 @@ pub enum KeyAction {
 }
 
 /// Reads the next key, or returns `None` after the timeout.
-pub fn next(within: Duration) -> Option<KeyAction> {
-    Some(key(byte(within)?, std::iter::from_fn(|| byte(REST))))
+pub fn next(timeout: Duration) -> Option<KeyAction> {
+    Some(key(byte(timeout)?, std::iter::from_fn(|| byte(REST))))
 }
 
 /// Reads one byte. A closed terminal reads as Ctrl-D.
-fn byte(within: Duration) -> Option<u8> {
+fn byte(timeout: Duration) -> Option<u8> {
     let input = stdin();
     let mut byte = [CTRL_D];
-    let ready = poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&Timespec::try_from(within).ok()?)).ok()?;
+    let ready = poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&Timespec::try_from(timeout).ok()?)).ok()?;
     (ready > 0).then(|| rustix::io::read(&input, &mut byte).map_or(CTRL_D, |_| byte[0]))
 }
 

@@ -64,7 +64,7 @@ pub fn run(arguments: &TopArgs, paths: &Paths) -> ExitCode {
 /// Returns the current status, or the error. An error does not end `top`, because the daemon may come back.
 fn status_text(paths: &Paths) -> String {
     match ControlClient::of(paths).within(WITHIN).request(StatusQuery) {
-        Ok(seen) => status::for_people(&seen, terminal::colour()),
+        Ok(status_report) => status::render_for_top(&status_report, terminal::colour()),
         Err(why) => format!("systole: {why}\n"),
     }
 }

@@ -31,19 +31,19 @@ pub struct WhyArgs {
 
 /// Runs `systole why`.
 pub fn run(arguments: &WhyArgs, paths: &Paths) -> ExitCode {
-    let StatusReport { status, age_ms, decisions, found, group_aliases: called, .. } =
+    let StatusReport { status, age_ms, decisions, node_findings: found, group_aliases: aliases, .. } =
         match ControlClient::of(paths).request(ExplainQuery { level: false }) {
-            Ok(seen) => seen,
+            Ok(status_report) => status_report,
             Err(error) => return output::fail(exit::NO_DAEMON, error),
         };
     let keys: Vec<&str> = status.groups.iter().map(|group| group.key.as_str()).collect();
-    let named = arguments.group.as_deref().map(|word| resolve_group(word, &keys, &called));
+    let named = arguments.group.as_deref().map(|word| resolve_group(word, &keys, &aliases));
     let wanted = |group: &&GroupStatus| named.as_ref().is_none_or(|key| *key == group.key);
     let groups: Vec<(&GroupStatus, Option<&GroupDecisions>)> = status
         .groups
         .iter()
         .filter(wanted)
-        .map(|group| (group, decisions.iter().find(|known| known.group == group.group)))
+        .map(|group| (group, decisions.iter().find(|group_decisions| group_decisions.group == group.group)))
         .collect();
     if let (true, Some(named)) = (groups.is_empty(), &named) {
         let names: Vec<&str> = status.groups.iter().map(GroupStatus::label).collect();
@@ -51,7 +51,7 @@ pub fn run(arguments: &WhyArgs, paths: &Paths) -> ExitCode {
         return ExitCode::from(exit::REFUSED);
     }
     let text = if arguments.json {
-        let all: Vec<Value> = groups.iter().map(|(group, known)| object(group, *known)).collect();
+        let all: Vec<Value> = groups.iter().map(|(group, group_decisions)| object(group, *group_decisions)).collect();
         let whole = json!({ "node": status.node, "age_ms": age_ms, "groups": all });
         serde_json::to_string_pretty(&whole).unwrap_or_default() + "\n"
     } else {
@@ -71,14 +71,15 @@ fn page(
     if groups.is_empty() {
         return old + "No group is configured in haresources.\n";
     }
-    let told = groups.iter().map(|(group, known)| text::group(group, *known, findings, status));
-    let told: Vec<String> = told.collect();
-    old + &told.join("\n")
+    let sections = groups.iter().map(|(group, group_decisions)| text::group(group, *group_decisions, findings, status));
+    let sections: Vec<String> = sections.collect();
+    old + &sections.join("\n")
 }
 
 /// Returns the JSON for one group, newest decision first. Keys may be added, but never changed or removed.
-fn object(group: &GroupStatus, known: Option<&GroupDecisions>) -> Value {
-    let decisions: Vec<Value> = known.iter().flat_map(|known| known.records.iter().rev()).map(decision).collect();
+fn object(group: &GroupStatus, group_decisions: Option<&GroupDecisions>) -> Value {
+    let decisions: Vec<Value> =
+        group_decisions.iter().flat_map(|group_decisions| group_decisions.records.iter().rev()).map(decision).collect();
     json!({
         "group": group.key,
         "home": group.home,
@@ -86,7 +87,7 @@ fn object(group: &GroupStatus, known: Option<&GroupDecisions>) -> Value {
         "here": group.here,
         "since_ms": group.since_ms,
         "why": group.why,
-        "refused": known.map(|known| &known.refused[..]).unwrap_or_default(),
+        "refused": group_decisions.map(|group_decisions| &group_decisions.refused[..]).unwrap_or_default(),
         "decisions": decisions,
     })
 }

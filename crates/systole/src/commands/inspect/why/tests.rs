@@ -38,16 +38,16 @@ fn taken() -> DecisionRecord {
 }
 
 #[test]
-fn a_takeover_is_told_in_sentences_and_times() {
-    let mut picture = status();
-    picture.groups[0].why = "beta is silent on all links".into();
-    let known = GroupDecisions {
-        group: picture.groups[0].group,
+fn takeover_is_explained_with_stage_times() {
+    let mut snapshot = status();
+    snapshot.groups[0].why = "beta is silent on all links".into();
+    let group_decisions = GroupDecisions {
+        group: snapshot.groups[0].group,
         records: vec![taken()],
         refused: Vec::new(),
         tally: GroupCounters::default(),
     };
-    let text = page(&picture, 3, &[(&picture.groups[0], Some(&known))], &[]);
+    let text = page(&snapshot, 3, &[(&snapshot.groups[0], Some(&group_decisions))], &[]);
     let dated = undated(&text);
     let expected = "\
 IPaddr2::192.168.1.236/24/eth0:0 runs here, on alpha (for 2 h 5 min): beta is silent on all links.
@@ -80,16 +80,16 @@ fn undated(text: &str) -> String {
 
 #[test]
 fn programs_get_the_newest_decision_first_and_times_from_its_first_stage() {
-    let picture = status();
+    let snapshot = status();
     let release =
         DecisionRecord { what: DecisionKind::Released, from: None, limit: None, stages: Vec::new(), ..taken() };
-    let known = GroupDecisions {
-        group: picture.groups[0].group,
+    let group_decisions = GroupDecisions {
+        group: snapshot.groups[0].group,
         records: vec![release, taken()],
         refused: Vec::new(),
         tally: GroupCounters::default(),
     };
-    let value = object(&picture.groups[0], Some(&known));
+    let value = object(&snapshot.groups[0], Some(&group_decisions));
     let newest = &value["decisions"][0];
     assert_eq!(
         (&newest["what"], &newest["from"], &newest["verdict"]),
@@ -106,18 +106,18 @@ fn programs_get_the_newest_decision_first_and_times_from_its_first_stage() {
 
 #[test]
 fn what_does_not_run_here_says_why() {
-    let mut picture = status();
-    let group = &mut picture.groups[0];
+    let mut snapshot = status();
+    let group = &mut snapshot.groups[0];
     group.here = ClaimState::Idle;
     group.owners = vec![NodeName::new("beta").unwrap()];
     group.why = "asked for by the operator, to beta".into();
-    let text = page(&picture, 0, &[(&picture.groups[0], None)], &[]);
-    let said = "runs on beta. Inactive on alpha for 2 h 5 min: asked for by the operator, to beta.\n";
-    assert!(text.contains(said) && text.contains("has made no decision"), "{text}");
-    let group = &mut picture.groups[0];
+    let text = page(&snapshot, 0, &[(&snapshot.groups[0], None)], &[]);
+    let message = "runs on beta. Inactive on alpha for 2 h 5 min: asked for by the operator, to beta.\n";
+    assert!(text.contains(message) && text.contains("has made no decision"), "{text}");
+    let group = &mut snapshot.groups[0];
     group.owners.clear();
     group.why = "peer daemon silent, address alive".into();
-    let text = page(&picture, 5000, &[(&picture.groups[0], None)], &[]);
+    let text = page(&snapshot, 5000, &[(&snapshot.groups[0], None)], &[]);
     assert!(text.starts_with("The daemon's heart process is not responding; this information is 5.0 s old."), "{text}");
     assert!(
         text.contains("is not running on any reachable node") && text.contains("! ") && text.contains("address alive")

@@ -28,7 +28,7 @@ pub fn stale_warning(age_ms: u64) -> String {
 /// Explains the state and the latest decisions of one group.
 pub fn group(
     group: &GroupStatus,
-    known: Option<&GroupDecisions>,
+    group_decisions: Option<&GroupDecisions>,
     findings: &[Finding],
     status: &ClusterStatus,
 ) -> String {
@@ -53,8 +53,8 @@ pub fn group(
         (_, []) => writeln!(out, "{key} is not running on any reachable node. Inactive on {me} for {since}: {why}."),
         (_, others) => writeln!(out, "{key} runs on {}. Inactive on {me} for {since}: {why}.", others.join(" and ")),
     };
-    for trouble in group_problems(group) {
-        let _ = writeln!(out, "  ! {}", clean(&trouble.text, LONG));
+    for problem in group_problems(group) {
+        let _ = writeln!(out, "  ! {}", clean(&problem.text, LONG));
     }
     let concerns_group = |finding: &&Finding| {
         finding.service().is_some_and(|of| of.group == group.group)
@@ -64,15 +64,15 @@ pub fn group(
     for finding in findings.iter().filter(concerns_group) {
         let _ = writeln!(out, "  ! {}", clean(&finding.text, LONG));
     }
-    let Some(known) = known else {
+    let Some(group_decisions) = group_decisions else {
         return out + "  This node has made no decision about the group since the daemon started.\n";
     };
-    refusals(&mut out, "Refused since the last change", &known.refused);
+    refusals(&mut out, "Refused since the last change", &group_decisions.refused);
     // Show the latest start and the latest stop.
-    let last = |start: bool| known.records.iter().rposition(|record| record.is_start() == start);
+    let last = |start: bool| group_decisions.records.iter().rposition(|record| record.is_start() == start);
     let mut places: Vec<usize> = [last(true), last(false)].into_iter().flatten().collect();
     places.sort_unstable_by(|one, other| other.cmp(one));
-    for record in places.into_iter().filter_map(|place| known.records.get(place)) {
+    for record in places.into_iter().filter_map(|place| group_decisions.records.get(place)) {
         write_decision(&mut out, record, group);
     }
     out

@@ -48,18 +48,18 @@ pub fn run(arguments: &DrillArgs, paths: &Paths) -> ExitCode {
 struct StatusUnavailable(ClientError);
 
 fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8> {
-    let mut seen = fetch_status(paths)?;
+    let mut status_report = fetch_status(paths)?;
     if !rustix::process::geteuid().is_root() && !arguments.dry_run {
         bail!("refused: only root may run a drill; run this with sudo");
     }
     let mut drill = DrillRun::new(paths);
     // First undo the move of an interrupted drill, even if this one is then refused.
-    let mut book = None;
+    let mut journal = None;
     if !arguments.dry_run {
         let opened = DrillJournal::open(&paths.run_dir).context("refused: cannot open the drill's state file")?;
         let mut opened = opened.context("refused: another drill is in progress")?;
         if let Some(back) = opened.read() {
-            let name = seen
+            let name = status_report
                 .status
                 .groups
                 .iter()
@@ -67,49 +67,52 @@ fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8> {
                 .map_or(&*back.group, GroupStatus::label);
             println!("an earlier drill was interrupted: moving {name} back to {}", back.node);
             drill.go_back(&mut opened, &back, name)?;
-            seen = fetch_status(paths)?;
+            status_report = fetch_status(paths)?;
         }
-        book = Some(opened);
+        journal = Some(opened);
     }
-    let steps = plan(&seen, arguments.group.as_deref()).context("refused")?;
+    let steps = plan(&status_report, arguments.group.as_deref()).context("refused")?;
     println!("The drill will take these steps, and leave every group where it is now:");
     println!("  - send a test notification to every `#@ notify` recipient in ha.cf");
     steps.iter().for_each(|step| println!("  - {step}"));
-    let Some(mut book) = book else { return Ok(0) };
+    let Some(mut journal) = journal else { return Ok(0) };
     if !arguments.yes && !agreed()? {
         println!("cancelled; nothing was changed");
         return Ok(exit::REFUSED);
     }
-    let heard = drill.test_notifications().is_some_and(|sent| sent == 0 || arguments.yes || was_seen());
+    let notified = drill.test_notifications().is_some_and(|sent| sent == 0 || arguments.yes || was_seen());
     drill.begin().context("cannot set up signal handling")?;
-    steps.iter().try_for_each(|step| drill.there_and_back(&mut book, step))?;
+    steps.iter().try_for_each(|step| drill.there_and_back(&mut journal, step))?;
     let after = fetch_status(paths)?;
     ensure!(
-        owners(&seen) == owners(&after),
+        owners(&status_report) == owners(&after),
         "some groups are not back on their original node; see systole status and systole why"
     );
-    println!("{}", if heard { "the drill passed" } else { "the switchovers passed, but the notification test failed" });
-    Ok(if heard { 0 } else { exit::REFUSED })
+    println!(
+        "{}",
+        if notified { "the drill passed" } else { "the switchovers passed, but the notification test failed" }
+    );
+    Ok(if notified { 0 } else { exit::REFUSED })
 }
 
 fn fetch_status(paths: &Paths) -> Result<StatusReport, StatusUnavailable> {
     ControlClient::of(paths).request(ExplainQuery { level: false }).map_err(StatusUnavailable)
 }
 
-fn owners(seen: &StatusReport) -> Vec<(String, Vec<NodeName>)> {
-    seen.status.groups.iter().map(|group| (group.key.clone(), group.owners.clone())).collect()
+fn owners(status_report: &StatusReport) -> Vec<(String, Vec<NodeName>)> {
+    status_report.status.groups.iter().map(|group| (group.key.clone(), group.owners.clone())).collect()
 }
 
 /// Checks that the cluster is ready for a drill, and returns one step for each group.
-fn plan(seen: &StatusReport, wanted: Option<&str>) -> Result<Vec<DrillStep>> {
+fn plan(status_report: &StatusReport, wanted: Option<&str>) -> Result<Vec<DrillStep>> {
     // The drill tests notifications itself, so a known delivery failure does not block it.
-    let mut tried = seen.clone();
-    tried.found.findings.retain(|finding| finding.about.kind != FindingKind::Notifications);
-    let troubles = tried.problems();
-    if let Some(trouble) = troubles.iter().find(|trouble| trouble.code > 0) {
-        return Err(anyhow!("a drill needs a healthy cluster: {}", trouble.text));
+    let mut tried = status_report.clone();
+    tried.node_findings.findings.retain(|finding| finding.about.kind != FindingKind::Notifications);
+    let problems = tried.problems();
+    if let Some(problem) = problems.iter().find(|problem| problem.code > 0) {
+        return Err(anyhow!("a drill needs a healthy cluster: {}", problem.text));
     }
-    let status = &seen.status;
+    let status = &status_report.status;
     let other = status.nodes.iter().filter(|node| !node.me && node.state == NodeState::Active);
     let other = match other.collect::<Vec<_>>()[..] {
         [one] if one.systole == Some(true) => &one.name,
@@ -117,7 +120,7 @@ fn plan(seen: &StatusReport, wanted: Option<&str>) -> Result<Vec<DrillStep>> {
         _ => bail!("a drill needs exactly two online nodes"),
     };
     let keys: Vec<&str> = status.groups.iter().map(|group| group.key.as_str()).collect();
-    let key = wanted.map(|word| resolve_group(word, &keys, &seen.group_aliases));
+    let key = wanted.map(|word| resolve_group(word, &keys, &status_report.group_aliases));
     // A group that follows a leader cannot be moved on request.
     let tried = |group: &&GroupStatus| key.as_ref().map_or(group.follows.is_none(), |key| *key == group.key);
     let chosen: Vec<_> = status.groups.iter().filter(tried).collect();
@@ -160,14 +163,14 @@ fn agreed() -> Result<bool> {
 /// Asks the operator whether the notification arrived, because a mail or chat service may accept a message and drop it
 /// later.
 fn was_seen() -> bool {
-    let seen = confirm("Did every recipient receive the test notification?");
-    if !seen {
+    let status_report = confirm("Did every recipient receive the test notification?");
+    if !status_report {
         println!(
             "for mail, check the spam folder and the mail log; for a chat service, specify its format: #@ \
              notify teams=https://..."
         );
     }
-    seen
+    status_report
 }
 
 pub(crate) fn confirm(question: &str) -> bool {

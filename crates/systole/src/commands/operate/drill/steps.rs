@@ -16,7 +16,7 @@ use systole_types::{ClusterRequest, NodeName};
 const MOVES_WITHIN: Duration = Duration::from_secs(1200);
 /// How long the move back is retried, which covers a restart of the daemon.
 const BACK_WITHIN: Duration = Duration::from_secs(180);
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// The timeout and the polling interval for the result of the service probe.
 const PROBED_WITHIN: Duration = Duration::from_secs(60);
 const PROBE_POLL: Duration = Duration::from_millis(200);
@@ -61,17 +61,17 @@ impl DrillRun<'_> {
 
     /// Sends a test notification. Returns the number of recipients if all of them accepted it.
     pub fn test_notifications(&self) -> Option<usize> {
-        let told = match ControlClient::of(self.paths).request(TestNotifications) {
-            Ok(told) => told,
+        let deliveries = match ControlClient::of(self.paths).request(TestNotifications) {
+            Ok(deliveries) => deliveries,
             Err(error) => {
                 println!("cannot test the notifications: {error}");
                 return None;
             }
         };
-        if told.is_empty() {
+        if deliveries.is_empty() {
             println!("no notifications are configured; add to ha.cf: #@ notify ADDRESS");
         }
-        for one in &told {
+        for one in &deliveries {
             match &one.why {
                 None => println!("the test notification was sent to {}", clean(&one.to, 300)),
                 Some(why) => {
@@ -79,28 +79,28 @@ impl DrillRun<'_> {
                 }
             }
         }
-        told.iter().all(|one| one.why.is_none()).then_some(told.len())
+        deliveries.iter().all(|one| one.why.is_none()).then_some(deliveries.len())
     }
 
     /// Moves a group to its standby, probes it there, and moves it back.
     ///
     /// # Errors
     /// Fails if a move or the service probe fails, or the drill is interrupted.
-    pub fn there_and_back(&mut self, book: &mut DrillJournal, step: &DrillStep) -> Result<()> {
+    pub fn there_and_back(&mut self, journal: &mut DrillJournal, step: &DrillStep) -> Result<()> {
         if self.signals.as_mut().is_some_and(|signals| signals.next().is_some()) {
             bail!("interrupted; all groups are on their original nodes");
         }
         let back = DrillUndo { group: step.group.clone(), node: step.from.clone() };
-        book.write(&back).context("the group was not moved, because the drill's state file cannot be written")?;
-        let begun = Instant::now();
-        let went = self.ask(&step.group, &step.to, MOVES_WITHIN);
-        match &went {
-            Ok(()) => println!("{} runs on {}, after {:.1} s", step.name, step.to, begun.elapsed().as_secs_f64()),
+        journal.write(&back).context("the group was not moved, because the drill's state file cannot be written")?;
+        let started_at = Instant::now();
+        let result = self.request_move(&step.group, &step.to, MOVES_WITHIN);
+        match &result {
+            Ok(()) => println!("{} runs on {}, after {:.1} s", step.name, step.to, started_at.elapsed().as_secs_f64()),
             Err(why) => println!("{} does not run on {}: {why}", step.name, step.to),
         }
-        let went = went.and_then(|()| self.unreachable(step).map_or(Ok(()), |why| Err(anyhow!(why))));
-        self.go_back(book, &back, &step.name)?;
-        went.with_context(|| format!("{} could not serve {}", step.to, step.name))
+        let result = result.and_then(|()| self.unreachable(step).map_or(Ok(()), |why| Err(anyhow!(why))));
+        self.go_back(journal, &back, &step.name)?;
+        result.with_context(|| format!("{} could not serve {}", step.to, step.name))
     }
 
     /// Waits for the previously active node to probe the service. Returns the reason if the probe fails.
@@ -148,30 +148,30 @@ impl DrillRun<'_> {
     /// # Errors
     /// Fails if the group cannot move back. The record is then cleared, so that a much later daemon restart does not
     /// move the group.
-    pub fn go_back(&mut self, book: &mut DrillJournal, back: &DrillUndo, name: &str) -> Result<()> {
-        let begun = Instant::now();
+    pub fn go_back(&mut self, journal: &mut DrillJournal, back: &DrillUndo, name: &str) -> Result<()> {
+        let started_at = Instant::now();
         loop {
-            let why = match self.ask(&back.group, &back.node, MOVES_WITHIN) {
+            let why = match self.request_move(&back.group, &back.node, MOVES_WITHIN) {
                 Ok(()) => break,
                 Err(why) => why,
             };
-            if begun.elapsed() >= BACK_WITHIN {
+            if started_at.elapsed() >= BACK_WITHIN {
                 let group = quoted(name);
                 let node = &back.node;
-                let _ = book.clear();
+                let _ = journal.clear();
                 return Err(anyhow!(
                     "cannot move {name} back to {node}: {why}; fix that, then run: systole move {group} {node}"
                 ));
             }
-            std::thread::sleep(AGAIN);
+            std::thread::sleep(RETRY_INTERVAL);
         }
-        println!("{name} is on {} again, after {:.1} s", back.node, begun.elapsed().as_secs_f64());
-        book.clear().context("cannot clear the drill's state file")
+        println!("{name} is on {} again, after {:.1} s", back.node, started_at.elapsed().as_secs_f64());
+        journal.clear().context("cannot clear the drill's state file")
     }
 
-    fn ask(&self, group: &str, node: &NodeName, within: Duration) -> Result<()> {
-        let ask = ClusterRequest::Move { group: group.to_owned(), node: node.clone() };
-        match ControlClient::of(self.paths).within(within).request(ask) {
+    fn request_move(&self, group: &str, node: &NodeName, timeout: Duration) -> Result<()> {
+        let request = ClusterRequest::Move { group: group.to_owned(), node: node.clone() };
+        match ControlClient::of(self.paths).within(timeout).request(request) {
             Ok(_) => Ok(()),
             Err(ClientError::Refused(why)) => Err(anyhow!(why)),
             Err(ClientError::NoDaemon { .. }) => bail!("systoled is not running on this node"),

@@ -74,11 +74,11 @@ impl KeyType {
 
 /// Runs `systole keygen`.
 pub fn keygen(arguments: &KeygenArgs, paths: &Paths) -> ExitCode {
-    let said = arguments.method.generate(1).and_then(|key| {
+    let message = arguments.method.generate(1).and_then(|key| {
         let text = format!("auth 1\n{}", String::from_utf8_lossy(&key.line()));
         if arguments.write { create(&text, paths) } else { Ok(text) }
     });
-    said.map_or_else(|why| output::fail(exit::REFUSED, why), |said| output::print(&said, 0))
+    message.map_or_else(|why| output::fail(exit::REFUSED, why), |message| output::print(&message, 0))
 }
 
 fn create(text: &str, paths: &Paths) -> Result<String> {
@@ -104,8 +104,8 @@ pub fn run(arguments: &KeysArgs, paths: &Paths) -> ExitCode {
     if let Some(KeysAction::Rotate) = arguments.action {
         return rotate::run(arguments, paths);
     }
-    report(ControlClient::of(paths).request(StatusQuery).map(|seen| {
-        let here = seen.protection.iter().map(|protection| protection.describe());
-        here.chain(nodes(&seen.status)).collect::<Vec<_>>().join("\n")
+    report(ControlClient::of(paths).request(StatusQuery).map(|status_report| {
+        let here = status_report.protection.iter().map(|protection| protection.describe());
+        here.chain(nodes(&status_report.status)).collect::<Vec<_>>().join("\n")
     }))
 }

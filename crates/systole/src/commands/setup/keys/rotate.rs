@@ -107,7 +107,7 @@ impl RotationRun<'_> {
                 _ if file.next() != Some(key) => return Err(changed()),
                 RotationStep::Accepts => self.write(&file.signing(key))?,
                 RotationStep::Signs => {
-                    if status.media.iter().any(|medium| medium.link.0.starts_with('/')) {
+                    if status.media.iter().any(|local_link| local_link.link.0.starts_with('/')) {
                         std::thread::sleep(SERIAL_DRAIN_TIME);
                     }
                     self.write(&file.without_old_keys(key))?;

@@ -117,9 +117,9 @@ fn execute(command: &ReplicaCommand, paths: &Paths) -> Result<(), ReplicaError> 
     if !rustix::process::geteuid().is_root() {
         return Err(ReplicaError::NotRoot);
     }
-    let (sources, around) = host_facts::gather(paths);
-    let reading = systole_config::read(&sources, &around);
-    let (configuration, keys) = reading.configuration.zip(reading.authkeys).ok_or(ReplicaError::Files)?;
+    let (sources, facts) = host_facts::gather(paths);
+    let parsed = systole_config::read(&sources, &facts);
+    let (configuration, keys) = parsed.configuration.zip(parsed.authkeys).ok_or(ReplicaError::Files)?;
     let (ReplicaCommand::Setup { copy } | ReplicaCommand::Rebuild { copy } | ReplicaCommand::Remove { copy, .. }) =
         command;
     let replicas = select(&configuration, copy.as_deref())?;
@@ -143,7 +143,8 @@ fn select<'a>(
     configuration: &'a Configuration,
     word: Option<&str>,
 ) -> Result<Vec<ConfiguredReplica<'a>>, ReplicaError> {
-    let meant = |replica: &ConfiguredReplica| word.is_none_or(|word| replica.script.word.eq_ignore_ascii_case(word));
+    let meant =
+        |replica: &ConfiguredReplica| word.is_none_or(|word| replica.script.resource.eq_ignore_ascii_case(word));
     let replicas: Vec<_> = all(configuration).filter(meant).collect();
     if replicas.is_empty() {
         return Err(ReplicaError::NoReplica(word.map(|word| format!(" `{}`", clean(word, 200))).unwrap_or_default()));
@@ -159,9 +160,9 @@ fn only<'a>(
 ) -> Result<&'a ConfiguredReplica<'a>, ReplicaError> {
     match replicas {
         [one] if scripts::has_protocol_2(&one.script.path) => Ok(one),
-        [one] => Err(ReplicaError::Unsupported { word: one.script.word.clone(), verb }),
+        [one] => Err(ReplicaError::Unsupported { word: one.script.resource.clone(), verb }),
         several => {
-            let words: Vec<_> = several.iter().map(|replica| replica.script.word.as_str()).collect();
+            let words: Vec<_> = several.iter().map(|replica| replica.script.resource.as_str()).collect();
             Err(ReplicaError::Ambiguous(words.join(", ")))
         }
     }
@@ -180,7 +181,7 @@ impl ConfiguredReplica<'_> {
             .current_dir("/");
         match trusted(&call.program).and_then(|()| command.status()) {
             Ok(status) if status.success() => Ok(()),
-            Ok(_) => Err(ReplicaError::Script { word: self.script.word.clone(), verb }),
+            Ok(_) => Err(ReplicaError::Script { word: self.script.resource.clone(), verb }),
             Err(error) => Err(ReplicaError::Spawn { program: call.program.display().to_string(), error }),
         }
     }
@@ -191,11 +192,11 @@ impl ConfiguredReplica<'_> {
         let ended = runtime.block_on(self.script.call("check", None, CHECK_WITHIN).run(&ProcessLock::default()));
         // The verb is optional, and some scripts exit with 1 when they find a problem.
         let ended = ended.ok().filter(|ended| matches!(ended.status.code(), Some(0 | 1)));
-        let said = ended.map(|ended| ended.output.text()).unwrap_or_default();
+        let message = ended.map(|ended| ended.output.text()).unwrap_or_default();
         let lines = |paragraph: &str| -> Vec<String> {
             paragraph.lines().filter(|line| !line.trim().is_empty()).map(|line| clean(line, 500)).collect()
         };
-        said.split("\n\n").map(lines).filter(|lines| !lines.is_empty()).collect()
+        message.split("\n\n").map(lines).filter(|lines| !lines.is_empty()).collect()
     }
 }
 
@@ -242,9 +243,12 @@ pub fn outdate_peer(paths: &Paths) -> ExitCode {
             format!("{} may not continue without its replica: {error}", clean(&resource, 100)),
         );
     }
-    let copies =
-        client.request(StatusQuery).into_iter().flat_map(|seen| seen.status.groups).filter_map(|group| group.replica);
-    ExitCode::from(if copies.map(|copy| copy.agreed).reduce(|one, other| one && other) == Some(true) {
+    let replicas = client
+        .request(StatusQuery)
+        .into_iter()
+        .flat_map(|status_report| status_report.status.groups)
+        .filter_map(|group| group.replica);
+    ExitCode::from(if replicas.map(|copy| copy.agreed).reduce(|one, other| one && other) == Some(true) {
         OUTDATED
     } else {
         FENCED
@@ -257,7 +261,7 @@ pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for replica in all(configuration) {
         for mut lines in replica.check().into_iter().map(Vec::into_iter) {
-            let Some(message) = lines.next().map(|first| format!("`{}`: {first}", replica.script.word)) else {
+            let Some(message) = lines.next().map(|first| format!("`{}`: {first}", replica.script.resource)) else {
                 continue;
             };
             let finding = Diagnostic::of_file(Severity::Warning, "copy", FileKind::Haresources, &path, message);

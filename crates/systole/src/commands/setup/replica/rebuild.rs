@@ -20,7 +20,7 @@ pub(super) fn run(replica: &ConfiguredReplica, secret: &str, paths: &Paths) -> R
     replica.run("rebuild", &[("HA_SECRET", secret)])?;
     println!(
         "Rebuilding {}. The rebuild continues if you press Ctrl-C; `systole status` shows the progress.",
-        replica.script.word
+        replica.script.resource
     );
     let mut has_begun = false;
     let mut failures = 0;
@@ -73,7 +73,11 @@ fn standby_status(replica: &ConfiguredReplica, paths: &Paths) -> Result<Replicat
     if group.owners.is_empty() {
         return Err(ReplicaError::NoPrimary);
     }
-    if status.maintenance.as_ref().is_some_and(|pause| pause.groups.is_empty() || pause.groups.contains(&group.key)) {
+    if status
+        .maintenance
+        .as_ref()
+        .is_some_and(|maintenance| maintenance.groups.is_empty() || maintenance.groups.contains(&group.key))
+    {
         return Err(ReplicaError::Maintenance);
     }
     group.replica.clone().ok_or(ReplicaError::NotLoaded)

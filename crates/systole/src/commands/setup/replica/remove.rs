@@ -39,14 +39,14 @@ pub(super) fn run(
     );
     println!(
         "Before you start systoled again, delete {} from haresources on both nodes, or set it up again.",
-        replica.script.word
+        replica.script.resource
     );
     Ok(())
 }
 
 fn grant_holder<'a>(replica: &ConfiguredReplica, settings: &'a ClusterSettings, paths: &Paths) -> Option<&'a NodeName> {
-    let copy = settings.groups.iter().find(|group| group.id == replica.group.id)?.replica?;
-    let records = grants::records(&std::fs::read(paths.state_dir.join(grants::RIGHTS)).ok()?)?;
-    let right = records.get(&copy.id)?.term.grant;
-    settings.nodes.iter().find(|node| right == WriteGrant::Of(NodeIndex::of(node, &settings.nodes)))
+    let replica_settings = settings.groups.iter().find(|group| group.id == replica.group.id)?.replica?;
+    let records = grants::records(&std::fs::read(paths.state_dir.join(grants::GRANTS_FILE)).ok()?)?;
+    let grant = records.get(&replica_settings.id)?.term.grant;
+    settings.nodes.iter().find(|node| grant == WriteGrant::Of(NodeIndex::of(node, &settings.nodes)))
 }

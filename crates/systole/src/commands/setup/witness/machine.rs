@@ -29,9 +29,9 @@ pub fn status(pairs: &[WitnessedPairStatus], json: bool) -> ExitCode {
         );
     }
     let mut text = format!("This machine is a witness: {}\n", if fine { "it sees every node" } else { "degraded" });
-    for WitnessedPairStatus { directory, nodes, trouble, .. } in pairs {
+    for WitnessedPairStatus { directory, nodes, trouble: problem, .. } in pairs {
         let _ = writeln!(text, "\n{}", directory.display());
-        text.extend(trouble.iter().map(|why| format!("  ! {}; for details, run: systole check\n", clean(why, 1000))));
+        text.extend(problem.iter().map(|why| format!("  ! {}; for details, run: systole check\n", clean(why, 1000))));
         text.extend(nodes.iter().map(node));
     }
     output::print(&text, code)
@@ -49,10 +49,10 @@ fn node(WitnessedNode { node, last_beat_ms, rule, out }: &WitnessedNode) -> Stri
 pub fn check(paths: &Paths, json: bool, render: fn(&Diagnostic) -> String) -> ExitCode {
     let mut text = String::new();
     let mut errors = 0;
-    let mut duties = Vec::<WitnessedCluster>::new();
+    let mut clusters = Vec::<WitnessedCluster>::new();
     for (directory, read) in PairConfigs::below(paths.config()).changes() {
         match read {
-            Some(Ok(duty)) if duties.iter().any(|other| other.conflicts_with(&duty)) => {
+            Some(Ok(cluster)) if clusters.iter().any(|other| other.conflicts_with(&cluster)) => {
                 errors += 1;
                 let message = format!(
                     "{}: another cluster has the same key and node names; generate a new key with: systole keygen",
@@ -64,7 +64,7 @@ pub fn check(paths: &Paths, json: bool, render: fn(&Diagnostic) -> String) -> Ex
                     if json { json!({ "severity": "error", "message": message }).to_string() } else { message }
                 );
             }
-            Some(Ok(duty)) => duties.push(duty),
+            Some(Ok(cluster)) => clusters.push(cluster),
             Some(Err(found)) => {
                 errors += found.len();
                 text.extend(
@@ -75,15 +75,17 @@ pub fn check(paths: &Paths, json: bool, render: fn(&Diagnostic) -> String) -> Ex
         }
     }
     if json {
-        let pairs: Vec<_> =
-            duties.iter().map(|duty| json!({ "name": duty.name, "nodes": duty.nodes, "port": duty.port })).collect();
+        let pairs: Vec<_> = clusters
+            .iter()
+            .map(|cluster| json!({ "name": cluster.name, "nodes": cluster.nodes, "port": cluster.port }))
+            .collect();
         let _ = writeln!(
             text,
             "{}",
             json!({ "summary": { "errors": errors, "warnings": 0, "notes": 0, "witnessing": pairs } })
         );
     } else {
-        for WitnessedCluster { name, nodes: [one, other], port, .. } in &duties {
+        for WitnessedCluster { name, nodes: [one, other], port, .. } in &clusters {
             let _ = writeln!(
                 text,
                 "This machine is {name}, the witness of {one} and {other}. It answers on UDP port {port}, and runs no service."

@@ -63,7 +63,7 @@ pub fn run(arguments: &WitnessArgs, paths: &Paths) -> ExitCode {
             "",
         ),
     };
-    tried.map_or_else(|why| output::fail(exit::REFUSED, why), |said| output::print(&format!("{said}\n{next}"), 0))
+    tried.map_or_else(|why| output::fail(exit::REFUSED, why), |message| output::print(&format!("{message}\n{next}"), 0))
 }
 
 /// Sets up and tests the witness, and returns a description of the result.
@@ -79,13 +79,13 @@ fn load_configuration(paths: &Paths) -> Result<(WitnessConfig, LoadedConfig)> {
             "this machine is the witness and only needs `systemctl enable --now systoled`; run this command on a node"
         );
     }
-    let LoadOutcome { found, files } = config_files::load(paths);
+    let LoadOutcome { diagnostics: found, files } = config_files::load(paths);
     found
         .iter()
         .filter(|found| found.severity == Severity::Error)
         .for_each(|error| eprintln!("{}", systoled::diagnostics::render(error)));
     let files = files?;
-    ensure!(files.instead.is_none(), "fix the configuration errors first");
+    ensure!(files.fallback_reason.is_none(), "fix the configuration errors first");
     match files.configuration.witness.clone() {
         Some(witness) => Ok((witness, files)),
         None if files.configuration.core.third.is_some() => {
@@ -100,38 +100,38 @@ fn test(witness: &WitnessConfig, configuration: &Configuration, keys: KeyRing) -
         bail!(dependence);
     }
     let (name, took) = match (witness, WitnessEndpoint::of(configuration)) {
-        (WitnessConfig::Store(folder), _) => {
-            (folder.to_string(), race_in(folder, configuration).map_err(anyhow::Error::from))
+        (WitnessConfig::Store(location), _) => {
+            (location.to_string(), race_in(location, configuration).map_err(anyhow::Error::from))
         }
-        (_, Some(place)) => (place.name.to_string(), call(&place, configuration, keys)),
+        (_, Some(endpoint)) => (endpoint.name.to_string(), call(&endpoint, configuration, keys)),
         (WitnessConfig::Machine { name, .. }, None) => {
             return Err(anyhow!("no UDP port is configured for the witness {name}"));
         }
     };
     let took = took.map_err(|why| anyhow!("the witness {name} is not usable: {why}"))?;
     let ms = |time: Duration| span(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
-    let within = configuration.core.timing.witness_timeout();
-    if took > within {
+    let timeout = configuration.core.timing.witness_timeout();
+    if took > timeout {
         return Err(anyhow!(
             "the witness {name} takes {} to answer, but this deadtime allows only {}; increase deadtime",
             ms(took),
-            ms(within)
+            ms(timeout)
         ));
     }
     // Inspect the file system only after the store has answered, because `statfs` blocks forever on a hung mount.
-    let more = if let WitnessConfig::Store(folder) = witness {
-        describe_store(folder)
+    let more = if let WitnessConfig::Store(location) = witness {
+        describe_store(location)
     } else {
         ", and accepts the key of this node"
     };
-    Ok(format!("The witness {name} answers in {} (this deadtime allows {}){more}.", ms(took), ms(within)))
+    Ok(format!("The witness {name} answers in {} (this deadtime allows {}){more}.", ms(took), ms(timeout)))
 }
 
-fn describe_store(folder: &systole_config::StoreLocation) -> &'static str {
+fn describe_store(location: &systole_config::StoreLocation) -> &'static str {
     // The magic numbers of ext2 to ext4, XFS, Btrfs, F2FS, tmpfs and overlayfs.
     const LOCAL: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x0102_1994, 0x794c_7630];
     const FUSE: u32 = 0x6573_5546;
-    let systole_config::StoreLocation::Dir { path } = folder else { return ", and creates entries atomically" };
+    let systole_config::StoreLocation::Dir { path } = location else { return ", and creates entries atomically" };
     match rustix::fs::statfs(path).map(|fs| fs.f_type as u32) {
         Ok(kind) if LOCAL.contains(&kind) => {
             ", and creates entries atomically.\nIt is on a local disk, but both nodes must use the same \
@@ -146,8 +146,8 @@ fn describe_store(folder: &systole_config::StoreLocation) -> &'static str {
 }
 
 /// Creates a client of the witness store. `asker` keeps the test entries of different clients distinct.
-fn client(folder: &systole_config::StoreLocation, configuration: &Configuration, asker: &str) -> WitnessClient {
-    WitnessClient::new(folder, &configuration.directory, &configuration.core.me, &configuration.core.nodes, asker)
+fn client(location: &systole_config::StoreLocation, configuration: &Configuration, asker: &str) -> WitnessClient {
+    WitnessClient::new(location, &configuration.directory, &configuration.core.me, &configuration.core.nodes, asker)
 }
 
 fn block_on<T>(work: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
@@ -156,23 +156,25 @@ fn block_on<T>(work: impl Future<Output = Result<T, StoreError>>) -> Result<T, S
 }
 
 /// Checks that only one of two concurrent writes succeeds, and returns the duration of a write.
-fn race_in(folder: &systole_config::StoreLocation, configuration: &Configuration) -> Result<Duration, StoreError> {
-    block_on(async { client(folder, configuration, "test").race(&mut client(folder, configuration, "rival")).await })
+fn race_in(location: &systole_config::StoreLocation, configuration: &Configuration) -> Result<Duration, StoreError> {
+    block_on(async {
+        client(location, configuration, "test").race(&mut client(location, configuration, "rival")).await
+    })
 }
 
-fn call(place: &WitnessEndpoint, configuration: &Configuration, keys: KeyRing) -> Result<Duration> {
-    let caller = place.open(&ResolverFallback::Getent)?;
+fn call(endpoint: &WitnessEndpoint, configuration: &Configuration, keys: KeyRing) -> Result<Duration> {
+    let caller = endpoint.open(&ResolverFallback::Getent)?;
     let me = &configuration.core.me;
-    let mut session = WireSession::new(keys, me, std::slice::from_ref(&place.name), new_session_id());
+    let mut session = WireSession::new(keys, me, std::slice::from_ref(&endpoint.name), new_session_id());
     let beat = systole_core::WitnessVoter::test_heartbeat(me, configuration.core.timing.deadtime());
     let stamp = MessageStamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load: String::new(), ttl: 1 };
     for _ in 0..TRIES {
         let written = session.write(&beat, &stamp, None, false)?;
-        let begun = Instant::now();
+        let started_at = Instant::now();
         caller.send(&written.datagram).map_err(|error| anyhow!("cannot send to {}: {error}", caller.peer()))?;
         wait::poll(&mut [PollFd::new(&caller, PollFlags::IN)], Some(TRY))?;
-        if !place.answers(&caller, &mut session).is_empty() {
-            return Ok(begun.elapsed());
+        if !endpoint.answers(&caller, &mut session).is_empty() {
+            return Ok(started_at.elapsed());
         }
     }
     Err(anyhow!(

@@ -31,8 +31,8 @@ enum NotInstalled {
 }
 
 pub(super) fn run(witness: &WitnessConfig, configuration: &Configuration) -> Result<()> {
-    let WitnessConfig::Store(folder) = witness else { return Ok(()) };
-    match (folder, reach(folder, configuration)) {
+    let WitnessConfig::Store(location) = witness else { return Ok(()) };
+    match (location, reach(location, configuration)) {
         (_, Ok(StoreAccess::Fully)) => Ok(()),
         // The mount hangs, and would hang this process too.
         (StoreLocation::Dir { .. }, Err(StoreError::Timeout(_))) => Ok(()),
@@ -44,7 +44,7 @@ pub(super) fn run(witness: &WitnessConfig, configuration: &Configuration) -> Res
             _ => Ok(()),
         },
         (StoreLocation::Ssh { login, port, path }, _) => {
-            authorize(&Ssh::new(login, *port, &configuration.directory), path, folder, configuration)
+            authorize(&Ssh::new(login, *port, &configuration.directory), path, location, configuration)
         }
         (StoreLocation::S3 { .. }, _) => save_s3_keys(&configuration.directory),
         (StoreLocation::Etcd(_), Err(StoreError::Credentials(_))) => save_etcd_password(&configuration.directory),
@@ -52,16 +52,16 @@ pub(super) fn run(witness: &WitnessConfig, configuration: &Configuration) -> Res
     }
 }
 
-fn reach(folder: &StoreLocation, configuration: &Configuration) -> Result<StoreAccess, StoreError> {
+fn reach(location: &StoreLocation, configuration: &Configuration) -> Result<StoreAccess, StoreError> {
     block_on(async {
-        let mut client = client(folder, configuration, "test");
+        let mut client = client(location, configuration, "test");
         client.request_lease(None).await?;
         Ok(if client.has_old_forced_command() { StoreAccess::ByOldCommand } else { StoreAccess::Fully })
     })
 }
 
 /// Creates the SSH key and installs it with the forced command for `path`, replacing any earlier line for that key.
-fn authorize(ssh: &Ssh, path: &str, folder: &StoreLocation, configuration: &Configuration) -> Result<()> {
+fn authorize(ssh: &Ssh, path: &str, location: &StoreLocation, configuration: &Configuration) -> Result<()> {
     let public_key = public_key(ssh, configuration)?;
     // The SSH servers of some routers do not support `restrict`.
     let restrictions = "no-port-forwarding,no-agent-forwarding,no-X11-forwarding,no-pty";
@@ -70,14 +70,14 @@ fn authorize(ssh: &Ssh, path: &str, folder: &StoreLocation, configuration: &Conf
     let known =
         ["BatchMode=yes", "StrictHostKeyChecking=accept-new", "PreferredAuthentications=none", "LogLevel=ERROR"];
     let _ = Command::new("ssh").args(ssh.arguments(&known)).arg("true").stdin(Stdio::null()).output();
-    let before = reach(folder, configuration);
+    let before = reach(location, configuration);
     if !matches!(before, Ok(StoreAccess::ByOldCommand) | Err(StoreError::Credentials(_))) {
         return Ok(());
     }
     let by_hand =
         format!("add the line above to .ssh/authorized_keys of {}, replacing any line with the same key", ssh.login);
     match install(ssh, &public_key, &line) {
-        Ok(()) if matches!(reach(folder, configuration), Err(StoreError::Credentials(_))) => Err(anyhow!(
+        Ok(()) if matches!(reach(location, configuration), Err(StoreError::Credentials(_))) => Err(anyhow!(
             "the key is in .ssh/authorized_keys of {}, but the server does not accept it. {STRICT_MODES}",
             ssh.login
         )),

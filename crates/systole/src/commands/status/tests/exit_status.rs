@@ -103,9 +103,9 @@ fn each_fault_has_its_exit_status() {
         ("blocked", |s| s.groups[0].here = ClaimState::Blocked, 2, "blocked"),
     ];
     for (name, change, code, word) in table {
-        let mut picture = status_with_ping();
-        change(&mut picture);
-        let found = problems(&picture, 0);
+        let mut snapshot = status_with_ping();
+        change(&mut snapshot);
+        let found = problems(&snapshot, 0);
         assert_eq!(worst(&found), code, "{name}: {found:?}");
         assert!(found.first().map_or("", |t| &t.text).contains(word), "{name}: {found:?}");
     }

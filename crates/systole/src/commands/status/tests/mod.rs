@@ -6,7 +6,7 @@ mod summary;
 mod warm;
 
 use super::detailed::StatusStyle;
-use super::{StatusArgs, StatusReport, for_people};
+use super::{StatusArgs, StatusReport, render_for_top};
 use serde_json::json;
 use systole_config::{AuthMethod, KeyName, KeySummary};
 use systole_protocol::health::{StatusProblem, problems, worst};
@@ -22,7 +22,7 @@ use systole_types::{
     UnknownLocation, WarmState, WarmStatus,
 };
 
-fn seen(status: &ClusterStatus, age_ms: u64) -> StatusReport {
+fn report_of(status: &ClusterStatus, age_ms: u64) -> StatusReport {
     let reply = ControlReply { age_ms, answer: ClusterResponse::Status(Box::new(status.clone())) };
     StatusReport::of(ControlResponse {
         version: Some(systole_protocol::VERSION.to_owned()),
@@ -35,12 +35,12 @@ fn seen(status: &ClusterStatus, age_ms: u64) -> StatusReport {
 fn page(
     status: &ClusterStatus,
     age_ms: u64,
-    troubles: &[StatusProblem],
+    problems: &[StatusProblem],
     keys: Option<&KeySummary>,
     colour: bool,
 ) -> String {
-    let seen = StatusReport { protection: keys.cloned(), ..seen(status, age_ms) };
-    super::detailed::page(&seen, troubles, StatusStyle { colour, verbose: true })
+    let status_report = StatusReport { protection: keys.cloned(), ..report_of(status, age_ms) };
+    super::detailed::page(&status_report, problems, StatusStyle { colour, verbose: true })
 }
 
 /// Makes the group follow a leader other than this node.
@@ -54,10 +54,10 @@ fn follows(status: &mut ClusterStatus, lead: LeaderState, owner: Option<&str>) {
 
 #[test]
 fn a_node_that_does_not_lead_is_well_while_another_one_does() {
-    let mut picture = status();
-    follows(&mut picture, LeaderState::NotHere, Some("beta"));
-    assert_eq!(problems(&picture, 0), []);
-    let text = page(&picture, 12, &[], None, false);
+    let mut snapshot = status();
+    follows(&mut snapshot, LeaderState::NotHere, Some("beta"));
+    assert_eq!(problems(&snapshot, 0), []);
+    let text = page(&snapshot, 12, &[], None, false);
     assert!(text.contains("  on beta  follows a leader  ") && text.contains("not the leader"), "{text}");
 }
 
@@ -71,10 +71,10 @@ fn answers(status: &mut ClusterStatus, serves: Option<bool>) {
 
 #[test]
 fn group_whose_address_answers_is_not_reported_down() {
-    let mut picture = status();
-    answers(&mut picture, Some(true));
-    picture.groups[0].here = ClaimState::Want;
-    let text = page(&picture, 12, &problems(&picture, 12), None, false);
+    let mut snapshot = status();
+    answers(&mut snapshot, Some(true));
+    snapshot.groups[0].here = ClaimState::Want;
+    let text = page(&snapshot, 12, &problems(&snapshot, 12), None, false);
     assert!(text.contains("\n  IPaddr2::192.168.1.236/24/eth0:0  on another machine  "), "{text}");
     assert!(!text.contains("not running"), "{text}");
 }
@@ -85,14 +85,14 @@ fn cold() -> WarmStatus {
 }
 
 #[test]
-fn many_groups_with_one_trouble_share_its_sentence_and_stand_first() {
-    let mut picture = status();
-    picture.groups = vec![picture.groups[0].clone(); 50];
-    for (n, group) in picture.groups.iter_mut().enumerate() {
+fn groups_with_the_same_problem_share_a_message_and_come_first() {
+    let mut snapshot = status();
+    snapshot.groups = vec![snapshot.groups[0].clone(); 50];
+    for (n, group) in snapshot.groups.iter_mut().enumerate() {
         group.name = Some(format!("g{n}"));
         group.owners.retain(|_| n < 30);
     }
-    let text = page(&picture, 0, &problems(&picture, 0), None, false);
+    let text = page(&snapshot, 0, &problems(&snapshot, 0), None, false);
     assert!(
         text.contains(
             "! g30 (and g31, g32 and 17 more) is not running on any node; for details, run: systole \
@@ -104,39 +104,39 @@ fn many_groups_with_one_trouble_share_its_sentence_and_stand_first() {
 
 #[test]
 fn the_worst_comes_first() {
-    let mut picture = status();
-    picture.nodes[1].state = NodeState::Dead;
-    picture.groups[0].owners.clear();
-    let found = problems(&picture, 0);
+    let mut snapshot = status();
+    snapshot.nodes[1].state = NodeState::Dead;
+    snapshot.groups[0].owners.clear();
+    let found = problems(&snapshot, 0);
     assert!(found[0].text.contains("is not running on any node") && found[1].text.contains("is dead"), "{found:?}");
 }
 
 #[test]
 fn unmonitored_service_is_not_called_fine() {
-    let mut seen = seen(&status(), 0);
-    let service = |state| ServiceFinding { group: seen.status.groups[0].group, service: "shop".into(), state };
+    let mut status_report = report_of(&status(), 0);
+    let service = |state| ServiceFinding { group: status_report.status.groups[0].group, service: "shop".into(), state };
     let starts = |unasked| service(ServiceState::Starting { for_ms: 12_000, unasked });
     for (service, verdict, code) in [
         (starts(true), "degraded", 1),
         (starts(false), "everything is fine", 0),
         (service(ServiceState::NotWatched), "not everything is monitored", 0),
     ] {
-        seen.found.findings = vec![FindingDetail::Service(service).into()];
-        let text = for_people(&seen, false);
-        assert!(text.contains(&format!(" alpha: {verdict} ")) && worst(&seen.problems()) == code, "{text}");
+        status_report.node_findings.findings = vec![FindingDetail::Service(service).into()];
+        let text = render_for_top(&status_report, false);
+        assert!(text.contains(&format!(" alpha: {verdict} ")) && worst(&status_report.problems()) == code, "{text}");
     }
-    seen.found.findings[0].text = "reworded".into();
-    assert!(seen.problems()[0].is_unmonitored(), "the verdict must not depend on the wording");
-    assert!(seen.json(&seen.problems(), None).contains("\"not_watched\": [\n    \"shop\""));
+    status_report.node_findings.findings[0].text = "reworded".into();
+    assert!(status_report.problems()[0].is_unmonitored(), "the verdict must not depend on the wording");
+    assert!(status_report.json(&status_report.problems(), None).contains("\"not_watched\": [\n    \"shop\""));
 }
 
 #[test]
 fn the_page_of_a_healthy_pair() {
-    let mut picture = status();
-    picture.groups[0].name = Some("shop".into());
-    picture.groups[0].period = Some(UptimePeriod { on: Some(picture.node.clone()), for_ms: 7_500_000, exact: false });
-    picture.nodes[1].version = Some("0.2.0".into());
-    let text = page(&picture, 12, &problems(&picture, 12), None, false);
+    let mut snapshot = status();
+    snapshot.groups[0].name = Some("shop".into());
+    snapshot.groups[0].period = Some(UptimePeriod { on: Some(snapshot.node.clone()), for_ms: 7_500_000, exact: false });
+    snapshot.nodes[1].version = Some("0.2.0".into());
+    let text = page(&snapshot, 12, &problems(&snapshot, 12), None, false);
     let expected = "\
 ● alpha: everything is fine   (updated just now)
 
@@ -160,9 +160,9 @@ Links of this node
 }
 
 #[test]
-fn how_silence_is_judged_is_on_the_page_and_in_the_json() {
-    let mut picture = status();
-    picture.nodes[1].silence = Some(SilenceStatus {
+fn failure_detection_appears_in_text_and_json() {
+    let mut snapshot = status();
+    snapshot.nodes[1].silence = Some(SilenceStatus {
         host_probe: Some(HostProbeStatus {
             answers: Some(HostProbeProtocol::Icmp),
             verdict_ms: Some(1200),
@@ -178,13 +178,13 @@ fn how_silence_is_judged_is_on_the_page_and_in_the_json() {
         worst_stall_ms: 450,
         better_deadtime_ms: Some(10_300),
     });
-    let text = page(&picture, 12, &[], None, false);
+    let text = page(&snapshot, 12, &[], None, false);
     let lines = "    beta: failure timeout 2565ms (fast failure detection); worst gap 2050ms in 7 d, 12 heartbeats \
          lost, 3 near timeouts, 2 stalls of this node (longest 450ms)\n    beta: host probe by ICMP: declared \
          dead after 1200ms without a reply, if a neighbour still answers; worst gap this week 500ms\n    ! the \
          measured heartbeat gaps of beta suggest `deadtime 10300ms` in ha.cf\n";
     assert!(text.contains(lines), "{text}");
-    let value: serde_json::Value = serde_json::from_str(&seen(&picture, 3).json(&[], None)).unwrap();
+    let value: serde_json::Value = serde_json::from_str(&report_of(&snapshot, 3).json(&[], None)).unwrap();
     let wanted = serde_json::json!({
         "verdict_ms": 2565, "verdict": "early", "worst_gap_ms": 2050, "watched_s": 604_800, "lost": 12, "near_misses": 3,
         "own_stalls": 2, "worst_stall_ms": 450, "better_deadtime_ms": 10_300,
@@ -195,13 +195,13 @@ fn how_silence_is_judged_is_on_the_page_and_in_the_json() {
 
 #[test]
 fn ping_nodes_are_on_the_page_and_in_the_json() {
-    let mut picture = status_with_ping();
-    let text = page(&picture, 12, &[], None, false);
+    let mut snapshot = status_with_ping();
+    let text = page(&snapshot, 12, &[], None, false);
     assert!(text.ends_with("\n\nPing nodes\n  192.168.1.100  answers  last answer 0.0 s ago\n"), "{text}");
-    picture.pings[0] = PingStatus { alive: false, last_answer_ms: None, ..picture.pings[0].clone() };
-    let text = page(&picture, 12, &[], None, false);
+    snapshot.pings[0] = PingStatus { alive: false, last_answer_ms: None, ..snapshot.pings[0].clone() };
+    let text = page(&snapshot, 12, &[], None, false);
     assert!(text.ends_with("  192.168.1.100  dead  never answered\n"), "{text}");
-    let value: serde_json::Value = serde_json::from_str(&seen(&picture, 3).json(&[], None)).unwrap();
+    let value: serde_json::Value = serde_json::from_str(&report_of(&snapshot, 3).json(&[], None)).unwrap();
     let wanted = serde_json::json!([{ "name": "192.168.1.100", "alive": false, "last_answer_ms": null }]);
     assert_eq!(value["pings"], wanted);
 }
@@ -215,27 +215,27 @@ fn a_status_of_a_version_without_ping_nodes_is_read() {
 
 #[test]
 fn colour_changes_no_letter_and_the_page_escapes_what_it_shows() {
-    let mut picture = status();
-    picture.groups[0].why = "evil \x1b[2J".into();
-    let found = problems(&picture, 0);
-    let coloured = page(&picture, 0, &found, None, true);
+    let mut snapshot = status();
+    snapshot.groups[0].why = "evil \x1b[2J".into();
+    let found = problems(&snapshot, 0);
+    let coloured = page(&snapshot, 0, &found, None, true);
     let mut bare = String::new();
     let mut parts = coloured.split('\x1b');
     bare.push_str(parts.next().unwrap());
     for part in parts {
         bare.push_str(part.split_once('m').unwrap().1);
     }
-    assert_eq!(bare, page(&picture, 0, &found, None, false));
+    assert_eq!(bare, page(&snapshot, 0, &found, None, false));
     assert!(bare.contains("evil \\u{1b}[2J"), "{bare}");
 }
 
 #[test]
 fn json_holds_verdict_age_and_the_whole_picture() {
-    let mut picture = status();
-    picture.groups[0].owners.clear();
-    let found = problems(&picture, 3);
+    let mut snapshot = status();
+    snapshot.groups[0].owners.clear();
+    let found = problems(&snapshot, 3);
     let derived = LevelDetail { level: 1, means: "some".into(), missing: "why".into(), now: None };
-    let value: serde_json::Value = serde_json::from_str(&seen(&picture, 3).json(&found, Some(&derived))).unwrap();
+    let value: serde_json::Value = serde_json::from_str(&report_of(&snapshot, 3).json(&found, Some(&derived))).unwrap();
     assert_eq!((&value["verdict"], &value["exit"], &value["age_ms"]), (&"down".into(), &2.into(), &3.into()));
     assert_eq!((&value["level"], &value["level_detail"]["missing"]), (&1.into(), &"why".into()));
     assert_eq!(value["nodes"][1]["name"], "beta");
@@ -256,8 +256,8 @@ fn key_protection_appears_in_text_and_json() {
         let protection = KeySummary { signs: signs.clone(), accepted };
         let text = page(&status(), 0, &[], Some(&protection), false);
         assert!(text.contains(line), "{text}");
-        let seen = StatusReport { protection: Some(protection.clone()), ..seen(&status(), 0) };
-        let value: serde_json::Value = serde_json::from_str(&seen.json(&[], None)).unwrap();
+        let status_report = StatusReport { protection: Some(protection.clone()), ..report_of(&status(), 0) };
+        let value: serde_json::Value = serde_json::from_str(&status_report.json(&[], None)).unwrap();
         assert_eq!(value["protection"]["signs"]["index"], signs.index);
         assert_eq!(value["protection"]["open"].is_string(), open, "{value}");
     }
@@ -273,8 +273,9 @@ fn the_lists_of_a_released_daemon_become_findings_and_are_spelled_again_as_they_
         "findings": [{ "about": "the disk", "text": "the disk is full" }],
         "services": [{ "group": 1, "service": "shop", "state": { "degraded": { "why": "slow" } } }],
     });
-    let seen = StatusReport { found: serde_json::from_value(lists.clone()).unwrap(), ..seen(&status(), 0) };
-    assert_eq!(json!(seen.found), lists);
+    let status_report =
+        StatusReport { node_findings: serde_json::from_value(lists.clone()).unwrap(), ..report_of(&status(), 0) };
+    assert_eq!(json!(status_report.node_findings), lists);
     let beginnings = [
         "X also answers for 192.0.2.7, which is active on this node (address conflict for 1 min 5 s, last seen \
          0.5 s ago);",
@@ -285,9 +286,9 @@ fn the_lists_of_a_released_daemon_become_findings_and_are_spelled_again_as_they_
         "the disk is full",
         "shop is running but unhealthy: slow",
     ];
-    let troubles = seen.problems();
+    let problems = status_report.problems();
     for (at, begin) in beginnings.iter().enumerate() {
-        assert!(troubles[at].code == 1 && troubles[at].text.starts_with(begin), "{troubles:?}");
+        assert!(problems[at].code == 1 && problems[at].text.starts_with(begin), "{problems:?}");
     }
 }
 
@@ -309,10 +310,10 @@ fn without_a_daemon_the_exit_status_is_three_and_the_socket_is_named() {
 #[test]
 fn outdated_daemon_is_reported_without_degrading() {
     for (version, named) in [(None, "an earlier version of systoled"), (Some("0.0.9"), "version 0.0.9 of systoled")] {
-        let seen = StatusReport { version: version.map(str::to_owned), ..seen(&status(), 0) };
-        let troubles = seen.problems();
-        assert!(troubles.iter().any(|trouble| trouble.text.contains(named)), "{troubles:?}");
-        assert_eq!(worst(&troubles), 0);
+        let status_report = StatusReport { version: version.map(str::to_owned), ..report_of(&status(), 0) };
+        let problems = status_report.problems();
+        assert!(problems.iter().any(|problem| problem.text.contains(named)), "{problems:?}");
+        assert_eq!(worst(&problems), 0);
     }
-    assert!(seen(&status(), 0).problems().is_empty());
+    assert!(report_of(&status(), 0).problems().is_empty());
 }

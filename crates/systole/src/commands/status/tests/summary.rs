@@ -41,18 +41,19 @@ fn pair_with_witness() -> StatusReport {
     StatusReport {
         services: [(status.groups[0].key.clone(), vec!["apache2".to_owned()])].into(),
         protection: Some(KeySummary { signs: KeyName { index: 1, method: AuthMethod::Sealed }, accepted: Vec::new() }),
-        ..seen(&status, 0)
+        ..report_of(&status, 0)
     }
 }
 
-fn with_level(seen: &StatusReport) -> String {
+fn with_level(status_report: &StatusReport) -> String {
     let detail = LevelDetail {
         level: 3,
         means: "no partition causes a split brain".into(),
         missing: "a replica".into(),
         now: None,
     };
-    summary(seen, false) + &level(&ProtectionLevel { number: 3, text: "several\nlines".into(), detail: Some(detail) })
+    summary(status_report, false)
+        + &level(&ProtectionLevel { number: 3, text: "several\nlines".into(), detail: Some(detail) })
 }
 
 #[test]
@@ -71,9 +72,9 @@ Protection level 3 of 4: no partition causes a split brain";
 #[test]
 fn any_number_of_healthy_groups_fits_in_ten_lines() {
     for count in 0..50 {
-        let mut seen = pair_with_witness();
-        seen.status.groups = vec![seen.status.groups[0].clone(); count];
-        let text = with_level(&seen);
+        let mut status_report = pair_with_witness();
+        status_report.status.groups = vec![status_report.status.groups[0].clone(); count];
+        let text = with_level(&status_report);
         assert!(text.lines().count() <= 10, "{text}");
         assert_eq!([text.matches("shop").count(), text.matches("apache2").count()], [count; 2], "{text}");
     }
@@ -106,28 +107,31 @@ fn every_fault_is_shown_and_failover_is_not_called_ready() {
         ),
     ];
     for (fault, expected) in cases {
-        let mut seen = pair_with_witness();
-        fault(&mut seen.status);
-        let text = summary(&seen, false);
+        let mut status_report = pair_with_witness();
+        fault(&mut status_report.status);
+        let text = summary(&status_report, false);
         assert!(text.contains(expected) && !text.contains("Failover:  ready"), "{expected}\n{text}");
     }
 }
 
 #[test]
 fn standby_is_ready_until_a_preflight_check_fails() {
-    let mut seen = pair_with_witness();
-    seen.status.groups[0].owners = vec![beta()];
-    seen.status.groups[0].here = ClaimState::Idle;
-    assert!(summary(&seen, false).ends_with("Failover:  ready\n"));
-    seen.found.findings.push(Finding { not_ready: true, ..Finding::new(FindingKind::DiskSpace, "/run is full") });
-    let text = summary(&seen, false);
+    let mut status_report = pair_with_witness();
+    status_report.status.groups[0].owners = vec![beta()];
+    status_report.status.groups[0].here = ClaimState::Idle;
+    assert!(summary(&status_report, false).ends_with("Failover:  ready\n"));
+    status_report
+        .node_findings
+        .findings
+        .push(Finding { not_ready: true, ..Finding::new(FindingKind::DiskSpace, "/run is full") });
+    let text = summary(&status_report, false);
     assert!(text.contains("! /run is full") && text.contains("not ready: shop has no working standby"), "{text}");
 }
 
 #[test]
 fn insecure_key_is_shown_without_verbose() {
-    let mut seen = pair_with_witness();
-    seen.protection.as_mut().unwrap().signs.method = AuthMethod::Crc;
-    let warning = seen.protection.as_ref().unwrap().crc_warning().unwrap();
-    assert!(summary(&seen, false).contains(&warning));
+    let mut status_report = pair_with_witness();
+    status_report.protection.as_mut().unwrap().signs.method = AuthMethod::Crc;
+    let warning = status_report.protection.as_ref().unwrap().crc_warning().unwrap();
+    assert!(summary(&status_report, false).contains(&warning));
 }

@@ -1,6 +1,6 @@
 //! Tests the packaged alert rules with promtool, on the metrics of simulated failures.
 
-use super::{samples, seen};
+use super::{report_of, samples};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use systole_types::status::UptimePeriod;
@@ -21,7 +21,7 @@ struct AlertTimeline {
 }
 
 /// The metrics of one node at that moment.
-fn scrape(story: AlertTimeline, pair: usize, node: usize, now: u64) -> String {
+fn scrape(timeline: AlertTimeline, pair: usize, node: usize, now: u64) -> String {
     let mut status = samples::status();
     let names = ["a", "b"].map(|name| NodeName::new(&format!("{name}{pair}")).unwrap());
     for (at, one) in status.nodes.iter_mut().enumerate() {
@@ -29,27 +29,27 @@ fn scrape(story: AlertTimeline, pair: usize, node: usize, now: u64) -> String {
         one.me = at == node;
     }
     status.node = names[node].clone();
-    let serves = [now < story.until, now >= story.from];
+    let serves = [now < timeline.until, now >= timeline.from];
     let owner = [node, 1 - node].into_iter().find(|at| serves[*at]);
     let group = &mut status.groups[0];
-    let since = owner.map_or(story.until, |at| [0, story.from][at]);
+    let since = owner.map_or(timeline.until, |at| [0, timeline.from][at]);
     group.owners = owner.iter().map(|at| names[*at].clone()).collect();
     group.here = if serves[node] { ClaimState::Running } else { ClaimState::Idle };
     // The daemon answers later than Prometheus stamps the sample.
     group.since_ms = (now - since) * 1000 + 900;
     group.period = Some(UptimePeriod { on: group.owners.first().cloned(), for_ms: group.since_ms, exact: true });
-    crate::commands::web::metrics::text(&seen(status))
+    crate::commands::web::metrics::text(&report_of(status))
 }
 
 /// The series of one pair, whose second node is scraped `offset` after the first.
-fn series(story: AlertTimeline, pair: usize, interval: u64, offset: u64) -> Vec<Value> {
+fn series(timeline: AlertTimeline, pair: usize, interval: u64, offset: u64) -> Vec<Value> {
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (node, first) in [(0, 0), (1, offset)] {
         for (step, now) in
             (0..END / STEP).map(|step| step * STEP).enumerate().filter(|(_, now)| now % interval == first)
         {
-            let answers = now < story.silent[node];
-            let text = scrape(story, pair, node, now);
+            let answers = now < timeline.silent[node];
+            let text = scrape(timeline, pair, node, now);
             let wanted = |line: &&str| {
                 ["systole_group_down", "systole_group_held", "systole_node_info"]
                     .iter()
@@ -69,15 +69,15 @@ fn series(story: AlertTimeline, pair: usize, interval: u64, offset: u64) -> Vec<
 
 /// Builds a test that runs each timeline at every scrape interval and phase, next to a healthy pair. Only `alerts` may
 /// fire; each has its name, its count per pair, and its delay after the latest fault.
-fn test(name: &str, stories: &[fn(u64) -> AlertTimeline], alerts: &[(&str, usize, u64)]) -> Value {
+fn test(name: &str, histories: &[fn(u64) -> AlertTimeline], alerts: &[(&str, usize, u64)]) -> Value {
     let mut input = series(AlertTimeline { until: END, from: END, silent: [END; 2] }, 0, 15, 5);
     let mut pairs = 0;
     for interval in [15, 30, 60] {
         let moments = || (0..interval / STEP).map(|step| step * STEP);
         for (offset, moment) in moments().step_by(2).flat_map(|offset| moments().map(move |moment| (offset, moment))) {
-            for story in stories {
+            for timeline in histories {
                 pairs += 1;
-                input.extend(series(story(60 + moment), pairs, interval, offset));
+                input.extend(series(timeline(60 + moment), pairs, interval, offset));
             }
         }
     }

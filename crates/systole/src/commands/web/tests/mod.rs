@@ -21,7 +21,7 @@ use systole_types::{ClaimState, ClusterResponse, ClusterStatus, NodeName};
 
 const KEY: &str = "IPaddr2::192.168.1.236/24/eth0:0";
 const LOCAL: AccessPolicy = AccessPolicy::Local(Vec::new());
-const WORD: &str = "0123456789abcdef";
+const TOKEN: &str = "0123456789abcdef";
 
 /// A mock daemon with a configurable status, and a web server that queries it.
 struct WebFixture {
@@ -30,7 +30,7 @@ struct WebFixture {
     _dir: tempfile::TempDir,
 }
 
-fn room(access: AccessPolicy) -> WebFixture {
+fn start_server(access: AccessPolicy) -> WebFixture {
     let dir = tempfile::tempdir().unwrap();
     let control = UnixListener::bind(dir.path().join("control")).unwrap();
     let status = Arc::new(Mutex::new(Some(samples::status())));
@@ -41,7 +41,7 @@ fn room(access: AccessPolicy) -> WebFixture {
             let mut line = String::new();
             stream.read_line(&mut line).unwrap();
             let Some(status) = says.lock().unwrap().clone() else { continue };
-            let mut line = serde_json::to_vec(&told(status)).unwrap();
+            let mut line = serde_json::to_vec(&response_of(status)).unwrap();
             line.push(b'\n');
             let _ = stream.get_mut().write_all(&line);
         }
@@ -60,12 +60,13 @@ fn room(access: AccessPolicy) -> WebFixture {
     WebFixture { at, status, _dir: dir }
 }
 
-fn told(status: ClusterStatus) -> ControlResponse {
+fn response_of(status: ClusterStatus) -> ControlResponse {
     let mut record = DecisionRecord::new(DecisionKind::Taken, 1_795_368_773_000, "beta is dead".into());
     record.from = Some(NodeName::new("beta").unwrap());
-    let mut tally = GroupCounters::default();
-    tally.taken(&record, 0);
-    let of = GroupDecisions { group: status.groups[0].group, records: vec![record], refused: Vec::new(), tally };
+    let mut counters = GroupCounters::default();
+    counters.count_takeover(&record, 0);
+    let of =
+        GroupDecisions { group: status.groups[0].group, records: vec![record], refused: Vec::new(), tally: counters };
     let level = Some(ProtectionLevel { detail: None, number: 1, text: "Protection level 1 of 4".into() });
     let blind =
         ServiceFinding { group: status.groups[0].group, service: "shop".into(), state: ServiceState::NotWatched };
@@ -75,8 +76,9 @@ fn told(status: ClusterStatus) -> ControlResponse {
     ControlResponse { decisions: Some(vec![of]), level, version, found, ..ControlResponse::from_reply(reply) }
 }
 
-fn seen(status: ClusterStatus) -> crate::commands::status::StatusReport {
-    crate::commands::status::StatusReport::of(ControlResponse { found: Default::default(), ..told(status) }).unwrap()
+fn report_of(status: ClusterStatus) -> crate::commands::status::StatusReport {
+    crate::commands::status::StatusReport::of(ControlResponse { found: Default::default(), ..response_of(status) })
+        .unwrap()
 }
 
 impl WebFixture {
@@ -98,10 +100,10 @@ impl WebFixture {
 
 #[test]
 fn the_page_is_small_and_loads_nothing_from_elsewhere() {
-    let room = room(LOCAL);
+    let fixture = start_server(LOCAL);
     let mut size = 0;
     for path in ["/", "/page.css", "/page.js"] {
-        let (head, body) = room.get(path, "");
+        let (head, body) = fixture.get(path, "");
         assert!(
             head.starts_with("HTTP/1.1 200") && head.contains("content-security-policy: default-src 'none'"),
             "{head}"
@@ -115,22 +117,22 @@ fn the_page_is_small_and_loads_nothing_from_elsewhere() {
 
 #[test]
 fn the_picture_is_that_of_status_with_the_last_events() {
-    let room = room(LOCAL);
-    let (head, body) = room.get("/status.json", "");
+    let fixture = start_server(LOCAL);
+    let (head, body) = fixture.get("/status.json", "");
     assert!(head.contains("application/json"), "{head}");
-    let picture: serde_json::Value = serde_json::from_str(&body).unwrap();
-    assert_eq!(picture["verdict"], "fine");
-    assert_eq!(picture["groups"][0]["owners"][0], "alpha");
-    assert_eq!(picture["level"], 1);
-    assert_eq!(picture["not_watched"][0], "shop");
-    assert_eq!(picture["events"][0]["group"], KEY);
-    assert_eq!(picture["events"][0]["why"], "beta is dead");
+    let snapshot: serde_json::Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(snapshot["verdict"], "fine");
+    assert_eq!(snapshot["groups"][0]["owners"][0], "alpha");
+    assert_eq!(snapshot["level"], 1);
+    assert_eq!(snapshot["not_watched"][0], "shop");
+    assert_eq!(snapshot["events"][0]["group"], KEY);
+    assert_eq!(snapshot["events"][0]["why"], "beta is dead");
 }
 
 #[test]
 fn a_change_comes_to_an_open_stream() {
-    let room = room(LOCAL);
-    let mut lines = room.send("GET /events HTTP/1.1\r\nHost: localhost\r\n\r\n").lines();
+    let fixture = start_server(LOCAL);
+    let mut lines = fixture.send("GET /events HTTP/1.1\r\nHost: localhost\r\n\r\n").lines();
     let mut next = || loop {
         let line = lines.next().unwrap().unwrap();
         if let Some(data) = line.strip_prefix("data: ") {
@@ -138,16 +140,16 @@ fn a_change_comes_to_an_open_stream() {
         }
     };
     assert_eq!(next()["verdict"], "fine");
-    room.status.lock().unwrap().as_mut().unwrap().groups[0].owners.clear();
+    fixture.status.lock().unwrap().as_mut().unwrap().groups[0].owners.clear();
     assert_eq!(next()["verdict"], "down");
-    *room.status.lock().unwrap() = None;
+    *fixture.status.lock().unwrap() = None;
     assert_eq!(next()["verdict"], "no daemon");
 }
 
 #[test]
 fn metrics_are_current_or_unavailable() {
-    let room = room(LOCAL);
-    let (_, figures) = room.get("/metrics", "");
+    let fixture = start_server(LOCAL);
+    let (_, metrics) = fixture.get("/metrics", "");
     for line in [
         &format!("systole_group_held{{group=\"{KEY}\"}} 1"),
         "systole_link_up{node=\"beta\",link=\"/dev/ttyS0\"} 1",
@@ -156,56 +158,56 @@ fn metrics_are_current_or_unavailable() {
         "systole_status 0",
         &format!("systole_takeovers_total{{group=\"{KEY}\",ground=\"release\"}} 1"),
     ] {
-        assert!(figures.lines().any(|have| have == line), "{line}\n{figures}");
+        assert!(metrics.lines().any(|have| have == line), "{line}\n{metrics}");
     }
-    assert!(!figures.contains("\nsystole_maintenance_end_timestamp_seconds "), "{figures}");
-    let peace = MaintenanceStatus { left_ms: 60_000, groups: vec![], why: "cable".into(), unaware: vec![] };
-    room.status.lock().unwrap().as_mut().unwrap().maintenance = Some(peace);
+    assert!(!metrics.contains("\nsystole_maintenance_end_timestamp_seconds "), "{metrics}");
+    let maintenance = MaintenanceStatus { left_ms: 60_000, groups: vec![], why: "cable".into(), unaware: vec![] };
+    fixture.status.lock().unwrap().as_mut().unwrap().maintenance = Some(maintenance);
     let asked_s = systole_sys::wait::wall_ms() / 1000;
-    let (_, figures) = room.get("/metrics", "");
-    let end = figures.lines().find_map(|line| line.strip_prefix("systole_maintenance_end_timestamp_seconds "));
+    let (_, metrics) = fixture.get("/metrics", "");
+    let end = metrics.lines().find_map(|line| line.strip_prefix("systole_maintenance_end_timestamp_seconds "));
     let answered_s = systole_sys::wait::wall_ms().div_ceil(1000);
-    assert!((asked_s + 60..=answered_s + 60).contains(&end.unwrap().parse().unwrap()), "{figures}");
-    *room.status.lock().unwrap() = None;
-    let (head, why) = room.get("/metrics", "");
+    assert!((asked_s + 60..=answered_s + 60).contains(&end.unwrap().parse().unwrap()), "{metrics}");
+    *fixture.status.lock().unwrap() = None;
+    let (head, why) = fixture.get("/metrics", "");
     assert!(head.starts_with("HTTP/1.1 503") && why.contains("closed the connection"), "{head}\n{why}");
 }
 
 #[test]
 fn a_load_balancer_learns_who_has_a_group() {
-    let room = room(LOCAL);
-    let asked = |path: &str| room.get(path, "").0.split(' ').nth(1).unwrap().to_owned();
+    let fixture = start_server(LOCAL);
+    let asked = |path: &str| fixture.get(path, "").0.split(' ').nth(1).unwrap().to_owned();
     let group = format!("/owner?group={}", KEY.replace(':', "%3A").replace('/', "%2F"));
     assert_eq!([asked("/owner"), asked(&group), asked("/owner?group=other")], ["200", "200", "404"]);
-    room.status.lock().unwrap().as_mut().unwrap().groups[0].here = ClaimState::Idle;
+    fixture.status.lock().unwrap().as_mut().unwrap().groups[0].here = ClaimState::Idle;
     assert_eq!([asked("/owner"), asked(&group)], ["503", "503"]);
 }
 
 #[test]
 fn without_the_token_nothing_is_shown() {
-    let room = room(AccessPolicy::Token(WORD.into()));
-    let code = |path: &str, more: &str| room.get(path, more).0.split(' ').nth(1).unwrap().to_owned();
+    let fixture = start_server(AccessPolicy::Token(TOKEN.into()));
+    let code = |path: &str, more: &str| fixture.get(path, more).0.split(' ').nth(1).unwrap().to_owned();
     assert_eq!([code("/status.json", ""), code("/view.json", "")], ["403"; 2]);
     assert_eq!(code("/?token=0123456789abcdee", ""), "403");
-    assert_eq!(code("/metrics", &format!("Authorization: Bearer {WORD}\r\n")), "200");
-    let (head, _) = room.get(&format!("/?token={WORD}"), "");
+    assert_eq!(code("/metrics", &format!("Authorization: Bearer {TOKEN}\r\n")), "200");
+    let (head, _) = fixture.get(&format!("/?token={TOKEN}"), "");
     assert!(
         head.starts_with("HTTP/1.1 303")
             && head.contains("location: ./\r\n")
             && head.contains("HttpOnly; SameSite=Lax"),
         "{head}"
     );
-    assert_eq!(code("/", &format!("Cookie: other=1; systole={WORD}\r\n")), "200");
+    assert_eq!(code("/", &format!("Cookie: other=1; systole={TOKEN}\r\n")), "200");
     let asked = |word: &str| code(&format!("/owner?token={word}&group={KEY}"), "");
-    assert_eq!([asked(WORD), asked("0123456789abcdee")], ["200", "403"]);
-    room.status.lock().unwrap().as_mut().unwrap().groups[0].here = ClaimState::Idle;
-    assert_eq!(asked(WORD), "503", "a load balancer takes a redirect for healthy");
+    assert_eq!([asked(TOKEN), asked("0123456789abcdee")], ["200", "403"]);
+    fixture.status.lock().unwrap().as_mut().unwrap().groups[0].here = ClaimState::Idle;
+    assert_eq!(asked(TOKEN), "503", "a load balancer takes a redirect for healthy");
 }
 
 #[test]
 fn unknown_host_and_post_are_rejected() {
-    let room = room(AccessPolicy::Local(vec!["ha.example.org".into()]));
-    let head = |request: &str| room.send(request).lines().next().unwrap().unwrap();
+    let fixture = start_server(AccessPolicy::Local(vec!["ha.example.org".into()]));
+    let head = |request: &str| fixture.send(request).lines().next().unwrap().unwrap();
     assert!(head("GET / HTTP/1.1\r\nHost: rebound.example\r\n\r\n").contains("403"));
     assert!(head("GET / HTTP/1.1\r\nHost: LocalHost:6940\r\n\r\n").contains("200"));
     assert!(head("GET / HTTP/1.1\r\nHost: [::1]:6940\r\n\r\n").contains("200"));

@@ -1,6 +1,6 @@
 //! Tests the headline and the safeguards of the status page.
 
-use super::{samples, seen};
+use super::{report_of, samples};
 use crate::commands::web::view::{self, ViewSeverity};
 use systole_types::ClusterStatus;
 use systole_types::readiness::{FencePoll, FenceTestResult, SafeguardCheck};
@@ -28,7 +28,7 @@ fn the_headline_names_what_stands_worst_among_fifty_groups() {
         status.groups =
             (0..50).map(|at| GroupStatus { name: Some(format!("g{at}")), ..status.groups[0].clone() }).collect();
         change(&mut status);
-        let view = view::of(&seen(status), &Default::default());
+        let view = view::of(&report_of(status), &Default::default());
         assert_eq!((view.tone, &*view.headline, &*view.groups[0].name), (tone, headline, first));
     }
 }
@@ -43,10 +43,10 @@ fn the_page_and_status_show_each_safeguard_with_its_result_and_age() {
         &test,
         FencePoll::Answered { age_ms: 12_000 },
     ));
-    let seen = seen(status);
-    let row = &serde_json::json!(view::of(&seen, &Default::default()))["safeguards"][0];
+    let status_report = report_of(status);
+    let row = &serde_json::json!(view::of(&status_report, &Default::default()))["safeguards"][0];
     assert_eq!([&row["name"], &row["state"], &row["tone"]], ["the fence of beta", "failed", "degraded"]);
     assert!(row["note"].to_string().contains("last answer 12 s ago; the device failed its last test"), "{row}");
-    let text = crate::commands::status::for_people(&seen, false);
+    let text = crate::commands::status::render_for_top(&status_report, false);
     assert!(text.contains("Safeguards\n  the fence of beta  failed  last answer 12 s ago\n"), "{text}");
 }

@@ -1,6 +1,6 @@
 //! Runs many random stalls on several independent pairs, and prints a summary table.
 
-use super::plan::{Dice, StallPlan};
+use super::plan::{SeededRng, StallPlan};
 use super::stop::{StallResult, stop};
 use crate::pair::{HARESOURCES, TestPair, one_of_many};
 use std::collections::BTreeMap;
@@ -72,7 +72,7 @@ pub fn stops(order: StallRun, check: StallCheck<'_>) {
 fn works(order: &StallRun, check: StallCheck<'_>, tally: &Mutex<StallTally>, begin: Instant) {
     let mut pair: Option<TestPair> = None;
     while let Some(number) = next(order, tally) {
-        let plan = StallPlan::roll(&mut Dice::new(order.seed, number));
+        let plan = StallPlan::roll(&mut SeededRng::new(order.seed, number));
         let result = catch_unwind(AssertUnwindSafe(|| {
             let pair = pair.get_or_insert_with(|| fresh(order.deadtime));
             let seen = stop(pair, &plan, order.deadtime);
@@ -87,12 +87,12 @@ fn works(order: &StallRun, check: StallCheck<'_>, tally: &Mutex<StallTally>, beg
             println!(
                 "{prefix}: {}, dark {:.1?}, ours {:.1?}",
                 if seen.moved { "moved" } else { "stayed" },
-                seen.dark,
-                seen.ours
+                seen.outages,
+                seen.avoidable_outage
             );
             tally.add(&plan, &seen);
             drop(tally);
-            if seen.ours >= SLOW {
+            if seen.avoidable_outage >= SLOW {
                 keep(pair.as_ref(), number);
             }
         } else {
@@ -105,7 +105,7 @@ fn works(order: &StallRun, check: StallCheck<'_>, tally: &Mutex<StallTally>, beg
 }
 
 fn fresh(deadtime: Duration) -> TestPair {
-    let mut pair = super::known(one_of_many("off", HARESOURCES, PAGES), deadtime);
+    let mut pair = super::with_heartbeat_history(one_of_many("off", HARESOURCES, PAGES), deadtime);
     pair.record(true);
     pair.up();
     pair
@@ -152,8 +152,8 @@ impl StallTally {
         let kind = self.kinds.entry(plan.kind()).or_default();
         kind.stops += 1;
         kind.moves += u32::from(seen.moved);
-        kind.dark = kind.dark.max(seen.dark.iter().max().copied().unwrap_or_default());
-        kind.ours = kind.ours.max(seen.ours);
+        kind.dark = kind.dark.max(seen.outages.iter().max().copied().unwrap_or_default());
+        kind.ours = kind.ours.max(seen.avoidable_outage);
         kind.rest = kind.rest.max(seen.rest);
     }
 }

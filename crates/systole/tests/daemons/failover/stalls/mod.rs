@@ -7,9 +7,9 @@ mod plan;
 mod stop;
 mod usage;
 
-pub use plan::Dice;
+pub use plan::SeededRng;
 
-use crate::pair::{HARESOURCES, MEDIA, TestNode, TestPair, pair, write};
+use crate::pair::{HARESOURCES, LINKS, TestNode, TestPair, pair, write};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::{LabProcess, TestPermit};
@@ -19,16 +19,16 @@ use usage::Usage;
 const DEADTIME: Duration = Duration::from_secs(5);
 
 /// Writes a history of punctual heartbeats, which enables failure detection before deadtime.
-fn knows(member: &TestNode, peer: &str) {
+fn write_heartbeat_history(member: &TestNode, peer: &str) {
     let day = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs() / 86_400;
-    let lines: String = (day - 3..=day).map(|day| sealed(&format!("{peer} {day} 230 86400"))).collect();
+    let lines: String = (day - 3..=day).map(|day| with_checksum(&format!("{peer} {day} 230 86400"))).collect();
     let directory = member.node.disk("/var/lib/heartbeat");
     std::fs::create_dir_all(&directory).unwrap();
     std::fs::write(directory.join("silences"), lines).unwrap();
 }
 
 /// Appends the CRC that lines in the state directory have.
-fn sealed(text: &str) -> String {
+fn with_checksum(text: &str) -> String {
     let mut sum = u32::MAX;
     for byte in text.bytes() {
         sum ^= u32::from(byte);
@@ -40,14 +40,14 @@ fn sealed(text: &str) -> String {
 }
 
 /// Gives a pair a longer deadtime and a heartbeat history, before it starts.
-fn known(pair: TestPair, deadtime: Duration) -> TestPair {
+fn with_heartbeat_history(pair: TestPair, deadtime: Duration) -> TestPair {
     for (member, peer) in [(&pair.alpha, "beta"), (&pair.beta, "alpha")] {
         let text = format!(
-            "keepalive 200ms\nwarntime 1\ndeadtime {}\ninitdead 8\nudpport 694\n{MEDIA}auto_failback off\nnode alpha beta\n",
+            "keepalive 200ms\nwarntime 1\ndeadtime {}\ninitdead 8\nudpport 694\n{LINKS}auto_failback off\nnode alpha beta\n",
             deadtime.as_secs()
         );
         write(&member.node, "ha.cf", &text, 0o644);
-        knows(member, peer);
+        write_heartbeat_history(member, peer);
     }
     pair
 }
@@ -58,7 +58,7 @@ pub fn number(name: &str, default: u64) -> u64 {
 }
 
 #[test]
-fn random_stops_of_the_daemons_make_no_second_master_and_lose_no_service() {
+fn random_stalls_cause_no_split_brain_and_service_recovers() {
     let _turn = TestPermit::take();
     // This seed stalls the active node long enough for a failover, then the standby, then both.
     many::stops(many::StallRun { seed: 247, first: 1, count: 3, pairs: 1, deadtime: DEADTIME }, &|_, _| Ok(()));
@@ -95,7 +95,7 @@ fn starved_for(mut pair: TestPair, span: Duration) {
     let takes = |pair: &TestPair| [&pair.alpha, &pair.beta].map(Usage::of);
     let mut warm = None;
     while from.elapsed() < span {
-        pair.settled("alpha");
+        pair.wait_until_serving("alpha");
         assert_eq!(pair.beta.apache(), Vec::<u32>::new(), "{}", pair.logs());
         if warm.is_none() && from.elapsed() >= WARM {
             warm = Some(takes(&pair));
@@ -107,7 +107,7 @@ fn starved_for(mut pair: TestPair, span: Duration) {
             takes(&pair)
         );
     }
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     for eater in &mut eaters {
         eater.signal(Signal::KILL).unwrap();
     }
@@ -123,7 +123,7 @@ fn starved_for(mut pair: TestPair, span: Duration) {
 fn fast() -> TestPair {
     let pair = pair("on", HARESOURCES);
     let text =
-        format!("#@ profile fast\ninitdead 8\nudpport 694\nbaud 460800\n{MEDIA}auto_failback on\nnode alpha beta\n");
+        format!("#@ profile fast\ninitdead 8\nudpport 694\nbaud 460800\n{LINKS}auto_failback on\nnode alpha beta\n");
     pair.write("ha.cf", &text, 0o644);
     pair
 }
@@ -151,17 +151,17 @@ fn starved_cores_move_nothing_for_an_hour_at_the_fast_profile() {
 /// Takes more than a minute: links must have been up for so long.
 #[test]
 #[ignore = "make stalls"]
-fn a_power_cut_is_answered_before_deadtime_when_a_week_was_quiet() {
-    let mut pair = known(pair("off", HARESOURCES), DEADTIME);
+fn punctual_heartbeat_history_allows_failover_before_deadtime() {
+    let mut pair = with_heartbeat_history(pair("off", HARESOURCES), DEADTIME);
     pair.up();
     pair.wait("an early verdict in force on beta", |pair| {
         std::thread::sleep(Duration::from_secs(1));
         Ok(pair.beta.status().node("alpha").silence.is_some_and(|silence| silence.verdict == "early"))
     });
     let from = pair.alpha.power_cut();
-    pair.page("beta", from);
-    let outage = pair.prober.look(|seen| seen.moved(from, "beta")).unwrap();
+    pair.wait_for_response("beta", from);
+    let outage = pair.prober.query(|seen| seen.moved(from, "beta")).unwrap();
     println!("page back after {outage:?}");
     assert!(outage < DEADTIME, "{outage:?}\n{}", pair.logs());
-    pair.never_two(from);
+    pair.assert_single_holder(from);
 }

@@ -7,17 +7,17 @@ const SPAN_MIN: f64 = 0.2;
 const SPAN_MAX: f64 = 30.0;
 
 /// A small seeded random number generator (xorshift).
-pub struct Dice(u64);
+pub struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     /// Creates the generator for stall `number`, independent of other stalls.
-    pub fn new(seed: u64, number: u32) -> Dice {
-        let mut dice = Dice((seed ^ (u64::from(number) << 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15).max(1));
+    pub fn new(seed: u64, number: u32) -> SeededRng {
+        let mut rng = SeededRng((seed ^ (u64::from(number) << 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15).max(1));
         // Discard the first values, which are correlated with the seed.
         for _ in 0..8 {
-            dice.next();
+            rng.next();
         }
-        dice
+        rng
     }
 
     pub fn next(&mut self) -> u64 {
@@ -64,10 +64,10 @@ pub struct Standstill {
 pub struct StallPlan(pub Vec<Standstill>);
 
 impl StallPlan {
-    pub fn roll(dice: &mut Dice) -> StallPlan {
+    pub fn roll(rng: &mut SeededRng) -> StallPlan {
         let whom: &[StalledNode] =
             [&[StalledNode::Owner][..], &[StalledNode::Standby], &[StalledNode::Owner, StalledNode::Standby]]
-                [usize::try_from(dice.next() % 3).unwrap()];
+                [usize::try_from(rng.next() % 3).unwrap()];
         let mut stops: Vec<Standstill> = whom
             .iter()
             .map(|who| {
@@ -78,14 +78,14 @@ impl StallPlan {
                     StalledProcess::Both,
                     StalledProcess::Hands,
                 ];
-                let part = part[usize::try_from(dice.next() % 5).unwrap()];
-                Standstill { who: *who, part, begin: Duration::ZERO, end: dice.span() }
+                let part = part[usize::try_from(rng.next() % 5).unwrap()];
+                Standstill { who: *who, part, begin: Duration::ZERO, end: rng.span() }
             })
             .collect();
         if let [one, other] = &mut stops[..] {
-            let (first, second) = if dice.next().is_multiple_of(2) { (one, other) } else { (other, one) };
-            if dice.next().is_multiple_of(2) {
-                second.begin = first.end.mul_f64(dice.share());
+            let (first, second) = if rng.next().is_multiple_of(2) { (one, other) } else { (other, one) };
+            if rng.next().is_multiple_of(2) {
+                second.begin = first.end.mul_f64(rng.share());
                 second.end += second.begin;
             }
         }
@@ -103,14 +103,14 @@ impl StallPlan {
     }
 
     /// For how long no node could serve.
-    pub fn nobody(&self) -> Duration {
+    pub fn both_frozen(&self) -> Duration {
         let begin = self.0.iter().map(|stop| stop.begin).max().unwrap();
         let end = self.0.iter().map(|stop| stop.end).min().unwrap();
         if self.0.len() < 2 { Duration::ZERO } else { end.saturating_sub(begin) }
     }
 
     /// Returns how long the active node's heart process is frozen.
-    pub fn owners_heart(&self) -> Duration {
+    pub fn active_heart_frozen(&self) -> Duration {
         let heart = self.0.iter().find(|stop| stop.who == StalledNode::Owner && stop.part != StalledProcess::Hands);
         heart.map_or(Duration::ZERO, |stop| stop.end - stop.begin)
     }

@@ -17,9 +17,9 @@ const LEEWAY: Duration = Duration::from_secs(5);
 pub struct StallResult {
     pub moved: bool,
     /// The length of each outage.
-    pub dark: Vec<Duration>,
+    pub outages: Vec<Duration>,
     /// The longest outage, minus the time in which both nodes were frozen.
-    pub ours: Duration,
+    pub avoidable_outage: Duration,
     /// The time from resuming the last process until the pair is stable.
     pub rest: Duration,
 }
@@ -27,8 +27,8 @@ pub struct StallResult {
 impl StallResult {
     /// The limits on outages. They hold on a machine that has nothing else to do.
     pub fn check_limits(&self, plan: &StallPlan, deadtime: Duration) -> anyhow::Result<()> {
-        anyhow::ensure!(self.ours < deadtime + LEEWAY, "no page for {:?}", self.dark);
-        anyhow::ensure!(self.dark.len() <= plan.0.len(), "lost more than once: {:?}", self.dark);
+        anyhow::ensure!(self.avoidable_outage < deadtime + LEEWAY, "no page for {:?}", self.outages);
+        anyhow::ensure!(self.outages.len() <= plan.0.len(), "lost more than once: {:?}", self.outages);
         Ok(())
     }
 }
@@ -37,19 +37,19 @@ impl StallResult {
 pub fn stop(pair: &mut TestPair, plan: &StallPlan, deadtime: Duration) -> StallResult {
     let owner = at_rest(pair);
     let from = Instant::now();
-    let done = stand_still(pair, plan, &owner, from);
+    let done = freeze(pair, plan, &owner, from);
     let after = at_rest(pair);
     let until = Instant::now();
-    pair.never_two(from);
-    if plan.owners_heart() <= harmless(deadtime) {
+    pair.assert_single_holder(from);
+    if plan.active_heart_frozen() <= harmless(deadtime) {
         // The stall was too short to justify a failover.
-        pair.undisturbed(&owner, from);
+        pair.assert_undisturbed(&owner, from);
     }
     let dark = dark(pair, from, until);
-    let ours = dark.iter().max().copied().unwrap_or_default().saturating_sub(plan.nobody());
+    let ours = dark.iter().max().copied().unwrap_or_default().saturating_sub(plan.both_frozen());
     let moves = pair.moves(&owner, from);
     assert!(moves.len() <= plan.0.len(), "more moves than stops: {moves:?}\n{}", pair.logs());
-    StallResult { moved: owner != after, dark, ours, rest: until - done }
+    StallResult { moved: owner != after, outages: dark, avoidable_outage: ours, rest: until - done }
 }
 
 /// Returns the longest stall that cannot expire the address. Its lease is deadtime minus 1.3 s, in whole seconds, and
@@ -67,14 +67,14 @@ fn at_rest(pair: &TestPair) -> String {
         let holders = pair.holders.now()?;
         let [holder] = &holders[..] else { return Ok(false) };
         who.clone_from(holder);
-        let known = || pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active";
+        let known = || pair.alpha.peer_state("beta") == "active" && pair.beta.peer_state("alpha") == "active";
         Ok(pair.serves(holder, from) && known() && pair.holders.now()? == holders)
     });
     who
 }
 
 /// Freezes and resumes the processes as planned, and returns the end time.
-fn stand_still(pair: &mut TestPair, plan: &StallPlan, owner: &str, from: Instant) -> Instant {
+fn freeze(pair: &mut TestPair, plan: &StallPlan, owner: &str, from: Instant) -> Instant {
     let mut events: Vec<(Duration, usize, Signal)> = Vec::new();
     for (index, stop) in plan.0.iter().enumerate() {
         events.extend([(stop.begin, index, Signal::STOP), (stop.end, index, Signal::CONT)]);
@@ -107,9 +107,9 @@ fn processes(member: &mut TestNode, part: StalledProcess) -> Vec<OwnedFd> {
 
 /// Returns the length of each outage that the client saw between `from` and `until`.
 fn dark(pair: &TestPair, from: Instant, until: Instant) -> Vec<Duration> {
-    let good: Vec<Instant> = pair.prober.look(|seen| {
+    let good: Vec<Instant> = pair.prober.query(|seen| {
         let recent = seen.answers.iter().rev().take_while(|answer| answer.done > from);
-        recent.filter(|answer| answer.who.is_some() && answer.done <= until).map(|answer| answer.done).collect()
+        recent.filter(|answer| answer.served_by.is_some() && answer.done <= until).map(|answer| answer.done).collect()
     });
     let marks: Vec<Instant> = [until].into_iter().chain(good).chain([from]).collect();
     let spans = marks.windows(2).map(|pair| pair[0].saturating_duration_since(pair[1]));

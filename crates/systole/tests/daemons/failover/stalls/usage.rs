@@ -21,7 +21,7 @@ pub struct Usage {
 impl Usage {
     pub fn of(member: &TestNode) -> Usage {
         let is_ours = |line: &str| line.starts_with("systoled") || line.ends_with(" hands");
-        let ours = member.node.processes().unwrap().into_iter().filter(|p| !p.zombie && is_ours(&p.line));
+        let ours = member.node.processes().unwrap().into_iter().filter(|p| !p.zombie && is_ours(&p.command_line));
         let places: Vec<_> = ours.map(|process| Path::new("/proc").join(process.pid.to_string())).collect();
         assert!(!places.is_empty(), "no daemon runs on {}", member.name());
         let all = |below: &str| places.iter().map(|place| entries(&place.join(below))).sum();

@@ -4,11 +4,11 @@ use super::super::ManualLab;
 use super::recipes::{installed, set_up};
 use super::{PostgresNode, debian_version};
 
-fn with_daemons(story: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
-    let room = ManualLab::new();
-    let [alpha, beta] = installed(&room, debian_version());
-    set_up(&room, [alpha, beta], false);
-    story(alpha, beta);
+fn with_daemons(scenario: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
+    let fixture = ManualLab::new();
+    let [alpha, beta] = installed(&fixture, debian_version());
+    set_up(&fixture, [alpha, beta], false);
+    scenario(alpha, beta);
 }
 
 impl PostgresNode<'_> {

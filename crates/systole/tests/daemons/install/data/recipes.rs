@@ -27,8 +27,8 @@ pub(super) fn recipe(heading: &str, version: u32) -> Vec<CodeBlock> {
     blocks(&rest.split("\n##").next().unwrap().replace("15", &version.to_string()))
 }
 
-pub(super) fn installed(room: &ManualLab, version: u32) -> [PostgresNode<'_>; 2] {
-    let nodes = PostgresNode::both(&room.machines, version);
+pub(super) fn installed(fixture: &ManualLab, version: u32) -> [PostgresNode<'_>; 2] {
+    let nodes = PostgresNode::both(&fixture.machines, version);
     for node in nodes {
         node.sh("dpkg -i systole.deb");
         if version != debian_version() {
@@ -40,15 +40,15 @@ pub(super) fn installed(room: &ManualLab, version: u32) -> [PostgresNode<'_>; 2]
 }
 
 /// Runs the setup steps. Unless `manual_timers` is set, the timeouts are relaxed for a busy test machine.
-pub(super) fn set_up(room: &ManualLab, nodes: [PostgresNode<'_>; 2], manual_timers: bool) {
+pub(super) fn set_up(fixture: &ManualLab, nodes: [PostgresNode<'_>; 2], manual_timers: bool) {
     let steps = recipe("Set up", nodes[0].version);
-    room.type_blocks(&steps[..1]);
+    fixture.run_blocks(&steps[..1]);
     if !manual_timers {
         relax_timers(nodes);
     }
-    room.type_blocks(&steps[1..2]);
+    fixture.run_blocks(&steps[1..2]);
     nodes[0].serves("one", "alpha one");
-    room.type_blocks(&steps[2..]);
+    fixture.run_blocks(&steps[2..]);
 }
 
 fn relax_timers(nodes: [PostgresNode<'_>; 2]) {
@@ -98,9 +98,9 @@ impl PostgresNode<'_> {
 }
 
 fn basic_story(version: u32) {
-    let room = ManualLab::new();
-    let [alpha, beta] = installed(&room, version);
-    set_up(&room, [alpha, beta], true);
+    let fixture = ManualLab::new();
+    let [alpha, beta] = installed(&fixture, version);
+    set_up(&fixture, [alpha, beta], true);
     alpha.switches_over("two", "alpha one two");
     // As an upgrade of its package does, on the standby.
     alpha.sh("systemctl restart $UNIT");
@@ -110,7 +110,7 @@ fn basic_story(version: u32) {
 }
 
 #[test]
-fn postgresql_gets_its_copy_as_the_page_says() {
+fn postgresql_replication_guide_works() {
     basic_story(debian_version());
 }
 
@@ -130,13 +130,13 @@ fn the_newest_version_passes_the_basic_story() {
 #[ignore = "make test-postgresql"]
 fn the_recipes_for_administration_work() {
     let version = debian_version();
-    let room = ManualLab::new();
-    let [alpha, beta] = installed(&room, version);
-    set_up(&room, [alpha, beta], false);
-    let follow = |heading| room.type_blocks(&recipe(heading, version));
+    let fixture = ManualLab::new();
+    let [alpha, beta] = installed(&fixture, version);
+    set_up(&fixture, [alpha, beta], false);
+    let follow = |heading| fixture.run_blocks(&recipe(heading, version));
     let roll = |heading| {
         for (step, primary) in recipe(heading, version).chunks(1).zip([alpha, beta]) {
-            room.type_blocks(step);
+            fixture.run_blocks(step);
             primary.serves("one", "alpha one");
         }
     };
@@ -184,7 +184,7 @@ fn the_recipes_for_administration_work() {
     for node in [alpha, beta] {
         node.expect("grep -ri systole $ETC", 1, "");
     }
-    room.type_blocks(&recipe("Set up", version)[1..2]);
+    fixture.run_blocks(&recipe("Set up", version)[1..2]);
     alpha.serves("y", "alpha one two up x y");
 }
 
@@ -192,17 +192,17 @@ fn the_recipes_for_administration_work() {
 #[ignore = "make test-postgresql"]
 fn the_recipe_for_a_restore_works() {
     let version = debian_version();
-    let room = ManualLab::new();
-    let [alpha, beta] = installed(&room, version);
-    set_up(&room, [alpha, beta], false);
-    room.type_blocks(&recipe("Back up", version));
+    let fixture = ManualLab::new();
+    let [alpha, beta] = installed(&fixture, version);
+    set_up(&fixture, [alpha, beta], false);
+    fixture.run_blocks(&recipe("Back up", version));
     alpha.switches_over("two", "alpha one two");
     beta.switches_over("up", "alpha one two up");
-    let [to, from] = room.machines.each_ref().map(|machine| machine.path("/var/backups/postgresql"));
+    let [to, from] = fixture.machines.each_ref().map(|machine| machine.path("/var/backups/postgresql"));
     assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
 
-    room.type_blocks(&recipe("Leave Systole", version));
-    room.type_blocks(&recipe("Restore a backup", version));
+    fixture.run_blocks(&recipe("Leave Systole", version));
+    fixture.run_blocks(&recipe("Restore a backup", version));
     alpha.serves("x", "alpha one x");
     alpha.switches_over("y", "alpha one x y");
 }
@@ -211,16 +211,16 @@ fn the_recipe_for_a_restore_works() {
 #[ignore = "make test-postgresql"]
 fn the_recipe_for_a_major_upgrade_works() {
     let version = debian_version();
-    let room = ManualLab::new();
-    set_up(&room, installed(&room, version), false);
-    let [alpha, beta] = PostgresNode::both(&room.machines, 18);
+    let fixture = ManualLab::new();
+    set_up(&fixture, installed(&fixture, version), false);
+    let [alpha, beta] = PostgresNode::both(&fixture.machines, 18);
     for node in [alpha, beta] {
         node.install_from_conda();
         // Debian's own programs have this default compiled in.
         node.sh("echo \"unix_socket_directories = '/var/run/postgresql'\" >>/etc/postgresql-common/createcluster.conf");
     }
-    room.type_blocks(&recipe("Leave Systole", version));
-    room.type_blocks(&recipe("Major upgrade", version));
+    fixture.run_blocks(&recipe("Leave Systole", version));
+    fixture.run_blocks(&recipe("Major upgrade", version));
     alpha.serves("two", "alpha one two");
     alpha.switches_over("up", "alpha one two up");
     beta.expect("sql 'SELECT version()'", 0, "PostgreSQL 18");
@@ -235,15 +235,15 @@ fn a_pair_that_the_shell_script_set_up_is_upgraded_node_by_node() {
     let script = Command::new("git").args(["-C", env!("CARGO_MANIFEST_DIR"), "show", &object]).output().unwrap();
     assert!(script.status.success(), "{script:?}");
     let version = debian_version();
-    let room = ManualLab::new();
-    let [alpha, beta] = installed(&room, version);
-    for machine in &room.machines {
+    let fixture = ManualLab::new();
+    let [alpha, beta] = installed(&fixture, version);
+    for machine in &fixture.machines {
         std::fs::copy(program, machine.path("/usr/bin/systole")).unwrap();
         // In that release the daemon is a link to `systole`.
         assert!(machine.run(&["ln", "-sf", "../bin/systole", "/usr/sbin/systoled"]).status.success());
         std::fs::write(machine.path("/usr/lib/systole/resource.d/postgresql-replica"), &script.stdout).unwrap();
     }
-    room.type_blocks(&recipe("Set up", version)[..1]);
+    fixture.run_blocks(&recipe("Set up", version)[..1]);
     relax_timers([alpha, beta]);
     for node in [alpha, beta] {
         node.sh("systole copy setup; systemctl start systoled");

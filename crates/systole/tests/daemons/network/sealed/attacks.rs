@@ -15,8 +15,8 @@ fn key(secret: &str) -> KeyRing {
 }
 
 /// Returns a node's newest full heartbeat, decrypted.
-fn whole(stranger: &RogueHost, node: &str, from: Instant) -> Message {
-    let mut all = frames(stranger, node, from).into_iter().rev().filter_map(|bytes| read(&bytes, &key(SECRET)));
+fn whole(rogue: &RogueHost, node: &str, from: Instant) -> Message {
+    let mut all = frames(rogue, node, from).into_iter().rev().filter_map(|bytes| read(&bytes, &key(SECRET)));
     all.find(|message| matches!(message.body, MessageBody::Status { .. })).unwrap()
 }
 
@@ -26,13 +26,13 @@ fn forged(message: &Message, secret: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_listener_reads_nothing_and_decode_with_the_key_does() {
+fn captured_frames_are_readable_only_with_the_key() {
     let pair = pair("off", HARESOURCES);
     let from = Instant::now();
     pair.cable.tap();
-    let (pair, stranger) = sealed(pair, "");
+    let (pair, rogue) = sealed(pair, "");
     assert_eq!(pair.alpha.systole(&["diff"]).code(), Some(0), "{}", pair.logs());
-    let datagrams = frames(&stranger, "alpha", from);
+    let datagrams = frames(&rogue, "alpha", from);
     let [line, _] = pair.cable.tapped();
     assert!(line.len() > 300 && datagrams.iter().any(|bytes| bytes.len() > SHORT));
     for bytes in datagrams.iter().chain([&line]) {
@@ -51,14 +51,14 @@ fn a_listener_reads_nothing_and_decode_with_the_key_does() {
 #[test]
 fn changed_forged_and_open_frames_and_a_flood_of_them_move_nothing() {
     let from = Instant::now();
-    let (pair, stranger) = sealed(pair("off", HARESOURCES), "2 sha1 a-secret-of-the-test\n3 crc\n");
-    let calm = QuietPeriod::from_now(&pair);
+    let (pair, rogue) = sealed(pair("off", HARESOURCES), "2 sha1 a-secret-of-the-test\n3 crc\n");
+    let quiet_period = QuietPeriod::from_now(&pair);
     let mut bad = Vec::new();
     for node in ["alpha", "beta"] {
-        let goodbye = next(&whole(&stranger, node, from), 100, MessageBody::ShutDone);
+        let goodbye = next(&whole(&rogue, node, from), 100, MessageBody::ShutDone);
         bad.extend([sha1(1), sha1(2), crc(3)].map(|keys| signed(&goodbye, &[], &keys)));
         bad.push(forged(&goodbye, "a guess"));
-        let genuine = frames(&stranger, node, from).pop().unwrap();
+        let genuine = frames(&rogue, node, from).pop().unwrap();
         for place in 0..genuine.len().min(SHORT) {
             bad.push(genuine.iter().enumerate().map(|(at, byte)| byte ^ (u8::from(at == place) << 2)).collect());
         }
@@ -66,14 +66,14 @@ fn changed_forged_and_open_frames_and_a_flood_of_them_move_nothing() {
     // For longer than deadtime: a link that was drowned would be declared dead.
     let flood = Instant::now();
     pair.wait("15 beats during the flood", |_| {
-        bad.iter().try_for_each(|bytes| stranger.broadcast(bytes))?;
-        Ok(frames(&stranger, "beta", flood).len() >= 15)
+        bad.iter().try_for_each(|bytes| rogue.broadcast(bytes))?;
+        Ok(frames(&rogue, "beta", flood).len() >= 15)
     });
-    calm.holds(&pair, "alpha", "frames without the key");
+    quiet_period.holds(&pair, "alpha", "frames without the key");
     for reason in ["wrong-digest", "open-key", "weak-key", "unknown-key"] {
-        let (_, lines) = calm.refused(&pair, reason);
+        let (_, lines) = quiet_period.refused(&pair, reason);
         assert!(
-            (2..=2 * (1 + calm.from.elapsed().as_secs() as usize / 10)).contains(&lines),
+            (2..=2 * (1 + quiet_period.from.elapsed().as_secs() as usize / 10)).contains(&lines),
             "{reason}\n{}",
             pair.logs()
         );
@@ -81,44 +81,44 @@ fn changed_forged_and_open_frames_and_a_flood_of_them_move_nothing() {
     assert!(pair.alpha.systole(&["check"]).out.contains("open-key-refused"));
 
     // Even with the right key, a single frame moves nothing.
-    let genuine = whole(&stranger, "alpha", from);
-    stranger.broadcast(&forged(&next(&genuine, u64::MAX / 2, genuine.body.clone()), SECRET)).unwrap();
-    steady(&pair, &stranger, 12);
-    calm.holds(&pair, "alpha", "a frame from far ahead");
+    let genuine = whole(&rogue, "alpha", from);
+    rogue.broadcast(&forged(&next(&genuine, u64::MAX / 2, genuine.body.clone()), SECRET)).unwrap();
+    steady(&pair, &rogue, 12);
+    quiet_period.holds(&pair, "alpha", "a frame from far ahead");
 }
 
 #[test]
-fn a_sealed_recording_moves_no_running_node_and_convinces_no_booting_one() {
+fn replayed_encrypted_frames_affect_neither_running_nor_booting_nodes() {
     let from = Instant::now();
     // Enable failback, so that a replayed home node would be given its group.
-    let (mut pair, stranger) = sealed(pair("on", HARESOURCES), "");
+    let (mut pair, rogue) = sealed(pair("on", HARESOURCES), "");
     pair.alpha.stop();
-    pair.page("beta", Instant::now());
+    pair.wait_for_response("beta", Instant::now());
     pair.alpha.start();
-    pair.both_active();
-    pair.settled("alpha");
-    let recording = frames(&stranger, "alpha", from);
+    pair.wait_until_both_active();
+    pair.wait_until_serving("alpha");
+    let recording = frames(&rogue, "alpha", from);
     let goodbye =
         |bytes: &Vec<u8>| read(bytes, &key(SECRET)).is_some_and(|message| message.body == MessageBody::ShutDone);
     assert!(recording.iter().any(goodbye));
-    let calm = QuietPeriod::from_now(&pair);
+    let quiet_period = QuietPeriod::from_now(&pair);
     let pause = Duration::from_millis(10);
-    while_replaying(&stranger, &recording, pause, || {
-        pair.wait("15 beats", |_| Ok(frames(&stranger, "beta", calm.from).len() >= 15));
-        calm.holds(&pair, "alpha", "a recording");
+    while_replaying(&rogue, &recording, pause, || {
+        pair.wait("15 beats", |_| Ok(frames(&rogue, "beta", quiet_period.from).len() >= 15));
+        quiet_period.holds(&pair, "alpha", "a recording");
         // The standby reboots and loses the active node's last sequence number.
         cut_and_forget(&mut pair);
         pair.beta.node.power_on().unwrap();
         pair.beta.start();
-        pair.both_active();
-        pair.settled("alpha");
-        pair.undisturbed("alpha", calm.from);
+        pair.wait_until_both_active();
+        pair.wait_until_serving("alpha");
+        pair.assert_undisturbed("alpha", quiet_period.from);
         // Nor does the recording keep its dead sender alive, or get its group back.
         let cut = pair.alpha.power_cut();
-        pair.page("beta", cut);
+        pair.wait_for_response("beta", cut);
         let taken = Instant::now();
-        pair.wait("15 beats more", |_| Ok(frames(&stranger, "beta", taken).len() >= 15));
-        pair.undisturbed("beta", taken);
+        pair.wait("15 beats more", |_| Ok(frames(&rogue, "beta", taken).len() >= 15));
+        pair.assert_undisturbed("beta", taken);
     });
 }
 
@@ -136,31 +136,31 @@ fn a_node_with_another_key_is_named_and_keeps_what_answers_for_its_address() {
     });
     // The same key, as a program that writes capitals would show it.
     use_key(&SECRET.to_uppercase());
-    pair.both_active();
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
+    pair.wait_until_both_active();
+    pair.wait_until_serving("alpha");
+    pair.assert_undisturbed("alpha", from);
 }
 
 /// A node that was restored from a memory snapshot finds that its peer confirms heartbeats which it has not sent yet.
 #[test]
 fn a_node_that_is_behind_its_own_heartbeats_stops_using_its_nonces() {
     let from = Instant::now();
-    let (pair, stranger) = sealed(crate::pair::patient_pair("off", HARESOURCES), "");
-    steady(&pair, &stranger, 3);
+    let (pair, rogue) = sealed(crate::pair::relaxed_pair("off", HARESOURCES), "");
+    steady(&pair, &rogue, 3);
     // The random number in the header from which the keys of a run are derived.
-    let session = || frames(&stranger, "alpha", from).pop().unwrap()[5..13].to_vec();
+    let session = || frames(&rogue, "alpha", from).pop().unwrap()[5..13].to_vec();
     let before = session();
     let generation = pair.alpha.live_status().generation;
-    let mut ahead = whole(&stranger, "beta", from);
+    let mut ahead = whole(&rogue, "beta", from);
     let MessageBody::Status { beat: Some(beat), .. } = &mut ahead.body else { panic!("{ahead:?}") };
     std::sync::Arc::make_mut(beat).acks[0].sequence.0 += 10_000;
     pair.wait("alpha to notice", |pair| {
         // The first number that beta has not used yet counts.
         ahead = next(&ahead, 2, ahead.body.clone());
-        stranger.send_to(crate::hostile::frames::address("alpha"), &forged(&ahead, SECRET))?;
+        rogue.send_to(crate::hostile::frames::address("alpha"), &forged(&ahead, SECRET))?;
         Ok(pair.alpha.status().generation > generation)
     });
-    steady(&pair, &stranger, 3);
+    steady(&pair, &rogue, 3);
     assert_ne!(session(), before, "it seals with the same keys");
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
 }

@@ -14,67 +14,62 @@ const SHORT: usize = 50;
 
 fn sealed(mut pair: TestPair, more: &str) -> (TestPair, RogueHost) {
     pair.write("authkeys", &format!("auth 1\n1 sealed {SECRET}\n{more}"), 0o600);
-    let stranger = pair.lab.rogue_host("192.168.1.66/24").unwrap();
+    let rogue = pair.lab.rogue_host("192.168.1.66/24").unwrap();
     pair.up();
-    (pair, stranger)
+    (pair, rogue)
 }
 
 /// Returns the frames captured from a node since `from`.
-fn frames(stranger: &RogueHost, node: &str, from: Instant) -> Vec<Vec<u8>> {
-    stranger
-        .received(from)
-        .into_iter()
-        .filter(|heard| heard.from.ip() == address(node))
-        .map(|heard| heard.bytes)
-        .collect()
+fn frames(rogue: &RogueHost, node: &str, from: Instant) -> Vec<Vec<u8>> {
+    rogue.received(from).into_iter().filter(|heard| heard.from.ip() == address(node)).map(|heard| heard.bytes).collect()
 }
 
 /// Waits until the last frames of both nodes were this many short beats in a row.
-fn steady(pair: &TestPair, stranger: &RogueHost, count: usize) {
+fn steady(pair: &TestPair, rogue: &RogueHost, count: usize) {
     let from = Instant::now();
-    let short = |node| frames(stranger, node, from).iter().rev().take_while(|bytes| bytes.len() < SHORT).count();
+    let short = |node| frames(rogue, node, from).iter().rev().take_while(|bytes| bytes.len() < SHORT).count();
     pair.wait("short beats", |_| Ok(short("alpha") >= count && short("beta") >= count));
 }
 
 #[test]
-fn a_sealed_pair_moves_compares_says_last_words_and_takes_over() {
-    let (mut pair, stranger) = sealed(pair("off", HARESOURCES), "");
+fn encrypted_pair_supports_switchover_diff_shutdown_and_failover() {
+    let (mut pair, rogue) = sealed(pair("off", HARESOURCES), "");
     let from = Instant::now();
-    steady(&pair, &stranger, 3);
+    steady(&pair, &rogue, 3);
     pair.wait("both links", |pair| Ok(["eth0", "/dev/ttyS0"].iter().all(|link| pair.beta.link_up("alpha", link))));
     let status = pair.beta.systole(&["status", "--verbose"]);
     assert!(status.out.contains("heartbeats are encrypted (key 1)"), "{status:?}");
     for words in ["diff", "standby"] {
         assert_eq!(pair.alpha.systole(&[words]).code(), Some(0), "{words}\n{}", pair.logs());
     }
-    pair.settled("beta");
+    pair.wait_until_serving("beta");
 
     let known = pair.alpha.daemon_log().len();
     kill(pair.beta.daemon().pid());
-    pair.settled("alpha");
+    pair.wait_until_serving("alpha");
     assert!(pair.alpha.daemon_log()[known..].contains("shutdown notice"), "{}", pair.logs());
 
     pair.beta.start();
-    pair.both_active();
-    steady(&pair, &stranger, 3);
+    pair.wait_until_both_active();
+    steady(&pair, &rogue, 3);
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
-    pair.never_two(from);
+    pair.wait_for_response("beta", cut);
+    pair.assert_single_holder(from);
     assert!(!pair.logs().contains("frame(s) refused (wrong-digest)"), "{}", pair.logs());
 }
 
 #[test]
 fn idle_nodes_with_fast_heartbeats_notice_commands_and_failures() {
     let files = "keepalive 20ms\nwarntime 1\ndeadtime 2\ninitdead 4\nbcast eth0\nauto_failback off\nnode alpha beta\n";
-    let (mut pair, stranger) = sealed(pair_with(files), "");
+    let (mut pair, rogue) = sealed(pair_with(files), "");
     let from = Instant::now();
     // Enough heartbeats for a node to start skipping wake-ups.
-    steady(&pair, &stranger, 45);
+    steady(&pair, &rogue, 45);
     assert_eq!(pair.beta.systole(&["takeover"]).code(), Some(0), "{}", pair.logs());
-    pair.settled("beta");
-    steady(&pair, &stranger, 45);
+    pair.wait_until_serving("beta");
+    steady(&pair, &rogue, 45);
     assert!(!pair.logs().contains("is dead"), "{}", pair.logs());
     let cut = pair.beta.power_cut();
-    pair.page("alpha", cut);
-    pair.never_two(from);
+    pair.wait_for_response("alpha", cut);
+    pair.assert_single_holder(from);
 }

@@ -35,11 +35,11 @@ fn with_crc(mut pair: TestPair) -> TestPair {
     pair
 }
 
-fn nothing_was_lost(pair: &TestPair, calm: &QuietPeriod) {
-    calm.holds(pair, "alpha", "changes of the key");
-    assert!(!calm.lines(pair).iter().any(|line| line.contains("frame(s) refused")), "{}", pair.logs());
+fn nothing_was_lost(pair: &TestPair, quiet_period: &QuietPeriod) {
+    quiet_period.holds(pair, "alpha", "changes of the key");
+    assert!(!quiet_period.lines(pair).iter().any(|line| line.contains("frame(s) refused")), "{}", pair.logs());
     for (member, other) in pair.both().into_iter().zip([1, 0]) {
-        assert_eq!(member.shown()["nodes"][other]["silence"]["lost"], 0, "{}", pair.logs());
+        assert_eq!(member.cli_status()["nodes"][other]["silence"]["lost"], 0, "{}", pair.logs());
     }
 }
 
@@ -47,12 +47,12 @@ fn nothing_was_lost(pair: &TestPair, calm: &QuietPeriod) {
 fn a_pair_goes_from_crc_to_sealed_keys_and_back_and_loses_no_beat() {
     let pair = with_crc(pair("off", HARESOURCES));
     assert!(pair.alpha.systole(&["check"]).out.contains("heartbeats are not encrypted"));
-    let calm = QuietPeriod::from_now(&pair);
+    let quiet_period = QuietPeriod::from_now(&pair);
     for (options, method) in [("", "sealed"), ("", "sealed"), ("--method sha1", "sha1"), ("--method CRC", "crc")] {
         rotate(&pair, options);
-        assert_eq!(pair.beta.shown()["protection"]["signs"]["method"], method);
+        assert_eq!(pair.beta.cli_status()["protection"]["signs"]["method"], method);
     }
-    nothing_was_lost(&pair, &calm);
+    nothing_was_lost(&pair, &quiet_period);
     assert_eq!(pair.alpha.sh("stat -c %a /etc/ha.d/authkeys").trim(), "600");
 }
 
@@ -80,16 +80,16 @@ fn a_change_waits_for_the_other_node_and_survives_mistakes() {
     let waits = join(line);
     assert!(waits.code() == Some(1) && waits.err.contains("alpha is a step behind"), "{waits:?}");
     pair.beta.stop();
-    pair.wait("beta gone", |pair| Ok(pair.alpha.sees("beta") == "dead"));
+    pair.wait("beta gone", |pair| Ok(pair.alpha.peer_state("beta") == "dead"));
     let unheard = pair.alpha.systole(&["keys", "rotate", "--wait", "1"]);
     assert!(unheard.code() == Some(1) && unheard.err.contains("cannot reach each other"), "{unheard:?}");
     pair.beta.start();
-    pair.both_active();
+    pair.wait_until_both_active();
     let mut other = pair.beta.node.spawn("rotate", &["systole", "keys", "rotate"]).unwrap();
     assert_eq!(pair.alpha.sh("systole keys rotate").trim(), line);
     assert!(other.wait(Duration::from_secs(60)).unwrap().is_some_and(|status| status.success()));
     assert_eq!(pair.both().map(authkeys), [(); 2].map(|()| format!("# ours\nauth 2\n{line}\n")));
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
 }
 
 #[test]
@@ -112,10 +112,10 @@ fn a_thousand_changes_of_the_key_lose_no_beat() {
     let _alone = TestPermit::alone();
     let files = "keepalive 20ms\nwarntime 1\ndeadtime 2\ninitdead 4\nbcast eth0\nauto_failback off\nnode alpha beta\n";
     let pair = with_crc(pair_with(files));
-    let calm = QuietPeriod::from_now(&pair);
+    let quiet_period = QuietPeriod::from_now(&pair);
     (0..1000).for_each(|_| rotate(&pair, ""));
-    nothing_was_lost(&pair, &calm);
-    calm.no_heartbeat_was_late(&pair);
-    let failed = pair.prober.look(|seen| seen.failed(calm.from, Instant::now()));
-    println!("1,000 changes in {:.0?}; {failed} requests failed", calm.from.elapsed());
+    nothing_was_lost(&pair, &quiet_period);
+    quiet_period.no_heartbeat_was_late(&pair);
+    let failed = pair.prober.query(|seen| seen.failed(quiet_period.from, Instant::now()));
+    println!("1,000 changes in {:.0?}; {failed} requests failed", quiet_period.from.elapsed());
 }

@@ -3,7 +3,7 @@
 mod administration;
 
 use super::site::{ALPHA, BETA, DatabaseSite, THIRD};
-use crate::failover::stalls::Dice;
+use crate::failover::stalls::SeededRng;
 use crate::pair::signal;
 use administration::AdminAction;
 use rustix::process::Signal;
@@ -90,17 +90,17 @@ fn signal_all(site: &DatabaseSite, machine: usize, name: Option<&str>, which: Si
 
 impl DatabaseFault {
     /// Returns a shuffled list with each fault as often as its weight.
-    pub fn deck(dice: &mut Dice) -> Vec<DatabaseFault> {
+    pub fn deck(rng: &mut SeededRng) -> Vec<DatabaseFault> {
         let mut deck: Vec<_> =
             ALL.iter().flat_map(|&(kind, whom, weight)| (0..weight).map(move |_| DatabaseFault(kind, whom))).collect();
-        deck.sort_by_cached_key(|_| dice.next());
+        deck.sort_by_cached_key(|_| rng.next());
         deck
     }
 
     pub fn machine(self, site: &DatabaseSite) -> usize {
         match self.1 {
-            FaultTarget::Writer => site.writer(),
-            FaultTarget::Standby => ALPHA + BETA - site.writer(),
+            FaultTarget::Writer => site.primary(),
+            FaultTarget::Standby => ALPHA + BETA - site.primary(),
             FaultTarget::Third => THIRD,
         }
     }
@@ -118,7 +118,7 @@ impl DatabaseFault {
             DatabaseFaultKind::FullDisk => site.fill(machine, true),
             DatabaseFaultKind::Killed => signal_all(site, machine, Some("postgres"), Signal::KILL),
             // The switchover may be refused right after another fault.
-            DatabaseFaultKind::Move => _ = site.at(machine).node.sh(&site.keeper.moves(machine)),
+            DatabaseFaultKind::Move => _ = site.at(machine).node.sh(&site.manager.switchover_command(machine)),
             DatabaseFaultKind::Administration(action) => action.begin(site, machine),
         }
     }

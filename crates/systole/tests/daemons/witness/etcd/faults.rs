@@ -2,7 +2,9 @@
 
 use crate::pair::{TestNode, TestPair};
 use crate::witness::readiness::wait_until_verified;
-use crate::witness::{PATIENT_TIMES, STORE_TIMES, THIRD, says, shows, split, three};
+use crate::witness::{
+    RELAXED_TIMES, STORE_TIMES, THIRD, assert_command, pair_and_third_host, set_partition, wait_for_status,
+};
 use systole_lab::{LabProcess, require_program};
 
 const TEST: &[&str] = &["witness", "test"];
@@ -23,7 +25,7 @@ fn start(pair: &TestPair, pi: &TestNode, scheme: &str, options: &str) -> LabProc
 }
 
 pub fn with_etcd(times: &str, options: &str) -> (TestPair, TestNode, LabProcess) {
-    let (pair, pi) = three(times, &format!("#@ witness etcd:http://{THIRD}/ha"));
+    let (pair, pi) = pair_and_third_host(times, &format!("#@ witness etcd:http://{THIRD}/ha"));
     let etcd = start(&pair, &pi, "http", options);
     (pair, pi, etcd)
 }
@@ -44,7 +46,7 @@ fn enable_logins(pair: &TestPair, pi: &TestNode) {
 #[test]
 fn a_client_certificate_that_only_root_can_read_is_used_and_each_mistake_is_named() {
     require_program("openssl");
-    let (pair, pi) = three(PATIENT_TIMES, &format!("#@ witness etcd:https://{THIRD}/ha"));
+    let (pair, pi) = pair_and_third_host(RELAXED_TIMES, &format!("#@ witness etcd:https://{THIRD}/ha"));
     let signed = "-CA ca.crt -CAkey ca.key";
     for (name, options) in [
         ("ca", "-subj /CN=ca".to_owned()),
@@ -60,17 +62,17 @@ fn a_client_certificate_that_only_root_can_read_is_used_and_each_mistake_is_name
     }
     let tls = "--cert-file /etc/server.crt --key-file /etc/server.key --client-cert-auth --trusted-ca-file /etc/ca.crt";
     let _etcd = start(&pair, &pi, "https", tls);
-    says(&pair.alpha, TEST, 1, "specify the CA certificate with cacert=");
+    assert_command(&pair.alpha, TEST, 1, "specify the CA certificate with cacert=");
     pair.edit(|text| text.replace("/ha\n", "/ha cacert=/etc/ca.crt\n"));
-    says(&pair.alpha, TEST, 1, "specify a valid one with cert= and key=");
+    assert_command(&pair.alpha, TEST, 1, "specify a valid one with cert= and key=");
     pair.edit(|text| text.replace(".crt\n", ".crt cert=/etc/named.crt key=/etc/unnamed.key\n"));
-    says(&pair.alpha, TEST, 1, "must be a matching pair");
+    assert_command(&pair.alpha, TEST, 1, "must be a matching pair");
     pair.edit(|text| text.replace("unnamed", "named"));
-    says(&pair.alpha, TEST, 0, WORKS);
+    assert_command(&pair.alpha, TEST, 0, WORKS);
     enable_logins(&pair, &pi);
-    says(&pair.alpha, TEST, 1, "without a common name");
+    assert_command(&pair.alpha, TEST, 1, "without a common name");
     pair.edit(|text| text.replace("named", "unnamed"));
-    says(&pair.alpha, TEST, 0, WORKS);
+    assert_command(&pair.alpha, TEST, 0, WORKS);
 }
 
 #[test]
@@ -81,9 +83,9 @@ fn a_changed_password_shows_in_status_and_setup_repairs_it_without_a_restart() {
     wait_until_verified(&pair);
     etcdctl(&pi, "user add guest:guest");
     etcdctl(&pi, "user passwd ha --interactive=false <<<hunter3");
-    shows(&pair, &pair.alpha, 1, "etcd refused the login");
+    wait_for_status(&pair, &pair.alpha, 1, "etcd refused the login");
     pair.write("witness.etcd", "guest:guest\n", 0o600);
-    shows(&pair, &pair.alpha, 1, "the etcd user needs read and write permission on /ha/");
+    wait_for_status(&pair, &pair.alpha, 1, "the etcd user needs read and write permission on /ha/");
     for member in pair.both() {
         member.sh("echo ha:hunter3 | systole witness setup");
     }
@@ -108,7 +110,7 @@ fn a_full_etcd_shows_in_status_with_its_fix() {
     pair.up();
     wait_until_verified(&pair);
     pi.sh(&format!("while head -c 400000 /dev/zero | {ETCDCTL} put film; do :; done"));
-    shows(
+    wait_for_status(
         &pair,
         &pair.beta,
         1,
@@ -126,14 +128,14 @@ fn an_etcd_that_is_restored_from_a_snapshot_is_repaired_before_it_counts_again()
     let (mut pair, pi, mut etcd) = with_etcd(STORE_TIMES, "");
     enable_logins(&pair, &pi);
     // Also puts the tokens of the daemons far ahead of a restored etcd.
-    says(&pair.alpha, TEST, 0, WORKS);
+    assert_command(&pair.alpha, TEST, 0, WORKS);
     etcdctl(&pi, "snapshot save /var/snapshot");
     pair.up();
     wait_until_verified(&pair);
-    split(&pair, true);
+    set_partition(&pair, true);
     pair.wait_for_reason(&pair.beta, "still sees it");
-    split(&pair, false);
-    pair.both_active();
+    set_partition(&pair, false);
+    pair.wait_until_both_active();
 
     let from = std::time::Instant::now();
     etcd.signal(rustix::process::Signal::KILL).unwrap();
@@ -142,15 +144,16 @@ fn an_etcd_that_is_restored_from_a_snapshot_is_repaired_before_it_counts_again()
     let _etcd = start(&pair, &pi, "http", "");
     pair.wait("the warning", |pair| Ok(pair.logs().contains("has lost writes")));
     wait_until_verified(&pair);
-    pair.undisturbed("alpha", from);
+    pair.assert_undisturbed("alpha", from);
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
+    pair.wait_for_response("beta", cut);
 }
 
 #[test]
 fn an_etcd_with_a_member_on_each_node_needs_its_third_member() {
     require_program("etcd");
-    let (mut pair, mut pi) = three(STORE_TIMES, &format!("#@ witness etcd:http://192.168.1.1,192.168.1.2,{THIRD}/ha"));
+    let (mut pair, mut pi) =
+        pair_and_third_host(STORE_TIMES, &format!("#@ witness etcd:http://192.168.1.1,192.168.1.2,{THIRD}/ha"));
     let cluster = [1, 2, 3].map(|number| format!("m{number}=http://192.168.1.{number}:2380")).join(",");
     let _members = [(&pair.alpha, 1), (&pair.beta, 2), (&pi, 3)].map(|(member, number)| {
         let at = format!("http://192.168.1.{number}");
@@ -166,11 +169,11 @@ fn an_etcd_with_a_member_on_each_node_needs_its_third_member() {
     // A firewall leaves beta only the member on alpha.
     let rule = "ip daddr != 192.168.1.1 tcp dport 2379 reject with tcp reset";
     pair.beta.sh(&format!("nft 'table ip wall {{ chain out {{ type filter hook output priority 0; {rule}; }}; }}'"));
-    shows(&pair, &pair.beta, 1, "the witness is lost when alpha fails");
+    wait_for_status(&pair, &pair.beta, 1, "the witness is lost when alpha fails");
     pair.beta.sh("nft delete table ip wall");
     pair.wait_until_healthy(&pair.beta);
     pi.power_cut();
-    shows(&pair, &pair.beta, 1, &format!("the etcd member {THIRD}:2379 is down or unreachable"));
+    wait_for_status(&pair, &pair.beta, 1, &format!("the etcd member {THIRD}:2379 is down or unreachable"));
 }
 
 #[test]
@@ -190,5 +193,5 @@ fn a_member_that_was_reinstalled_as_a_cluster_of_its_own_is_skipped() {
     pair.wait("the stray member", |_| Ok(pi.node.sh(&format!("curl -sf {THIRD}:2000/health"))?.status.success()));
     drop(first);
     let cut = pair.alpha.power_cut();
-    pair.page("beta", cut);
+    pair.wait_for_response("beta", cut);
 }

@@ -3,7 +3,7 @@
 pub(super) mod faults;
 
 use super::readiness::wait_until_verified;
-use super::{THIRD, assert_no_split_brain, says, split, three};
+use super::{THIRD, assert_command, assert_no_split_brain, pair_and_third_host, set_partition};
 use crate::pair::{TestNode, TestPair};
 use rustix::process::Signal;
 use std::time::Instant;
@@ -65,9 +65,9 @@ fn cluster(pair: &TestPair, pi: &TestNode) -> [LabProcess; 3] {
 fn etcd_survives_leader_loss_and_prevents_split_brain() {
     ["etcd", "etcdctl", "openssl", "curl"].into_iter().for_each(require_program);
     let line = format!("#@ witness etcd:https://{}/ha cacert=/etc/ha.d/etcd.crt", MEMBERS.map(endpoint).join(","));
-    let (mut pair, pi) = three(TIMES, &line);
+    let (mut pair, pi) = pair_and_third_host(TIMES, &line);
     let members = cluster(&pair, &pi);
-    says(&pair.alpha, &["witness", "test"], 1, "etcd requires a login");
+    assert_command(&pair.alpha, &["witness", "test"], 1, "etcd requires a login");
     let refused = pair.alpha.node.sh("echo ha:wrong | systole witness setup").unwrap();
     assert!(refused.code() == Some(1) && refused.err.contains("refused the login"), "{refused:?}");
     pair.alpha.sh("echo ha:hunter2 | systole witness setup");
@@ -77,7 +77,7 @@ fn etcd_survives_leader_loss_and_prevents_split_brain() {
 
     // During a partition the active node depends on etcd for its lease.
     let from = Instant::now();
-    split(&pair, true);
+    set_partition(&pair, true);
     pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("still sees it")));
     let states = pi.sh(&etcdctl("--user root:root endpoint status"));
     let leader = states.lines().position(|line| line.split(", ").nth(4) == Some("true")).unwrap();
@@ -88,9 +88,9 @@ fn etcd_survives_leader_loss_and_prevents_split_brain() {
     };
     let before = pair.until("a new leader", |_| Ok(newest())).unwrap();
     pair.wait("renewals under the new leader", |_| Ok(newest() > Some(before + 4)));
-    split(&pair, false);
-    pair.both_active();
-    pair.undisturbed("alpha", from);
+    set_partition(&pair, false);
+    pair.wait_until_both_active();
+    pair.assert_undisturbed("alpha", from);
 
     wait_until_verified(&pair);
     assert_no_split_brain(&pair);

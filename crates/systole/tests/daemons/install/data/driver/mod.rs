@@ -13,7 +13,7 @@ use systole_lab::{Lab, StopSignal};
 const SCRIPT: &str = include_str!("../../../../../../../packaging/resource.d/postgresql-replica");
 
 /// Runs a test on two unconfigured clusters of that version.
-fn with_version(version: u32, story: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
+fn with_version(version: u32, scenario: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
     let files = [
         ("/etc/systemd/system/postgresql@.service.d/test.conf", ALONE),
         ("/usr/lib/systole/resource.d/postgresql-replica", SCRIPT),
@@ -30,18 +30,18 @@ fn with_version(version: u32, story: impl FnOnce(PostgresNode<'_>, PostgresNode<
         }
     }
     create_clusters([alpha, beta]);
-    story(alpha, beta);
+    scenario(alpha, beta);
 }
 
-fn with_clusters(story: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
-    with_version(debian_version(), story);
+fn with_clusters(scenario: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
+    with_version(debian_version(), scenario);
 }
 
 /// Runs a test on a pair that is in sync, with alpha as the primary.
-fn with_pair(story: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
+fn with_pair(scenario: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
     with_clusters(|alpha, beta| {
         pair(alpha, beta);
-        story(alpha, beta);
+        scenario(alpha, beta);
     });
 }
 
