@@ -1,6 +1,7 @@
 //! Parses and validates all three files together, and assembles the configuration if they have no errors.
 
 use crate::authkeys::{self, AuthKeys};
+use crate::checks::profile;
 use crate::checks::{directory, fencing, links, nodes, quorum, serial_speed, service_address, timing};
 use crate::configuration::{Configuration, PingNode};
 use crate::diagnostic::{Diagnostic, FileKind, Severity, SourceText};
@@ -12,7 +13,7 @@ use crate::ha_cf::{self, HaCf, NodeLines};
 use crate::host_facts::HostFacts;
 use crate::syntax::sources::{ConfigSources, SourceFile, path_of, plain};
 use crate::syntax::{encoding, typography};
-use crate::{fence, fix, haresources, profile};
+use crate::{fence, fix, haresources};
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
