@@ -8,7 +8,6 @@ use systole_types::time::Moment;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct IncarnationRecord {
-    #[serde(rename = "life")]
     pub(super) generation: Generation,
     /// The highest sequence number received.
     pub(super) top: u64,
@@ -17,10 +16,8 @@ pub(super) struct IncarnationRecord {
     /// The arrival time of the newest message, moved forward by the stalls of this node.
     pub(super) at: Moment,
     /// The sequence number of the newest heartbeat.
-    #[serde(rename = "said")]
     newest_heartbeat: u64,
     claims: Vec<(GroupId, ClaimState)>,
-    #[serde(rename = "halves")]
     legacy: LegacyHoldings,
 }
 
@@ -32,7 +29,6 @@ struct LegacyHoldings {
     /// The groups that the peer has offered to hand over, but not yet stopped.
     offered: Option<LegacyGroupSet>,
     /// The peer has acknowledged a message of this incarnation, so its reports are not replayed ones.
-    #[serde(rename = "answers")]
     has_acknowledged: bool,
 }
 

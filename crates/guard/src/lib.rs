@@ -47,10 +47,8 @@ struct GuardedGroup {
     at_home: bool,
     /// Running the group on two nodes at once would corrupt its data.
     #[serde(default)]
-    #[serde(rename = "once")]
     has_data: bool,
     /// The group was started here and not stopped since, so another start is a restart and not a takeover.
-    #[serde(rename = "kept")]
     started: bool,
     /// Resources may still be running: the group has not been inspected, or its stop has not succeeded.
     unstopped: bool,
@@ -64,14 +62,11 @@ pub struct Guard {
     timing: Timing,
     /// The cluster is not a pair and has no quorum, so no peer may be declared dead before deadtime.
     #[serde(default)]
-    #[serde(rename = "several")]
     waits_for_deadtime: bool,
     /// Whether a legacy peer's `local` and `foreign` resource reports can be interpreted. That needs a pair.
-    #[serde(rename = "judges_halves")]
     reads_legacy_reports: bool,
     groups: Vec<GuardedGroup>,
     peers: Vec<GuardedPeer>,
-    #[serde(rename = "said")]
     sent: SentDigests,
     /// The index of the sender, if the current input is a duplicate or outdated message that must have no effect.
     repeated: Option<usize>,
@@ -80,7 +75,6 @@ pub struct Guard {
     reported: RepeatFilter<(Assertion, u64)>,
     /// The time of the last input.
     #[serde(default)]
-    #[serde(rename = "noted")]
     last_input_at: Moment,
 }
 

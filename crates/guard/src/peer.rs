@@ -43,29 +43,22 @@ pub(super) struct GuardedPeer {
     /// The last message received before this daemon started.
     floor: GuardedNumber,
     highest: GuardedNumber,
-    #[serde(rename = "word")]
     current: Option<IncarnationRecord>,
     /// Candidates: other generations, or numbers far ahead. They are tracked separately, as some may be replayed or
     /// forged.
-    #[serde(rename = "next")]
     candidates: Vec<IncarnationRecord>,
     /// Our heartbeats have acknowledged the peer's newest message since its incarnation began.
     settled: bool,
-    #[serde(rename = "named")]
     acknowledged: GuardedNumber,
-    #[serde(rename = "remembered")]
     persisted: GuardedNumber,
     /// The shortest failure timeout that the observed heartbeat gaps allow.
-    #[serde(rename = "early")]
     pub(super) adaptive_timeout: Option<Duration>,
     /// The shortest failure timeout allowed while the peer is silent and its host reports the heartbeat port as closed.
     #[serde(default)]
-    #[serde(rename = "refused")]
     pub(super) closed_port_timeout: Option<Duration>,
     /// The shortest failure timeout allowed after a host probe. If the host answered, it is the lifetime of its
     /// addresses.
-    #[serde(default, alias = "powerless")]
-    #[serde(rename = "examined")]
+    #[serde(default)]
     pub(super) probe_timeout: Option<Duration>,
 }
 

@@ -30,6 +30,7 @@ pub enum HostProbeChange {
 }
 
 /// How often a host is probed, and when it counts as unresponsive.
+#[derive(Debug)]
 pub struct HostProbeTiming {
     /// The interval between probes while they are answered.
     pub period: Duration,

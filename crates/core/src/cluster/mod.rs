@@ -40,28 +40,21 @@ use systole_types::vote::NodeIndex;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Cluster {
     pub(crate) settings: ClusterSettings,
-    #[serde(rename = "life")]
     pub(crate) incarnation: LocalIncarnation,
     pub(crate) clock: CoreClock,
-    #[serde(rename = "voice")]
     pub(crate) sender: HeartbeatSender,
-    #[serde(rename = "media")]
     pub(crate) network: LocalNetwork,
     pub(crate) pings: PingNodes,
     pub(crate) peers: Peers,
     pub(crate) groups: Vec<ManagedGroup>,
     /// The state of the resource protocol with a legacy Heartbeat peer.
-    #[serde(rename = "old")]
     pub(crate) legacy: Option<LegacyState>,
-    #[serde(rename = "asks")]
     pub(crate) requests: OperatorRequests,
     #[serde(default)]
     pub(crate) maintenance: MaintenanceState,
     #[serde(default)]
-    #[serde(rename = "voices")]
     pub(crate) quorum: QuorumState,
     #[serde(default)]
-    #[serde(rename = "shelf")]
     pub(crate) grant_store: GrantPersistence,
     pub(crate) outbox: OutputQueue,
 }

@@ -21,7 +21,6 @@ pub(crate) struct LeaderCheckState {
     pub(crate) lead: LeaderState,
     since: Moment,
     /// The check's response, for messages.
-    #[serde(rename = "said")]
     response: String,
 }
 

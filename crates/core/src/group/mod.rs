@@ -65,19 +65,15 @@ pub(crate) struct ManagedGroup {
     pub(crate) following: LeaderCheckState,
     /// The replication state, if the group's data is replicated between the nodes.
     #[serde(default)]
-    #[serde(rename = "copy")]
     pub(crate) replica: Option<LocalReplica>,
     pub(crate) others: PeerObservations,
     /// The reason why a service address matches no interface of this node.
-    #[serde(rename = "lacks")]
     pub(crate) missing_interface: Option<String>,
     pub(crate) job: Option<(JobId, JobKind)>,
     /// The ARP probes for the service addresses.
-    #[serde(rename = "wire")]
     pub(crate) arp: ArpProbeState,
     /// Tracks whether a peer reaches more ping nodes than this node.
     pub(crate) reach: ReachabilityHistory,
-    #[serde(rename = "account")]
     pub(crate) explanation: StateExplanation,
 }
 
@@ -98,7 +94,6 @@ pub(crate) struct GroupEpochs {
     pub(crate) heard: u64,
     /// The epoch in which this node last gave the group up. A peer's release with this or a lower epoch is stale, and
     /// does not allow a start.
-    #[serde(rename = "given")]
     pub(crate) released: Option<u64>,
     /// The epoch in which this node stopped the group because it was cut off. The group returns here if no peer has
     /// started it since.
@@ -112,23 +107,19 @@ pub(crate) struct PeerObservations {
     /// The peers that crashed while running the group.
     pub(crate) crashes: CrashHistory,
     /// The peers that already knew the group's epoch when this daemon started, and so have been up for longer.
-    #[serde(rename = "elders")]
     pub(crate) longer_running: BTreeSet<NodeName>,
     /// The time since which the home node has been alive and able to run the group.
     pub(crate) home_fit_since: Option<Moment>,
     /// A failback was still pending when this node last stopped the group.
     #[serde(default)]
-    #[serde(rename = "owed_home")]
     failback_was_pending: bool,
     /// The last peer that reported running the group, and its epoch.
     #[serde(default)]
     pub(crate) last_active: Option<(NodeName, u64)>,
     /// The time at which the active peer first reported that it was stopping the group.
-    #[serde(rename = "letting_go")]
     pub(crate) stopping_since: Option<Moment>,
     /// Until this time, maintenance may keep the service addresses up on an unreachable peer, even without its daemon.
     #[serde(default)]
-    #[serde(rename = "stays")]
     pub(crate) addresses_kept_until: Moment,
 }
 
@@ -141,7 +132,6 @@ pub(crate) struct StateExplanation {
     /// The current reason why this node does not start the group.
     pub(crate) refusal: Option<String>,
     #[serde(default)]
-    #[serde(rename = "told")]
     pub(crate) reported: RepeatFilter<String>,
     /// The timeline of the last start or stop on this node.
     pub(crate) decision: GroupDecision,

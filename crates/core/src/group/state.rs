@@ -28,7 +28,6 @@ use systole_types::time::Moment;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum GroupState {
     /// The group has not been inspected yet. Resources may still be running, so it must not be reported as idle.
-    #[serde(rename = "Unlooked")]
     Uninspected,
     /// The previous daemon left the group running. Whether to keep it is not decided yet.
     Found(LeftoverState),
@@ -39,16 +38,13 @@ pub(crate) enum GroupState {
         /// The active node that is asked to release the group.
         of: Option<NodeName>,
         /// The sequence number of the first heartbeat that announced this state.
-        #[serde(rename = "said")]
         announced_in: Option<Sequence>,
     },
     Held(ActiveGroup),
     Stopping {
-        #[serde(rename = "gift")]
         release: GroupRelease,
         /// True for an orderly stop, which keeps the addresses until the services have stopped. False if a peer may
         /// already have the addresses.
-        #[serde(rename = "in_order")]
         orderly: bool,
     },
     /// A stop failed, so resources may still be running on this node.
@@ -61,7 +57,6 @@ pub(crate) struct GroupRelease {
     /// The node that should take the group.
     pub(crate) to: Option<NodeName>,
     /// The group was released because of carrier loss. The carrier may return before a peer takes over.
-    #[serde(rename = "uncabled")]
     pub(super) no_carrier: bool,
 }
 
@@ -71,19 +66,15 @@ pub(crate) struct ActiveGroup {
     /// All resources have started.
     pub(crate) up: bool,
     /// The group runs here because its home node could not run it, so it fails back when that node recovers.
-    #[serde(rename = "due_home")]
     pub(crate) failback_pending: bool,
     /// Set while the interface of a service address has no carrier.
-    #[serde(rename = "uncabled")]
     pub(crate) carrier_loss: Option<ServiceCarrierLoss>,
     /// A peer that runs the group at the same time.
-    #[serde(rename = "rival")]
     pub(crate) conflicting_peer: Option<NodeName>,
     /// The silent peer that the group was taken from. It may only be stalled, and still have the addresses.
     pub(crate) taken_from: Option<(NodeName, Option<Generation>)>,
     /// Set if a resource has failed and is not restarted because of maintenance.
     #[serde(default)]
-    #[serde(rename = "ailing")]
     pub(crate) deferred_failure: Option<DeferredFailure>,
     /// The progress of a split brain. Set only for groups whose failover can be cancelled.
     #[serde(default)]
@@ -135,7 +126,6 @@ pub(crate) enum Interruption {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct DeferredFailure {
     pub(crate) why: String,
-    #[serde(rename = "look")]
     pub(crate) next_check: Moment,
 }
 
@@ -153,7 +143,6 @@ pub(crate) struct ServiceCarrierLoss {
     #[serde(default)]
     pub(crate) since: Moment,
     /// The sequence number of our first heartbeat that reported the loss.
-    #[serde(rename = "said")]
     pub(crate) announced_in: Option<Sequence>,
     /// The deadline for the peer's acknowledgement. After it, the group is released anyway.
     pub(crate) until: Moment,
@@ -165,10 +154,8 @@ pub(crate) struct LeftoverState {
     /// The time at which the addresses set by the previous daemon expire.
     pub(crate) until: Moment,
     /// The sequence number of our first heartbeat that reported the group.
-    #[serde(rename = "said")]
     pub(crate) announced_in: Option<Sequence>,
     /// Some resources still have to be started or stopped.
-    #[serde(rename = "in_part")]
     pub(super) partial: bool,
 }
 
@@ -227,7 +214,6 @@ pub(crate) struct WarmServices {
     pub(crate) since: Option<Moment>,
     /// The error of the last attempt to start the warm services without the service address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "alone")]
     pub(crate) start_error: Option<String>,
 }
 

@@ -70,12 +70,10 @@ pub(crate) struct LegacyState {
     leaving: bool,
     handover: LegacyHandover,
     /// The groups that the protocol assigns to this node.
-    #[serde(rename = "right")]
     assigned: ResourceHalves,
     /// The subset of `assigned` that the peer handed over.
     received: ResourceHalves,
     /// Whether this node took the peer's home groups in a failover, so that a failback is due.
-    #[serde(rename = "due")]
     failback_due: bool,
     /// Whether the peer has our home groups because this node could not run them. They are requested back once it can.
     lent: bool,
@@ -89,21 +87,16 @@ pub(crate) struct LegacyState {
     requested: Option<Moment>,
     /// The remaining repeats of `starting`, and the time of the next. Heartbeat ignores a `starting` that arrives
     /// during its takeover, and would then never fail back.
-    #[serde(rename = "introduce")]
     starting_repeats: Option<(u8, Moment)>,
     /// Since when we are known to reach fewer ping nodes than the peer.
-    #[serde(rename = "poor_since")]
     fewer_pings_since: Option<Moment>,
     /// Whether the shutdown has been announced to the peer.
-    #[serde(rename = "farewell_said")]
     shutdown_announced: bool,
     /// The state of each group under `auto_failback legacy`.
-    #[serde(rename = "single")]
     groups: BTreeMap<GroupId, LegacyGroupState>,
     was_gone: bool,
     healing_until: Option<Moment>,
     /// The incarnation of the peer that this state refers to.
-    #[serde(rename = "life")]
     peer_generation: Option<Generation>,
     /// The sequence number of the latest resource report, so that a retransmitted older one is ignored.
     newest_report: Sequence,

@@ -33,7 +33,6 @@ pub(crate) struct LocalNetwork {
     pub(crate) awaited_since: Moment,
     /// The neighbours that are being probed, with their results.
     #[serde(default)]
-    #[serde(rename = "outside")]
     pub(crate) neighbours: NeighbourProbes,
     #[serde(default)]
     pub(super) connectivity: Connectivity,
@@ -41,7 +40,6 @@ pub(crate) struct LocalNetwork {
     #[serde(default)]
     pub(crate) arp_cached: BTreeSet<String>,
     /// Senders that are not in the configuration, or that use our name. Each is reported once.
-    #[serde(rename = "strangers")]
     unknown_senders: BTreeSet<NodeName>,
 }
 
@@ -63,7 +61,6 @@ pub(crate) struct LocalLink {
 /// The interfaces on which the hands process probes neighbours, and the results for each.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct NeighbourProbes {
-    #[serde(rename = "looks")]
     pub(super) interfaces: Vec<String>,
     pub(super) hosts: SmallMap<String, Vec<ExternalHost>>,
 }

@@ -22,7 +22,6 @@ pub(crate) struct PingNodes {
 struct PingNodeState {
     last: Option<Moment>,
     silence: SilenceTimer,
-    #[serde(rename = "sight")]
     liveness: PingLiveness,
 }
 

@@ -16,7 +16,6 @@ pub(crate) struct OperatorRequests {
     /// A planned restart that waits for the peers' confirmation.
     pub(crate) restart: Option<PendingRestart>,
     #[serde(default)]
-    #[serde(rename = "halt")]
     pub(crate) maintenance: Option<PendingMaintenance>,
 }
 
@@ -24,7 +23,6 @@ pub(crate) struct OperatorRequests {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PendingMove {
     pub(crate) id: RequestId,
-    #[serde(rename = "wanted")]
     pub(crate) direction: MoveDirection,
     /// The index of each group, and its epoch when the request arrived.
     pub(crate) groups: Vec<(usize, u64)>,
@@ -47,10 +45,8 @@ pub(crate) struct PendingMaintenance {
     pub(crate) id: RequestId,
     /// The number of the maintenance record to be confirmed.
     pub(crate) number: u64,
-    #[serde(rename = "asked")]
     pub(crate) requested_at: Moment,
     /// The peers that were alive at the request. Each must confirm, even if it goes silent.
-    #[serde(rename = "living")]
     pub(super) live_peers: Vec<NodeName>,
     /// The state to restore if a peer does not confirm.
     pub(crate) before: MaintenanceState,
@@ -61,13 +57,10 @@ pub(crate) struct PendingMaintenance {
 pub(crate) struct PendingRestart {
     pub(crate) id: RequestId,
     pub(crate) within: Duration,
-    #[serde(rename = "asked")]
     pub(crate) requested_at: Moment,
     /// The peers that were alive at the request. Each must confirm, even if it goes silent.
-    #[serde(rename = "living")]
     pub(super) live_peers: Vec<NodeName>,
     /// The first heartbeat that announced the restart, and its time. The address lifetime counts from sending it, the
     /// peers' wait from receiving it, so the addresses expire first.
-    #[serde(rename = "said")]
     pub(crate) announced: Option<(Sequence, Moment)>,
 }

@@ -22,28 +22,22 @@ pub(crate) struct HeartbeatSender {
     /// The sequence number preceding the first one of this incarnation.
     pub(crate) before_first: Sequence,
     /// The newest sequence number sent.
-    #[serde(rename = "said")]
     pub(crate) last_sequence: Sequence,
     pub(crate) newest_beat: Sequence,
     /// The messages that legacy peers may request again.
     pub(crate) history: RetransmitBuffer,
     next_beat: Moment,
     /// The state has changed, so a heartbeat must be sent immediately.
-    #[serde(rename = "say_now")]
     send_pending: bool,
     /// The time of the last heartbeat sent.
-    #[serde(rename = "last_said")]
     pub(crate) last_sent_at: Moment,
     /// The start of the rate-limit window, and the number of unscheduled heartbeats sent in it.
-    #[serde(rename = "out_of_turn")]
     unscheduled: (Moment, u32),
     /// Two past heartbeats at least two keepalives apart. A healthy peer must have received the older one.
     #[serde(default)]
-    #[serde(rename = "marks")]
     checkpoints: [(Moment, Sequence); 2],
     /// The sequence numbers of the most recent messages that were not heartbeats.
     #[serde(default)]
-    #[serde(rename = "others")]
     non_heartbeats: VecDeque<Sequence>,
 }
 

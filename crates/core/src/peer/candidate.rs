@@ -18,7 +18,6 @@ const KEPT_MAX: usize = 16;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PendingIncarnation {
     generation: Generation,
-    #[serde(rename = "kept")]
     messages: BTreeMap<u64, Message>,
     links: BTreeMap<LinkName, Sequence>,
 }

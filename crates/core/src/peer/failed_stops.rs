@@ -15,11 +15,9 @@ pub(crate) struct FailedStops {
     before: BTreeSet<GroupId>,
     /// Failed stops in the latest unconfirmed heartbeat, with its number. Even a replay was true once, so older
     /// heartbeats must not clear them.
-    #[serde(rename = "doubted")]
     unconfirmed: Option<((Generation, Sequence), BTreeSet<GroupId>)>,
     /// The set that was last persisted.
     #[serde(default)]
-    #[serde(rename = "kept")]
     pub(super) persisted: BTreeSet<GroupId>,
 }
 

@@ -9,9 +9,7 @@ pub(crate) struct PeerFencing {
     pub(super) attempt: FenceProgress,
     /// The request in progress: whether it powers the peer off, and whether a message has arrived since, which
     /// invalidates the result.
-    #[serde(rename = "asked")]
     pub(crate) pending: Option<(bool, bool)>,
-    #[serde(rename = "shot")]
     pub(crate) fenced_at: Option<Moment>,
 }
 

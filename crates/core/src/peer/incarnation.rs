@@ -20,7 +20,6 @@ pub(crate) enum PeerProtocol {
     #[default]
     Unknown,
     /// Systole's protocol, with claims in each heartbeat.
-    #[serde(rename = "Claims")]
     Systole,
     /// Heartbeat's own protocol only.
     Heartbeat,
@@ -31,13 +30,11 @@ pub(crate) struct PeerIncarnation {
     /// `None` until a generation has been received or read from disk.
     pub(crate) generation: Option<Generation>,
     pub(crate) uuid: Option<Uuid>,
-    #[serde(rename = "series")]
     pub(crate) window: ReceiveWindow,
     /// The highest sequence number received before this node started. Messages up to it are replays.
     pub(crate) floor: Sequence,
     /// The sequence number that was last persisted.
     remembered: Option<Sequence>,
-    #[serde(rename = "dialect")]
     pub(crate) protocol: PeerProtocol,
     /// Whether the peer uses acknowledgements and retransmission, according to the `protocol` field of its heartbeats.
     pub(super) flow_control: bool,
@@ -45,10 +42,8 @@ pub(crate) struct PeerIncarnation {
     /// The sequence number of the message that carried `beat`.
     pub(crate) beat_number: Sequence,
     /// The sequence number of a shutdown notice that arrived before the heartbeat that releases all groups.
-    #[serde(rename = "goodbye")]
     pub(super) shutdown_notice: Option<Sequence>,
     /// Whether the peer's configuration differs from ours.
-    #[serde(rename = "files_differ")]
     pub(crate) config_differs: bool,
     /// Whether the peer's last heartbeat acknowledges none of our recent ones, which means that they do not reach it.
     #[serde(default)]
@@ -64,12 +59,10 @@ pub(crate) struct LivenessProof {
     /// The peer must acknowledge a sequence number above this, since older acknowledgements may be replays.
     pub(super) above: Sequence,
     /// Messages deferred until the proof arrives.
-    #[serde(rename = "kept")]
     pub(crate) deferred: VecDeque<Message>,
     /// The number of heartbeats received. `hurried` counts the extra ones sent to get an acknowledgement. Both are
     /// capped.
     pub(crate) beats: u8,
-    #[serde(rename = "hurried")]
     pub(super) extra_heartbeats: u8,
 }
 

@@ -59,7 +59,6 @@ pub(crate) struct AnnouncedRestart {
     /// The restart time that the peer requested, capped at the maximum.
     pub(crate) within: Duration,
     /// The incarnation that announced the restart.
-    #[serde(rename = "life")]
     pub(crate) generation: Option<Generation>,
 }
 
@@ -81,11 +80,9 @@ pub(crate) enum PeerPresence {
 pub(crate) struct LastContact {
     pub(crate) last: Option<Moment>,
     pub(crate) silence: SilenceTimer,
-    #[serde(rename = "asked")]
     pub(crate) requests: HeartbeatRequests,
     /// The host check that tells whether the peer's host is up although its daemon is silent.
     #[serde(default)]
-    #[serde(rename = "examination")]
     host_check: Option<HostCheckState>,
 }
 
@@ -95,26 +92,21 @@ pub(crate) struct Peer {
     /// The state that the peer reports, or `dead` once this node has declared it dead.
     pub(crate) state: NodeState,
     pub(crate) presence: PeerPresence,
-    #[serde(rename = "life")]
     pub(crate) incarnation: PeerIncarnation,
     /// Buffered messages that may be from the peer's next incarnation.
     pub(crate) candidate: Option<PendingIncarnation>,
     pub(crate) heard: LastContact,
     pub(crate) links: PeerLinks,
     #[serde(default)]
-    #[serde(rename = "pulse")]
     pub(crate) host_probe: HostProbeState,
     /// Statistics on the gaps between the peer's heartbeats.
     pub(crate) gaps: GapTracker,
     /// Rejected messages that claimed to be from this peer.
-    #[serde(rename = "refused")]
     pub(crate) rejected: RejectedMessages,
     /// Since when the peer has not been receiving our heartbeats although we receive its, and whether that has been
     /// reported.
-    #[serde(rename = "deaf")]
     pub(crate) one_way: Option<(Moment, bool)>,
     /// Set while the peer's daemon performs an announced restart.
-    #[serde(rename = "away")]
     pub(crate) restart: Option<AnnouncedRestart>,
     /// Whether an operator has confirmed that the peer is off. Cleared by its next message.
     #[serde(default)]
@@ -128,7 +120,6 @@ pub(crate) struct Peer {
     #[serde(default)]
     pub(crate) hardware_addresses: BTreeMap<String, String>,
     /// Groups that the peer failed to stop earlier. Kept until its current incarnation has proven that it is live.
-    #[serde(rename = "unstopped")]
     pub(crate) failed_stops: FailedStops,
 }
 

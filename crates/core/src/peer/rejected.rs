@@ -21,13 +21,10 @@ const UNKNOWN_SOURCE_MAX: Duration = Duration::from_secs(600);
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct RejectedMessages {
     /// The frames rejected since the last accepted one.
-    #[serde(rename = "row")]
     pub(super) streak: Option<RejectionStreak>,
     /// The highest generation rejected as too old, so that each is reported only once. `told` is the time of the last
     /// report.
-    #[serde(rename = "life")]
     pub(crate) old_generation: Option<Generation>,
-    #[serde(rename = "told")]
     pub(crate) reported_at: Option<Moment>,
     /// Whether messages below the peer's highest sequence number arrive while it is considered gone.
     pub(crate) overtaken: bool,
@@ -42,9 +39,7 @@ pub(crate) struct RejectionStreak {
     since: Moment,
     pub(crate) last: Moment,
     /// When the latest frame from a known address of the peer arrived, if any did.
-    #[serde(rename = "placed")]
     known_source_at: Option<Moment>,
-    #[serde(rename = "told")]
     pub(crate) reported: bool,
 }
 

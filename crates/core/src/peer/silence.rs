@@ -76,7 +76,6 @@ pub(crate) struct PeerLink {
     newest: Option<Sequence>,
     pub(crate) silence: SilenceTimer,
     /// When the peer's host last reported on this link that the heartbeat port is closed.
-    #[serde(rename = "refused")]
     pub(crate) port_closed_at: Option<Moment>,
     /// The last measured delay of this link relative to the fastest one.
     #[serde(default)]
@@ -88,10 +87,8 @@ pub(crate) struct PeerLink {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PeerLinks {
-    #[serde(rename = "sights")]
     pub(crate) states: SmallMap<LinkName, PeerLink>,
     /// The latest carrier loss on a link that carried the peer's heartbeats.
-    #[serde(rename = "cut")]
     pub(crate) carrier_loss: Option<LinkCarrierLoss>,
 }
 
@@ -167,7 +164,6 @@ impl PeerLinks {
 pub(crate) struct LinkCarrierLoss {
     pub(crate) at: Moment,
     pub(crate) link: LinkName,
-    #[serde(rename = "examination")]
     pub(crate) host_check: HostCheckState,
 }
 
@@ -188,7 +184,6 @@ pub(crate) struct HostProbeState {
     /// The protocol that the host replies to, or `None` while it does not reply.
     pub(crate) answers: Option<HostProbeProtocol>,
     /// An interruption of probe replies that began after the peer's last message.
-    #[serde(rename = "stop")]
     pub(super) outage: Option<ProbeOutage>,
     /// A gap after which heartbeats resumed before probe replies did. It is recorded if replies resume by the given
     /// deadline.
@@ -206,9 +201,7 @@ pub(crate) struct ProbeOutage {
     /// The time since the last probe reply.
     pub(crate) silence: SilenceTimer,
     pub(super) noticed: Moment,
-    #[serde(rename = "examination")]
     pub(crate) host_check: HostCheckState,
     /// When the host replied again.
-    #[serde(rename = "over")]
     pub(super) ended_at: Option<Moment>,
 }

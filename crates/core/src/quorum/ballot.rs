@@ -20,7 +20,6 @@ pub(super) struct VoterView {
 /// The third voter's decision. It has a single field, so that both nodes can never be excluded at once.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Ballot {
-    #[serde(rename = "out")]
     pub(super) excluded: Option<NodeIndex>,
 }
 

@@ -43,26 +43,19 @@ pub(crate) struct QuorumState {
     /// The peer's latest rule number, if the peer supports [`in_force`](systole_types::vote::QuorumRule::in_force).
     #[serde(default)]
     peer_number: Option<u64>,
-    #[serde(rename = "disk")]
     persistence: RulePersistence,
     /// The sequence numbers and send times of our recent heartbeats.
-    #[serde(rename = "said")]
     sent: VecDeque<(Sequence, Moment)>,
     /// The send time of our latest heartbeat that another node acknowledged. `by_witness` is the same for the witness.
-    #[serde(rename = "by_node")]
     renewed_by_node: Option<Moment>,
-    #[serde(rename = "by_witness")]
     renewed_by_witness: Option<Moment>,
-    #[serde(rename = "contact")]
     witness: WitnessContact,
-    #[serde(rename = "row")]
     store: StoreView,
     #[serde(default)]
     challenges: ChallengeState,
     /// This node's vote as the third voter, in a cluster of three nodes.
     ballot: Ballot,
     /// When a peer showed a sign of failure, if no voter has replied since. This node may be the one that is cut off.
-    #[serde(rename = "doubt")]
     unanswered_sign_at: Option<Moment>,
     /// When the hands process died while running host probes that peers rely on. Its successor cannot detect a
     /// partition that has already begun, so this counts as a sign of failure.
@@ -71,7 +64,6 @@ pub(crate) struct QuorumState {
     /// Groups whose service addresses are withdrawn until a voter replies. Their services keep running.
     withheld: Vec<GroupId>,
     /// Whether this node may run without quorum, because an operator forced it or all peers shut down cleanly.
-    #[serde(rename = "vouched")]
     overridden: bool,
     /// Whether `overridden` is set because the last peer gave up its vote at shutdown.
     #[serde(default)]
@@ -84,12 +76,9 @@ pub(crate) struct QuorumState {
     /// When an operator overrode the quorum, while the override is pending. A voter that has just failed still looks
     /// present for a while.
     #[serde(default)]
-    #[serde(rename = "vouching")]
     override_requested: Option<Moment>,
     /// The vote to send in the next heartbeat. `asks_since` is when it began to request a reply.
-    #[serde(rename = "word")]
     vote: Option<Vote>,
-    #[serde(rename = "asks_since")]
     requesting_since: Option<Moment>,
 }
 
@@ -108,20 +97,16 @@ struct WitnessContact {
     /// The send time of the latest request that the witness answered, whether or not it granted a lease.
     answered: Option<Moment>,
     /// The node that the witness excluded in its latest reply.
-    #[serde(rename = "out")]
     excluded: Option<NodeIndex>,
     /// The identity of a witness daemon, if it stores write grants.
     #[serde(default)]
-    #[serde(rename = "mark")]
     identity: Option<u32>,
     /// Since when the witness has answered without interruption.
     steady_since: Option<Moment>,
     /// When this node was last partitioned from its peer. Losing the witness at that time does not mean that the
     /// witness failed.
-    #[serde(rename = "apart_at")]
     partitioned_at: Option<Moment>,
     /// The witness store's latest error, for display.
-    #[serde(rename = "trouble")]
     error: Option<String>,
     /// The number of requests in a row that a store has failed.
     #[serde(default)]

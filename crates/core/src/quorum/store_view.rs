@@ -14,18 +14,13 @@ pub(super) struct StoreView {
     pub(super) newest: Option<StoreHead>,
     /// When this node last found an entry that it had not created and the peer had not announced. The peer's lease may
     /// have started as late as this.
-    #[serde(rename = "moved")]
     pub(super) changed_at: Moment,
     /// Whether the latest entry excludes this node.
-    #[serde(rename = "barred")]
     pub(super) excludes_us: bool,
     /// Whether this node has created an entry that excludes the peer, and the peer has created none since.
-    #[serde(rename = "won")]
     pub(super) excludes_peer: bool,
     /// The request in progress. `asked_at` is when the latest request was sent.
-    #[serde(rename = "asked")]
     pub(super) pending: Option<StoreIntent>,
-    #[serde(rename = "asked_at")]
     pub(super) requested_at: Option<Moment>,
     /// The highest entry number known when the request was sent. A lower number in the response means that the store
     /// has lost writes.
@@ -39,12 +34,10 @@ pub(super) struct StoreView {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum StoreIntent {
-    #[serde(rename = "Look")]
     Read,
     /// The active node renews its lease.
     Renew,
     /// A standby excludes its peer, in order to take over.
-    #[serde(rename = "Win")]
     Exclude,
     /// A node closes the gap in a store that was rolled back. That gives it no lease.
     Repair,

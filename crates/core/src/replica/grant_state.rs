@@ -17,7 +17,6 @@ pub(crate) struct GrantState {
     me: NodeIndex,
     pub(crate) record: GrantRecord,
     /// Whether the peer has every committed write. Not persisted: after a restart it is derived from the term.
-    #[serde(rename = "complete")]
     pub(super) in_sync: bool,
 }
 

@@ -32,31 +32,23 @@ use systole_types::vote::NodeIndex;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct LocalReplica {
     settings: ReplicaSettings,
-    #[serde(rename = "standing")]
     grant: GrantState,
     /// When the persisted grant record last changed.
     changed: Moment,
     /// The witness's identity and the latest term that it has reported.
-    #[serde(rename = "answer")]
     witness_term: Option<(u32, GrantTerm)>,
     /// The earliest time of the next grant request to the witness store; the maximum while one is in progress.
-    #[serde(rename = "folder")]
     next_store_request: Option<Moment>,
     /// The latest instruction to the hands process. `None` until one has been sent.
-    #[serde(rename = "steer")]
     instruction: Option<ReplicaInstruction>,
-    #[serde(rename = "serials")]
     last_serial: u64,
-    #[serde(rename = "seen")]
     observed: ObservedReplica,
     /// Requests from replication handlers (such as DRBD's fence-peer) that wait for the write grant, with their
     /// deadlines.
     handlers: Vec<(RequestId, Moment)>,
     /// The operator's override, while a forced takeover is in progress.
-    #[serde(rename = "leave")]
     grant_override: Option<GrantOverride>,
     /// Whether the switch to standalone has been reported.
-    #[serde(rename = "told_alone")]
     standalone_reported: bool,
     /// Whether this daemon has seen the local data as primary or in sync. If so, no power failure can have truncated
     /// the log unnoticed.
@@ -70,12 +62,9 @@ pub(crate) struct LocalReplica {
 /// The state of the local replica, as last reported by the hands process.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct ObservedReplica {
-    #[serde(rename = "writes")]
     is_primary: bool,
     /// The sync state, with the serial number of the instruction after which it was observed.
-    #[serde(rename = "fit")]
     sync_state: Option<(u64, SyncState)>,
-    #[serde(rename = "trouble")]
     error: Option<String>,
     #[serde(default)]
     facts: Option<ReplicaFacts>,
@@ -87,10 +76,8 @@ struct ObservedReplica {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GrantOverride {
     /// The operator confirms that the peer is powered off.
-    #[serde(rename = "Off")]
     PeerIsOff,
     /// The operator accepts losing any writes that the peer committed standalone.
-    #[serde(rename = "Loss")]
     AcceptLoss,
 }
 

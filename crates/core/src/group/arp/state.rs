@@ -19,11 +19,9 @@ const OVERRUN_TIMEOUT: Duration = Duration::from_secs(5);
 #[serde(default)]
 pub(crate) struct ArpProbeState {
     /// The start time of the running round.
-    #[serde(rename = "asked")]
     pub(crate) round_started: Option<Moment>,
     /// The running round is out of date, and its result will be ignored. It must still finish, so that a flapping link
     /// never causes overlapping rounds.
-    #[serde(rename = "void")]
     pub(crate) outdated: bool,
     pub(crate) answer: Option<(Moment, ArpProbeResult)>,
     /// A host has just stopped answering. One more round follows immediately, because a briefly slow network looks the
@@ -31,7 +29,6 @@ pub(crate) struct ArpProbeState {
     pub(crate) fell_silent: bool,
     /// The time at which probing began.
     pub(crate) since: Option<Moment>,
-    #[serde(rename = "told")]
     pub(crate) reported: Option<ArpProbeResult>,
 }
 

@@ -26,12 +26,10 @@ pub(crate) struct FailureHistory {
     /// The times of the failures within the retry window, oldest first. The number of allowed restarts bounds its
     /// length.
     recent: VecDeque<Moment>,
-    #[serde(rename = "given_up")]
     ban: Option<GroupBan>,
     /// The group has not run for a full window since its last ban, so the next failure bans it without a restart.
     on_trial: bool,
     /// The number of attempts that failed in quick succession. `begun` is the start of the last one.
-    #[serde(rename = "row")]
     streak: u32,
     begun: Option<Moment>,
 }

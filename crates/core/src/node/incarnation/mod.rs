@@ -39,13 +39,10 @@ pub(crate) struct LocalIncarnation {
     pub(crate) state: NodeState,
     /// The generation was raised after the start. Each new hands process is asked to persist it, as the previous one
     /// may have died first.
-    #[serde(rename = "outlived")]
     pub(crate) generation_raised: bool,
-    #[serde(rename = "course")]
     pub(crate) stage: LifecycleStage,
     /// The time at which the shutdown was requested.
     #[serde(default)]
-    #[serde(rename = "leaves_since")]
     pub(crate) shutdown_requested_at: Moment,
     pub(crate) hands: HandsState,
 }
@@ -53,12 +50,10 @@ pub(crate) struct LocalIncarnation {
 /// The lifecycle stage of the daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum LifecycleStage {
-    #[serde(rename = "Staying")]
     Running,
     /// The daemon is releasing its groups before it shuts down.
     Leaving,
     /// The shutdown notice was sent. The process exits at `until`.
-    #[serde(rename = "Farewell")]
     Lingering {
         until: Moment,
     },

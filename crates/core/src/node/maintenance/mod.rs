@@ -33,7 +33,6 @@ pub(crate) struct MaintenanceState {
     until: Moment,
     /// Until this time, a node that missed this record may follow an earlier one. So it is repeated in heartbeats, and
     /// earlier records are ignored.
-    #[serde(rename = "echo")]
     repeat_until: Moment,
     /// The groups under maintenance. Empty means all groups.
     groups: Vec<GroupId>,
@@ -41,7 +40,6 @@ pub(crate) struct MaintenanceState {
     stage: MaintenanceStage,
     /// Every peer has confirmed that the maintenance is over.
     #[serde(default)]
-    #[serde(rename = "known")]
     end_confirmed: bool,
 }
 

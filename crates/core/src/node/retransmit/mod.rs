@@ -34,18 +34,15 @@ pub(crate) enum RetransmitResponse {
 struct BufferedMessage {
     number: u64,
     message: Message,
-    #[serde(rename = "said_again")]
     resent_at: Option<Moment>,
 }
 
 /// The most recent messages of this incarnation, oldest first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct RetransmitBuffer {
-    #[serde(rename = "kept")]
     messages: VecDeque<BufferedMessage>,
     weight: usize,
     window: Moment,
-    #[serde(rename = "given")]
     responses: u32,
 }
 

@@ -24,7 +24,6 @@ pub(crate) struct GapTracker {
     unreported: Duration,
     /// The equivalents of `since` and `unreported` for host probe replies, in milliseconds.
     #[serde(default)]
-    #[serde(rename = "pulse")]
     probe_gaps: (u64, u64),
     /// How long the peer has been observed since the last report.
     watched: Duration,

@@ -38,9 +38,7 @@ pub(crate) enum SequencePosition {
 /// The retry state of a missing message.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct MissingMessage {
-    #[serde(rename = "asks")]
     requests: u32,
-    #[serde(rename = "next_ask")]
     next_request: Moment,
 }
 

@@ -66,7 +66,7 @@ fn the_first_difference_is_shown_with_its_line_and_what_was_before() {
     let Err(ReplayError::Differs(difference)) = played(&recording) else { panic!("not found") };
     assert_eq!((difference.line, difference.before.len()), (21, 5));
     let message = difference.to_string();
-    for part in ["line 20: at", "line 21: at", "output 1", "recorded: Tell(ShutdownDone)", "replayed: "] {
+    for part in ["line 20: at", "line 21: at", "output 1", "recorded: Report(ShutdownDone)", "replayed: "] {
         assert!(message.contains(part), "{part}:\n{message}");
     }
 }
@@ -87,6 +87,6 @@ fn a_file_that_is_cut_off_or_damaged_is_an_error_with_its_line() {
     fails(&noise, lines + 1, "invalid entry");
     let second = whole.iter().position(|b| *b == b'\n').unwrap() + 1;
     fails(&whole[second..], 1, "head");
-    let newer = String::from_utf8(whole).unwrap().replacen("\"format\":2", "\"format\":3", 1);
+    let newer = String::from_utf8(whole).unwrap().replacen("\"format\":3", "\"format\":4", 1);
     fails(newer.as_bytes(), 1, "use the version that wrote it");
 }

@@ -22,9 +22,9 @@ enum GrowingList {
 
 /// Each growing list, by the serialised names of its struct and its field. A test checks that the core has them all.
 const GROWING_LISTS: [(&str, &str, GrowingList); 3] = [
-    ("RetransmitBuffer", "kept", GrowingList::Dropped),
+    ("RetransmitBuffer", "messages", GrowingList::Dropped),
     ("SentDigests", "kept", GrowingList::Dropped),
-    ("QuorumState", "said", GrowingList::Kept),
+    ("QuorumState", "sent", GrowingList::Kept),
 ];
 
 pub(super) struct FieldWriter<'a> {
