@@ -1,7 +1,7 @@
 //! Links the functions that a running node uses side by side, in release builds.
 //!
 //! The kernel maps 64 KiB around each page of code that runs, so scattered functions make the whole executable resident.
-//! `scripts/link-order.sh` records the functions in `link-order.txt`. An outdated list only costs memory.
+//! `link-order.sh` records the functions in `link-order.txt`. An outdated list only costs memory.
 #![forbid(unsafe_code)]
 
 use std::path::Path;

@@ -12,7 +12,7 @@ const DEPTH_MAX: usize = 32;
 struct RenameTable(BTreeMap<&'static str, &'static str>);
 
 /// Returns the snapshot with the current names.
-pub(crate) fn migrate_snapshot(snapshot: &RawValue) -> Result<Box<RawValue>, serde_json::Error> {
+pub(super) fn migrate_snapshot(snapshot: &RawValue) -> Result<Box<RawValue>, serde_json::Error> {
     let rows = include_str!("format2.txt").lines().filter(|line| !line.starts_with('#'));
     RenameTable(rows.filter_map(|row| row.split_once(' ')).collect()).apply(snapshot, "", 0)
 }
@@ -52,5 +52,68 @@ impl RenameTable {
 
     fn current_name(&self, parent: &str, name: String) -> String {
         self.0.get(format!("{parent}/{name}").as_str()).map_or(name, |&current| current.to_owned())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use serde_json::Value;
+    use std::collections::BTreeSet;
+    use systole_core::Cluster;
+
+    /// Each starts with a snapshot of an active node whose hands process was just restarted.
+    const RELEASED: [&str; 2] = [
+        include_str!("../../recordings/snapshot-9753fecf.jsonl"),
+        include_str!("../../recordings/snapshot-2f61f0ea.jsonl"),
+    ];
+
+    fn snapshot_of(recording: &str) -> Box<RawValue> {
+        let header = RawValue::from_string(recording.lines().next().unwrap().to_owned()).unwrap();
+        let field = |object: Box<RawValue>, name| serde_json::from_str::<RawFields>(object.get()).unwrap().remove(name);
+        ["head", "origin", "middle", "cluster"].into_iter().try_fold(header, field).unwrap()
+    }
+
+    fn paths(value: &Value, path: &str) -> BTreeSet<String> {
+        let mut found = BTreeSet::from([path.to_owned()]);
+        match value {
+            Value::Object(fields) => {
+                found.extend(fields.iter().flat_map(|(key, field)| paths(field, &format!("{path}/{key}"))))
+            }
+            Value::Array(items) => found.extend(items.iter().flat_map(|item| paths(item, path))),
+            _ => {}
+        }
+        found
+    }
+
+    #[test]
+    fn snapshots_of_released_versions_replay_identically() {
+        for recording in RELEASED {
+            let summary = crate::replay(recording.as_bytes()).unwrap();
+            assert_eq!(summary.inputs, recording.lines().count() as u64 - 1);
+        }
+    }
+
+    /// Without a row in the table, a renamed field that has a default would be dropped silently.
+    #[test]
+    fn core_reads_every_field_of_the_latest_released_snapshot() {
+        let migrated = migrate_snapshot(&snapshot_of(RELEASED[1])).unwrap();
+        let cluster: Cluster = serde_json::from_slice(migrated.get().as_bytes()).unwrap();
+        let rewritten = serde_json::to_string(&cluster).unwrap();
+        let [given, read] = [migrated.get(), &rewritten].map(|json| paths(&serde_json::from_str(json).unwrap(), ""));
+        assert_eq!(&given - &read, BTreeSet::new());
+    }
+
+    #[test]
+    fn node_named_like_an_old_field_keeps_its_name() {
+        let snapshot = RawValue::from_string(r#"{"peers":{"life":{"life":1}}}"#.to_owned()).unwrap();
+        assert_eq!(migrate_snapshot(&snapshot).unwrap().get(), r#"{"peers":{"life":{"incarnation":1}}}"#);
+    }
+
+    #[test]
+    fn endless_nesting_is_an_error() {
+        let snapshot = RawValue::from_string("[".repeat(100_000) + &"]".repeat(100_000)).unwrap();
+        assert!(migrate_snapshot(&snapshot).unwrap_err().to_string().contains("nested too deeply"));
     }
 }

@@ -4,7 +4,7 @@
 //! core. Each submodule converts a snapshot of one format to the next, so the core needs no aliases for old names.
 
 pub(super) mod format1;
-pub(super) mod format2;
+mod format2;
 
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};

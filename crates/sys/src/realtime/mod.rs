@@ -65,7 +65,7 @@ pub fn lock_memory() -> Result<(), RealtimeError> {
 /// before [`lock_memory`].
 ///
 /// The kernel maps a page again when it is next used. A failure only costs memory, and is ignored.
-// scripts/link-order.sh finds this function by its name.
+// crates/systoled/link-order.sh finds this function by its name.
 #[inline(never)]
 pub fn release_startup_code() {
     let own_address = release_startup_code as fn() as usize;

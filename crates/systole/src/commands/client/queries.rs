@@ -24,6 +24,7 @@ pub trait ControlQuery {
 /// Defines a query without parameters.
 macro_rules! query {
     ($name:ident -> $answer:ty, $seconds:literal s, $wanted:expr, $read:expr $(, level: $level:literal)?) => {
+        /// A query without parameters; see [`ControlQuery`].
         pub struct $name;
 
         impl ControlQuery for $name {

@@ -2,7 +2,7 @@
 # Prints the functions that a pair with Apache runs after its start-up. crates/systoled/build.rs explains why.
 # Needs root, valgrind 3.22 or newer, and a release build with symbols:
 #   CARGO_PROFILE_RELEASE_STRIP=none cargo build --release --package systoled --package systole
-#   scripts/link-order.sh target/release >crates/systoled/link-order.txt
+#   crates/systoled/link-order.sh target/release >crates/systoled/link-order.txt
 set -euo pipefail
 programs=$(realpath "${1:?usage: link-order.sh DIRECTORY}")
 # In its own namespaces, every process, mount and interface ends with the script.
@@ -15,7 +15,7 @@ LC_ALL=C sed 's,/proc/self/exe,/mnt//systoled,g' "$programs/systoled" >/mnt/syst
 chmod +x /mnt/systoled
 
 mkdir /mnt/config
-printf '#@ profile default\nrealtime off\nbcast eth0\nauto_failback off\nnode alpha beta\n' >/mnt/config/ha.cf
+printf '#@ profile default\nbcast eth0\nauto_failback off\nnode alpha beta\n' >/mnt/config/ha.cf
 echo 'alpha IPaddr2::192.0.2.80/24/eth0:0 apache2' >/mnt/config/haresources
 (umask 077 && printf 'auth 1\n1 sealed %s\n' "$(od -An -N32 -tx1 /dev/urandom | tr -d ' \n')" >/mnt/config/authkeys)
 
