@@ -8,7 +8,7 @@ fn at(start: Instant, millis: u64, machine: &str, present: bool) -> (Instant, St
 }
 
 #[test]
-fn overlap_counts_time_with_two_owners_within_the_interval() {
+fn overlap_counts_time_in_split_brain_within_the_interval() {
     let start = Instant::now();
     let moment = |millis| start + Duration::from_millis(millis);
     let events = [
