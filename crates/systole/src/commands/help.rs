@@ -4,7 +4,8 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue};
 use std::fmt::Write as _;
 
-const TASKS: [(&str, &[&str]); 4] = [
+const TASKS: [(&str, &[&str]); 5] = [
+    ("Set up", &["init", "join", "invite"]),
     ("Monitor", &["status", "why", "history", "top", "web"]),
     ("Operate", &["standby", "takeover", "move", "maintenance", "cleanup", "restart"]),
     ("Configure", &["check", "reload", "diff", "keygen", "keys", "witness", "replica"]),
@@ -87,7 +88,7 @@ mod tests {
     #[test]
     fn only_visible_commands_are_suggested() {
         assert!(output("systole stauts").contains("'status'"));
-        assert!(!output("systole init").contains("definitions"));
+        assert!(!output("systole definitons").contains("definitions"));
         assert!(!output("systole handz").contains("hands"));
     }
 

@@ -28,6 +28,7 @@ use operate::drill;
 use operate::maintenance;
 use operate::restart;
 use operate::switchover;
+use setup::cluster::{init, invite, join};
 use setup::fence;
 use setup::keys;
 use setup::replica;
@@ -49,6 +50,26 @@ struct CommandLine {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Create a cluster, with this machine as its first node
+    ///
+    /// Writes and checks the configuration, stops and disables the services that start at boot, starts the daemon, and
+    /// prints a line to paste into `systole join`. At a terminal, it asks for missing arguments.
+    ///
+    /// Exit status: 0 success, 1 refused or failed.
+    Init(init::InitArgs),
+    /// Join a cluster as a node or as its witness
+    ///
+    /// Reads the line from `systole init` or `systole invite` on standard input, sets this machine up, and waits for
+    /// heartbeats. If that fails, it undoes its changes.
+    ///
+    /// Exit status: 0 success, 1 refused or failed.
+    Join(join::JoinArgs),
+    /// Print the line with which another machine joins
+    ///
+    /// The line contains the configuration and the key, so keep it secret.
+    ///
+    /// Exit status: 0 success, 1 refused, 3 the daemon is not running.
+    Invite,
     /// Show the health of the cluster and where each group runs
     ///
     /// Exit status: 0 fine, 1 degraded, 2 a group is down, 3 the daemon is not running. An unreachable ping node also
@@ -213,6 +234,9 @@ pub fn main() -> ExitCode {
         _ => directories::of_daemon(paths),
     };
     match command {
+        Command::Init(arguments) => init::run(&arguments, &paths),
+        Command::Join(arguments) => join::run(&arguments, &paths),
+        Command::Invite => invite::run(&paths),
         Command::Diff(arguments) => diff::run(&arguments, &paths),
         Command::Status(arguments) => status::run(&arguments, &paths),
         Command::History(arguments) => history::run(&arguments, &paths),

@@ -1,5 +1,6 @@
-//! Commands that set up and test keys, witnesses, replicas and fence devices.
+//! Commands that set up a cluster, and set up and test its keys, witnesses, replicas and fence devices.
 
+pub(crate) mod cluster;
 pub(crate) mod fence;
 pub(crate) mod keys;
 pub(crate) mod replica;

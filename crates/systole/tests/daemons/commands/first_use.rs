@@ -4,7 +4,7 @@ use crate::pair::{HARESOURCES, pair_with_links, relaxed_pair};
 
 #[test]
 fn an_unknown_command_suggests_no_hidden_one() {
-    for (word, hidden) in [("init", "definitions"), ("handz", "hands")] {
+    for (word, hidden) in [("definitons", "definitions"), ("handz", "hands")] {
         let output = std::process::Command::new(env!("CARGO_BIN_EXE_systole")).arg(word).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(2) && error.contains(word) && !error.contains(hidden), "{error}");

@@ -54,13 +54,18 @@ enum KeysAction {
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum KeyType {
+pub(super) enum KeyType {
     Sealed,
     Sha1,
     Crc,
 }
 
 impl KeyType {
+    /// Returns the text of an authkeys file with one new key.
+    pub(super) fn new_file(self) -> Result<String> {
+        Ok(format!("auth 1\n{}", String::from_utf8_lossy(&self.generate(1)?.line())))
+    }
+
     fn generate(self, index: u8) -> Result<AuthKey> {
         let method = match self {
             KeyType::Sealed => AuthMethod::Sealed,
@@ -74,10 +79,8 @@ impl KeyType {
 
 /// Runs `systole keygen`.
 pub fn keygen(arguments: &KeygenArgs, paths: &Paths) -> ExitCode {
-    let message = arguments.method.generate(1).and_then(|key| {
-        let text = format!("auth 1\n{}", String::from_utf8_lossy(&key.line()));
-        if arguments.write { create(&text, paths) } else { Ok(text) }
-    });
+    let message =
+        arguments.method.new_file().and_then(|text| if arguments.write { create(&text, paths) } else { Ok(text) });
     message.map_or_else(|why| output::fail(exit::REFUSED, why), |message| output::print(&message, 0))
 }
 

@@ -1,0 +1,63 @@
+//! The three configuration files in memory, before they are installed.
+
+use anyhow::{Result, anyhow};
+use std::fmt;
+use std::path::Path;
+use systole_config::{ConfigSources, SourceFile, UnreadableFile};
+
+/// The contents of one file.
+#[derive(Clone, PartialEq, Eq)]
+pub struct FileContents {
+    pub text: Vec<u8>,
+    /// Only root may read the file. Besides authkeys, that can apply to an ha.cf with the password of a fence device.
+    pub private: bool,
+}
+
+impl FileContents {
+    /// Returns the permission bits with which the file is installed.
+    pub fn mode(&self) -> u32 {
+        if self.private { 0o600 } else { 0o644 }
+    }
+}
+
+impl fmt::Debug for FileContents {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} bytes, mode {:o}", self.text.len(), self.mode())
+    }
+}
+
+/// The configuration that all machines of a cluster share.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClusterFiles {
+    pub ha_cf: FileContents,
+    pub haresources: FileContents,
+    pub authkeys: FileContents,
+}
+
+impl ClusterFiles {
+    /// Copies the files that were read from disk.
+    pub fn from_sources(sources: &ConfigSources) -> Result<ClusterFiles> {
+        let contents = |source: &Result<SourceFile, UnreadableFile>| match source {
+            Ok(file) => Ok(FileContents { text: file.text.to_vec(), private: file.mode & 0o004 == 0 }),
+            Err(file) => Err(anyhow!("cannot read {}: {}", file.path.display(), file.why)),
+        };
+        Ok(ClusterFiles {
+            ha_cf: contents(&sources.ha_cf)?,
+            haresources: contents(&sources.haresources)?,
+            authkeys: contents(&sources.authkeys)?,
+        })
+    }
+
+    /// Returns each file with its name.
+    pub fn named(&self) -> [(&'static str, &FileContents); 3] {
+        [("ha.cf", &self.ha_cf), ("haresources", &self.haresources), ("authkeys", &self.authkeys)]
+    }
+
+    /// Returns the files as the daemon would read them once root has installed them in `directory`.
+    pub fn sources(&self, directory: &Path) -> ConfigSources {
+        let [ha_cf, haresources, authkeys] = self.named().map(|(name, file)| {
+            Ok(SourceFile { path: directory.join(name), text: file.text.clone().into(), mode: file.mode(), uid: 0 })
+        });
+        ConfigSources { ha_cf, haresources, authkeys }
+    }
+}

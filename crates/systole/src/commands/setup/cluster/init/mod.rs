@@ -1,0 +1,158 @@
+//! `systole init`: creates a cluster on its first node.
+
+mod network;
+mod template;
+
+use super::input::ask;
+use super::installation::{Installation, NodeOutcome, REPLICA_STEPS};
+use super::invitation::Invitation;
+use super::invite;
+use super::validation::ValidatedNode;
+use crate::commands::setup::keys::KeyType;
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use network::ServiceAddress;
+use std::io::{IsTerminal, stdin};
+use std::net::IpAddr;
+use std::process::ExitCode;
+use systole_config::{Configuration, WitnessConfig, find_node};
+use systole_host::machine::host_facts::{self, interfaces};
+use systole_host::paths::Paths;
+use systole_types::NodeName;
+use template::NewCluster;
+
+const USAGE: &str = "name the peer and the service address, for example: systole init beta 192.168.1.236 apache2";
+
+/// Arguments of `systole init`.
+#[derive(Debug, Clone, Args)]
+pub struct InitArgs {
+    /// The host name of the other node; for three nodes, two names with a comma between them
+    #[arg(value_name = "PEER")]
+    peer: Option<String>,
+    /// A free IP address for the service; ADDRESS/PREFIX/INTERFACE overrides the detected subnet
+    #[arg(value_name = "ADDRESS")]
+    address: Option<String>,
+    /// The systemd units or other resources that move with the address, in start order
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    /// A witness, as in ha.cf: "NAME ADDRESS" of a third machine, or a store such as ssh:USER@HOST/DIRECTORY
+    #[arg(long, value_name = "WITNESS")]
+    witness: Option<String>,
+    /// Send heartbeats to this address instead of broadcasting them; repeat it for each link and peer
+    #[arg(long, value_name = "IP")]
+    peer_address: Vec<IpAddr>,
+    /// The UDP port for heartbeats; each cluster in a network needs its own
+    #[arg(long, value_name = "PORT", default_value_t = 694, value_parser = clap::value_parser!(u16).range(1..))]
+    port: u16,
+    /// Continue even if another machine answers for the address or a service fails its preflight check
+    #[arg(long)]
+    force: bool,
+}
+
+impl InitArgs {
+    /// Asks for missing arguments. A complete command line gets no questions.
+    fn ask_for_missing(&mut self) -> Result<()> {
+        if !self.services.is_empty() {
+            return Ok(());
+        }
+        if self.peer.is_none() {
+            self.peer = Some(ask("Host name of the other node (`uname -n` there)")?);
+        }
+        if self.address.is_none() {
+            self.address = Some(ask("Service address (a free IP address in this network)")?);
+        }
+        let services = ask("Services that move with the address, such as apache2 (Enter for none)")?;
+        self.services = services.split_whitespace().map(str::to_owned).collect();
+        if self.witness.is_none() {
+            let witness = ask("Witness, as NAME ADDRESS or ssh:USER@HOST/DIRECTORY (Enter for none)")?;
+            self.witness = Some(witness).filter(|witness| !witness.is_empty());
+        }
+        Ok(())
+    }
+}
+
+/// Runs `systole init`.
+pub fn run(arguments: &InitArgs, paths: &Paths) -> ExitCode {
+    super::finish(Installation::attempt(paths, |installation| init(arguments.clone(), paths, installation)))
+}
+
+fn init(mut arguments: InitArgs, paths: &Paths, installation: &mut Installation<'_>) -> Result<String> {
+    for name in ["ha.cf", "haresources", "authkeys"] {
+        let path = paths.config().join(name);
+        ensure!(
+            path.symlink_metadata().is_err(),
+            "{} already exists. To add a machine to this cluster, run `systole invite`. To start again, stop systoled \
+             and move ha.cf, haresources and authkeys away.",
+            path.display()
+        );
+    }
+    ensure!(!installation.daemon_runs(), "systoled is running with another configuration; stop it first");
+    if stdin().is_terminal() {
+        arguments.ask_for_missing()?;
+    }
+    let cluster = plan(&arguments, paths)?;
+    let files = cluster.files(KeyType::Sealed.new_file()?)?;
+    let node = ValidatedNode::check(&files, paths, arguments.force)?;
+    if !arguments.force {
+        cluster.address.refuse_if_in_use()?;
+    }
+    eprintln!("The service address is {}.", cluster.address);
+    match installation.set_up_node(&files, &node)? {
+        NodeOutcome::Started => eprintln!("The services start as soon as the other machines have joined.\n"),
+        NodeOutcome::NeedsReplica => eprintln!("{REPLICA_STEPS}\n"),
+    }
+    invite::print_instructions(&other_machines(&cluster, &node.configuration));
+    Ok(Invitation { sender: cluster.home, online_peers: Vec::new(), files }.encode())
+}
+
+fn plan(arguments: &InitArgs, paths: &Paths) -> Result<NewCluster> {
+    let host = host_facts::host_name_facts(&paths.config());
+    let home = node_name(host.nodeinfo.as_ref().unwrap_or(&host.uname))?;
+    let peers = parse_peers(arguments.peer.as_ref().context(USAGE)?, &home)?;
+    let interfaces = interfaces::list().context("cannot list the network interfaces")?;
+    let address = ServiceAddress::locate(arguments.address.as_ref().context(USAGE)?, &interfaces)?;
+    ensure!(
+        arguments.peer_address.is_empty() || arguments.peer_address.len() >= peers.len(),
+        "give a --peer-address for each peer"
+    );
+    Ok(NewCluster {
+        links: network::link_lines(&address, &arguments.peer_address, &interfaces)?,
+        home,
+        peers,
+        address,
+        port: arguments.port,
+        services: arguments.services.clone(),
+        witness: arguments.witness.clone(),
+    })
+}
+
+fn node_name(name: &str) -> Result<NodeName> {
+    NodeName::new(name.trim()).with_context(|| format!("{name:?} is not a valid node name"))
+}
+
+fn parse_peers(names: &str, local: &NodeName) -> Result<Vec<NodeName>> {
+    let mut nodes = vec![local.clone()];
+    for name in names.split(',').map(str::trim) {
+        ensure!(
+            name.parse::<IpAddr>().is_err(),
+            "{name} is an address, but the first argument is the peer's host name, as `uname -n` prints it there"
+        );
+        ensure!(
+            find_node(&nodes, name).is_none(),
+            "two nodes cannot have the same host name, {name}; rename one with: hostnamectl set-hostname NAME"
+        );
+        nodes.push(node_name(name)?);
+    }
+    Ok(nodes.split_off(1))
+}
+
+fn other_machines(cluster: &NewCluster, configuration: &Configuration) -> String {
+    let mut names: Vec<&str> = cluster.peers.iter().map(NodeName::as_str).collect();
+    if let Some(WitnessConfig::Machine { name, .. }) = &configuration.witness {
+        names.push(name.as_str());
+    }
+    names.join(" and ")
+}
+
+#[cfg(test)]
+mod tests;

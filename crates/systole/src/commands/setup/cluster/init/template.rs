@@ -1,0 +1,61 @@
+//! The text of the files that `systole init` writes. Their comments are short, because the invitation carries them.
+
+use super::network::ServiceAddress;
+use crate::commands::setup::cluster::files::{ClusterFiles, FileContents};
+use anyhow::{Result, ensure};
+use systole_types::NodeName;
+
+/// The settings of a new cluster.
+pub struct NewCluster {
+    pub home: NodeName,
+    pub peers: Vec<NodeName>,
+    pub address: ServiceAddress,
+    /// The link directives of ha.cf.
+    pub links: Vec<String>,
+    pub port: u16,
+    pub services: Vec<String>,
+    pub witness: Option<String>,
+}
+
+impl NewCluster {
+    /// Returns the files. Fails if an argument would start a comment or another line in them.
+    pub fn files(&self, authkeys: String) -> Result<ClusterFiles> {
+        for argument in self.services.iter().chain(&self.witness) {
+            ensure!(
+                !argument.contains(char::is_control) && !argument.contains(['#', '\\']),
+                "{argument:?} must not contain a control character, `#` or `\\`"
+            );
+        }
+        Ok(ClusterFiles {
+            ha_cf: FileContents { text: self.ha_cf().into(), private: false },
+            haresources: FileContents { text: self.haresources().into(), private: false },
+            authkeys: FileContents { text: format!("# The cluster's secret key.\n{authkeys}").into(), private: true },
+        })
+    }
+
+    fn ha_cf(&self) -> String {
+        let NewCluster { home, port, .. } = self;
+        let peers = self.peers.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" ");
+        let links = self.links.join("\n");
+        let mut text = format!(
+            "# See `man ha.cf`. Lines that begin with \"#@\" are settings.\n\
+             node {home} {peers}\n\n\
+             # A silent node is dead after 2 s.\n\
+             #@ profile default\n\n\
+             # Heartbeat links.\n\
+             udpport {port}\n\
+             {links}\n\n\
+             # Groups do not move back by themselves.\n\
+             auto_failback off\n"
+        );
+        if let Some(witness) = &self.witness {
+            text.push_str(&format!("\n# The third vote.\n#@ witness {witness}\n"));
+        }
+        text
+    }
+
+    fn haresources(&self) -> String {
+        let group = format!("{} IPaddr2::{} {}", self.home, self.address, self.services.join(" "));
+        format!("# Home node, service address, services. See `man haresources`.\n{}\n", group.trim_end())
+    }
+}

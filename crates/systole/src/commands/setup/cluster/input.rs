@@ -1,0 +1,57 @@
+//! Reads answers and pasted text from standard input.
+
+use super::invitation::INPUT_MAX;
+use anyhow::{Context, Result, ensure};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
+use std::io::{self, IsTerminal, Read, stdin};
+
+/// A paste with line breaks is complete after this pause.
+const PASTE_PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 300_000_000 };
+const CONTROL_D: u8 = 4;
+
+/// Asks a question at the terminal, and returns the answer.
+pub fn ask(question: &str) -> Result<String> {
+    eprint!("{question}: ");
+    let mut answer = String::new();
+    let length = stdin().read_line(&mut answer).context("cannot read the answer")?;
+    ensure!(length > 0, "cancelled");
+    Ok(answer.trim().to_owned())
+}
+
+/// Reads the text of an invitation from the terminal or a pipe.
+pub fn read_invitation() -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if stdin().is_terminal() {
+        let original = tcgetattr(stdin())?;
+        let mut unbuffered = original.clone();
+        // In canonical mode, the kernel cuts a line off after 4,095 characters.
+        unbuffered.local_modes -= LocalModes::ICANON;
+        unbuffered.special_codes[SpecialCodeIndex::VMIN] = 1;
+        tcsetattr(stdin(), OptionalActions::Now, &unbuffered)?;
+        eprintln!("Paste the line from `systole init` or `systole invite`, and press Enter:");
+        let result = read_paste(&mut bytes);
+        // Discard unread input, so that no part of the key reaches the shell's history.
+        tcsetattr(stdin(), OptionalActions::Flush, &original)?;
+        result?;
+    } else {
+        stdin().take(INPUT_MAX as u64).read_to_end(&mut bytes)?;
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+fn read_paste(bytes: &mut Vec<u8>) -> io::Result<()> {
+    let terminal = stdin();
+    let mut buffer = [0_u8; 4096];
+    while bytes.len() < INPUT_MAX {
+        let length = rustix::io::read(&terminal, &mut buffer)?;
+        bytes.extend(&buffer[..length]);
+        if length == 0 || bytes.ends_with(&[CONTROL_D]) {
+            break;
+        }
+        if bytes.ends_with(b"\n") && poll(&mut [PollFd::new(&terminal, PollFlags::IN)], Some(&PASTE_PAUSE))? == 0 {
+            break;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,169 @@
+//! Makes the changes of `init` and `join` to this machine, and undoes them if a later step fails.
+
+use super::files::{ClusterFiles, FileContents};
+use super::validation::ValidatedNode;
+use crate::commands::directories;
+use crate::commands::setup::witness;
+use anyhow::{Context, Result, anyhow, ensure};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use systole_config::WitnessConfig;
+use systole_host::machine::manager::ServiceManager;
+use systole_host::machine::running;
+use systole_host::paths::{Paths, RUN_DIR, STATE_DIR};
+use systole_host::state::{DiskDirectory, StateStore, WriterProcess};
+
+/// The next steps on a node with [`NodeOutcome::NeedsReplica`].
+pub const REPLICA_STEPS: &str = "The daemon was not started, because this node needs its replica first. Run `systole \
+     replica setup` and `systole check`, then start systoled.";
+
+/// How far the installation of a node got.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeOutcome {
+    Started,
+    /// Only the files are installed. Setting up a replica replaces data, so that is left to the operator.
+    NeedsReplica,
+}
+
+enum UndoStep {
+    Remove(PathBuf),
+    Run([String; 3]),
+}
+
+/// The changes made so far.
+pub struct Installation<'a> {
+    paths: &'a Paths,
+    manager: ServiceManager,
+    undo: Vec<UndoStep>,
+}
+
+impl<'a> Installation<'a> {
+    /// Runs `steps`. If they fail, undoes their changes and says so in the error.
+    pub fn attempt<T>(paths: &'a Paths, steps: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let mut installation = Installation { paths, manager: service_manager(paths)?, undo: Vec::new() };
+        steps(&mut installation).map_err(|error| {
+            if installation.undo.is_empty() {
+                return anyhow!("{error:#}\nNothing was changed.");
+            }
+            match installation.roll_back() {
+                Ok(()) => anyhow!("{error:#}\nThe changes were undone, so you can run this command again."),
+                Err(failure) => anyhow!("{error:#}\nNot all changes could be undone: {failure:#}"),
+            }
+        })
+    }
+
+    /// Installs the files, takes the services over from the service manager, and starts the daemon.
+    pub fn set_up_node(&mut self, files: &ClusterFiles, node: &ValidatedNode) -> Result<NodeOutcome> {
+        self.write(&files.named())?;
+        let mut resources = node.configuration.groups.iter().flat_map(|group| &group.resources);
+        if self.daemon_runs() {
+            return Ok(NodeOutcome::Started);
+        }
+        if resources.any(|resource| resource.replica_script.is_some()) {
+            return Ok(NodeOutcome::NeedsReplica);
+        }
+        if let Some(WitnessConfig::Store(_)) = node.configuration.witness {
+            eprintln!("{}", witness::set_up(self.paths)?);
+        }
+        self.disable_autostart(&node.autostart_units)?;
+        self.start_daemon()?;
+        Ok(NodeOutcome::Started)
+    }
+
+    /// Creates the files that do not exist yet.
+    pub fn write(&mut self, files: &[(&str, &FileContents)]) -> Result<()> {
+        let directory = self.paths.config();
+        for (name, file) in files {
+            let path = directory.join(name);
+            if path.symlink_metadata().is_ok() {
+                continue;
+            }
+            let disk = DiskDirectory::new(&directory).owned_by(0, 0, file.mode());
+            let written = StateStore::new(disk, WriterProcess::Command).replace(name, &file.text);
+            written.with_context(|| format!("cannot write {}", path.display()))?;
+            eprintln!("Wrote {}.", path.display());
+            self.undo.push(UndoStep::Remove(path));
+        }
+        Ok(())
+    }
+
+    /// Returns whether a daemon is running on this machine.
+    pub fn daemon_runs(&self) -> bool {
+        running::pid(&self.paths.run_dir).is_some()
+    }
+
+    /// Starts the daemon, unless it is running.
+    pub fn start_daemon(&mut self) -> Result<()> {
+        if self.manager == ServiceManager::Systemd && run(["systemctl", "is-enabled", "systoled"]).is_err() {
+            self.change(["systemctl", "enable", "systoled"], ["systemctl", "disable", "systoled"])?;
+        }
+        if !self.daemon_runs() {
+            self.change(self.manager.command("start"), self.manager.command("stop"))?;
+            eprintln!("Started systoled.");
+        }
+        Ok(())
+    }
+
+    fn disable_autostart(&mut self, units: &[String]) -> Result<()> {
+        if self.manager == ServiceManager::OpenRc {
+            eprintln!("Only Systole may start the services. For each one, run: rc-update del SERVICE");
+            return Ok(());
+        }
+        for unit in units {
+            self.change(["systemctl", "disable", unit], ["systemctl", "enable", unit])?;
+            if run(["systemctl", "is-active", unit]).is_ok() {
+                self.change(["systemctl", "stop", unit], ["systemctl", "start", unit])?;
+            }
+            eprintln!("Disabled and stopped {unit}, because Systole decides where it runs.");
+        }
+        Ok(())
+    }
+
+    fn change(&mut self, command: [&str; 3], undo: [&str; 3]) -> Result<()> {
+        // A failed command can have an effect too: systemd keeps restarting a daemon that failed to start.
+        self.undo.push(UndoStep::Run(undo.map(str::to_owned)));
+        run(command)
+    }
+
+    /// Tries every undo step, and returns the first error.
+    fn roll_back(&mut self) -> Result<()> {
+        let mut result = Ok(());
+        while let Some(step) = self.undo.pop() {
+            let undone = match step {
+                UndoStep::Remove(path) => {
+                    fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))
+                }
+                UndoStep::Run(command) => run(command.each_ref().map(String::as_str)),
+            };
+            result = result.and(undone);
+        }
+        result
+    }
+}
+
+/// Returns the service manager, if this user can make it start a daemon that uses `paths`.
+fn service_manager(paths: &Paths) -> Result<ServiceManager> {
+    ensure!(rustix::process::geteuid().is_root(), "only root can set up a cluster: run this with sudo");
+    let manager = ServiceManager::installed()
+        .context("neither systemd nor OpenRC has a systoled service on this machine; install the package first")?;
+    let unit = directories::of_next(Paths { config_dir: None, state_dir: STATE_DIR.into(), run_dir: RUN_DIR.into() });
+    let resolve = |path: &PathBuf| fs::canonicalize(path).unwrap_or_else(|_| path.clone());
+    for (given, used) in [(paths.config(), unit.config()), (paths.run_dir.clone(), unit.run_dir)] {
+        ensure!(
+            resolve(&given) == resolve(&used),
+            "the systoled service uses {}, not {}; omit the option, or change the service first",
+            used.display(),
+            given.display()
+        );
+    }
+    Ok(manager)
+}
+
+fn run(command: [&str; 3]) -> Result<()> {
+    let [program, arguments @ ..] = command;
+    let output = Command::new(program).args(arguments).output().with_context(|| format!("cannot run {program}"))?;
+    let message = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "`{}` failed: {}", command.join(" "), message.trim());
+    Ok(())
+}
