@@ -60,7 +60,7 @@ PLACES
 forget
 
 inside dpkg -i /package.deb >"$work/output" || fail "dpkg -i failed"
-for step in 'systole keygen --write' 'systole check' 'systemctl start systoled'; do
+for step in 'systole init' 'systole join'; do
     grep -F "$step" "$work/output" || fail "the first installation does not print: $step"
 done
 inside systoled --version || fail "systoled --version failed"

@@ -61,7 +61,7 @@ case $tool in dnf | zypper)
 esac
 
 typed "$install" >"$work/output" 2>&1 || fail "the manual's installation commands failed: $(cat "$work/output")"
-grep -F "$start" "$work/output" || fail "the first installation does not print the next commands: $(cat "$work/output")"
+grep -F 'systole init' "$work/output" || fail "the first installation does not print the next commands: $(cat "$work/output")"
 inside test -L "$enabled" || fail "the node is not enabled"
 inside grep '^haclient:' /etc/group || fail "there is no group haclient"
 if typed "$start"; then fail "a start without a configuration reports success"; fi
