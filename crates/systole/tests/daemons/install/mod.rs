@@ -1,6 +1,7 @@
 //! Runs the commands of docs/install.md, monitoring.md and operate.md on two fresh machines with systemd. See
 //! scripts/test/install.sh for tests of the published package.
 mod data;
+mod joining;
 mod pages;
 
 use crate::lifecycle::unit::throwaway::{Throwaway, soon};
@@ -83,7 +84,7 @@ fn package(directory: &Path, version: &str) -> PathBuf {
 const JOURNAL: [&str; 3] = ["systemd-journald.service", "systemd-journald.socket", "systemd-journald-dev-log.socket"];
 
 /// Boots a fresh Debian machine with a non-interactive apt, the package in /srv, and a mounted NAS.
-fn machine(number: usize, package: &Path, nas: &Path) -> Throwaway {
+fn machine(name: &str, package: &Path, nas: &Path) -> Throwaway {
     let files = [
         ("/etc/systemd/system/network-online.target", ALONE),
         ("/etc/systemd/system/systoled.service.d/test.conf", ALONE),
@@ -97,7 +98,6 @@ fn machine(number: usize, package: &Path, nas: &Path) -> Throwaway {
     let journal: Vec<_> = journal.collect();
     let files: Vec<_> = files.into_iter().chain(journal.iter().map(|(path, text)| (&**path, text.as_str()))).collect();
     let booted = Throwaway::boot(&files, &[(&format!("/srv/{PACKAGE}"), package), ("/mnt/nas", nas)]);
-    let name = NAMES[number];
     // Removing that file skips the slow indexing of man pages.
     let new = format!(
         "rm -f /var/lib/man-db/auto-update; hostname {name}; echo {name} >/etc/hostname
@@ -112,17 +112,21 @@ fn machine(number: usize, package: &Path, nas: &Path) -> Throwaway {
 /// Connects both machines to the switch and assigns their addresses.
 fn plug(lab: &Lab, machines: &[Throwaway; 2]) {
     for (number, machine) in machines.iter().enumerate() {
-        let pid = machine.path("").components().nth(2).unwrap().as_os_str().to_str().unwrap().to_owned();
-        let port = format!("machine{number}");
-        for words in [
-            &["ip", "link", "add", &port, "type", "veth", "peer", "name", "eth0", "netns", &pid][..],
-            &["ip", "link", "set", &port, "master", "br0", "up"],
-        ] {
-            lab.on_switch(words).unwrap().ok("ip link").unwrap();
-        }
-        let up = format!("ip addr add 192.168.1.{}/24 brd + dev eth0 && ip link set eth0 up", number + 1);
-        assert!(machine.run(&["sh", "-c", &up]).status.success());
+        plug_one(lab, number, machine);
     }
+}
+
+fn plug_one(lab: &Lab, number: usize, machine: &Throwaway) {
+    let pid = machine.path("").components().nth(2).unwrap().as_os_str().to_str().unwrap().to_owned();
+    let port = format!("machine{number}");
+    for words in [
+        &["ip", "link", "add", &port, "type", "veth", "peer", "name", "eth0", "netns", &pid][..],
+        &["ip", "link", "set", &port, "master", "br0", "up"],
+    ] {
+        lab.on_switch(words).unwrap().ok("ip link").unwrap();
+    }
+    let up = format!("ip addr add 192.168.1.{}/24 brd + dev eth0 && ip link set eth0 up", number + 1);
+    assert!(machine.run(&["sh", "-c", &up]).status.success());
 }
 
 /// Waits three times the usual timeout, because two machines boot while other tests run.
@@ -149,7 +153,7 @@ struct ManualLab {
     machines: [Throwaway; 2],
     directory: tempfile::TempDir,
     elsewhere: LabClient,
-    _lab: Lab,
+    network: Lab,
 }
 
 impl ManualLab {
@@ -160,10 +164,10 @@ impl ManualLab {
         let package = package(directory.path(), "0.1.0-1");
         let nas = directory.path().join("nas");
         std::fs::create_dir(&nas).unwrap();
-        let machines = [0, 1].map(|number| machine(number, &package, &nas));
+        let machines = NAMES.map(|name| machine(name, &package, &nas));
         let lab = Lab::new(&StopSignal::new().unwrap()).unwrap();
         plug(&lab, &machines);
-        ManualLab { machines, directory, elsewhere: lab.client("192.168.1.100/24").unwrap(), _lab: lab }
+        ManualLab { machines, directory, elsewhere: lab.client("192.168.1.100/24").unwrap(), network: lab }
     }
 
     /// Runs the commands of a manual page and checks their output.
@@ -224,10 +228,22 @@ impl ManualLab {
     }
 }
 
+/// Returns the blocks of these sections of the installation guide. A file on the NAS stands in for copy and paste.
+fn installation_steps(headings: &[&str]) -> Vec<CodeBlock> {
+    let page = include_str!("../../../../../docs/install.md")
+        .replace("\nsystole init", "\n>/mnt/nas/line systole init")
+        .replace("\nsystole join", "\n</mnt/nas/line systole join");
+    let section = |heading: &str| page.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
+    headings.iter().flat_map(|heading| blocks(section(heading))).collect()
+}
+
 #[test]
 fn installation_guide_works() {
     let fixture = ManualLab::new();
-    fixture.follow("install.md");
+    fixture.run_blocks(&installation_steps(&["1.", "2.", "3.", "4."]));
+    for number in 0..2 {
+        fixture.run_until(number, "systole check; ! systemctl is-enabled apache2", None);
+    }
     assert!(eventually(|| fixture.served(1) == b"alpha\n"), "the service goes home");
     let ManualLab { machines: [alpha, beta], .. } = fixture;
     drop(alpha);
@@ -238,7 +254,7 @@ fn installation_guide_works() {
 #[test]
 fn monitoring_and_operation_guides_work() {
     let fixture = ManualLab::new();
-    fixture.follow("install.md");
+    fixture.run_blocks(&installation_steps(&["1.", "The three files"]));
     assert!(eventually(|| fixture.served(1) == b"alpha\n"), "the service goes home");
     let later = package(&fixture.directory.path().join("later"), "0.1.0-2");
     for machine in &fixture.machines {
