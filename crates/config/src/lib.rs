@@ -37,6 +37,7 @@ pub use checks::nodes::find as find_node;
 pub use checks::quorum::WitnessedCluster;
 pub use configuration::aliases::{group_aliases, labels, service_names};
 pub use configuration::changes::{ResourceChanges, StoppedResource};
+pub use configuration::secrets::redact_line;
 pub use configuration::shared_settings::{common_lines, former_common_lines};
 pub use configuration::{
     Configuration, GATEWAY, LinkConfig, LogTarget, LoggingConfig, PingNode, RealtimeConfig, Resource, ResourceGroup,
@@ -48,6 +49,7 @@ pub use extension::notify::{NotifyTarget, Webhook, WebhookFormat};
 pub use extension::table::{EXTENSIONS, Extension, SettingScope as ExtensionPlace};
 pub use extension::witness::{EtcdConfig, StoreLocation, WitnessConfig};
 pub use fix::{FixResult, FixedFile, fix};
+pub use ha_cf::per_node::{AdaptedHaCf, PerNodeConflict, adapt_ha_cf};
 pub use host_facts::{DirectoryFact, HostFacts, InterfaceFact, ResourceCatalogue};
 pub use profile::TimingProfile;
 pub use read::{ParseResult, read, read_authkeys};

@@ -299,6 +299,7 @@ fn assemble(head: CheckedHaCf, mut groups: BuiltGroups, path: &Path) -> Option<C
         protection: None,
         profile: file.profile.map(|p| p.value),
         expire: file.expire,
+        allow_apply: file.allow_apply,
         witness,
         fences,
         idle_fence_lines: Vec::new(),

@@ -3,7 +3,7 @@
 pub(crate) mod aliases;
 pub(crate) mod changes;
 mod identity;
-mod secrets;
+pub(crate) mod secrets;
 pub(crate) mod shared_settings;
 
 use crate::AddressSpec;
@@ -46,6 +46,9 @@ pub struct Configuration {
     /// `#@ expire`: the kernel removes service addresses unless the heart process keeps refreshing them.
     #[serde(default = "yes")]
     pub expire: bool,
+    /// `#@ apply allow`: peers may replace ha.cf and haresources.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_apply: bool,
     /// `#@ witness`. For a witness host, the port is always filled in.
     #[serde(default)]
     pub witness: Option<crate::extension::witness::WitnessConfig>,

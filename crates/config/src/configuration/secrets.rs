@@ -1,7 +1,8 @@
-//! Replaces the secrets in a configuration with `***`, for JSON output.
+//! Replaces the secrets in a configuration with `***`, for display.
 
 use crate::configuration::Configuration;
-use crate::extension::fence::{FenceMethod, HttpFenceConfig, SecretValue, is_secret};
+use crate::configuration::shared_settings::masked;
+use crate::extension::fence::{FenceMethod, HttpFenceConfig, SecretValue, hide::safe_prefix_len, is_secret};
 use crate::extension::notify::{NotifyTarget, Webhook};
 
 const HIDDEN: &str = "***";
@@ -30,6 +31,18 @@ impl Configuration {
         }
         shown
     }
+}
+
+/// Redacts a line of ha.cf or haresources: the options of a fence device, URLs, and arguments
+/// that look like passwords.
+pub fn redact_line(line: &str) -> String {
+    if let Some(prefix) = safe_prefix_len(line).and_then(|end| line.get(..end)) {
+        return format!("{prefix} {HIDDEN}");
+    }
+    let without_url = |word: &str| {
+        word.split_once("://").map_or_else(|| masked(word), |(start, _)| format!("{}://{HIDDEN}", masked(start)))
+    };
+    line.split([' ', '\t']).map(without_url).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns whether the value contains `USER:PASSWORD@`.

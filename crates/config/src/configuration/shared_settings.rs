@@ -52,7 +52,7 @@ fn lines_with(configuration: &Configuration, timing: Timing) -> Vec<String> {
 }
 
 /// Replaces each argument that looks like a password with a short hash.
-fn masked(line: &str) -> String {
+pub(super) fn masked(line: &str) -> String {
     let word = |word: &str| word.split("::").map(argument).collect::<Vec<_>>().join("::");
     line.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }

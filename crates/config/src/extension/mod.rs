@@ -50,6 +50,8 @@ pub(crate) enum HaCfSetting {
     Probe(ArpProbeMode),
     /// `expire on|off`: whether service addresses expire unless they are refreshed.
     Expire(bool),
+    /// `apply allow|deny`: whether `systole apply` may change this node.
+    Apply(bool),
     /// `fastdead off|auto|TIME`: whether a node may be declared dead before deadtime, and the minimum timeout.
     FastDead(FastDead),
     /// `outside on|off`: whether to probe neighbours to find out which node is still reachable.
@@ -78,8 +80,8 @@ const FENCE: &str = "fence";
 const PROFILE: &str = "profile";
 const FASTDEAD: &str = "fastdead";
 /// The settings of ha.cf that have a single value, so that a second line overrides the first.
-pub(crate) const SINGLE_VALUED: [&str; 8] =
-    [PROFILE, FASTDEAD, "outside", "probe", "expire", "monitor", "retries", "stop-fail"];
+pub(crate) const SINGLE_VALUED: [&str; 9] =
+    [PROFILE, FASTDEAD, "outside", "probe", "expire", "apply", "monitor", "retries", "stop-fail"];
 const FASTDEAD_MIN: Duration = Duration::from_millis(50);
 
 /// Parses a `#@` line of ha.cf. An unknown setting is an error, or a note after `#@?`. `users` lists the local mail
@@ -175,6 +177,7 @@ fn choice(
             ));
             Some(HaCfSetting::Expire(false))
         }
+        ("apply", value) => Some(HaCfSetting::Apply(value == "allow")),
         ("outside", value) => Some(HaCfSetting::Outside(value == "on")),
         (PROFILE, word) => {
             let profile = TimingProfile::ALL.iter().find(|(name, _)| *name == word).map(|(_, profile)| *profile)?;

@@ -88,6 +88,13 @@ pub const EXTENSIONS: &[Extension] = &[
         "give service addresses a limited lifetime, so that the kernel removes them if the daemon hangs or is \
          killed",
     ),
+    ha_cf(
+        "apply",
+        &["allow", "deny"],
+        "#@ apply allow",
+        "let `systole apply` on any node replace this node's ha.cf and haresources, which gives root access to \
+         anyone who has the key; needs a `sealed` key; the default is `deny`",
+    ),
     ha_cf("ping", &["gateway"], "#@ ping gateway", "use the default gateway as a ping node"),
     free(
         SettingScope::HaCf,

@@ -2,6 +2,7 @@
 
 mod joined;
 pub(crate) mod links;
+pub(crate) mod per_node;
 mod pings;
 mod values;
 
@@ -50,6 +51,8 @@ pub(crate) struct HaCf {
     /// `#@ probe` and `#@ expire`.
     pub probe: ArpProbeMode,
     pub expire: bool,
+    /// `#@ apply allow`.
+    pub allow_apply: bool,
     /// A `respawn` or `apiauth` line names `dopd`, Heartbeat's helper that marks the peer's DRBD data as outdated.
     pub dopd: bool,
     /// `#@ outside`: whether to probe neighbours to find out which node clients can still reach.
@@ -95,6 +98,7 @@ pub(crate) fn parse_with(
         environment: Vec::new(),
         probe: ArpProbeMode::On,
         expire: true,
+        allow_apply: false,
         outside: true,
         dopd: false,
         profile: None,
@@ -152,6 +156,7 @@ impl HaCfParser<'_> {
             match setting {
                 Some(HaCfSetting::Probe(probe)) => self.file.probe = probe,
                 Some(HaCfSetting::Expire(expire)) => self.file.expire = expire,
+                Some(HaCfSetting::Apply(allow)) => self.file.allow_apply = allow,
                 Some(HaCfSetting::Outside(outside)) => self.file.outside = outside,
                 Some(HaCfSetting::Profile(profile)) => self.file.profile = Some(profile),
                 Some(HaCfSetting::FastDead(fastdead)) => self.file.fastdead = fastdead,

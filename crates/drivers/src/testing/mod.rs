@@ -252,6 +252,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
         protection: None,
         profile: None,
         expire: true,
+        allow_apply: false,
         web: vec![],
         notify: vec![],
         service_defaults: systole_config::ServiceOptions::default(),

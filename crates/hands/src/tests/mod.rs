@@ -64,6 +64,7 @@ pub fn startup_message(dir: &Path) -> StartupMessage {
         protection: None,
         profile: None,
         expire: true,
+        allow_apply: false,
         web: vec![],
         notify: vec![],
         service_defaults: systole_config::ServiceOptions::default(),
