@@ -123,6 +123,7 @@ fn control_context(startup: &Arc<StartupMessage>, inbox: &Inbox) -> control::Con
         found: inbox.found.subscribe(),
         fences: inbox.fences.tested(),
         readiness: Some(inbox.readiness.clone()),
+        apply: Some(Arc::clone(&inbox.apply)),
         peer_exchange: Some(Arc::clone(&inbox.peer_exchange)),
         recipients: Some(inbox.notifications.recipients()),
         decisions: Some(Arc::clone(&inbox.decisions)),
@@ -382,6 +383,7 @@ fn build_inbox(
         reports: reporter.clone(),
     };
     let inbox = Inbox {
+        apply: control::apply::ApplyRelay::new(startup, Arc::clone(&key_reloader), to_heart.clone()),
         heart_pid: std::os::unix::process::parent_id(),
         log: log::DaemonLog::open(startup),
         formatter: events::EventFormatter::new(&startup.configuration),

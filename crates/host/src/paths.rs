@@ -1,5 +1,6 @@
 //! The default directories and the command-line options that override them.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 /// The configuration files.
@@ -39,6 +40,13 @@ impl Paths {
         let directory = self.config();
         let text = format!("no configuration in {}: create ha.cf, haresources and authkeys first", directory.display());
         (!has_config_files(&directory)).then_some(text)
+    }
+
+    /// Returns the command-line options that select these directories.
+    pub fn options(&self) -> impl Iterator<Item = &OsStr> {
+        let config = self.config_dir.iter().map(|path| ("--config-dir", path));
+        let all = config.chain([("--state-dir", &self.state_dir), ("--run-dir", &self.run_dir)]);
+        all.flat_map(|(option, path)| [OsStr::new(option), path.as_os_str()])
     }
 
     /// Returns the path of the control socket.

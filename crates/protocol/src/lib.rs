@@ -8,6 +8,7 @@
 //! - [`exit`] lists the exit statuses. [`text`] and [`time`] format values for display.
 #![forbid(unsafe_code)]
 
+pub mod apply;
 pub mod bridge;
 mod counters;
 pub mod decision;
@@ -93,6 +94,8 @@ pub enum RequestKind {
     Compare(bool),
     /// A status, with the last decisions about each group.
     Explain(bool),
+    /// A request of `systole apply`, to be relayed to that node.
+    Apply { node: NodeName, request: apply::ApplyRequest },
 }
 
 /// The main part of a response.
@@ -124,6 +127,8 @@ pub struct ControlResponse {
     pub notified: Option<Vec<DeliveryReport>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probes: Option<Vec<ProbedAddress>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub apply: Option<apply::ApplyResponse>,
     /// Present if requested. Older daemons omit it until they have simulated it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<ProtectionLevel>,
@@ -172,6 +177,7 @@ impl ControlResponse {
             history: None,
             notified: None,
             probes: None,
+            apply: None,
             level: None,
             no_level: None,
             group_aliases: BTreeMap::new(),

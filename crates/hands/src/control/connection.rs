@@ -180,6 +180,9 @@ async fn answer(
         RequestKind::Want(HandsRequest::TestNotification) => {
             ControlResponse { notified: Some(control.recipients.as_ref()?.test().await), ..done("tried") }
         }
+        RequestKind::Apply { node, request } => {
+            ControlResponse { apply: Some(control.apply.as_ref()?.request(node, &request).await), ..done("relayed") }
+        }
         RequestKind::Want(HandsRequest::Keys) => {
             match (control.key_reloader.as_ref()?.reload().await, control.page.as_ref()?.reconcile().await) {
                 (Ok(message), Ok(_)) => done(&message),

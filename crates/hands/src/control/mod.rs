@@ -1,6 +1,7 @@
 //! The control socket: JSON lines on a Unix stream in the run directory. A request is `{"ask":..}`, and a response is
 //! `{"age_ms":..,"answer":..}`. This file accepts connections; connection.rs serves them.
 
+pub mod apply;
 pub mod compare;
 mod connection;
 pub mod decisions;
@@ -51,6 +52,8 @@ pub struct ControlContext {
     pub readiness: Option<Readiness>,
     /// For `systole diff`.
     pub peer_exchange: Option<Arc<PeerExchange>>,
+    /// For `systole apply`.
+    pub apply: Option<Arc<apply::ApplyRelay>>,
     /// For `systole drill`.
     pub recipients: Option<Recipients>,
     /// For `systole why`.
@@ -76,6 +79,7 @@ impl ControlContext {
             found: watch::Sender::new(OpenFindings::default()).subscribe(),
             fences: FenceHealth::default(),
             readiness: None,
+            apply: None,
             peer_exchange: None,
             recipients: None,
             decisions: None,

@@ -86,6 +86,7 @@ pub struct Inbox {
     pub found: watch::Sender<OpenFindings>,
     /// Exchanges configuration and history with the peers.
     pub peer_exchange: Arc<PeerExchange>,
+    pub apply: Arc<crate::control::apply::ApplyRelay>,
     pub key_reloader: Arc<KeyReloader>,
     /// The other machines on the networks.
     pub neighbours: NeighbourMonitor,

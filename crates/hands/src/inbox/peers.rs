@@ -3,6 +3,7 @@
 use super::Inbox;
 use std::time::Instant;
 use systole_drivers::peer_messages::{PeerMessage, PeerSender};
+use systole_protocol::apply::is_apply_message;
 use systole_protocol::bridge::ToHeart;
 use systole_types::{MessageBody, NodeName, ObservedGaps};
 
@@ -24,6 +25,7 @@ impl Inbox {
             Some(PeerMessage::Paused(host_probe_ms)) => {
                 self.remember_gaps(from, ObservedGaps { probe_gap_ms: host_probe_ms, ..ObservedGaps::default() })
             }
+            None if is_apply_message(&body) => self.apply.receive(from, body),
             Some(PeerMessage::Newest(_)) | None => self.peer_exchange.receive(from, body),
         }
     }

@@ -31,7 +31,7 @@ impl Heart {
             );
             match read {
                 Ok(None) => {}
-                Ok(Some(received)) if self.relayed(&received.message) => {}
+                Ok(Some(received)) if self.relayed(&received.message, received.encrypted) => {}
                 Ok(Some(received)) => self.handle_message(if waited { at_ns } else { u64::MAX }, link, received),
                 Err((reject, refused)) => {
                     if let Some(RejectedFrame { node, why, from_known_address: placed }) = refused {

@@ -4,6 +4,7 @@
 use super::Heart;
 use std::collections::BTreeMap;
 use systole_host::links::serial_line::QueueClass;
+use systole_protocol::apply::is_apply_message;
 use systole_protocol::bridge::ToHands;
 use systole_sys::wait;
 use systole_types::{Message, MessageBody, NodeName};
@@ -33,12 +34,16 @@ impl RelayLimiter {
 
 impl Heart {
     /// Relays a message to the hands process if it is addressed to it. Returns false if the message is for the core.
-    pub(super) fn relayed(&mut self, message: &Message) -> bool {
+    pub(super) fn relayed(&mut self, message: &Message, encrypted: bool) -> bool {
         let is_request = match message.body {
             MessageBody::AskLines { .. } => true,
             MessageBody::Lines { .. } => false,
             _ => return false,
         };
+        // These messages give root access, and only encrypted ones are protected against replay.
+        if is_apply_message(&message.body) && !(encrypted && self.session.seals()) {
+            return true;
+        }
         let core = &self.configuration.core;
         let ours =
             message.to.as_ref() == Some(&core.me) && message.from != core.me && core.nodes.contains(&message.from);
@@ -55,6 +60,10 @@ impl Heart {
     pub(super) fn relay_to_peer(&mut self, to: NodeName, body: MessageBody) {
         // After its goodbye a node stays silent: another message would make it seem alive.
         if self.core.has_announced_shutdown() {
+            return;
+        }
+        // Configuration files may contain passwords.
+        if is_apply_message(&body) && !self.session.seals() {
             return;
         }
         let now_ns = wait::monotonic_ns();

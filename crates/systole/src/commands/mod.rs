@@ -24,6 +24,7 @@ use inspect::diff;
 use inspect::history;
 use inspect::top;
 use inspect::why;
+use operate::apply;
 use operate::drill;
 use operate::maintenance;
 use operate::restart;
@@ -106,6 +107,13 @@ enum Command {
     ///
     /// Exit status: 0 success, 1 refused or failed, 3 the daemon is not running.
     Reload(restart::ReloadArgs),
+    /// Apply this node's configuration on all nodes
+    ///
+    /// Shows the differences, checks ha.cf and haresources on every node, then installs and reloads them, standby first.
+    /// Rolls back if a node fails. Needs a sealed key, and `#@ apply allow` in the running configuration of every node.
+    ///
+    /// Exit status: 0 success, 1 refused or failed, 3 the daemon is not running.
+    Apply(apply::ApplyArgs),
     /// Test notifications and switchover on the live cluster
     ///
     /// Sends a test notification, then moves each group to its standby and back.
@@ -195,6 +203,9 @@ enum Command {
     /// Run the hands process (started by the daemon)
     #[command(hide = true)]
     Hands,
+    /// Carry out `systole apply` on this node (started by the daemon)
+    #[command(hide = true, name = systole_protocol::apply::PARTICIPANT_COMMAND)]
+    ApplyParticipant,
     /// Print the command definitions as JSON, to generate the manual
     #[command(hide = true)]
     Definitions,
@@ -207,7 +218,7 @@ pub fn main() -> ExitCode {
     let paths = match command {
         // The daemon uses its own options. `restart` and `reload` look up the directories of both the current and the
         // next daemon.
-        Command::Daemon(_) | Command::Hands | Command::Definitions => paths,
+        Command::Daemon(_) | Command::Hands | Command::ApplyParticipant | Command::Definitions => paths,
         Command::Restart(_) | Command::Reload(_) => paths,
         Command::Witness(ref arguments) if arguments.serves() => paths,
         _ => directories::of_daemon(paths),
@@ -225,6 +236,8 @@ pub fn main() -> ExitCode {
         Command::Move(arguments) => switchover::relocate(&arguments, &paths),
         Command::Restart(arguments) => restart::restart(&arguments, &paths),
         Command::Reload(arguments) => restart::reload(&arguments, &paths),
+        Command::Apply(arguments) => apply::run(&arguments, &paths),
+        Command::ApplyParticipant => apply::participant::run(&paths),
         Command::Maintenance(arguments) => maintenance::run(&arguments, &paths),
         Command::Cleanup(arguments) => switchover::cleanup(&arguments, &paths),
         Command::Check(arguments) => check::run(&arguments, &paths),

@@ -35,6 +35,8 @@ const FINAL_FRAMES_START: u64 = sealed::NUMBERS / 2;
 pub struct ReceivedMessage {
     pub message: Message,
     pub remarks: Option<ObserverRemarks>,
+    /// Whether the frame was encrypted.
+    pub encrypted: bool,
     /// Whether this is a short heartbeat that follows or duplicates the sender's last frame, so nothing has changed or
     /// been lost.
     pub steady: bool,
@@ -102,7 +104,8 @@ impl WireSession {
         &self.keys
     }
 
-    fn seals(&self) -> bool {
+    /// Whether this node encrypts its messages. Only then can it tell that a received one is fresh.
+    pub fn seals(&self) -> bool {
         self.keys.active().1 == DigestMethod::Sealed
     }
 
@@ -170,7 +173,8 @@ impl WireSession {
 
 fn decode_received(frame: Verified<Frame>) -> Result<ReceivedMessage, DecodeError> {
     let remarks = remarks::read(&frame);
-    Ok(ReceivedMessage { message: message::decode(frame)?.into_inner().0, remarks, steady: false })
+    let encrypted = frame.proof().method == DigestMethod::Sealed;
+    Ok(ReceivedMessage { encrypted, message: message::decode(frame)?.into_inner().0, remarks, steady: false })
 }
 
 #[cfg(test)]

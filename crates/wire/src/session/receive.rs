@@ -76,6 +76,7 @@ impl PeerSessions {
         (acks_of(beat)?.len() == heard.len()).then(|| ReceivedMessage {
             message: numbered(beat, sequence, heard.iter().copied()),
             remarks: None,
+            encrypted: true,
             steady,
         })
     }

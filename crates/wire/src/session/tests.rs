@@ -106,7 +106,7 @@ fn unchanged_heartbeat_is_short_on_network_and_serial_links() {
     assert_eq!((datagram.len(), line.len(), steady), (45, 70, true));
     let mut stream = TextStream::new();
     stream.push(&line);
-    let heard = ReceivedMessage { message: alpha.last, remarks: None, steady: true };
+    let heard = ReceivedMessage { message: alpha.last, remarks: None, encrypted: true, steady: true };
     assert_eq!(beta.session.read_line(&mut stream), Some(Ok(Some(heard))));
 }
 

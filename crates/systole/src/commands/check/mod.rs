@@ -17,7 +17,10 @@ use clap::{Args, ValueEnum};
 use serde_json::json;
 use std::io::IsTerminal;
 use std::process::ExitCode;
-use systole_config::{ConfigSources, FileKind, FixResult, HostFacts, ParseResult, Severity, fix, printable, read};
+use systole_config::{
+    ConfigSources, Configuration, Diagnostic, FileKind, FixResult, HostFacts, ParseResult, Severity, fix, printable,
+    read,
+};
 use systole_host::machine::host_facts;
 use systole_host::paths::Paths;
 use systoled::diagnostics::render_with;
@@ -61,10 +64,7 @@ pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
         }
     }
     if let ParseResult { configuration: Some(configuration), diagnostics, .. } = &mut outcome.parsed {
-        diagnostics.extend(super::setup::replica::findings(configuration));
-        diagnostics.extend(super::ocf::findings(configuration));
-        diagnostics.extend(programs::findings(configuration));
-        diagnostics.extend(preflight::findings(configuration));
+        diagnostics.extend(host_findings(configuration));
     }
     let text = match arguments.format {
         CheckFormat::Human => outcome.human(&sources, &facts, &renderer()),
@@ -72,6 +72,16 @@ pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
     };
     let bad = outcome.failed.is_some() || outcome.parsed.count(Severity::Error) > 0;
     output::print(&text, if bad { 2 } else { u8::from(outcome.parsed.count(Severity::Warning) > 0) })
+}
+
+/// Runs the checks that inspect the programs and services of this host.
+pub(super) fn host_findings(configuration: &Configuration) -> Vec<Diagnostic> {
+    let mut diagnostics = Vec::new();
+    diagnostics.extend(super::setup::replica::findings(configuration));
+    diagnostics.extend(super::ocf::findings(configuration));
+    diagnostics.extend(programs::findings(configuration));
+    diagnostics.extend(preflight::findings(configuration));
+    diagnostics
 }
 
 struct CheckReport {
@@ -139,7 +149,7 @@ impl CheckReport {
             "fixed": done,
             "assumed": assumptions,
             "fix_failed": self.failed,
-            "configuration": self.parsed.configuration.as_ref().map(systole_config::Configuration::without_secrets),
+            "configuration": self.parsed.configuration.as_ref().map(Configuration::without_secrets),
             "level": level,
             "cables": self.parsed.configuration.as_ref().map(cables::inspect_serial_ports),
             "wake_on_lan": self.parsed.configuration.as_ref().map(|c| cables::wake_on_lan_interfaces(c, &facts.interfaces)),

@@ -4,7 +4,7 @@
 mod queries;
 
 pub use queries::{
-    Compare, ControlQuery, ExplainQuery, History, Probes, ReadKeys, StatusQuery, StatusWithLevelQuery,
+    ApplyQuery, Compare, ControlQuery, ExplainQuery, History, Probes, ReadKeys, StatusQuery, StatusWithLevelQuery,
     TestNotifications,
 };
 

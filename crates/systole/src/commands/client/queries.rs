@@ -3,6 +3,7 @@
 use crate::commands::status::StatusReport;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use systole_protocol::apply::{ApplyRequest, ApplyResponse};
 use systole_protocol::text::clean;
 use systole_protocol::{
     ConfigComparison, ControlResponse, DeliveryReport, HandsRequest, NodeHistory, ProbedAddress, RequestKind,
@@ -82,5 +83,21 @@ impl ControlQuery for ClusterRequest {
         } else {
             None
         }
+    }
+}
+
+/// Sends a request of `systole apply` to a node.
+pub struct ApplyQuery {
+    pub node: NodeName,
+    pub request: ApplyRequest,
+}
+
+impl ControlQuery for ApplyQuery {
+    type Answer = ApplyResponse;
+    fn wanted(self) -> RequestKind {
+        RequestKind::Apply { node: self.node, request: self.request }
+    }
+    fn read(response: ControlResponse) -> Option<ApplyResponse> {
+        response.apply
     }
 }

@@ -43,7 +43,7 @@ pub fn of_restart(paths: &Paths) -> anyhow::Result<RestartChanges> {
 }
 
 /// Compares two versions of haresources. `before` is `None` if the running version is unknown.
-fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> RestartChanges {
+pub fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> RestartChanges {
     let mut lines = Vec::new();
     let mut interrupts = Vec::new();
     let known = before.is_some();

@@ -187,7 +187,7 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
 }
 
 /// Returns true if the daemon confirms that none of these groups runs here or is about to.
-fn is_standby_for(keys: &[String], paths: &Paths) -> bool {
+pub(super) fn is_standby_for(keys: &[String], paths: &Paths) -> bool {
     let Ok(status_report) = ControlClient::of(paths).request(StatusQuery) else { return false };
     keys.iter()
         .all(|key| status_report.status.groups.iter().any(|group| group.key == *key && group.here == ClaimState::Idle))

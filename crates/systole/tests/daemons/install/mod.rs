@@ -1,5 +1,6 @@
 //! Runs the commands of docs/install.md, monitoring.md and operate.md on two fresh machines with systemd. See
 //! scripts/test/install.sh for tests of the published package.
+mod apply;
 mod data;
 mod pages;
 

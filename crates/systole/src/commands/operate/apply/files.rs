@@ -1,0 +1,158 @@
+//! Replaces and restores one configuration file without losing an operator's edit.
+
+use anyhow::{Context, ensure};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use systole_host::config_files::keys;
+use systole_host::paths::Paths;
+use systole_host::state::{DiskDirectory, StateStore, WriterProcess, accepted};
+
+const BACKUP: &str = "before-apply";
+
+/// ha.cf or haresources, as it was before the change.
+#[derive(Debug)]
+pub struct ConfigFile {
+    pub name: &'static str,
+    /// The path with symbolic links resolved.
+    path: PathBuf,
+    pub mode: u32,
+    pub on_disk: Vec<u8>,
+    /// The text that the daemon runs with.
+    pub running: Vec<u8>,
+}
+
+impl ConfigFile {
+    /// Reads the file and the daemon's copy of it.
+    pub fn read(paths: &Paths, name: &'static str) -> anyhow::Result<ConfigFile> {
+        let source = keys::source(&paths.config().join(name))?;
+        let running = accepted::text(&paths.state_dir, name)
+            .with_context(|| format!("the daemon has saved no copy of {name} to roll back to; see its log"))?;
+        let path = fs::canonicalize(&source.path)?;
+        Ok(ConfigFile { name, path, mode: source.mode, on_disk: source.text.to_vec(), running })
+    }
+}
+
+/// A file and its new content.
+#[derive(Debug)]
+pub struct FileChange {
+    pub file: ConfigFile,
+    pub text: Vec<u8>,
+    /// The permissions on the sending node. Whoever cannot read the file there must not read it here.
+    pub sender_mode: u32,
+}
+
+impl FileChange {
+    /// Returns whether the file or the running configuration differs from the new text.
+    pub fn is_needed(&self) -> bool {
+        self.text != self.file.running || self.text != self.file.on_disk
+    }
+
+    /// Returns whether the file has an unapplied edit other than the new text.
+    pub fn replaces_edit(&self) -> bool {
+        self.file.on_disk != self.file.running && self.file.on_disk != self.text
+    }
+
+    /// Returns the permissions of the new file.
+    pub fn mode(&self) -> u32 {
+        self.file.mode & (self.sender_mode | 0o700)
+    }
+
+    /// Saves the running text beside the file, so that a rollback only has to rename it, even on a full disk.
+    pub fn back_up(&self) -> anyhow::Result<()> {
+        self.write(&self.file.path.with_added_extension(BACKUP), &self.file.running, self.file.mode)
+    }
+
+    /// Fails if the file was edited after it was checked.
+    pub fn ensure_unchanged(&self) -> anyhow::Result<()> {
+        let unchanged = fs::read(&self.file.path).is_ok_and(|text| text == self.file.on_disk);
+        ensure!(unchanged, "{} was edited after the check", self.file.path.display());
+        Ok(())
+    }
+
+    /// Writes the new text.
+    pub fn install(&self, report: &mut Vec<String>) -> anyhow::Result<()> {
+        if self.replaces_edit() {
+            self.save_edit(report)?;
+        }
+        if self.text == self.file.on_disk { Ok(()) } else { self.write(&self.file.path, &self.text, self.mode()) }
+    }
+
+    /// Puts the previously running text back.
+    pub fn restore(&self, report: &mut Vec<String>) -> anyhow::Result<()> {
+        let path = &self.file.path;
+        match fs::read(path) {
+            Ok(text) if text == self.file.running => return Ok(()),
+            // This is a received copy, and the sender has the original.
+            Ok(text) if text == self.text && text != self.file.on_disk => {}
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            _ => self.save_edit(report)?,
+        }
+        fs::rename(path.with_added_extension(BACKUP), path)
+            .and_then(|()| path.parent().map_or(Ok(()), |directory| fs::File::open(directory)?.sync_all()))
+            .with_context(|| format!("cannot restore {}", path.display()))
+    }
+
+    /// Gives the file a second, unused name before it is replaced. A hard link needs no space for the content.
+    fn save_edit(&self, report: &mut Vec<String>) -> anyhow::Result<()> {
+        let path = &self.file.path;
+        let mut names = (1..u32::MAX).map(|number| path.with_added_extension(format!("edited-{number}")));
+        let saved = names.find(|name| name.symlink_metadata().is_err()).context("too many saved edits")?;
+        fs::hard_link(path, &saved)
+            .or_else(|_| fs::copy(path, &saved).map(drop))
+            .with_context(|| format!("cannot create {}", saved.display()))?;
+        report.push(format!("the edited {} is saved as {}", self.file.name, saved.display()));
+        Ok(())
+    }
+
+    fn write(&self, path: &Path, text: &[u8], mode: u32) -> anyhow::Result<()> {
+        let write = || {
+            let owner = fs::metadata(&self.file.path)?;
+            let name = path.file_name().and_then(|name| name.to_str());
+            let (directory, name) = path.parent().zip(name).ok_or(io::Error::from(ErrorKind::InvalidFilename))?;
+            let directory = DiskDirectory::new(directory).owned_by(owner.uid(), owner.gid(), mode);
+            StateStore::new(directory, WriterProcess::Command).replace(name, text)
+        };
+        write().with_context(|| format!("cannot write {}", path.display()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn installed(directory: &Path, on_disk: &str) -> FileChange {
+        let path = directory.join("ha.cf");
+        fs::write(&path, on_disk).unwrap();
+        let file = ConfigFile { name: "ha.cf", path, mode: 0o644, on_disk: on_disk.into(), running: "old".into() };
+        let change = FileChange { file, text: "new".into(), sender_mode: 0o600 };
+        change.back_up().unwrap();
+        change.install(&mut Vec::new()).unwrap();
+        change
+    }
+
+    #[test]
+    fn rollback_restores_the_running_text_and_keeps_every_edit() {
+        let directory = tempfile::tempdir().unwrap();
+        let read = |name| fs::read_to_string(directory.path().join(name)).unwrap();
+        for on_disk in ["old", "new", "other"] {
+            let change = installed(directory.path(), on_disk);
+            assert_eq!(read("ha.cf"), "new");
+            change.restore(&mut Vec::new()).unwrap();
+            assert_eq!(read("ha.cf"), "old");
+        }
+        let change = installed(directory.path(), "old");
+        fs::write(&change.file.path, "meanwhile").unwrap();
+        change.restore(&mut Vec::new()).unwrap();
+        assert_eq!(["ha.cf.edited-1", "ha.cf.edited-2", "ha.cf.edited-3"].map(read), ["new", "other", "meanwhile"]);
+    }
+
+    #[test]
+    fn private_file_stays_private_on_the_receiver() {
+        let directory = tempfile::tempdir().unwrap();
+        let change = installed(directory.path(), "old");
+        assert_eq!(fs::metadata(change.file.path).unwrap().mode() & 0o777, 0o600);
+    }
+}

@@ -1,0 +1,92 @@
+//! Decides whether a reloaded configuration works. Problems that existed before the change do not count.
+
+use super::local::POLL_INTERVAL;
+use crate::commands::client::{ControlClient, StatusQuery};
+use anyhow::{bail, ensure};
+use std::time::{Duration, Instant};
+use systole_host::paths::Paths;
+use systole_types::status::GroupStatus;
+use systole_types::{ClaimState, ClusterStatus, Fitness, NodeName};
+
+/// The wait for a peer's heartbeats, and for some node to begin starting a group.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The wait for services to start or stop. Their own timeouts normally end it sooner.
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// Waits until this node has finished starting and stopping resources, and its peers receive its heartbeats.
+pub fn wait_for_node(paths: &Paths, before: &ClusterStatus) -> anyhow::Result<()> {
+    let is_connected = |status: &ClusterStatus, name: &NodeName| {
+        status.nodes.iter().any(|node| node.name == *name && node.hears_us == Some(true))
+    };
+    let lost_peer = |status: &ClusterStatus| {
+        let mut names = status.nodes.iter().map(|node| &node.name);
+        names.find(|name| is_connected(before, name) && !is_connected(status, name)).cloned()
+    };
+    let status = settle(paths, before, |status| lost_peer(status).is_none())?;
+    match lost_peer(&status) {
+        Some(peer) => bail!("{peer} no longer receives this node's heartbeats"),
+        None => Ok(()),
+    }
+}
+
+/// Waits until all groups run that are new or ran before. Calls `keep_alive` regularly.
+pub fn wait_for_cluster(paths: &Paths, before: &ClusterStatus, mut keep_alive: impl FnMut()) -> anyhow::Result<()> {
+    let is_missing = |group: &GroupStatus| {
+        group.owners.is_empty() && earlier(before, group).is_none_or(|earlier| !earlier.owners.is_empty())
+    };
+    let status = settle(paths, before, |status| {
+        keep_alive();
+        !status.groups.iter().any(is_missing)
+    })?;
+    for group in status.groups.iter().filter(|group| is_missing(group)) {
+        ensure!(earlier(before, group).is_none(), "{} no longer runs: {}", group.label(), group.why);
+        // A new group may rightly wait, for example for a leader or for the end of maintenance.
+        println!("warning: {} has not started yet; see: systole why", group.label());
+    }
+    Ok(())
+}
+
+/// Returns the status once no group is starting or stopping, and `is_complete` holds or has timed out.
+fn settle(
+    paths: &Paths,
+    before: &ClusterStatus,
+    mut is_complete: impl FnMut(&ClusterStatus) -> bool,
+) -> anyhow::Result<Box<ClusterStatus>> {
+    let started = Instant::now();
+    let mut last_busy = started;
+    let is_busy = |group: &GroupStatus| {
+        matches!(group.here, ClaimState::Starting | ClaimState::Stopping) || !group.starting.is_empty()
+    };
+    // A group that was already failing or in a crash loop may never come to rest.
+    let was_steady = |group: &GroupStatus| {
+        earlier(before, group).is_none_or(|earlier| !is_busy(earlier) && !earlier.owners.is_empty())
+    };
+    loop {
+        let status = ControlClient::of(paths).request(StatusQuery)?.status;
+        for group in &status.groups {
+            let known = earlier(before, group).map(|earlier| failed_nodes(earlier, before)).unwrap_or_default();
+            if let Some(node) = failed_nodes(group, &status).into_iter().find(|node| !known.contains(node)) {
+                let cause = group.failure.as_deref().filter(|_| *node == status.node).unwrap_or("see systole history");
+                bail!("{} failed on {node}: {cause}", group.label());
+            }
+        }
+        let complete = is_complete(&status);
+        if let Some(group) = status.groups.iter().find(|group| is_busy(group) && was_steady(group)) {
+            ensure!(started.elapsed() < SERVICE_TIMEOUT, "{} is still starting or stopping", group.label());
+            last_busy = Instant::now();
+        } else if complete || last_busy.elapsed() >= RESPONSE_TIMEOUT {
+            return Ok(status);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn earlier<'a>(before: &'a ClusterStatus, group: &GroupStatus) -> Option<&'a GroupStatus> {
+    before.groups.iter().find(|earlier| earlier.key == group.key)
+}
+
+fn failed_nodes<'a>(group: &'a GroupStatus, status: &'a ClusterStatus) -> Vec<&'a NodeName> {
+    let here = (group.fitness == Fitness::Failed || group.here == ClaimState::Blocked).then_some(&status.node);
+    let peers = group.unfit.iter().filter(|(_, fitness)| *fitness == Fitness::Failed).map(|(node, _)| node);
+    here.into_iter().chain(peers).chain(&group.blocked_on).collect()
+}

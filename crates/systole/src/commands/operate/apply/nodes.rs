@@ -1,0 +1,167 @@
+//! The command's connection to the participants. Requests are repeated while packets are lost or a daemon restarts.
+
+use super::local::{self, LEASE, POLL_INTERVAL};
+use super::transaction::REPORT_MAX;
+use crate::commands::client::{ApplyQuery, ClientError, ControlClient};
+use anyhow::{Context, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use std::collections::BTreeMap;
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
+use systole_host::paths::Paths;
+use systole_protocol::apply::{
+    self, ApplyPhase, ApplyRefusal, ApplyRequest, ApplyResponse, ApplyStep, CHUNK, UploadedFile,
+};
+use systole_protocol::text::clean;
+use systole_types::NodeName;
+
+/// The wait for a node that is not expected to restart.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The nodes that this command has reserved.
+pub struct Participants<'a> {
+    paths: &'a Paths,
+    me: NodeName,
+    tokens: BTreeMap<NodeName, u64>,
+    renewed: Instant,
+}
+
+impl<'a> Participants<'a> {
+    /// Starts without any reserved node.
+    pub fn new(paths: &'a Paths, me: NodeName) -> Self {
+        Participants { paths, me, tokens: BTreeMap::new(), renewed: Instant::now() }
+    }
+
+    /// Reserves a node.
+    pub fn begin(&mut self, node: &NodeName) -> anyhow::Result<()> {
+        let request = ApplyRequest::Begin { origin: self.me.clone(), run: local::random_number()? };
+        let ApplyResponse::Begun { token } = self.request(node, &request, SHORT_TIMEOUT)? else {
+            return Err(unexpected(node));
+        };
+        self.tokens.insert(node.clone(), token);
+        Ok(())
+    }
+
+    /// Sends a file in chunks.
+    pub fn upload(&mut self, node: &NodeName, file: UploadedFile, text: &[u8]) -> anyhow::Result<()> {
+        for (index, chunk) in text.chunks(CHUNK).enumerate() {
+            let step = ApplyStep::Upload { file, offset: index * CHUNK, base64: BASE64_STANDARD.encode(chunk) };
+            self.step(node, step, SHORT_TIMEOUT)?;
+        }
+        Ok(())
+    }
+
+    /// Requests a step, and returns the phase in which it ends.
+    pub fn run(&mut self, node: &NodeName, step: &ApplyStep) -> anyhow::Result<ApplyPhase> {
+        loop {
+            match self.step(node, step.clone(), LEASE.get())? {
+                ApplyResponse::Phase(ApplyPhase::Working) => std::thread::sleep(POLL_INTERVAL),
+                ApplyResponse::Phase(phase) => return Ok(phase),
+                _ => return Err(unexpected(node)),
+            }
+        }
+    }
+
+    /// Fetches the text that explains a node's phase.
+    pub fn report(&mut self, node: &NodeName) -> anyhow::Result<String> {
+        let mut text = Vec::new();
+        loop {
+            let step = ApplyStep::Report { offset: text.len() };
+            let ApplyResponse::Report { base64 } = self.step(node, step, SHORT_TIMEOUT)? else {
+                return Err(unexpected(node));
+            };
+            if base64.is_empty() || text.len() > REPORT_MAX {
+                return Ok(String::from_utf8_lossy(&text).into_owned());
+            }
+            text.extend(BASE64_STANDARD.decode(base64).map_err(|_| unexpected(node))?);
+        }
+    }
+
+    /// Checks that all these nodes are reachable and can commit.
+    pub fn confirm_installed(&mut self, nodes: &[NodeName]) -> anyhow::Result<()> {
+        nodes.iter().try_for_each(|node| self.expect(node, &ApplyStep::Poll, ApplyPhase::Installed))
+    }
+
+    /// Commits on every node, even if that fails on one.
+    pub fn commit(&mut self, nodes: &[NodeName]) -> anyhow::Result<()> {
+        let mut outcome = Ok(());
+        for node in nodes {
+            outcome = outcome.and(self.expect(node, &ApplyStep::Commit, ApplyPhase::Committed));
+            self.tokens.remove(node);
+        }
+        outcome
+    }
+
+    /// Ends all open transactions. If a request is lost, the lease ends that one.
+    pub fn release(self) {
+        self.send_to_all(&ApplyStep::RollBack);
+    }
+
+    /// Keeps the nodes that wait for their turn from rolling back.
+    pub fn renew_leases(&mut self) {
+        if self.renewed.elapsed() >= RENEWAL_INTERVAL {
+            self.send_to_all(&ApplyStep::Poll);
+            self.renewed = Instant::now();
+        }
+    }
+
+    fn send_to_all(&self, step: &ApplyStep) {
+        for (node, &token) in &self.tokens {
+            let _ = self.send_once(node, &ApplyRequest::Step { token, step: step.clone() });
+        }
+    }
+
+    fn expect(&mut self, node: &NodeName, step: &ApplyStep, phase: ApplyPhase) -> anyhow::Result<()> {
+        ensure!(self.run(node, step)? == phase, "{node} lost contact with this command, and has rolled back");
+        Ok(())
+    }
+
+    fn step(&mut self, node: &NodeName, step: ApplyStep, timeout: Duration) -> anyhow::Result<ApplyResponse> {
+        let token = *self.tokens.get(node).with_context(|| format!("{node} is unreachable"))?;
+        self.request(node, &ApplyRequest::Step { token, step }, timeout)
+    }
+
+    fn request(&mut self, node: &NodeName, request: &ApplyRequest, timeout: Duration) -> anyhow::Result<ApplyResponse> {
+        let started = Instant::now();
+        let mut has_answered = false;
+        while started.elapsed() < if has_answered { LEASE.get() } else { timeout } {
+            self.renew_leases();
+            match self.send_once(node, request)? {
+                ApplyResponse::Refused(refusal) => bail!("{node} refused: {}", clean(&refusal.to_string(), 1000)),
+                ApplyResponse::NotReady => has_answered = true,
+                ApplyResponse::NoResponse => {}
+                response => return Ok(response),
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        // Forget the node, so that the rollback of the others does not wait for it again.
+        ensure!(self.tokens.remove(node).is_none(), "{node} has stopped answering");
+        ensure!(!has_answered, "{node} did not become ready; see the log of systoled there");
+        bail!(
+            "{node} does not answer on any network link: it is down, does not encrypt its heartbeats, or runs a \
+             version without `systole apply`"
+        )
+    }
+
+    fn send_once(&self, node: &NodeName, request: &ApplyRequest) -> Result<ApplyResponse, ClientError> {
+        // The local participant must stay reachable if its daemon does not come back.
+        if *node == self.me && matches!(request, ApplyRequest::Step { .. }) {
+            let Ok(stream) = UnixStream::connect(apply::socket(&self.paths.run_dir)) else {
+                return Ok(ApplyResponse::Refused(ApplyRefusal::UnknownTransaction));
+            };
+            let response = local::send(&stream, request).and_then(|()| local::receive(&stream));
+            return Ok(response.unwrap_or(ApplyResponse::NoResponse));
+        }
+        match ControlClient::of(self.paths).request(ApplyQuery { node: node.clone(), request: request.clone() }) {
+            Err(
+                ClientError::NoDaemon { .. } | ClientError::Closed | ClientError::Timeout { .. } | ClientError::Io(_),
+            ) => Ok(ApplyResponse::NoResponse),
+            response => response,
+        }
+    }
+}
+
+fn unexpected(node: &NodeName) -> anyhow::Error {
+    anyhow::anyhow!("unexpected response from {node}; check that all nodes run the same version")
+}

@@ -1,0 +1,143 @@
+//! Checks the received files against this node, and describes what they change. Writes nothing.
+
+use super::files::{ConfigFile, FileChange};
+use super::install::Installation;
+use super::transaction::Upload;
+use crate::commands::check;
+use crate::commands::operate::{changes, restart};
+use anyhow::{Context, anyhow, ensure};
+use similar::{ChangeTag, TextDiff};
+use std::time::Duration;
+use systole_config::{Configuration, LinkConfig, ParseResult, Severity, adapt_ha_cf, plain_text, redact_line};
+use systole_drivers::executor::reload;
+use systole_host::machine::manager::ServiceManager;
+use systole_host::machine::{host_facts, running};
+use systole_host::paths::Paths;
+use systole_host::state::{DiskDirectory, StateDisk, accepted};
+use systole_protocol::apply::ApplyOptions;
+
+/// After this time, a longer difference than the shortest one is good enough.
+const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns what to install, or `None` if the node is up to date.
+pub fn prepare(
+    paths: &Paths,
+    upload: Upload,
+    options: ApplyOptions,
+    report: &mut Vec<String>,
+) -> anyhow::Result<Option<Installation>> {
+    let files = file_changes(paths, upload, options, report)?;
+    if !files.iter().any(FileChange::is_needed) {
+        report.push("no changes".into());
+        return Ok(None);
+    }
+    for change in &files {
+        let name = change.file.name;
+        report.extend(difference(name, &change.file.running, &change.text));
+        if change.replaces_edit() {
+            ensure!(options.overwrite, "{name} has an unapplied edit on this node; to replace it, add --overwrite");
+            report.push(format!("the unapplied edit of {name} will be saved as {name}.edited-NUMBER"));
+        }
+    }
+    let ParseResult { configuration, mut diagnostics, .. } = parse(paths, &files, |change| &change.text);
+    diagnostics.extend(configuration.iter().flat_map(check::host_findings));
+    report.extend(diagnostics.iter().filter(|found| found.severity >= Severity::Warning).map(check::render));
+    let is_valid = diagnostics.iter().all(|found| found.severity != Severity::Error);
+    let configuration = configuration.filter(|_| is_valid).context("the configuration has errors")?;
+    if let Some(before) = parse(paths, &files, |change| &change.file.running).configuration {
+        ensure_nodes_stay_connected(&before, &configuration)?;
+    }
+    let work = changes::between(reload::read(&paths.run_dir).as_deref(), &configuration.groups);
+    report.extend(work.lines);
+    ensure!(
+        options.restart
+            || options.dry_run
+            || work.interrupts.is_empty()
+            || restart::is_standby_for(&work.interrupts, paths),
+        "a running service would be restarted; to allow it, add --restart"
+    );
+    ensure_node_can_reload(paths)?;
+    let files = files.into_iter().filter(FileChange::is_needed).collect();
+    Ok(Some(Installation::new(paths.clone(), files, options.restart)))
+}
+
+fn file_changes(
+    paths: &Paths,
+    upload: Upload,
+    options: ApplyOptions,
+    report: &mut Vec<String>,
+) -> anyhow::Result<[FileChange; 2]> {
+    let ha_cf = ConfigFile::read(paths, "ha.cf")?;
+    let haresources = ConfigFile::read(paths, "haresources")?;
+    let mut text = upload.ha_cf;
+    if !options.overwrite {
+        let adapted = adapt_ha_cf(&upload.base_ha_cf, &text, &ha_cf.running).map_err(|conflict| {
+            anyhow!("{conflict}; edit and reload each node, or add --overwrite if the new lines suit all nodes")
+        })?;
+        report.extend(adapted.kept.iter().map(|directive| format!("keeps its own `{directive}` lines")));
+        text = adapted.text;
+    }
+    Ok([
+        FileChange { file: ha_cf, text, sender_mode: options.ha_cf_mode },
+        FileChange { file: haresources, text: upload.haresources, sender_mode: options.haresources_mode },
+    ])
+}
+
+/// Parses one version of the files as if it were installed, beside this node's keys and scripts.
+fn parse(paths: &Paths, files: &[FileChange; 2], version: fn(&FileChange) -> &Vec<u8>) -> ParseResult {
+    let mut sources = host_facts::sources(paths);
+    for (source, change) in [&mut sources.ha_cf, &mut sources.haresources].into_iter().zip(files) {
+        if let Ok(source) = source {
+            source.text = version(change).clone().into();
+            source.mode = change.mode();
+        }
+    }
+    systole_config::read(&sources, &host_facts::gather_facts(paths, &sources))
+}
+
+/// Nodes are reloaded in turn, so the old and the new configuration must be able to exchange messages.
+fn ensure_nodes_stay_connected(before: &Configuration, after: &Configuration) -> anyhow::Result<()> {
+    let stays = |link: &LinkConfig| link.device().is_some() && after.links.contains(link);
+    ensure!(
+        before.core.nodes.len() == 1 || before.links.iter().any(stays),
+        "every network link would change, which could partition the cluster; add the new link and apply, then remove \
+         the old one and apply again"
+    );
+    Ok(())
+}
+
+fn ensure_node_can_reload(paths: &Paths) -> anyhow::Result<()> {
+    let pid = running::pid(&paths.run_dir).context("systoled is not running")?;
+    ensure!(
+        ServiceManager::of(pid).is_some(),
+        "no service manager runs systoled, so it would not restart after a reload"
+    );
+    ensure!(
+        !running::changed_files(paths, pid).contains(&"authkeys"),
+        "authkeys has an unapplied edit, which cannot be sent or rolled back; undo it, or run there: systole reload"
+    );
+    for directory in [paths.config(), accepted::directory(&paths.state_dir)] {
+        DiskDirectory::new(&directory)
+            .has_room()
+            .with_context(|| format!("cannot write to {}", directory.display()))?;
+    }
+    Ok(())
+}
+
+/// Lists the removed and added lines, without secrets.
+fn difference(name: &str, old: &[u8], new: &[u8]) -> Vec<String> {
+    let [old, new] = [old, new].map(|text| plain_text(text).unwrap_or_default());
+    let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(old.as_str(), new.as_str());
+    let changed = diff.iter_all_changes().filter(|change| change.tag() != ChangeTag::Equal);
+    changed.map(|change| format!("{} {name}: {}", change.tag(), redact_line(change.value().trim_end()))).collect()
+}
+
+#[cfg(test)]
+#[test]
+fn difference_shows_changed_lines_without_secrets() {
+    let new =
+        "node a b\ndeadtime 9\n#@ fence a http password=hush\n#@ notify root https://chat/hush\na db::token=hush\n";
+    let lines = difference("ha.cf", b"node a b\ndeadtime 5\n", new.as_bytes());
+    assert_eq!(lines[..3], ["- ha.cf: deadtime 5", "+ ha.cf: deadtime 9", "+ ha.cf: #@ fence a http ***"]);
+    assert!(lines.len() == 5 && !lines.concat().contains("hush"), "{lines:?}");
+}
