@@ -213,3 +213,24 @@ fn second_command_is_refused_and_killed_command_is_rolled_back() {
     pair.assert_runs_original_haresources(BETA);
     pair.sh(ALPHA, "systole apply; systemctl is-active mail; systole diff");
 }
+
+#[test]
+fn options_allow_a_restart_and_replace_the_lines_of_the_peer() {
+    let pair = SystemdPair::start("");
+    pair.sh(BETA, "echo '# unfinished' >>ha.cf");
+    pair.sh(ALPHA, "echo ucast eth0 192.168.1.1 >>ha.cf; sed -i 's/systemd:/systemd:mail.service &/' haresources");
+    pair.sh(ALPHA, "systole apply --restart --overwrite; systemctl is-active mail; systemctl is-active shop");
+    assert_eq!(pair.sh(BETA, "cat ha.cf haresources"), pair.sh(ALPHA, "cat ha.cf haresources"));
+    pair.sh(BETA, "grep unfinished ha.cf.edited-1");
+}
+
+#[test]
+fn service_address_changes_in_two_steps_so_that_the_service_never_runs_twice() {
+    let pair = SystemdPair::start("");
+    pair.fails(ALPHA, "sed -i 's/236/238/; s/alpha/beta/' haresources; systole apply", &["could run on two nodes"]);
+    pair.sh(ALPHA, "sed -i 's,beta,& 192.168.1.236/24/eth0,' haresources; systole apply");
+    pair.sh(ALPHA, "sed -i 's, 192.168.1.236/24/eth0,,' haresources; systole apply; systemctl is-active shop");
+    assert_eq!(pair.sh(ALPHA, "ip address | grep -o '192.168.1.23.'"), "192.168.1.238\n");
+    assert_eq!(pair.sh(BETA, "systemctl show shop --value -p InactiveExitTimestampMonotonic"), "0\n");
+    assert!(!pair.sh(BETA, "systole history").contains("beta starts"));
+}

@@ -8,7 +8,9 @@ use crate::commands::operate::{changes, restart};
 use anyhow::{Context, anyhow, ensure};
 use similar::{ChangeTag, TextDiff};
 use std::time::Duration;
-use systole_config::{Configuration, LinkConfig, ParseResult, Severity, adapt_ha_cf, plain_text, redact_line};
+use systole_config::{
+    Configuration, LinkConfig, ParseResult, Resource, ResourceGroup, Severity, adapt_ha_cf, plain_text, redact_line,
+};
 use systole_drivers::executor::reload;
 use systole_host::machine::manager::ServiceManager;
 use systole_host::machine::{host_facts, running};
@@ -47,7 +49,9 @@ pub fn prepare(
     if let Some(before) = parse(paths, &files, |change| &change.file.running).configuration {
         ensure_nodes_stay_connected(&before, &configuration)?;
     }
-    let work = changes::between(reload::read(&paths.run_dir).as_deref(), &configuration.groups);
+    let groups = reload::read(&paths.run_dir);
+    ensure_resources_stay_in_their_groups(groups.as_deref().unwrap_or_default(), &configuration.groups)?;
+    let work = changes::between(groups.as_deref(), &configuration.groups);
     report.extend(work.lines);
     ensure!(
         options.restart
@@ -103,6 +107,31 @@ fn ensure_nodes_stay_connected(before: &Configuration, after: &Configuration) ->
         "every network link would change, which could partition the cluster; add the new link and apply, then remove \
          the old one and apply again"
     );
+    Ok(())
+}
+
+/// Between two reloads, one node could run a resource in its old group and another in its new one. That would mount a
+/// file system twice.
+fn ensure_resources_stay_in_their_groups(before: &[ResourceGroup], after: &[ResourceGroup]) -> anyhow::Result<()> {
+    let contains = |group: &ResourceGroup, resource: &Resource| {
+        let identity = resource.identity();
+        identity.is_some() && group.resources.iter().any(|other| other.identity() == identity)
+    };
+    let leaves_a_group = |resource: &Resource| {
+        let stays_in = |old| after.iter().any(|new| contains(new, resource) && new.earlier(before) == Some(old));
+        before.iter().any(|old| contains(old, resource) && !stays_in(old))
+    };
+    for group in after {
+        let earlier = group.earlier(before);
+        for resource in &group.resources {
+            ensure!(
+                earlier.is_some_and(|earlier| contains(earlier, resource)) || !leaves_a_group(resource),
+                "{} would move to another group, and could run on two nodes meanwhile; remove it and apply, then add it \
+                 and apply again. To change a group's address, add the new one first, and remove the old one afterwards",
+                redact_line(&resource.word)
+            );
+        }
+    }
     Ok(())
 }
 
