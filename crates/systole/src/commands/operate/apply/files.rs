@@ -39,7 +39,7 @@ impl ConfigFile {
 pub struct FileChange {
     pub file: ConfigFile,
     pub text: Vec<u8>,
-    /// The permissions on the sending node. Whoever cannot read the file there must not read it here.
+    /// The permissions on the sending node. A user who cannot read the file there must not read it here.
     pub sender_mode: u32,
 }
 
