@@ -8,7 +8,7 @@ const TASKS: [(&str, &[&str]); 5] = [
     ("Set up", &["init", "join", "invite"]),
     ("Monitor", &["status", "why", "history", "top", "web"]),
     ("Operate", &["standby", "takeover", "move", "maintenance", "cleanup", "restart"]),
-    ("Configure", &["check", "reload", "diff", "keygen", "keys", "witness", "replica"]),
+    ("Configure", &["check", "apply", "reload", "diff", "keygen", "keys", "witness", "replica"]),
     ("Test", &["drill", "fence", "plan", "rehearse", "demo"]),
 ];
 
