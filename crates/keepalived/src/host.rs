@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// A source of files. Tests and the fuzzer keep theirs in memory.
@@ -11,6 +12,11 @@ pub trait Host {
 
     /// Lists at most `limit` files that match a shell pattern, in alphabetical order.
     fn matches(&self, pattern: &str, limit: usize) -> Vec<PathBuf>;
+
+    /// Returns true if a user other than root is known to be able to change or replace the file.
+    fn is_writable_by_others(&self, _path: &Path) -> bool {
+        false
+    }
 }
 
 /// The file system of this machine.
@@ -38,5 +44,14 @@ impl Host for LocalHost {
         let wants_hidden = is_hidden(Path::new(&pattern));
         let paths = glob::glob(&pattern).into_iter().flatten().flatten();
         paths.filter(|path| !path.is_dir() && (wants_hidden || !is_hidden(path))).take(limit).collect()
+    }
+
+    fn is_writable_by_others(&self, path: &Path) -> bool {
+        let Ok(target) = fs::canonicalize(path) else { return false };
+        path.ancestors().chain(target.ancestors()).flat_map(fs::metadata).any(|file| {
+            let sticky = file.is_dir() && file.mode() & 0o1000 != 0;
+            let others = if file.gid() == 0 { 0o002 } else { 0o022 };
+            file.uid() != 0 || (!sticky && file.mode() & others != 0)
+        })
     }
 }

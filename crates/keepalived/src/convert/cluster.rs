@@ -1,0 +1,133 @@
+//! Matches the groups of different nodes, and works out which node each prefers.
+
+use super::files::unique_name;
+use crate::model::groups::{DEFAULT_PRIORITY, Group};
+use crate::report::{NoteKind, Report};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+/// A group as all nodes have it.
+pub struct ClusterGroup<'a> {
+    pub name: String,
+    /// The group in the first node's file.
+    pub first: &'a Group<'a>,
+    /// The group in each node's file, including the first.
+    pub versions: Vec<&'a Group<'a>>,
+    /// The indices of all nodes, with the home node first.
+    pub order: Vec<usize>,
+}
+
+impl ClusterGroup<'_> {
+    /// Returns the group in the file of the node with this rank, where 0 is the home node, if that file was read.
+    pub fn ranked(&self, rank: usize) -> Option<&Group<'_>> {
+        self.versions.get(*self.order.get(rank)?).copied()
+    }
+
+    /// Returns by how much the home node's priority exceeds the next, if both are known.
+    pub fn priority_gap(&self) -> Option<u8> {
+        Some(self.ranked(0)?.election.priority.abs_diff(self.ranked(1)?.election.priority))
+    }
+
+    /// Returns whether keepalived failed back, if the home node's file was read.
+    pub fn fails_back(&self) -> Option<bool> {
+        Some(self.ranked(0)?.election.preempts && self.priority_gap() != Some(0))
+    }
+}
+
+/// Merges the groups of the nodes whose files were read.
+pub fn merge<'a>(nodes: &'a [Vec<Group<'a>>], names: &[String], report: &mut Report) -> Vec<ClusterGroup<'a>> {
+    let Some((own, peers)) = nodes.split_first() else { return Vec::new() };
+    let mut seen = BTreeSet::new();
+    for address in own.iter().flat_map(|group| &group.addresses).filter(|address| !seen.insert(address.ip)) {
+        report.unsupported(
+            address.source,
+            "this address is listed twice. Put each node's configuration in its own file.",
+        );
+    }
+    let mut unmatched: Vec<Vec<&Group>> = peers.iter().map(|groups| groups.iter().collect()).collect();
+    let mut merged = Vec::new();
+    let mut taken = BTreeSet::new();
+    for first in own {
+        let mut versions = vec![first];
+        for (candidates, peer) in unmatched.iter_mut().zip(names.iter().skip(1)) {
+            match candidates.iter().position(|other| is_same_group(first, other)) {
+                Some(index) => versions.push(candidates.remove(index)),
+                None => report
+                    .unsupported(first.source, format!("the file of {peer} has no instance with these addresses.")),
+            }
+        }
+        for other in versions.iter().filter(|other| layout(other) != layout(first)) {
+            let reason = format!(
+                "all nodes need the same addresses and interface names. This file has `{}`; the first has `{}`.",
+                layout(other),
+                layout(first)
+            );
+            report.unsupported(other.source, reason);
+        }
+        let order = preference(&versions, own, names, report);
+        let name = unique_name(first.source.value(), |name| taken.contains(&name.to_lowercase()));
+        taken.insert(name.to_lowercase());
+        if name != first.source.value() {
+            report.note(NoteKind::Difference, &first.source.location, format!("The group is named {name}."));
+        }
+        merged.push(ClusterGroup { name, first, versions, order });
+    }
+    for group in unmatched.into_iter().flatten() {
+        report.unsupported(group.source, "the first file has no instance with these addresses.");
+    }
+    merged
+}
+
+fn is_same_group(one: &Group, other: &Group) -> bool {
+    match one.addresses.first() {
+        Some(address) => other.addresses.iter().any(|candidate| candidate.ip == address.ip),
+        None => one.source.value() == other.source.value(),
+    }
+}
+
+/// Describes the parts of a group that cannot differ between nodes.
+fn layout(group: &Group) -> String {
+    let addresses = group.addresses.iter().map(|address| address.resource.as_str());
+    let parts: BTreeSet<&str> = addresses.chain(group.transports.iter().map(|transport| transport.interface)).collect();
+    Vec::from_iter(parts).join(" ")
+}
+
+/// Orders the nodes by priority. `own` has all groups of the first node.
+fn preference(versions: &[&Group], own: &[Group], names: &[String], report: &mut Report) -> Vec<usize> {
+    let rank = |node: usize| versions.get(node).map(|group| (group.election.priority, group.election.starts_as_master));
+    let mut order: Vec<usize> = (0..names.len()).collect();
+    order.sort_by_key(|node| Reverse(rank(*node)));
+    if matches!(versions, [only] if !looks_preferred(only, own)) {
+        order.swap(0, 1);
+    }
+    let home = &names[order[0]];
+    let at = &versions[0].source.location;
+    if versions.len() < names.len() {
+        let missing = names[versions.len()..].join(" and ");
+        let text = format!(
+            "{home} is the home node, judging by `state` and `priority`, and the same settings and script \
+             arguments apply on {missing}. To be sure, give each node's file."
+        );
+        report.note(NoteKind::Assumption, at, text);
+    } else if versions[order[0]].election.priority == versions[order[1]].election.priority {
+        report.note(
+            NoteKind::Assumption,
+            at,
+            format!("The priorities are equal, so {home} is the home node, without failback."),
+        );
+    }
+    order
+}
+
+/// Estimates from one file alone whether its node has the highest priority.
+fn looks_preferred(group: &Group, own: &[Group]) -> bool {
+    let election = group.election;
+    let others = || own.iter().map(|other| other.election);
+    if others().any(|other| other.starts_as_master) {
+        election.starts_as_master
+    } else if others().any(|other| other.priority != election.priority) {
+        others().all(|other| other.priority <= election.priority)
+    } else {
+        election.priority > DEFAULT_PRIORITY || (election.priority == DEFAULT_PRIORITY && !election.preempts)
+    }
+}

@@ -1,0 +1,114 @@
+//! Renders ha.cf.
+
+use super::cluster::ClusterGroup;
+use super::files::{HEADER, Output, duration};
+use super::options::ImportOptions;
+use crate::model::groups::Transport;
+use crate::report::{NoteKind, Report};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// Adds ha.cf to the output.
+pub fn render(groups: &[ClusterGroup], output: &mut Output, report: &mut Report) {
+    let versions = || groups.iter().flat_map(|group| &group.versions);
+    let transports: Vec<&Transport> = versions().flat_map(|group| &group.transports).collect();
+    let virtual_ips = versions().flat_map(|group| &group.addresses).map(|address| address.ip).collect();
+    let nodes = output.options.nodes.join(" ");
+    let timeouts = timeouts(&transports, report);
+    let links = links(&transports, &virtual_ips, output.options, report).join("\n");
+    let failback = if fails_back(groups, report) { "on" } else { "off" };
+    let mut sections = vec![
+        format!("{HEADER}\n# Use the same file on all nodes. See `man ha.cf`."),
+        format!("# The nodes, as printed by `uname -n`.\nnode {nodes}"),
+        format!("# How soon a silent node is declared dead.\n{timeouts}"),
+        format!("# The heartbeat links. They use UDP port 694.\n{links}"),
+        format!("# Whether a group returns to its home node.\nauto_failback {failback}"),
+    ];
+    let recipients: BTreeSet<&str> = versions().flat_map(|group| &group.recipients).copied().collect();
+    if !recipients.is_empty() {
+        sections.push(format!("#@ notify {}", Vec::from_iter(recipients).join(" ")));
+    }
+    output.add("ha.cf", sections.join("\n\n") + "\n", 0o644);
+}
+
+fn timeouts(transports: &[&Transport], report: &mut Report) -> String {
+    let shortest = transports.iter().map(|transport| transport.interval).min().unwrap_or_default();
+    for slower in transports.iter().filter(|transport| transport.interval != shortest) {
+        let text =
+            format!("All groups share their timeouts, which follow the shortest advert_int, {}.", duration(shortest));
+        report.note(NoteKind::Difference, &slower.source.location, text);
+    }
+    if shortest == Duration::from_secs(1) {
+        return "#@ profile default".into();
+    }
+    // VRRP waits three intervals plus a skew, which is 0.6 intervals at the default priority.
+    format!("keepalive {}\ndeadtime {}", duration(shortest), duration(shortest * 36 / 10))
+}
+
+fn links(
+    transports: &[&Transport],
+    virtual_ips: &BTreeSet<IpAddr>,
+    options: &ImportOptions,
+    report: &mut Report,
+) -> Vec<String> {
+    let mut lines = BTreeSet::new();
+    let mut unicast = BTreeMap::new();
+    for transport in transports {
+        let interface = transport.interface;
+        if transport.unicast.is_empty() {
+            let has_ipv4 = transports.iter().any(|other| other.interface == interface && !other.is_ipv6);
+            lines.insert(if has_ipv4 {
+                format!("bcast {interface}")
+            } else {
+                format!("mcast6 {interface} ff02::694 694 1 0")
+            });
+        }
+        for ip in &transport.unicast {
+            let (_, addresses) =
+                unicast.entry((interface, ip.is_ipv6())).or_insert((transport.source, BTreeSet::new()));
+            addresses.insert(*ip);
+        }
+    }
+    let nodes = options.nodes.len();
+    for ((interface, is_ipv6), (source, mut addresses)) in unicast {
+        let mut own = options.own_addresses.iter().filter(|(name, _)| name == interface).map(|(_, ip)| *ip);
+        if addresses.len() < nodes
+            && let Some(ip) = own.find(|ip| ip.is_ipv6() == is_ipv6 && !virtual_ips.contains(ip))
+        {
+            addresses.insert(ip);
+            report.note(
+                NoteKind::Assumption,
+                &source.location,
+                format!("The peers reach this node at {ip}, its address on {interface}."),
+            );
+        }
+        if addresses.len() != nodes {
+            let advice = if addresses.len() < nodes {
+                "Give each node's file, or add this node's address as `unicast_src_ip`"
+            } else {
+                "Name every node in --nodes. Systole supports up to three"
+            };
+            let listed = addresses.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(", ");
+            report.unsupported(
+                source,
+                format!("{nodes} nodes need {nodes} unicast addresses on {interface}, but found {listed}. {advice}."),
+            );
+        }
+        let directive = if is_ipv6 { "ucast6" } else { "ucast" };
+        lines.extend(addresses.iter().map(|ip| format!("{directive} {interface} {ip}")));
+    }
+    lines.into_iter().collect()
+}
+
+fn fails_back(groups: &[ClusterGroup], report: &mut Report) -> bool {
+    let Some(first) = groups.iter().find_map(ClusterGroup::fails_back) else {
+        return groups.iter().all(|group| group.first.election.preempts);
+    };
+    for group in groups.iter().filter(|group| group.fails_back() == Some(!first)) {
+        let reason = "some instances fail back and others do not, but `auto_failback` applies to all groups. Use \
+             `nopreempt` in all instances, or distinct priorities without it.";
+        report.unsupported(group.first.source, reason);
+    }
+    first
+}
