@@ -51,7 +51,7 @@ pub fn render(groups: &[ClusterGroup], has_ipvs: bool, output: &mut Output, repo
             let bodies: Vec<String> = group.versions.iter().map(|version| hook_script(version)).collect();
             let name = output.script("hooks", &group.name, &bodies);
             lines.push(setting("hook", &output.absolute(&format!("hooks/{name}"))));
-            let text = "Notify scripts run one after the other, so each must exit. If one promotes a database, a \
+            let text = "Notify scripts run one after the other, and are killed after 60 s. If one promotes a database, a \
                  failover can still lose writes; a replica resource prevents that.";
             report.note(NoteKind::Difference, at, text);
         }

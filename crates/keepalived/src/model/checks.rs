@@ -135,8 +135,8 @@ impl<'a> Context<'a, '_> {
         let schedule = Schedule {
             every,
             timeout: self.seconds(definition, "timeout", "timeout=").unwrap_or(every),
-            fall: self.number(definition, "fall", 1..=u32::MAX, "fall=").unwrap_or(1),
-            rise: self.number(definition, "rise", 1..=u32::MAX, "rise=").unwrap_or(1),
+            fall: self.number(definition, "fall", 1..=65_535, "fall=").unwrap_or(1),
+            rise: self.number(definition, "rise", 1..=65_535, "rise=").unwrap_or(1),
         };
         let user = self.setting(definition, "user").inspect(|user| self.report.converted(user, "the check's user"));
         let Some(script) = self.setting(definition, "script") else {
