@@ -5,6 +5,7 @@
 pub mod core;
 pub mod files;
 pub mod frames;
+pub mod keepalived;
 pub mod lines;
 pub mod netlink;
 pub mod postgresql;

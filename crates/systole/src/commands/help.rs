@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 const TASKS: [(&str, &[&str]); 4] = [
     ("Monitor", &["status", "why", "history", "top", "web"]),
     ("Operate", &["standby", "takeover", "move", "maintenance", "cleanup", "restart"]),
-    ("Configure", &["check", "reload", "diff", "keygen", "keys", "witness", "replica"]),
+    ("Configure", &["check", "reload", "diff", "keygen", "keys", "witness", "replica", "import"]),
     ("Test", &["drill", "fence", "plan", "rehearse", "demo"]),
 ];
 

@@ -130,6 +130,10 @@ enum Command {
     ///
     /// Exit status: 0 success, 1 refused or failed.
     Keygen(keys::KeygenArgs),
+    /// Convert the configuration of keepalived
+    ///
+    /// Exit status: 0 success, 1 refused or failed.
+    Import(setup::import::ImportArgs),
     /// Show or rotate the keys of a running cluster
     ///
     /// Exit status: 0 success, 1 refused or not finished, 3 the daemon is not running.
@@ -229,6 +233,7 @@ pub fn main() -> ExitCode {
         Command::Cleanup(arguments) => switchover::cleanup(&arguments, &paths),
         Command::Check(arguments) => check::run(&arguments, &paths),
         Command::Keygen(arguments) => keys::keygen(&arguments, &paths),
+        Command::Import(arguments) => setup::import::run(&arguments, &paths),
         Command::Keys(arguments) => keys::run(&arguments, &paths),
         Command::Witness(arguments) => witness::run(&arguments, &paths),
         Command::Copy(arguments) => replica::run(&arguments, &paths),
