@@ -6,6 +6,10 @@ use crate::shell::{self, is_plain};
 use crate::syntax::Directive;
 use std::net::{IpAddr, Ipv4Addr};
 
+/// The options that keepalived accepts after an address.
+const ADDRESS_OPTIONS: &str = "dev label brd broadcast scope peer home -nodad mngtmpaddr noprefixroute autojoin \
+                               no_track preferred_lft track_group use_vmac";
+
 /// A line of `virtual_ipaddress`.
 #[derive(Debug, Clone)]
 pub struct Address<'a> {
@@ -43,6 +47,11 @@ impl<'a> Context<'a, '_> {
         let (mut label, mut broadcast) = (None, None);
         let mut options = line.values().iter().map(String::as_str);
         while let Some(option) = options.next() {
+            if !ADDRESS_OPTIONS.split(' ').any(|known| known == option) {
+                let text = "Words after the address that are not options are ignored, even further addresses.";
+                self.report.note(NoteKind::Ineffective, &line.location, text);
+                continue;
+            }
             match (option, options.next()) {
                 ("dev", Some(name)) => interface = Some(self.interface(line, name)?),
                 ("label", Some(name)) => label = Some(name),
@@ -88,7 +97,8 @@ impl<'a> Context<'a, '_> {
     /// Reads `virtual_routes` and `virtual_rules`, whose syntax is nearly that of `ip`.
     pub fn routes(&mut self, instance: &'a Directive) -> Vec<Route> {
         let mut routes = Vec::new();
-        for (keyword, object, add) in [("virtual_routes", "route", "replace"), ("virtual_rules", "rule", "add")] {
+        // `prepend` keeps the node's own route to the same destination, which `replace` would destroy.
+        for (keyword, object, add) in [("virtual_routes", "route", "prepend"), ("virtual_rules", "rule", "add")] {
             for line in self.list(instance, keyword, "a script in resource.d/") {
                 let words =
                     line.words.iter().map(String::as_str).filter(|word| !matches!(*word, "no_track" | "no-track"));

@@ -45,6 +45,15 @@ fn a_sync_group_becomes_one_group() {
 }
 
 #[test]
+fn address_options_are_kept_and_stray_words_are_named() {
+    let result =
+        import(&[&instance("state MASTER").replace(".50", ".50/24 dev eth1 label eth1:a brd 192.0.2.255 // web")]);
+    assert_eq!(settings(&result, "haresources")[0], "alpha IPaddr2::192.0.2.50/24/eth1:a/192.0.2.255");
+    assert!(file(&result, "checks/link-eth0").contains("dev eth0"));
+    assert_eq!(noted(&result, NoteKind::Ineffective), [4]);
+}
+
+#[test]
 fn the_weight_selects_needs_or_prefers() {
     for (tracking, kind) in [("up", "prefers"), ("up weight 0", "needs")] {
         let script = "vrrp_script up { script /bin/true\ninterval 3\nfall 2\nweight -5 }\n";

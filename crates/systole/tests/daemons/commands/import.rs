@@ -1,6 +1,6 @@
 //! `systole import keepalived` on lab machines, and the manual's steps to switch a serving pair.
 use super::documents::{blocks, document};
-use super::terminal::says;
+use super::terminal::wait_for_status;
 use crate::pair::{HARESOURCES, TestNode, TestPair, pair, write};
 use std::time::Instant;
 use systole_lab::{LabOutput, require_program};
@@ -93,13 +93,14 @@ fn a_refused_or_failed_import_changes_no_file() {
 fn routes_and_rules_move_with_a_group_that_has_no_address() {
     let mut pair = unconfigured_pair(ROUTER);
     install(&pair);
+    pair.alpha.sh("ip route add 203.0.113.0/24 via 192.168.1.253");
     pair.alpha.start();
     pair.beta.start();
     let entries =
         |pair: &TestPair| pair.both().map(|node| node.sh("ip route; ip rule").matches("203.0.113.0/24").count());
-    pair.wait("the route and rule on alpha", |pair| Ok(entries(pair) == [2, 0]));
+    pair.wait("the route and rule on alpha", |pair| Ok(entries(pair) == [3, 0]));
     pair.alpha.stop();
-    pair.wait("the route and rule on beta", |pair| Ok(entries(pair) == [0, 2]));
+    pair.wait("the route and rule on beta, and alpha's own route", |pair| Ok(entries(pair) == [1, 2]));
 }
 
 #[test]
@@ -110,7 +111,7 @@ fn a_serving_keepalived_pair_is_switched_without_two_active_nodes() {
     let mut processes = Vec::new();
     for node in pair.both() {
         let page =
-            format!("http-request return status 200 content-type text/plain string \"served by {}\\n\"", node.name());
+            format!("http-request return status 200 content-type text/plain string \"<h1>{}</h1>\\n\"", node.name());
         write(
             &node.node,
             "haproxy.cfg",
@@ -132,22 +133,16 @@ fn a_serving_keepalived_pair_is_switched_without_two_active_nodes() {
     pair.beta.sh("kill $(cat /run/keepalived.pid)");
     pair.wait("keepalived to exit", |pair| Ok(!pair.beta.sh("ls /run").contains("keepalived.pid")));
     pair.beta.start();
-    says(&pair, &pair.beta, "answers");
-    println!("{}", pair.beta.systole(&["status"]).out);
+    wait_for_status(&pair, &pair.beta, "answers for 192.168.1.236");
     let steps = blocks(&document("docs/keepalived.md"), "sh").concat();
     let kills: Vec<&str> = steps.lines().filter(|line| line.starts_with("kill ")).collect();
     pair.alpha.sh(&format!("{} && : >/run/calls", kills.join(" && ")));
     pair.alpha.start();
     pair.wait("the same call from Systole", |pair| Ok(has_call(&pair.alpha, "MASTER 110")));
-    says(&pair, &pair.alpha, "everything is fine");
+    wait_for_status(&pair, &pair.alpha, "everything is fine");
     pair.wait_until_serving("alpha");
     pair.assert_undisturbed("alpha", start);
-    let gap = pair.prober.query(|seen| {
-        let served = seen.answers.iter().filter(|answer| answer.started_at > start && answer.served_by.is_some());
-        let mut times: Vec<Instant> = served.map(|answer| answer.started_at).collect();
-        times.sort();
-        times.windows(2).map(|two| two[1] - two[0]).max()
-    });
+    let gap = pair.prober.query(|seen| seen.longest_gap(start, Instant::now()));
     println!("longest gap between two pages: {gap:?}");
 
     pair.alpha.sh("rm /run/healthy");
