@@ -5,7 +5,7 @@ use clap::error::{ContextKind, ContextValue};
 use std::fmt::Write as _;
 
 const TASKS: [(&str, &[&str]); 5] = [
-    ("Set up", &["init", "join", "invite"]),
+    ("Set up", &["init", "join", "invite", "import"]),
     ("Monitor", &["status", "why", "history", "top", "web"]),
     ("Operate", &["standby", "takeover", "move", "maintenance", "cleanup", "restart"]),
     ("Configure", &["check", "apply", "reload", "diff", "keygen", "keys", "witness", "replica"]),

@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod fence;
+pub(crate) mod import;
 pub(crate) mod keys;
 pub(crate) mod replica;
 pub(crate) mod witness;

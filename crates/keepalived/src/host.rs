@@ -1,0 +1,57 @@
+//! Access to the machine that has keepalived's files.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// A source of files. Tests and the fuzzer keep theirs in memory.
+pub trait Host {
+    /// Reads at most `limit` bytes of a regular file.
+    fn read(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>>;
+
+    /// Lists at most `limit` files that match a shell pattern, in alphabetical order.
+    fn matches(&self, pattern: &str, limit: usize) -> Vec<PathBuf>;
+
+    /// Returns true if a user other than root is known to be able to change or replace the file.
+    fn is_writable_by_others(&self, _path: &Path) -> bool {
+        false
+    }
+}
+
+/// The file system of this machine.
+#[derive(Debug, Clone, Copy)]
+pub struct LocalHost;
+
+impl Host for LocalHost {
+    fn read(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
+        // Opening a FIFO or a device could block.
+        if !fs::metadata(path)?.is_file() {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
+        }
+        let mut bytes = Vec::new();
+        File::open(path)?.take(limit as u64).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    fn matches(&self, pattern: &str, limit: usize) -> Vec<PathBuf> {
+        // keepalived's `**` does not descend into subdirectories.
+        let mut characters: Vec<char> = pattern.chars().collect();
+        characters.dedup_by(|a, b| (*a, *b) == ('*', '*'));
+        let pattern = String::from_iter(characters);
+        // The library's own option for hidden files panics on a name that is not UTF-8.
+        let is_hidden = |path: &Path| path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+        let wants_hidden = is_hidden(Path::new(&pattern));
+        let paths = glob::glob(&pattern).into_iter().flatten().flatten();
+        paths.filter(|path| !path.is_dir() && (wants_hidden || !is_hidden(path))).take(limit).collect()
+    }
+
+    fn is_writable_by_others(&self, path: &Path) -> bool {
+        let Ok(target) = fs::canonicalize(path) else { return false };
+        path.ancestors().chain(target.ancestors()).flat_map(fs::metadata).any(|file| {
+            let sticky = file.is_dir() && file.mode() & 0o1000 != 0;
+            let others = if file.gid() == 0 { 0o002 } else { 0o022 };
+            file.uid() != 0 || (!sticky && file.mode() & others != 0)
+        })
+    }
+}
