@@ -1,0 +1,42 @@
+//! Access to the machine that has keepalived's files.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+/// A source of files. Tests and the fuzzer keep theirs in memory.
+pub trait Host {
+    /// Reads at most `limit` bytes of a regular file.
+    fn read(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>>;
+
+    /// Lists at most `limit` files that match a shell pattern, in alphabetical order.
+    fn matches(&self, pattern: &str, limit: usize) -> Vec<PathBuf>;
+}
+
+/// The file system of this machine.
+#[derive(Debug, Clone, Copy)]
+pub struct LocalHost;
+
+impl Host for LocalHost {
+    fn read(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
+        // Opening a FIFO or a device could block.
+        if !fs::metadata(path)?.is_file() {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
+        }
+        let mut bytes = Vec::new();
+        File::open(path)?.take(limit as u64).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    fn matches(&self, pattern: &str, limit: usize) -> Vec<PathBuf> {
+        // keepalived's `**` does not descend into subdirectories.
+        let mut characters: Vec<char> = pattern.chars().collect();
+        characters.dedup_by(|a, b| (*a, *b) == ('*', '*'));
+        let pattern = String::from_iter(characters);
+        // The library's own option for hidden files panics on a name that is not UTF-8.
+        let is_hidden = |path: &Path| path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+        let wants_hidden = is_hidden(Path::new(&pattern));
+        let paths = glob::glob(&pattern).into_iter().flatten().flatten();
+        paths.filter(|path| !path.is_dir() && (wants_hidden || !is_hidden(path))).take(limit).collect()
+    }
+}
