@@ -345,6 +345,9 @@ fn digest(
     for (group, follow) in groups.groups.iter().filter_map(|group| Some((group, group.follow.as_ref()?))) {
         text.push_str(&format!("\nfollow {} {follow}", group.key));
     }
+    for group in &groups.groups {
+        text.extend(group.check_and_hook_settings().map(|setting| format!("\n{} {setting}", group.key)));
+    }
     // Hash only the names of ping nodes. Their hosts may differ, because each node may have its own router.
     let mut names: Vec<&NodeName> = pings.iter().map(|p| &p.name).collect();
     names.sort();

@@ -19,7 +19,7 @@ pub mod agent;
 pub mod curl;
 pub mod executor;
 pub mod fence;
-mod follow;
+mod group_checks;
 pub mod lines;
 mod monitor;
 pub mod native;

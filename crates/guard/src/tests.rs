@@ -37,6 +37,8 @@ fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
             has_data: false,
             warm: false,
             follows: false,
+            has_checks: false,
+            has_hook: false,
             replica: None,
         }],
         pings: vec![],

@@ -191,7 +191,7 @@ async fn run<W: GroupExecutor + readiness::RunnerSource>(
                 if let AdoptionOutcome::TimedOut { released } =
                     await_adoption(&mut inbox, &mut group_executor, &startup).await
                 {
-                    log_release(&mut inbox, released);
+                    report_release(&mut inbox, released);
                 }
             }
             (exit_event, Some(lock))
@@ -201,7 +201,7 @@ async fn run<W: GroupExecutor + readiness::RunnerSource>(
         inbox.log.line(LogLevel::Crit, "Exiting, because the daemon's main process has died.");
     }
     inbox.notifications.close(FLUSH_TIMEOUT).await;
-    inbox.hooks.close(FLUSH_TIMEOUT).await;
+    tokio::join!(inbox.hooks.close(FLUSH_TIMEOUT), inbox.group_hooks.close(FLUSH_TIMEOUT));
     inbox.flush_state().await;
     inbox.drain_reports();
     inbox.decisions.write();
@@ -268,7 +268,7 @@ async fn stop_after_heart_crash<W: GroupExecutor>(inbox: &mut Inbox, group_execu
         AdoptionOutcome::Adopted => return,
         AdoptionOutcome::TimedOut { released } => released,
     };
-    log_release(inbox, released);
+    report_release(inbox, released);
     if !released {
         return;
     }
@@ -284,7 +284,8 @@ async fn stop_after_heart_crash<W: GroupExecutor>(inbox: &mut Inbox, group_execu
     }
 }
 
-fn log_release(inbox: &mut Inbox, released: bool) {
+fn report_release(inbox: &mut Inbox, released: bool) {
+    inbox.group_hooks.call_stop();
     let text = if released {
         "All resources are stopped."
     } else {
@@ -387,6 +388,7 @@ fn build_inbox(
         formatter: events::EventFormatter::new(&startup.configuration),
         pending_requests: requests::PendingRequests::new(std::process::id(), publish),
         hooks: hooks::Hooks::start(&startup.configuration, reporter.clone()),
+        group_hooks: hooks::group::GroupHooks::start(&startup.configuration, reporter),
         identities: peers::IdentityPersister::new(startup, reporter.clone()),
         gap_statistics: silences::GapStatistics::new(startup, reporter.clone()),
         maintenance: maintenance::MaintenanceFile::new(startup, reporter.clone()),

@@ -69,6 +69,9 @@ finding_kinds! {
     ServicePreflight => "the start of {}", "preflight check of a service";
     AddressPreflight => "the addresses of {}", "preflight check of the service addresses";
     StrayService => "the services of {} on the standby", "service running on the standby";
+    NodeCheck => "node check {}", "node check {}";
+    GroupHook => "hook of {}", "hook of {}";
+    Keepalived => "keepalived", "conflict with keepalived";
     Hook => "{}", "{}";
 }
 

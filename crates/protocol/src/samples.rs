@@ -77,6 +77,7 @@ fn group() -> GroupStatus {
         blocked_on: Vec::new(),
         warm: None,
         follows: None,
+        checks: Vec::new(),
         replica: None,
         left_failed: None,
         failure: None,

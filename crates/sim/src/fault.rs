@@ -137,7 +137,7 @@ pub enum SimFaultKind {
     Led,
     /// An application has no leader.
     Leaderless,
-    /// A leader check gets no response.
+    /// A leader check gets no response, or a node check fails.
     Mute,
     /// A witness or a fence is broken.
     Witness,

@@ -13,6 +13,7 @@ pub mod grant;
 pub mod level;
 pub mod message;
 pub mod names;
+pub mod node_check;
 pub mod probe_schedule;
 pub mod readiness;
 pub mod replication;

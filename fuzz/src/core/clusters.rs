@@ -139,6 +139,8 @@ pub fn running() -> Cluster {
         has_data: false,
         warm: false,
         follows: false,
+        has_checks: false,
+        has_hook: false,
         replica: None,
     };
     let groups = vec![group(KEYS[0]), group(KEYS[1])];

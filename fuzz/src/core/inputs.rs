@@ -307,6 +307,7 @@ fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
         vote: if bytes.ratio(1, 4)? { None } else { Some(vote(bytes)?) },
         copies: replicas::announcements(bytes)?,
         replicas: replicas::reports(bytes)?,
+        checks: Vec::new(),
         acks,
         claims,
     })

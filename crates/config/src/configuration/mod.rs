@@ -8,6 +8,7 @@ pub(crate) mod shared_settings;
 
 use crate::AddressSpec;
 use crate::authkeys::KeySummary;
+use crate::service_options::node_check::NodeCheck;
 use crate::service_options::{CheckSpec, ServiceOptions};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -210,6 +211,20 @@ pub struct ResourceGroup {
     /// leader. The group runs on that node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow: Option<CheckSpec>,
+    /// `#@ needs=` and `#@ prefers=`, in the order of their lines.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<NodeCheck>,
+    /// `#@ hook=`: the program to call when the role of this node changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hook: Option<PathBuf>,
+}
+
+impl ResourceGroup {
+    /// Returns the `needs=`, `prefers=` and `hook=` settings in the form that nodes compare.
+    pub fn check_and_hook_settings(&self) -> impl Iterator<Item = String> {
+        let hook = self.hook.iter().map(|hook| format!("hook={}", hook.display()));
+        self.checks.iter().map(NodeCheck::to_string).chain(hook)
+    }
 }
 
 /// A resource in a group.

@@ -46,6 +46,7 @@ fn lines_with(configuration: &Configuration, timing: Timing) -> Vec<String> {
         lines.push(format!("haresources: {number}: {}", masked(&group.line)));
         let warm = group.resources.iter().filter(|r| r.options.warm == Some(true));
         lines.extend(group.follow.iter().map(|follow| format!("haresources: {number}: #@ follow={follow}")));
+        lines.extend(group.check_and_hook_settings().map(|setting| format!("haresources: {number}: #@ {setting}")));
         lines.extend(warm.map(|r| format!("haresources: {number}: #@ {}: warm=yes", masked(&r.word))));
     }
     lines

@@ -1,4 +1,4 @@
-//! Handles the free-text values `follow=`, `check=` and `expect=`, in which a comma or quote may be intentional.
+//! Handles the free-text values of checks and of `expect=`, in which a comma or quote may be intentional.
 
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::syntax::tokens::{SettingToken, name_and_value};
@@ -11,10 +11,14 @@ pub(super) fn word(source: SourceText<'_>, token: &SettingToken, found: &mut Vec
             "these quotes are part of the expected text, so the HTTP response must contain them",
             "remove the quotes; if they are intended, quote the whole value: expect='\"ok\"'",
         ),
-        Some(("follow" | "check" | "expect", _)) if token.ends_in_comma() && !token.is_quoted() => (
-            "the trailing comma is treated as part of this value",
-            "remove the comma; if it is intended, put the value in quotes",
-        ),
+        Some(("follow" | "needs" | "prefers" | "check" | "expect", _))
+            if token.ends_in_comma() && !token.is_quoted() =>
+        {
+            (
+                "the trailing comma is treated as part of this value",
+                "remove the comma; if it is intended, put the value in quotes",
+            )
+        }
         _ => return token.word.clone(),
     };
     found.push(source.at(Severity::Warning, "literal-punctuation", &token.word.span, message).label(fix));

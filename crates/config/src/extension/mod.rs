@@ -5,6 +5,7 @@ pub mod fence;
 mod literal;
 pub(crate) mod mistyped;
 mod name;
+mod node_check;
 pub mod notify;
 mod services;
 pub mod table;
@@ -16,12 +17,14 @@ pub(crate) use services::{ResourceOverrides, ServiceDefaults};
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::duration;
 use crate::profile::TimingProfile;
+use crate::service_options::node_check::NodeCheck;
 use crate::service_options::{self, CheckSpec};
 use crate::suggest::nearest;
 use crate::syntax::tokens::ExtensionLine;
 use crate::syntax::words::{SourceWord, Spanned};
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::time::Duration;
 use systole_types::{ArpProbeMode, FastDead, RetryLimit};
 use table::SettingScope;
@@ -37,6 +40,10 @@ pub(crate) enum GroupOption {
     Warm(Spanned<bool>),
     /// `follow=http://127.0.0.1:8008/primary`: the group runs on the node where this check succeeds.
     Follow(Spanned<CheckSpec>),
+    /// `needs=` or `prefers=`, with its options.
+    Check(Spanned<NodeCheck>),
+    /// `hook=/PATH`: the program to call when the role of a node changes.
+    Hook(PathBuf),
     /// `nodes=a,b,c`: the allowed nodes, in order of preference.
     Nodes(Spanned<String>),
     /// `RESOURCE: monitor=15s ...`: options for one resource.
@@ -287,7 +294,12 @@ pub(crate) fn haresources(
         return overrides.into_iter().map(|overrides| GroupOption::Overrides(Box::new(overrides))).collect();
     }
     let mut words = words.iter().zip(&line.tokens).peekable();
+    let mut check_words = Vec::new();
     while let Some((word, token)) = words.next() {
+        if node_check::is_part(word) {
+            check_words.push(word);
+            continue;
+        }
         match of_group(word) {
             Some(Ok(known)) => {
                 understood.push(known);
@@ -310,17 +322,18 @@ pub(crate) fn haresources(
             known.join(", ")
         ));
         let key = word.text.split('=').next().unwrap_or_default();
-        found.push(match nearest(key, table::names(SettingScope::Group)) {
+        found.push(match nearest(key, table::names(SettingScope::Group).chain(NodeCheck::OPTIONS)) {
             Some(near) if !optional => diagnostic.label(format!("did you mean `{near}=`?")),
             _ => diagnostic,
         });
         // Stop here: the following words may be arguments of the unknown setting.
         break;
     }
+    understood.extend(node_check::parse(source, &check_words, found).map(GroupOption::Check));
     understood
 }
 
-/// Parses `retries=`, `warm=`, `follow=` or `nodes=`. Returns `None` for any other word.
+/// Parses `retries=`, `warm=`, `follow=`, `hook=` or `nodes=`. Returns `None` for any other word.
 fn of_group(word: &SourceWord) -> Option<Result<GroupOption, service_options::SettingError>> {
     let (name, value) = word.text.split_once('=')?;
     let span = word.span.clone();
@@ -328,6 +341,8 @@ fn of_group(word: &SourceWord) -> Option<Result<GroupOption, service_options::Se
         "retries" => service_options::retries(value).map(GroupOption::Retries),
         "warm" => service_options::yes_or_no(value).map(|value| GroupOption::Warm(Spanned { value, span })),
         "follow" => service_options::follow(value).map(|value| GroupOption::Follow(Spanned { value, span })),
+        "hook" if value.starts_with('/') => Ok(GroupOption::Hook(value.into())),
+        "hook" => Err(service_options::SettingError::RelativeHook),
         "nodes" => Ok(GroupOption::Nodes(Spanned { value: value.to_owned(), span })),
         _ => return None,
     })

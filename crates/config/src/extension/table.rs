@@ -169,6 +169,28 @@ pub const EXTENSIONS: &[Extension] = &[
          the node where the program exits with 0 (1 means not here)",
     ),
     free(
+        SettingScope::Group,
+        "needs",
+        "#@ needs=proc=haproxy every=2s fall=2",
+        "run the group only on a node where this check passes, and restart nothing; the kinds are those of \
+         `check=`, except `unit`; options on the same line: `every=` (default 1s), `timeout=` (5s), `fall=` and \
+         `rise=` (consecutive results that change the state, 1), and `expect=`",
+    ),
+    free(
+        SettingScope::Group,
+        "prefers",
+        "#@ prefers=tcp://127.0.0.1:6443",
+        "like `needs=`, but the group runs on a node with the fewest failing checks, and so stays up if they fail \
+         everywhere",
+    ),
+    free(
+        SettingScope::Group,
+        "hook",
+        "#@ hook=/etc/ha.d/hooks/web",
+        "call this program with the group's name and `active`, `standby`, `fault` or `stop`, at the daemon's \
+         start and after each change on this node; a failure moves nothing",
+    ),
+    free(
         SettingScope::Resource,
         "monitor",
         "#@ apache2: monitor=15s",

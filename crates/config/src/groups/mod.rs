@@ -6,6 +6,7 @@ mod duplicates;
 mod exclusive;
 mod follow;
 mod names;
+mod node_check;
 pub(crate) mod order;
 pub(crate) mod replica;
 pub(crate) mod storage;
@@ -128,6 +129,7 @@ impl GroupBuilder<'_> {
         }
         let retries = retries.unwrap_or_default();
         let warm = warm::check(self.source, entry, &resources, self.found);
+        self.found.extend(node_check::validate(self.source, entry, &resources));
         self.follow(entry, &resources);
         let order = self.order(entry, nodes);
         let line = entry.words.iter().fold(entry.home.to_string(), |line, word| line + " " + &word.value);
@@ -151,12 +153,16 @@ impl GroupBuilder<'_> {
             has_data,
             warm,
             follows: entry.follow.is_some(),
+            has_checks: !entry.checks.is_empty(),
+            has_hook: entry.hook.is_some(),
             replica,
         });
         let name = entry.name.clone();
         let home = entry.home.clone();
         let follow = entry.follow.as_ref().map(|follow| follow.value.clone());
-        self.groups.groups.push(ResourceGroup { id, key, name, home, line, resources, follow });
+        let checks = entry.checks.iter().map(|check| check.value.clone()).collect();
+        let hook = entry.hook.clone();
+        self.groups.groups.push(ResourceGroup { id, key, name, home, line, resources, follow, checks, hook });
     }
 
     /// The resources of a line and the interfaces that they need. `None` once there are too many diagnostics to go on.

@@ -10,11 +10,13 @@ use crate::extension::{self, GroupOption, ResourceOverrides};
 use crate::ha_cf::unprintable;
 use crate::host_facts::ResourceCatalogue;
 use crate::service_options::CheckSpec;
+use crate::service_options::node_check::NodeCheck;
 use crate::syntax::tokens::ExtensionLine;
 use crate::syntax::words::{SourceLine, SourceWord, Spanned, blank, lines, words};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::Range;
+use std::path::PathBuf;
 use systole_types::{NodeName, RetryLimit};
 
 /// Longest physical line in bytes; a longer group is continued with `\`.
@@ -35,6 +37,10 @@ pub(crate) struct GroupEntry {
     pub warm: Option<Spanned<bool>>,
     /// `#@ follow=`: the check that selects the node on which the group runs.
     pub follow: Option<Spanned<CheckSpec>>,
+    /// `#@ needs=` and `#@ prefers=`.
+    pub checks: Vec<Spanned<NodeCheck>>,
+    /// `#@ hook=`.
+    pub hook: Option<PathBuf>,
     /// `#@ nodes=`, as written.
     pub nodes: Option<Spanned<String>>,
     /// The options from `#@ RESOURCE: ...` lines.
@@ -53,6 +59,8 @@ impl GroupEntry {
             retries: None,
             warm: None,
             follow: None,
+            checks: Vec::new(),
+            hook: None,
             nodes: None,
             overrides: Vec::new(),
             end,
@@ -64,7 +72,7 @@ impl GroupEntry {
         let text = source.text.get(self.home_span.start..self.end).unwrap_or_default();
         let has_settings =
             self.name.is_some() || self.retries.is_some() || self.warm.is_some() || self.follow.is_some();
-        let has_settings = has_settings || self.nodes.is_some();
+        let has_settings = has_settings || self.nodes.is_some() || !self.checks.is_empty() || self.hook.is_some();
         !has_settings && self.overrides.is_empty() && !text.contains(&b'\n')
     }
 }
@@ -189,6 +197,11 @@ impl HaresourcesParser<'_> {
                 GroupOption::Retries(retries) => entry.retries.replace(retries).map(|_| "retries"),
                 GroupOption::Warm(warm) => entry.warm.replace(warm).map(|_| "warm"),
                 GroupOption::Follow(follow) => entry.follow.replace(follow).map(|_| "follow"),
+                GroupOption::Hook(hook) => entry.hook.replace(hook).map(|_| "hook"),
+                GroupOption::Check(check) => {
+                    entry.checks.push(check);
+                    None
+                }
                 GroupOption::Nodes(nodes) => entry.nodes.replace(nodes).map(|_| "nodes"),
                 GroupOption::Overrides(overrides) => {
                     entry.overrides.push(*overrides);

@@ -1,6 +1,8 @@
 //! The types and value parsers of service options: `monitor`, `timeout`, `start`, `stop`, `retries`, `check`, `expect`,
 //! `stop-fail`, `warm`, `alone` and `follow`.
 
+pub mod node_check;
+
 use crate::duration;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -166,6 +168,18 @@ pub(crate) enum SettingError {
     EmptyExpect,
     #[error("an HTTP status must be between 100 and 599")]
     HttpStatus,
+    #[error("the interval must be at least {0:?}")]
+    IntervalTooShort(Duration),
+    #[error("expected a number between 1 and 65535")]
+    Count,
+    #[error("`expect=` applies only to an http:// check")]
+    ExpectWithoutHttp,
+    #[error("put each check on a line of its own")]
+    SecondCheck,
+    #[error("this option is already set on this line")]
+    Repeated,
+    #[error("expected the absolute path of a program, such as hook=/etc/ha.d/hooks/web")]
+    RelativeHook,
 }
 
 pub(crate) fn monitor(text: &str) -> Result<MonitorInterval, SettingError> {

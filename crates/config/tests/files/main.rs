@@ -12,6 +12,7 @@ mod fence;
 mod fixing;
 mod haresources;
 mod names;
+mod node_checks;
 mod replicas;
 mod tokens;
 mod tutorial;

@@ -116,6 +116,7 @@ impl Cluster {
             Input::Power { link, power } => self.power_changed(&link, power),
             Input::Placed { group, place } => self.on_placement_changed(group, place),
             Input::LeaderChecked { group, lead, said } => self.on_leader_check(group, lead, said),
+            Input::NodeChecked { group, failures, reason } => self.on_node_checks(group, failures, reason),
             Input::Pinged { node } => self.pinged(&node),
             Input::HandsUp { found } => self.hands_up(&found),
             Input::HandsDown => self.hands_down(),

@@ -51,6 +51,8 @@ impl Cluster {
                 replica.lose_hands();
             }
             group.warm.forget();
+            group.checks.failures = None;
+            group.reported_role = None;
             group.following = Default::default();
             group.arp.lose_round();
         }

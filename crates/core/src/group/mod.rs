@@ -5,15 +5,16 @@
 mod addresses;
 mod arp;
 mod carrier;
+mod checks;
 mod conflict;
 mod crashes;
 mod effects;
-mod leader;
 mod leftovers;
 pub(crate) mod placement;
 pub(crate) mod reachability;
 mod reconcile;
 mod recovery;
+mod role;
 pub(crate) mod safety;
 mod state;
 mod stop_reason;
@@ -35,14 +36,16 @@ pub(crate) use stop_reason::StopReason;
 pub(crate) use warm::warm_status;
 
 use crate::replica::LocalReplica;
+use checks::leader::LeaderCheckState;
+use checks::node::NodeCheckState;
 use crashes::CrashHistory;
-use leader::LeaderCheckState;
 use reachability::history::ReachabilityHistory;
 use recovery::history::FailureHistory;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use systole_types::api::decision::GroupDecision;
 use systole_types::api::job::{JobId, JobKind};
+use systole_types::api::role::GroupRole;
 use systole_types::message::beat::{Beat, Claim, ClaimState, Fitness};
 use systole_types::names::{NodeName, Sequence};
 use systole_types::settings::GroupSettings;
@@ -63,6 +66,12 @@ pub(crate) struct ManagedGroup {
     /// The result of the leader check, if the group follows a leader.
     #[serde(default)]
     pub(crate) following: LeaderCheckState,
+    /// The results of `needs=` and `prefers=`.
+    #[serde(default)]
+    pub(crate) checks: NodeCheckState,
+    /// The role that was last reported for the group's hook.
+    #[serde(default)]
+    pub(crate) reported_role: Option<GroupRole>,
     /// The replication state, if the group's data is replicated between the nodes.
     #[serde(default)]
     pub(crate) replica: Option<LocalReplica>,
@@ -148,6 +157,8 @@ impl ManagedGroup {
             failures: FailureHistory::default(),
             warm: WarmServices::default(),
             following: LeaderCheckState::default(),
+            checks: NodeCheckState::default(),
+            reported_role: None,
             replica,
             others: PeerObservations::default(),
             missing_interface: None,

@@ -6,6 +6,7 @@ use crate::group::safety::SafeToTake;
 use crate::group::{GroupState, ManagedGroup, StopReason};
 use crate::peer::{Peer, PeerPresence};
 use std::cmp::{Ordering, Reverse};
+use systole_types::api::cause::StartCause;
 use systole_types::api::decision::SilenceTimeline;
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::NodeName;
@@ -53,10 +54,30 @@ pub(crate) fn nobody_may_take(cluster: &Cluster) -> bool {
     !cluster.quorum.may_fail_over(cluster.context()) && cluster.peers.values().any(silent)
 }
 
+/// Returns the first of the eligible nodes with the fewest failing `prefers=` checks.
+fn best_node<'a>(
+    group: &'a ManagedGroup,
+    cluster: &Cluster,
+    is_eligible: impl FnMut(&&'a NodeName) -> bool,
+) -> Option<&'a NodeName> {
+    group.settings.nodes.iter().filter(is_eligible).min_by_key(|node| group.failed_preferences(node, cluster))
+}
+
+/// Returns a peer with fewer failing `prefers=` checks. Reachability counts for more, or the group would move back.
+fn preferred_peer(group: &ManagedGroup, cluster: &Cluster) -> Option<NodeName> {
+    let is_better = |peer: &Peer| {
+        group.is_less_preferred(&cluster.settings.me, &peer.name, cluster)
+            && peer.would_take(group.settings.id)
+            && !is_silent(peer, cluster)
+            && cluster.compare_reach(peer, group).is_none_or(|reach| reach.theirs >= reach.ours)
+    };
+    best_node(group, cluster, |node| cluster.peers.get(*node).is_some_and(is_better)).cloned()
+}
+
 /// Returns the most preferred live peer that can take the group.
 pub(crate) fn successor(group: &ManagedGroup, cluster: &Cluster) -> Option<NodeName> {
     let fit = |name: &&NodeName| cluster.peers.get(*name).is_some_and(|p| p.would_take(group.settings.id));
-    if nobody_may_take(cluster) { None } else { group.settings.nodes.iter().find(fit).cloned() }
+    if nobody_may_take(cluster) { None } else { best_node(group, cluster, fit).cloned() }
 }
 
 /// Returns whether this node would take the group if the peer `gone` failed.
@@ -66,7 +87,7 @@ pub(crate) fn is_next(group: &ManagedGroup, gone: &Peer, cluster: &Cluster) -> b
     let me = &cluster.settings.me;
     let id = group.settings.id;
     let takes = |node: &&NodeName| **node != gone.name && cluster.peers.get(*node).is_none_or(|peer| peer.is_fit(id));
-    cluster.settings.is_pair() || group.settings.nodes.iter().find(takes) == Some(me)
+    cluster.settings.is_pair() || best_node(group, cluster, takes) == Some(me)
 }
 
 /// Decides whether a running group stays on this node. The rules are in order of priority.
@@ -96,6 +117,9 @@ pub(crate) fn place_active(group: &ManagedGroup, fitness: Fitness, cluster: &Clu
     if let Some(response) = group.loses_lead(leader.is_some(), &cluster.clock) {
         return ActivePlacement::Go { reason: StopReason::NotLeader(response), to: leader };
     }
+    if group.fails_needed_check() {
+        return ActivePlacement::Go { reason: group.check_stop_reason(), to: leader };
+    }
     if fitness == Fitness::NoCarrier
         && successor.as_ref().is_some_and(|to| group.may_release_without_carrier(cluster.context(), to))
     {
@@ -109,6 +133,9 @@ pub(crate) fn place_active(group: &ManagedGroup, fitness: Fitness, cluster: &Clu
         && cluster.peers.get(&node).is_some_and(|p| !is_silent(p, cluster))
     {
         return ActivePlacement::Go { reason: comparison.reason(), to: Some(node) };
+    }
+    if let Some(node) = preferred_peer(group, cluster) {
+        return ActivePlacement::Go { reason: group.check_stop_reason(), to: Some(node) };
     }
     if should_fail_back(group, cluster) || is_failover_needless(group, cluster) {
         return ActivePlacement::Go { reason: StopReason::Failback, to: group.settings.home().cloned() };
@@ -245,8 +272,10 @@ pub(crate) fn place_standby(group: &ManagedGroup, fitness: Fitness, cluster: &Cl
 /// all nodes follow the release of the more preferred node.
 fn chosen<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeName> {
     let id = group.settings.id;
-    let usable =
-        |name: &NodeName| name == &cluster.settings.me || cluster.peers.get(name).is_some_and(|p| p.is_fit(id));
+    let usable = |name: &NodeName| {
+        name == &cluster.settings.me
+            || cluster.peers.get(name).is_some_and(|p| p.is_fit(id) || group.awaits_checks_of(p, cluster))
+    };
     let theirs = cluster.peers.values().filter_map(|p| Some((&p.name, p.claim(id)?)));
     let theirs = theirs.filter(|(_, c)| c.state == ClaimState::Idle).map(|(n, c)| (c.epoch, n, c.to.as_ref()));
     let ours = (group.claim_state() == ClaimState::Idle).then_some((
@@ -257,7 +286,10 @@ fn chosen<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeN
     let released = theirs.chain(ours).filter_map(|(epoch, by, to)| Some((epoch, by, to?)));
     let latest =
         released.max_by_key(|(epoch, by, _)| (*epoch, Reverse(rank(&group.settings, by)))).map(|(_, _, to)| to);
-    let mut best = group.settings.nodes.iter().filter(|n| usable(n) && is_candidate(n, group, cluster)).peekable();
+    let is_eligible = |node: &&NodeName| usable(node) && is_candidate(node, group, cluster);
+    let top = best_node(group, cluster, is_eligible);
+    let is_top = |node: &&NodeName| top.is_some_and(|top| !group.is_less_preferred(node, top, cluster));
+    let mut best = group.settings.nodes.iter().filter(is_eligible).filter(is_top).peekable();
     let first = best.peek().copied();
     let steady = best
         .find(|n| !group.others.crashes.hold_down(n, cluster.settings.failback, cluster.deadtime(), cluster.clock.now));
@@ -313,6 +345,11 @@ pub(crate) fn is_sent_here(group: &ManagedGroup, proof: &SafeToTake, cluster: &C
     is_home_alive(group, cluster) && (group.is_ordered_here() || proof.is_requested())
 }
 
+/// Returns whether a failed check sends the group to a node other than its home, so that it should fail back later.
+pub(crate) fn is_displaced_by_check(group: &ManagedGroup, proof: &SafeToTake, cluster: &Cluster) -> bool {
+    proof.cause() == StartCause::PeerCheckFailed && group.settings.home() != Some(&cluster.settings.me)
+}
+
 /// Returns whether the group's home node is a peer and is alive.
 pub(crate) fn is_home_alive(group: &ManagedGroup, cluster: &Cluster) -> bool {
     group.settings.home().and_then(|home| cluster.peers.get(home)).is_some_and(Peer::is_alive)
@@ -323,5 +360,6 @@ pub(crate) fn failback_due(group: &ManagedGroup, cluster: &Cluster) -> bool {
     let Some(home) = group.settings.home().filter(|h| *h != &cluster.settings.me) else { return false };
     // A home node that is held down after crashes reports `Fit`, but is still owed the failback.
     group.others.crashes.hold_down(home, cluster.settings.failback, cluster.deadtime(), cluster.clock.now)
+        || group.is_less_preferred(home, &cluster.settings.me, cluster)
         || !cluster.peers.get(home).is_some_and(|p| p.is_fit(group.settings.id))
 }

@@ -31,6 +31,7 @@ impl Cluster {
                     break;
                 }
             }
+            self.report_role(index);
         }
     }
 
@@ -55,6 +56,7 @@ impl Cluster {
             Some(Fitness::Unable) => Fitness::Unable,
             _ if group.failures.failed.is_some() => Fitness::Failed,
             Some(obstacle) => obstacle,
+            None if group.check_blocker().is_some() => Fitness::Unable,
             None if group.lacks_lead() || group.lacks_warm_services() && !self.is_started_whole(index) => {
                 Fitness::Unable
             }
@@ -89,6 +91,7 @@ impl Cluster {
         let behind = home.is_some_and(|p| {
             self.compare_reach(p, group).is_some_and(|comparison| comparison.theirs < comparison.ours)
         });
+        let home = home.filter(|home| !group.is_less_preferred(&home.name, &self.settings.me, self));
         let group = &mut self.groups[index];
         if behind {
             group.reach.extend_backoff(deadtime, now);
@@ -235,7 +238,9 @@ impl Cluster {
                 if self.groups[index].is_ordered_here() {
                     self.accept_reach(index);
                 }
-                let due = self.note_reach_of(index, &proof) || placement::failback_due(&self.groups[index], self);
+                let due = self.note_reach_of(index, &proof)
+                    || placement::failback_due(&self.groups[index], self)
+                    || placement::is_displaced_by_check(&self.groups[index], &proof, self);
                 let highest = highest_epoch(self.context(), id);
                 // Remember the silent peer, which may only be stalled. A legacy peer needs no tracking: it restarts
                 // itself after a partition.
@@ -305,8 +310,10 @@ pub(crate) fn announced_fitness(cluster: &Cluster, index: usize) -> Fitness {
 /// Explains why no node can run the group. Returns `None` if a peer may still take it, or if the cause is
 /// transient.
 fn why_not_here(cluster: &Cluster, index: usize, fitness: Fitness) -> Option<String> {
-    let awaits =
-        cluster.groups[index].awaits_lead().or_else(|| cluster.groups[index].why_replica_is_stale(cluster.context()));
+    let awaits = cluster.groups[index]
+        .awaits_lead()
+        .or_else(|| cluster.groups[index].needed_check_failure())
+        .or_else(|| cluster.groups[index].why_replica_is_stale(cluster.context()));
     let own = match fitness {
         Fitness::NoCarrier => cluster.groups[index]
             .missing_interface

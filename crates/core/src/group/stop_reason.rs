@@ -18,6 +18,8 @@ pub(crate) enum StopReason {
     CutOff,
     /// This node is no longer the leader. Contains the response of the leader check.
     NotLeader(String),
+    /// A `needs=` or `prefers=` check fails. Contains the description of the failure.
+    CheckFailed(String),
     /// This node is shutting down.
     Leaving,
     /// This node stalled until its addresses expired.
@@ -66,6 +68,7 @@ impl StopReason {
             StopReason::FewerPings { .. } => StopCause::FewerPings,
             StopReason::CutOff => StopCause::CutOff,
             StopReason::NotLeader(_) => StopCause::NotLeader,
+            StopReason::CheckFailed(_) => StopCause::CheckFailed,
             StopReason::Leaving => StopCause::Shutdown,
             StopReason::AddressesExpired => StopCause::AddressesExpired,
             StopReason::NoQuorum => StopCause::NoQuorum,
@@ -91,6 +94,7 @@ impl StopReason {
             }
             StopReason::NotLeader(response) => format!("this node is no longer the leader: {response}{to}"),
             StopReason::Leaving => format!("this node is shutting down{to}"),
+            StopReason::CheckFailed(reason) => format!("{reason}{to}"),
             StopReason::AddressesExpired => format!("this node stalled until the service address expired{to}"),
             StopReason::NoQuorum => "this node lost quorum, so another node may take over".to_owned(),
             StopReason::Outdated => {

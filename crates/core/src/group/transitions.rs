@@ -133,6 +133,7 @@ impl ManagedGroup {
     /// Stops the group and releases it to the node `to`.
     pub(super) fn release(&mut self, reason: &StopReason, to: Option<NodeName>, now: Moment) -> GroupStep {
         let why = reason.sentence(to.as_ref());
+        self.checks.released = matches!(reason, StopReason::CheckFailed(_));
         let cause = Some(GroupCause::Stop { cause: reason.cause(), to: to.clone() });
         let with = if reason.is_planned() { to.clone() } else { None };
         self.epochs.released = Some(self.epochs.known);

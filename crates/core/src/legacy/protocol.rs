@@ -133,8 +133,9 @@ impl LegacyState {
         if self.check_handover(&cluster.clock).is_err() || self.pause_until.is_some_and(|at| !cluster.clock.due(at)) {
             return;
         }
-        let unable =
-            halves_where(cluster.context(), |i| matches!(cluster.fitness(i), Fitness::NoCarrier | Fitness::Failed));
+        let unable = halves_where(cluster.context(), |i| {
+            matches!(cluster.fitness(i), Fitness::NoCarrier | Fitness::Failed) || cluster.groups[i].fails_needed_check()
+        });
         let assigned = self.assigned.minus(blocked_halves(cluster.context()));
         let giving = unable.and(assigned).minus(self.claimed);
         if !giving.is_empty() {
@@ -235,6 +236,7 @@ pub(crate) fn keep_with_legacy_peer(cluster: &Cluster, index: usize) -> ActivePl
     let reason = match cluster.settings.failback {
         _ if failed => StopReason::NoCarrier,
         _ if taken => StopReason::Conflict,
+        _ if cluster.groups[index].fails_needed_check() => cluster.groups[index].check_stop_reason(),
         Failback::On if !is_ours(cluster.context(), index) => StopReason::Failback,
         Failback::Legacy if !is_ours(cluster.context(), index) => StopReason::Failback,
         _ => StopReason::Operator,

@@ -160,6 +160,7 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
         blocked_on: cluster.peers.values().filter(|p| p.is_blocked(id)).map(|p| p.name.clone()).collect(),
         warm: group::warm_status(cluster.context(), index),
         follows: group.follow_status(),
+        checks: group.check_status(cluster),
         replica: replica::replica_status(cluster, index),
         left_failed: group.hold().and_then(|hold| hold.deferred_failure.as_ref()).map(|failing| failing.why.clone()),
     })

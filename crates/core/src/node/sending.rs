@@ -125,6 +125,7 @@ impl Cluster {
             vote,
             grants: copies,
             replicas: self.context().replicas().filter_map(LocalReplica::report).collect(),
+            checks: self.groups.iter().filter_map(ManagedGroup::check_report).collect(),
             configuration: self.announced_digest(),
             stalled_ms: ms32(self.clock.stalls.longest_recent(self.clock.now)),
             leaving: self.incarnation.is_leaving(),

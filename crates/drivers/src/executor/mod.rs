@@ -18,7 +18,7 @@ mod stop;
 use crate::agent::environment::ScriptEnvironment;
 use crate::agent::systemd::SystemdBus;
 use crate::agent::{ActionTimeouts, orphans};
-use crate::follow;
+use crate::group_checks;
 use crate::native::mailto::Mailer;
 use crate::network::{ServiceNetwork, seconds_left};
 use crate::replica::GroupReplicas;
@@ -132,7 +132,7 @@ impl Executor {
         let runners = groups.clone();
         let mut watchers = shared.network.watch(specs, ping_nodes, move |group| runners.get(&group)?.is_here());
         watchers.push(Task::spawn(preflight::repeat(groups.values().cloned().collect())));
-        watchers.extend(configuration.groups.iter().filter_map(|group| follow::begin(group, &shared.reports)));
+        watchers.extend(group_checks::start(configuration, &shared.reports));
         Executor { groups, replicas, running: BTreeMap::new(), spared: Default::default(), watchers, dropped, shared }
     }
 

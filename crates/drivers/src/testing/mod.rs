@@ -206,7 +206,17 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
     let group = |resources: Vec<Resource>| {
         let key = resources[0].word.clone();
         let line = resources.iter().map(|r| r.word.as_str()).collect::<Vec<_>>().join(" ");
-        ResourceGroup { id: GroupId::of_key(&key), key, name: None, home: me.clone(), line, resources, follow: None }
+        ResourceGroup {
+            id: GroupId::of_key(&key),
+            key,
+            name: None,
+            home: me.clone(),
+            line,
+            resources,
+            follow: None,
+            checks: Vec::new(),
+            hook: None,
+        }
     };
     let groups: Vec<ResourceGroup> = groups.into_iter().map(group).collect();
     let settings = |g: &ResourceGroup| GroupSettings {
@@ -220,6 +230,8 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
         has_data: false,
         warm: false,
         follows: false,
+        has_checks: false,
+        has_hook: false,
         replica: None,
     };
     let second = Duration::from_secs(1);

@@ -122,6 +122,7 @@ impl EventFormatter {
             Event::Replication { key, .. }
             | Event::SplitBrain { key, .. }
             | Event::HeldDown { key, .. }
+            | Event::Role { key, .. }
             | Event::Suspended { key, .. }
             | Event::ArpProbe { key, .. } => (from_ref(key), ""),
             Event::Maintenance { groups, why, .. } => (&groups[..], why.as_str()),

@@ -232,6 +232,7 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
     Group { change: Restarting, .. } =>
         log Error "Resource group {key} failed here; restarting the failed resources.{because}"
         tell Notable "{name} failed on {me} and is being restarted{cause}";
+    Role { role, .. }, role = role.as_str() => log Info "Calling the hook of resource group {key} with `{role}`.";
     Group { change: Ready, .. } =>
         log Info "Resource group {key}: this node may take it.{because}"
         tell Detail "{me} is ready to run {name}{cause}";

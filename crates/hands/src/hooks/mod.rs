@@ -1,6 +1,7 @@
 //! Runs the user's `rc.d/status` script whenever a peer's state changes, as Heartbeat does. Calls run one at a time in
 //! the background, with a bounded queue and a timeout.
 
+pub mod group;
 pub mod script;
 #[cfg(test)]
 mod tests;

@@ -12,6 +12,7 @@ use crate::control::keys::KeyReloader;
 use crate::events::{EventFormatter, ReportedEvent};
 use crate::findings::OpenFindings;
 use crate::hooks::Hooks;
+use crate::hooks::group::GroupHooks;
 use crate::log::DaemonLog;
 use crate::notify::Notifications;
 use crate::persist::history::EventHistory;
@@ -65,6 +66,7 @@ pub struct Inbox {
     pub formatter: EventFormatter,
     pub pending_requests: PendingRequests,
     pub hooks: Hooks,
+    pub group_hooks: GroupHooks,
     pub identities: IdentityPersister,
     pub gap_statistics: GapStatistics,
     pub maintenance: MaintenanceFile,
@@ -260,6 +262,9 @@ impl Inbox {
     fn publish_event(&mut self, at_ms: u64, event: &Event) {
         self.log.event(at_ms, event);
         self.hooks.handle_event(event);
+        if let Event::Role { group, role, .. } = event {
+            self.group_hooks.call(*group, *role);
+        }
         if let Event::SplitBrain { group, node, .. } = event {
             self.split_brains.seen(*group, node.clone(), at_ms);
         }

@@ -90,8 +90,10 @@ impl HelpSection {
     fn of_finding(kind: FindingKind) -> Self {
         use FindingKind::*;
         match kind {
-            SplitBrain | AddressConflict => Self::SplitBrain,
-            Service | ServiceProbe | ServicePreflight | AddressPreflight | StrayService => Self::ServiceFails,
+            SplitBrain | AddressConflict | Keepalived => Self::SplitBrain,
+            Service | ServiceProbe | ServicePreflight | AddressPreflight | StrayService | NodeCheck | GroupHook => {
+                Self::ServiceFails
+            }
             Replica | DivergedData => Self::Replica,
             WitnessHost | WitnessKey | WitnessLogin | Fence | FenceTest | FallbackFence | FenceLine | Bmc => {
                 Self::WitnessOrFence

@@ -33,6 +33,8 @@ pub fn startup_message(dir: &Path) -> StartupMessage {
         line: line.into(),
         resources: Vec::new(),
         follow: None,
+        checks: Vec::new(),
+        hook: None,
     };
     let core = ClusterSettings {
         me: node("alpha"),

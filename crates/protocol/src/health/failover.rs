@@ -105,6 +105,9 @@ fn can_take_over(node: &NodeStatus, group: &GroupStatus, findings: &[Finding]) -
     if !is_allowed || node.state != NodeState::Active || group.owners.contains(&node.name) {
         return false;
     }
+    if group.checks.iter().any(|checks| checks.node == node.name && checks.blocks_start()) {
+        return false;
+    }
     // For a group that follows a leader, a healthy standby reports that it is unable until it becomes the leader.
     if node.me {
         let is_follower = group.follows.as_ref().is_some_and(|follows| follows.lead == LeaderState::NotHere);

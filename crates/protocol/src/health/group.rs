@@ -5,6 +5,7 @@ use super::{StatusProblem, degraded, down, joined};
 use crate::text::{quoted, several};
 use crate::time::{LocalTimestamp, span};
 use systole_sys::wait::wall_ms;
+use systole_types::node_check::{CheckFailures, NodeCheckStatus};
 use systole_types::replication::DetailKind;
 use systole_types::status::{
     FollowStatus, GroupStatus, NodeDetail, PartitionStatus, ReplicationStatus, StartDelay, UptimePeriod,
@@ -147,6 +148,7 @@ impl ReportedGroup<'_> {
                  switch port"
             ));
         }
+        all.extend(group.checks.iter().filter_map(|checks| self.check_problem(checks)));
         all.extend(self.replica_problems());
         all.extend(self.unfit_here());
         all.extend(self.restriction());
@@ -162,6 +164,20 @@ impl ReportedGroup<'_> {
         let text =
             format!("{name} may run on {nodes} only (`#@ nodes=` in haresources), so no other node takes it over");
         matters.then_some(StatusProblem::new(0, text))
+    }
+
+    fn check_problem(&self, NodeCheckStatus { node, failures, .. }: &NodeCheckStatus) -> Option<StatusProblem> {
+        let name = self.name;
+        Some(match failures {
+            None => degraded!("{name}: the `needs=` and `prefers=` checks have no result yet on {node}"),
+            Some(CheckFailures { needs: 1.., .. }) => {
+                degraded!("{name} cannot run on {node}: a `needs=` check fails there")
+            }
+            Some(CheckFailures { prefers: 1.., .. }) => {
+                degraded!("{name} runs on {node} only as a last resort: a `prefers=` check fails there")
+            }
+            Some(_) => return None,
+        })
     }
 
     fn replica_problems(&self) -> Vec<StatusProblem> {
@@ -284,6 +300,8 @@ impl ReportedGroup<'_> {
             Fitness::Unable if group.follows.as_ref().is_some_and(|follows| follows.lead != LeaderState::Here) => {
                 return None;
             }
+            // `check_problem` reports this.
+            Fitness::Unable if group.checks.iter().any(|checks| checks.me && checks.blocks_start()) => return None,
             Fitness::Unable
                 if group.replica.as_ref().is_some_and(|replica| replica.outdated.is_some() || replica.blocked) =>
             {

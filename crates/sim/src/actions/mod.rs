@@ -118,6 +118,7 @@ impl SimWorld {
             LastingFault::Fence { node, fault } => self.break_fence(node, fault, on),
             LastingFault::Router => count_cause(&mut self.router_down, on),
             LastingFault::Leaderless { group } => self.leaderless(group, on),
+            LastingFault::CheckFails { node, group, kind } => self.set_check_fault(node, group, kind, on),
             LastingFault::Mute { node, group } => self.mute(node, group, on),
             LastingFault::Unanswered { host, by } => self.set_ping_fault(host, by, on),
             LastingFault::WrongKey { node } => self.change_key(node, on),
@@ -278,6 +279,7 @@ impl SimWorld {
             }
         }
         self.repair_leaders();
+        self.repair_node_checks();
     }
 }
 

@@ -179,6 +179,7 @@ impl SimWorld {
         self.restore_maintenance(index);
         self.input(index, Input::HandsUp { found });
         self.start_leader_checks(index);
+        self.report_node_checks(index);
         self.resume_monitoring(index);
     }
 

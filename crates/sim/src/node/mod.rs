@@ -1,6 +1,7 @@
 //! The state of one simulated node: its disk, its clock, and both daemon processes.
 
 pub mod agents;
+mod checks;
 mod jobs;
 pub(crate) mod leaders;
 pub mod logic;

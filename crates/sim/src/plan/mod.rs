@@ -292,6 +292,8 @@ pub(crate) fn groups_of(names: &[NodeName], count: usize) -> Vec<GroupSettings> 
             has_data: false,
             warm: false,
             follows: false,
+            has_checks: false,
+            has_hook: false,
             replica: None,
         }
     };

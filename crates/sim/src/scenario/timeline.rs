@@ -202,6 +202,7 @@ impl<'a> TimelineWriter<'a> {
                 "raises its generation number, because a peer remembers a higher one".into()
             }
             Event::Stalled { for_ms } => format!("daemon stalled for {}", span(for_ms * MS)),
+            Event::Role { key, role, .. } => format!("hook of {}: {}", self.short(key), role.as_str()),
             Event::HandsDown => "hands process died".into(),
             Event::ShutdownDone => "daemon stopped cleanly".into(),
             Event::ShutdownIncomplete { left } => {

@@ -33,7 +33,7 @@ impl LastingFault {
             LastingFault::Bursts { .. } => SimFaultKind::Bursts,
             LastingFault::Flapping { .. } => SimFaultKind::Flapping,
             LastingFault::Leaderless { .. } => SimFaultKind::Leaderless,
-            LastingFault::Mute { .. } => SimFaultKind::Mute,
+            LastingFault::Mute { .. } | LastingFault::CheckFails { .. } => SimFaultKind::Mute,
             LastingFault::Unanswered { .. } => SimFaultKind::Unanswered,
             LastingFault::Starved { .. } => SimFaultKind::Starved,
             LastingFault::Flood { .. } => SimFaultKind::Flood,

@@ -1,5 +1,7 @@
 //! Lasting faults of links, nodes, agents and the witness. See actions/mod.rs for their effects.
 
+use systole_config::service_options::node_check::NodeCheckKind;
+
 /// A fault with a start and an end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LastingFault {
@@ -57,6 +59,8 @@ pub enum LastingFault {
     Leaderless { group: usize },
     /// The leader check gets no response on this node.
     Mute { node: usize, group: usize },
+    /// A `needs=` or `prefers=` check fails on a node.
+    CheckFails { node: usize, group: usize, kind: NodeCheckKind },
     /// The hands process cannot fork.
     ForkFails { node: usize },
     /// Nothing can be written.

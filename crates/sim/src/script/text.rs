@@ -5,6 +5,7 @@ use super::{
 };
 use crate::plan::ClusterPlan;
 use std::fmt::Write as _;
+use systole_config::service_options::node_check::NodeCheckKind;
 use systole_types::{ClusterRequest, GroupSelection, NodeName};
 use thiserror::Error;
 
@@ -154,6 +155,9 @@ fn format_fault(fault: &LastingFault, plan: &ClusterPlan) -> String {
             format!("unanswered {} to {}", plan.host(host), name(node))
         }
         LastingFault::Leaderless { group } => format!("leaderless {}", plan.groups()[group].key),
+        LastingFault::CheckFails { node, group, kind } => {
+            format!("{}-fails {} {}", kind.name(), name(node), plan.groups()[group].key)
+        }
         LastingFault::Mute { node, group } => format!("mute {} {}", name(node), plan.groups()[group].key),
         LastingFault::Starved { node } => format!("starve {}", name(node)),
         LastingFault::Flood { node } => format!("flood {}", name(node)),
@@ -313,6 +317,12 @@ fn read_fault(words: &[&str], plan: &ClusterPlan) -> Result<LastingFault, Script
             LastingFault::Unanswered { host: host_of(host, plan)?, by: Some(node(name)?) }
         }
         ["leaderless", key] => LastingFault::Leaderless { group: group_of(key, plan)? },
+        ["needs-fails", name, key] => {
+            LastingFault::CheckFails { node: node(name)?, group: group_of(key, plan)?, kind: NodeCheckKind::Needs }
+        }
+        ["prefers-fails", name, key] => {
+            LastingFault::CheckFails { node: node(name)?, group: group_of(key, plan)?, kind: NodeCheckKind::Prefers }
+        }
         ["mute", name, key] => LastingFault::Mute { node: node(name)?, group: group_of(key, plan)? },
         ["starve", name] => LastingFault::Starved { node: node(name)? },
         ["flood", name] => LastingFault::Flood { node: node(name)? },

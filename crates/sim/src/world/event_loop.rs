@@ -338,6 +338,7 @@ impl SimWorld {
         let had_it = self.nodes[index].resources[group].holds || self.nodes[index].resources[group].taken_away;
         if !had_it {
             self.check_led_start(index, group);
+            self.verify_needs_at_start(index, group);
         }
         for other in others {
             if self.is_vouched_for(index, other, group) {

@@ -35,9 +35,11 @@ use crate::script::SimFenceFault;
 use crate::world::queue::EventQueue;
 use crate::world::run_log::RunLog;
 use idle::IdleTracker;
+use std::collections::BTreeMap;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use systole_core::NodeIdentity;
+use systole_types::node_check::CheckFailures;
 use systole_types::{ClusterRequest, Generation, Input, LinkName, Message, Moment, QuorumRecord, RequestId, Uuid};
 use systole_wire::{Frame, KeyRing, TextStream, encode_text};
 
@@ -132,6 +134,8 @@ pub struct SimWorld {
     pub(crate) hosts: Vec<SimPingNode>,
     /// The leader of each group.
     pub(crate) leaders: Vec<LeaderElection>,
+    /// The failing `needs=` and `prefers=` checks, by node and group.
+    pub(crate) check_failures: BTreeMap<(usize, usize), CheckFailures>,
     /// The recording of one of the nodes.
     pub(crate) recorder: Option<NodeRecorder>,
     /// The number of stops and starts because a node was cut off from its neighbours.
@@ -195,6 +199,7 @@ impl SimWorld {
             failbacks: 0,
             ping_moves: 0,
             hosts: vec![SimPingNode::default(); plan.hosts().len()],
+            check_failures: BTreeMap::new(),
             leaders: vec![LeaderElection::default(); plan.groups().len()],
             recorder: None,
             cut_off: 0,

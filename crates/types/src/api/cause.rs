@@ -31,6 +31,8 @@ pub enum StartCause {
     PeerCutOff,
     /// A peer released the group because it is no longer the application's leader.
     PeerNotLeader,
+    /// A peer released the group because a `needs=` or `prefers=` check failed there.
+    PeerCheckFailed,
     /// The group failed on a peer.
     FailedOnPeer,
     /// A peer has shut down cleanly.
@@ -58,6 +60,7 @@ impl StartCause {
                 | Self::PeerFewerPings
                 | Self::PeerCutOff
                 | Self::PeerNotLeader
+                | Self::PeerCheckFailed
         )
     }
 }
@@ -78,6 +81,8 @@ pub enum StopCause {
     CutOff,
     /// This node is no longer the application's leader.
     NotLeader,
+    /// A `needs=` or `prefers=` check fails on this node.
+    CheckFailed,
     /// This node is shutting down.
     Shutdown,
     /// This node stalled until its service addresses expired.

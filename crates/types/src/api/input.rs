@@ -8,6 +8,7 @@ use crate::grant::{GrantRecord, ReplicaObservation};
 use crate::message::Message;
 use crate::message::beat::MaintenanceRecord;
 use crate::names::{GroupId, LinkName, NodeName};
+use crate::node_check::CheckFailures;
 use crate::status::ClusterStatus;
 use crate::vote::QuorumRecord;
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,8 @@ pub enum Input {
     /// The result of a group's leader check has changed. `said` is the response, for messages.
     #[serde(rename = "Followed")]
     LeaderChecked { group: GroupId, lead: LeaderState, said: String },
+    /// New results of a group's `needs=` and `prefers=` checks. `reason` describes the most serious failure.
+    NodeChecked { group: GroupId, failures: CheckFailures, reason: String },
     /// A ping node, or a member of a `ping_group`, has answered.
     Pinged { node: NodeName },
     /// The hands process has started and has inspected every group.

@@ -7,4 +7,5 @@ pub mod input;
 pub mod job;
 pub mod network;
 pub mod output;
+pub mod role;
 pub mod signals;

@@ -4,6 +4,7 @@ use crate::api::cause::GroupCause;
 use crate::api::input::{ClusterResponse, RejectReason, RequestId};
 use crate::api::job::Job;
 use crate::api::network::{ArpProbeResult, NetworkRequest};
+use crate::api::role::GroupRole;
 use crate::fastdead::ObservedGaps;
 use crate::grant::{GrantRecord, ReplicaInstruction};
 use crate::message::beat::MaintenanceRecord;
@@ -313,6 +314,12 @@ pub enum Event {
     /// The daemon exits, but the groups with these keys failed to stop and may still be running.
     ShutdownIncomplete {
         left: Vec<String>,
+    },
+    /// This node's role has changed for a group that has a hook.
+    Role {
+        group: GroupId,
+        key: String,
+        role: GroupRole,
     },
 }
 

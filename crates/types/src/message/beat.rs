@@ -4,6 +4,7 @@
 
 use crate::grant::GrantAnnouncement;
 use crate::names::{Generation, GroupId, NodeName, Sequence};
+use crate::node_check::NodeCheckReport;
 use crate::replication::ReplicaReport;
 use crate::vote::Vote;
 use serde::{Deserialize, Serialize};
@@ -70,6 +71,9 @@ pub struct Beat {
     /// The reports of the replica scripts. They travel in a separate field, which older versions ignore.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<ReplicaReport>,
+    /// The results of `needs=` and `prefers=`. They also travel in a separate field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<NodeCheckReport>,
     /// An acknowledgement for each peer whose heartbeats the sender receives.
     #[serde(rename = "hears")]
     pub acks: Vec<PeerAck>,

@@ -104,6 +104,12 @@ pub struct GroupSettings {
     /// [`Input::LeaderChecked`]: crate::Input::LeaderChecked
     #[serde(default)]
     pub follows: bool,
+    /// The group has `needs=` or `prefers=` checks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_checks: bool,
+    /// The group has a `hook=`, so changes of its role are reported.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_hook: bool,
     /// The replication settings, if the group's data is replicated between the two nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "copy")]

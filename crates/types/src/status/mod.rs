@@ -13,6 +13,7 @@ use crate::api::signals::{LeaderState, PowerSignal};
 use crate::message::NodeState;
 use crate::message::beat::{ClaimState, Fitness};
 use crate::names::{Generation, GroupId, LinkName, NodeName};
+use crate::node_check::NodeCheckStatus;
 use crate::probe_schedule::HostProbeProtocol;
 use crate::readiness::SafeguardCheck;
 use serde::{Deserialize, Serialize};
@@ -281,6 +282,9 @@ pub struct GroupStatus {
     /// The result of the leader check, if the group follows a leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follows: Option<FollowStatus>,
+    /// The results of `needs=` and `prefers=` on each live node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<NodeCheckStatus>,
     /// The replication state, if the group has a replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "copy")]

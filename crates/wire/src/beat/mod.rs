@@ -25,6 +25,7 @@
 //! and parts are skipped in a newer version, and make the frame invalid in a known one.
 
 mod grant;
+pub(crate) mod node_check;
 pub(crate) mod replica;
 mod vote;
 
@@ -260,6 +261,7 @@ fn parse(text: &str) -> Option<Beat> {
         vote,
         grants,
         replicas: Vec::new(),
+        checks: Vec::new(),
         acks,
         claims,
     })

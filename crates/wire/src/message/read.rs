@@ -43,7 +43,8 @@ fn read_stamp(fields: &FrameReader) -> Result<MessageStamp, DecodeError> {
 fn read_beat(fields: &FrameReader) -> Result<Option<Beat>, DecodeError> {
     let Some(text) = fields.any_text_if("sy")? else { return Ok(None) };
     let replicas = fields.any_text_if(beat::replica::FIELD)?.map(beat::replica::decode).unwrap_or_default();
-    Ok(Some(Beat { replicas, ..beat::decode(text)? }))
+    let checks = fields.any_text_if(beat::node_check::FIELD)?.map(beat::node_check::decode).unwrap_or_default();
+    Ok(Some(Beat { checks, replicas, ..beat::decode(text)? }))
 }
 
 fn read_body(kind: &str, fields: &FrameReader) -> Result<MessageBody, DecodeError> {

@@ -240,6 +240,9 @@ impl FrameWriter {
             return Err(EncodeError::TooMany);
         }
         self.put("sy", &beat::encode(beat))?;
+        if !beat.checks.is_empty() {
+            self.put(beat::node_check::FIELD, &beat::node_check::encode(&beat.checks))?;
+        }
         if beat.replicas.is_empty() {
             return Ok(());
         }

@@ -173,7 +173,9 @@ pub(super) fn knows_all_peer_claims(peers: &Peers) -> bool {
 pub(crate) fn explain_state(cx: RuleContext<'_>, index: usize) -> String {
     let group = &cx.groups[index];
     let missing_interface = if group.claim_state().is_held() { None } else { group.missing_interface.clone() };
-    let lacks = missing_interface.or_else(|| group.awaits_lead());
+    let lacks = missing_interface
+        .or_else(|| group.awaits_lead())
+        .or_else(|| group.check_blocker().filter(|_| group.is_free()).map(str::to_owned));
     let why = lacks.as_ref().or(group.explanation.refusal.as_ref()).unwrap_or(&group.explanation.why).clone();
     // Mention a failed warm start even though the group runs: the same cause will affect the standbys.
     let why = match &group.warm.start_error {

@@ -38,6 +38,9 @@ impl fmt::Display for StartEvidence {
             StartEvidence::Released { by, because: ReleaseReason::NotLeader } => {
                 write!(f, "released by {by}, which is no longer the leader")
             }
+            StartEvidence::Released { by, because: ReleaseReason::CheckFailed } => {
+                write!(f, "released by {by}, where a `needs=` or `prefers=` check failed")
+            }
             StartEvidence::Released { by, because: ReleaseReason::Failed } => write!(f, "it failed on {by}"),
             StartEvidence::TwoNodeRule { silent, arp } => {
                 write!(f, "{silent} is silent on all links")?;

@@ -77,6 +77,7 @@ pub(crate) enum ReleaseReason {
     Failed,
     FewerPings,
     CutOff,
+    CheckFailed,
     NotLeader,
 }
 
@@ -446,6 +447,7 @@ fn release_reason(peer: &Peer, fitness: Fitness, group: &ManagedGroup, cluster: 
         _ if peer.is_leaving() => ReleaseReason::Leaving,
         Fitness::NoCarrier => ReleaseReason::NoCarrier,
         Fitness::Failed => ReleaseReason::Failed,
+        _ if peer.check_report(group.settings.id).is_some_and(|report| report.released) => ReleaseReason::CheckFailed,
         Fitness::Unable if group.settings.follows => ReleaseReason::NotLeader,
         Fitness::Unable => ReleaseReason::Planned,
         Fitness::Fit => match behind {

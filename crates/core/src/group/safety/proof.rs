@@ -43,6 +43,7 @@ impl SafeToTake {
                 ReleaseReason::FewerPings => StartCause::PeerFewerPings,
                 ReleaseReason::CutOff => StartCause::PeerCutOff,
                 ReleaseReason::NotLeader => StartCause::PeerNotLeader,
+                ReleaseReason::CheckFailed => StartCause::PeerCheckFailed,
             },
             StartEvidence::Isolated { .. } => StartCause::PeerIsolated,
             StartEvidence::TwoNodeRule { .. } => StartCause::PeerSilent,

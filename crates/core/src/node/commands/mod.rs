@@ -197,6 +197,7 @@ fn order_away(cluster: &mut Cluster, id: RequestId, groups: &[usize], to: Option
         let fit = |n: &&NodeName| {
             let peer = cluster.peers.get(*n).filter(|p| p.is_fit(group.settings.id));
             let peer = peer.filter(|p| p.known_to_hear_us(cluster) != Some(false));
+            let peer = peer.filter(|peer| group.peer_check_refusal(peer, cluster).is_none());
             peer.is_some_and(|p| !cluster.network.is_peer_cut_off(p, group)) && !placement::nobody_may_take(cluster)
         };
         let target = match &to {
@@ -295,8 +296,10 @@ fn refuse_unfit(cluster: &Cluster, groups: &[usize]) -> Option<ClusterResponse> 
         let why = match cluster.obstacle(*index) {
             Some(obstacle) => refusals::unfit(of(index), obstacle),
             None => {
-                let awaits =
-                    of(index).awaits_lead().or_else(|| cluster.groups[*index].why_replica_is_stale(cluster.context()));
+                let awaits = of(index)
+                    .awaits_lead()
+                    .or_else(|| of(index).check_refusal(cluster))
+                    .or_else(|| cluster.groups[*index].why_replica_is_stale(cluster.context()));
                 let awaits = awaits.or_else(|| {
                     cluster.groups[*index].switchover_blocker(cluster.context()).map(refusals::replica_not_ready)
                 });

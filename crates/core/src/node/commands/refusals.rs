@@ -25,6 +25,7 @@ pub(crate) fn why_not_there(cluster: &Cluster, index: usize) -> String {
                 format!("{name} has not reported its state yet")
             }
             Some(peer) if cluster.network.is_peer_cut_off(peer, group) => nobody_answers(name),
+            Some(peer) if let Some(reason) = group.peer_check_refusal(peer, cluster) => format!("{name}: {reason}"),
             Some(peer) => match peer.claim(group.settings.id) {
                 Some(claim) if claim.state == ClaimState::Blocked => {
                     format!("{name}: the group failed to stop there earlier")

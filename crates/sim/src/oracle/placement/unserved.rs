@@ -158,7 +158,7 @@ impl SimWorld {
             && node.pulled.iter().all(|causes| *causes == 0)
             && self.has_been_awake(index)
             && settings.rank(&node.name).is_some()
-            && self.may_run_led(index, group)
+            && self.may_run_led(index, group) && self.failed_checks(index, group).needs == 0
             && node.resources[group].faults == AgentFaultCounts::default()
             // An agent that is already hanging outlasts the end of the fault.
             && node.resources[group].job.is_none()

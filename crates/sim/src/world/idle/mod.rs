@@ -132,6 +132,7 @@ fn repeats(message: &Message, before: &Message) -> bool {
     } = new;
     (claims, vote, reachability, copies) == (&old.claims, &old.vote, &old.neighbours, &old.grants)
         && new.replicas == old.replicas
+        && new.checks == old.checks
         && (leaving, pings, waits) == (&old.leaving, &old.pings, &old.waits)
         && (back_within_ms, maintenance) == (&old.back_within_ms, &old.maintenance)
         && hears.iter().map(|peer| peer.generation).eq(old.acks.iter().map(|peer| peer.generation))

@@ -1,4 +1,4 @@
-//! Warns about `check=cmd=` and `follow=cmd=` programs that cannot run on this node.
+//! Warns about check programs and hooks that cannot run on this node.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
@@ -17,7 +17,10 @@ pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
         let checks = group.resources.iter().filter_map(|resource| program(resource.options.check.as_ref()));
         let checks = checks.filter(|path| !is_on_disk_of(group, path)).map(|path| ("health check", path));
         let follow = program(group.follow.as_ref()).map(|path| ("`follow=` program", path));
-        for (role, path) in checks.chain(follow) {
+        let node_checks =
+            group.checks.iter().filter_map(|check| program(Some(&check.check))).map(|path| ("node check", path));
+        let hook = group.hook.as_deref().map(|path| ("hook", path));
+        for (role, path) in checks.chain(follow).chain(node_checks).chain(hook) {
             let Some(problem) = problem(path) else { continue };
             let message = format!("the {role} {} of group {} {problem}", path.display(), settings.label());
             let warning = Diagnostic::of_file(Severity::Warning, "bad-program", FileKind::Haresources, &file, message);

@@ -58,6 +58,7 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
             text.push_str(&format!("          {:<40} {}\n", resource.word, of_kind(resource)));
         }
         text.extend(failover_time(core, settings));
+        text.extend(group.check_and_hook_settings().map(|setting| format!("          {setting}\n")));
         if let Some(follow) = &group.follow {
             text.push_str(&format!(
                 "          runs on the node where {follow} succeeds, regardless of its home node\n"

@@ -123,6 +123,7 @@ fn beats() -> impl Strategy<Value = Beat> {
         vote: None,
         grants: Vec::new(),
         replicas: Vec::new(),
+        checks: Vec::new(),
     })
 }
 

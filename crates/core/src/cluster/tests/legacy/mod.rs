@@ -39,6 +39,8 @@ fn pair_with(failback: Failback, pings: Vec<systole_types::NodeName>) -> LegacyF
         has_data: false,
         warm: false,
         follows: false,
+        has_checks: false,
+        has_hook: false,
         replica: None,
     };
     let groups = vec![group(THEIRS, "a", "b"), group(MINE, "b", "a")];

@@ -34,6 +34,8 @@ fn home(seed: u32) -> LegacyFixture {
         has_data: false,
         warm: false,
         follows: false,
+        has_checks: false,
+        has_hook: false,
         replica: None,
     };
     LegacyFixture::of(systole_types::ClusterSettings { groups: vec![group], ..settings() }, identity(seed))

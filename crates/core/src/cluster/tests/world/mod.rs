@@ -244,6 +244,8 @@ impl TestCluster {
                 has_data: self.once,
                 warm: self.warm,
                 follows: self.follows,
+                has_checks: false,
+                has_hook: false,
                 replica: None,
             }],
             pings: (0..self.pings).map(ping).collect(),

@@ -1,5 +1,6 @@
 //! Runs the leader check of a group that follows an external leader, and reports changes to the heart process.
 
+use super::ChangeFilter;
 use crate::agent::process::{ProcessLock, ProgramCall, describe_exit};
 use crate::monitor::{http_request, parse_status_line};
 use crate::task::Task;
@@ -11,12 +12,11 @@ use std::time::Duration;
 use systole_config::ResourceGroup;
 use systole_config::service_options::{CheckSpec, CheckUrl};
 use systole_host::machine::listening;
-use systole_protocol::text::clean;
 use systole_types::{GroupId, Input, LeaderState};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// The interval between checks, so that an address follows the leader within two seconds.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -25,9 +25,6 @@ const DEADLINE: Duration = Duration::from_secs(2);
 /// A page up to this size is read to its end: some servers complain if a client hangs up earlier.
 const PAGE_MAX: u64 = 64 * 1024;
 
-/// The rate limit for reporting new output with an unchanged result. A program's output may differ every time.
-const REWORDED: Duration = Duration::from_secs(10);
-
 /// Starts the leader check, if the group has one.
 pub fn begin(group: &ResourceGroup, reports: &UnboundedSender<TaskReport>) -> Option<Task> {
     let what = group.follow.clone()?;
@@ -35,7 +32,7 @@ pub fn begin(group: &ResourceGroup, reports: &UnboundedSender<TaskReport>) -> Op
 }
 
 async fn follow(group: GroupId, what: CheckSpec, reports: UnboundedSender<TaskReport>) {
-    let mut reported: Option<(LeaderState, String, Instant)> = None;
+    let mut changes = ChangeFilter::default();
     loop {
         let (lead, detail) = match &what {
             CheckSpec::Cmd(path) => program(path).await,
@@ -43,12 +40,7 @@ async fn follow(group: GroupId, what: CheckSpec, reports: UnboundedSender<TaskRe
             // The configuration parser rejects other kinds.
             other => (LeaderState::Unclear, format!("{other} cannot be used as a leader check")),
         };
-        let detail = clean(&detail, 500);
-        let known = |(before, words, at): &(LeaderState, String, Instant)| {
-            *before == lead && (*words == detail || at.elapsed() < REWORDED)
-        };
-        if !reported.as_ref().is_some_and(known) {
-            reported = Some((lead, detail.clone(), Instant::now()));
+        if let Some(detail) = changes.accept(lead, &detail) {
             // Sending fails only after the main loop has exited.
             let _ = reports.send(TaskReport::Input(Input::LeaderChecked { group, lead, said: detail }));
         }

@@ -1,9 +1,9 @@
 //! Groups that follow an application's leader (`#@ follow=`). The hands process polls the leader check; its result
 //! decides where the group runs.
 
-use super::{GroupState, ManagedGroup};
 use crate::clock::CoreClock;
 use crate::cluster::Cluster;
+use crate::group::{GroupState, ManagedGroup};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use systole_types::api::signals::LeaderState;
@@ -26,7 +26,7 @@ pub(crate) struct LeaderCheckState {
 
 impl ManagedGroup {
     /// Returns whether this node must not take the group, because it is not known to be the leader.
-    pub(super) fn lacks_lead(&self) -> bool {
+    pub(in crate::group) fn lacks_lead(&self) -> bool {
         let here = matches!(self.state, GroupState::Held(_) | GroupState::Found(_));
         self.settings.follows && !here && self.following.lead != LeaderState::Here
     }
@@ -38,7 +38,7 @@ impl ManagedGroup {
 
     /// Returns the check's response if the group must leave this node. `another` means that a peer leads and can take
     /// over. An unclear result alone never moves the group.
-    pub(super) fn loses_lead(&self, another: bool, clock: &CoreClock) -> Option<String> {
+    pub(in crate::group) fn loses_lead(&self, another: bool, clock: &CoreClock) -> Option<String> {
         let goes = match self.following.lead {
             LeaderState::Here => false,
             LeaderState::NotHere => another || clock.due(self.following.since + NOT_LEADER_GRACE),

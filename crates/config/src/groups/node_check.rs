@@ -1,0 +1,50 @@
+//! Validates `needs=` and `prefers=` against the resources of their group.
+
+use crate::configuration::Resource;
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
+use crate::haresources::GroupEntry;
+use crate::service_options::{CheckSpec, CheckUrl};
+
+/// The most checks of one group. They all run at the same time.
+const CHECKS_MAX: usize = 32;
+
+pub(super) fn validate(source: SourceText<'_>, entry: &GroupEntry, resources: &[Resource]) -> Vec<Diagnostic> {
+    let mut diagnostics = Vec::new();
+    if let Some(extra) = entry.checks.get(CHECKS_MAX) {
+        let message = format!("a group can have at most {CHECKS_MAX} `needs=` and `prefers=` checks");
+        diagnostics.push(
+            source.at(Severity::Error, "too-many-checks", &extra.span, message).label("combine them in a script"),
+        );
+    }
+    for check in entry.checks.iter().take(CHECKS_MAX) {
+        let name = check.value.kind.name();
+        if resources.iter().any(|resource| resource.replica_script.is_some()) {
+            let message = format!("`{name}=` cannot be used with a replica, whose data decides where the group runs");
+            let error = source.at(Severity::Error, "check-with-replica", &check.span, message);
+            diagnostics.push(error.label("use `#@ RESOURCE: check=...` instead"));
+        } else if let Some(target) = own_target(&check.value.check, resources) {
+            let message = format!("`{name}=` must also pass on a standby, but {target} is only on the active node");
+            let warning = source.at(Severity::Warning, "check-needs-group", &check.span, message);
+            diagnostics.push(warning.note(
+                "check 127.0.0.1 or a service with `warm=yes`; to monitor the running group, use `#@ RESOURCE: check=...`",
+            ));
+        }
+    }
+    diagnostics
+}
+
+/// Returns the checked address or process, if it moves with the group.
+fn own_target<'a>(check: &'a CheckSpec, resources: &[Resource]) -> Option<&'a str> {
+    match check {
+        CheckSpec::Http(CheckUrl { host, .. })
+        | CheckSpec::Https(CheckUrl { host, .. })
+        | CheckSpec::Tcp { host, .. } => {
+            resources.iter().filter_map(Resource::address).any(|address| host.parse() == Ok(address.ip)).then_some(host)
+        }
+        CheckSpec::Proc(name) => resources
+            .iter()
+            .any(|resource| resource.word == *name && resource.options.warm != Some(true))
+            .then_some(name),
+        CheckSpec::Unit | CheckSpec::Cmd(_) => None,
+    }
+}

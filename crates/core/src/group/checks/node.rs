@@ -1,0 +1,138 @@
+//! Node checks. A failing `needs=` makes a node unfit. A failing `prefers=` leaves it fit, so that a failover to it is
+//! as fast as ever, and only ranks it behind other nodes.
+
+use crate::cluster::Cluster;
+use crate::group::{GroupState, ManagedGroup, StopReason};
+use crate::peer::{Peer, PeerPresence};
+use serde::{Deserialize, Serialize};
+use systole_types::names::{GroupId, NodeName};
+use systole_types::node_check::{CheckFailures, NodeCheckReport, NodeCheckStatus};
+
+/// The latest results of a group's checks on this node.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct NodeCheckState {
+    /// `None` until every check has run once.
+    pub(crate) failures: Option<CheckFailures>,
+    /// Describes the most serious failure.
+    reason: String,
+    /// A check caused the last release. The peer needs this to tell the move from a switchover, which does not fail back.
+    pub(crate) released: bool,
+}
+
+impl ManagedGroup {
+    pub(crate) fn awaits_first_checks(&self) -> bool {
+        self.settings.has_checks && self.checks.failures.is_none()
+    }
+
+    pub(crate) fn fails_needed_check(&self) -> bool {
+        self.checks.failures.is_some_and(|failures| failures.needs > 0)
+    }
+
+    pub(crate) fn needed_check_failure(&self) -> Option<String> {
+        self.fails_needed_check().then(|| self.checks.reason.clone())
+    }
+
+    /// Returns why the checks keep this node from starting the group. A running group is adopted without waiting for
+    /// them, so that a reload does not interrupt it.
+    pub(crate) fn check_blocker(&self) -> Option<&str> {
+        match self.state {
+            GroupState::Held(_) | GroupState::Found(_) => None,
+            _ if self.awaits_first_checks() => {
+                Some("waiting for the first results of its `needs=` and `prefers=` checks")
+            }
+            _ => self.fails_needed_check().then_some(&self.checks.reason),
+        }
+    }
+
+    pub(crate) fn check_stop_reason(&self) -> StopReason {
+        StopReason::CheckFailed(self.checks.reason.clone())
+    }
+
+    /// Returns the number of `prefers=` checks that fail on a node.
+    pub(crate) fn failed_preferences(&self, node: &NodeName, cluster: &Cluster) -> u8 {
+        if !self.settings.has_checks {
+            return 0;
+        }
+        let failures =
+            cluster.peers.get(node).map_or(self.checks.failures, |peer| peer.check_failures(self.settings.id));
+        failures.map_or(0, |failures| failures.prefers)
+    }
+
+    /// Returns whether more `prefers=` checks fail on `node` than on `other`.
+    pub(crate) fn is_less_preferred(&self, node: &NodeName, other: &NodeName, cluster: &Cluster) -> bool {
+        self.failed_preferences(node, cluster) > self.failed_preferences(other, cluster)
+    }
+
+    /// Returns why an operator cannot move the group here: it could not start, or would leave again at once.
+    pub(crate) fn check_refusal(&self, cluster: &Cluster) -> Option<String> {
+        let is_better = |peer: &Peer| {
+            peer.is_fit(self.settings.id) && self.is_less_preferred(&cluster.settings.me, &peer.name, cluster)
+        };
+        let outranked = || cluster.peers.values().any(is_better).then(|| self.checks.reason.clone());
+        self.check_blocker().map(str::to_owned).or_else(outranked)
+    }
+
+    /// Returns why the checks keep the group from moving to a peer.
+    pub(crate) fn peer_check_refusal(&self, peer: &Peer, cluster: &Cluster) -> Option<&'static str> {
+        match peer.check_failures(self.settings.id) {
+            None => Some("its `needs=` and `prefers=` checks have no result yet"),
+            Some(CheckFailures { needs: 1.., .. }) => Some("a `needs=` check fails there"),
+            Some(_) => self
+                .is_less_preferred(&peer.name, &cluster.settings.me, cluster)
+                .then_some("a `prefers=` check fails there"),
+        }
+    }
+
+    /// Returns the results on all live nodes that may run the group.
+    pub(crate) fn check_status(&self, cluster: &Cluster) -> Vec<NodeCheckStatus> {
+        let status = |node: &NodeName| {
+            let failures = match cluster.peers.get(node) {
+                Some(peer) => peer.claim(self.settings.id).map(|_| peer.check_failures(self.settings.id))?,
+                None => self.checks.failures,
+            };
+            Some(NodeCheckStatus { node: node.clone(), me: *node == cluster.settings.me, failures })
+        };
+        if self.settings.has_checks { self.settings.nodes.iter().filter_map(status).collect() } else { Vec::new() }
+    }
+
+    /// Returns the report for the next heartbeat, if one is needed.
+    pub(crate) fn check_report(&self) -> Option<NodeCheckReport> {
+        let failures = self.checks.failures;
+        let released = self.checks.released && self.state.to().is_some();
+        let is_needed = self.settings.has_checks && (released || failures.is_none_or(CheckFailures::any));
+        is_needed.then_some(NodeCheckReport { group: self.settings.id, failures, released })
+    }
+
+    /// Returns whether the first start of the group waits for this peer's checks. Otherwise the node with the fastest
+    /// checks would get the group, instead of its home node.
+    pub(crate) fn awaits_checks_of(&self, peer: &Peer, cluster: &Cluster) -> bool {
+        let PeerPresence::Alive { since } = peer.presence else { return false };
+        self.epochs.known == 0
+            && peer.check_failures(self.settings.id).is_none()
+            && !cluster.clock.due(since + cluster.deadtime())
+    }
+}
+
+impl Peer {
+    pub(crate) fn check_report(&self, group: GroupId) -> Option<&NodeCheckReport> {
+        self.incarnation.beat.as_ref()?.checks.iter().find(|report| report.group == group)
+    }
+
+    fn check_failures(&self, group: GroupId) -> Option<CheckFailures> {
+        self.check_report(group).map_or(Some(CheckFailures::default()), |report| report.failures)
+    }
+}
+
+impl Cluster {
+    /// Records new results of a group's checks, and announces a change at once.
+    pub(crate) fn on_node_checks(&mut self, id: GroupId, failures: CheckFailures, reason: String) {
+        let Some(group) = self.groups.iter_mut().find(|group| group.settings.id == id && group.settings.has_checks)
+        else {
+            return;
+        };
+        group.checks.reason = reason;
+        if group.checks.failures.replace(failures) != Some(failures) {
+            self.sender.send_now();
+        }
+    }
+}
