@@ -214,6 +214,7 @@ fn start_background_tasks(startup: &Arc<StartupMessage>, inbox: &Inbox, reporter
     tokio::spawn(web_unit::serve(web_unit::StatusPageUnit::of(startup), reporter.clone()));
     tokio::spawn(clocks::watch(Arc::clone(&inbox.peer_exchange), reporter.clone()));
     config_changes::begin(startup, reporter);
+    tokio::spawn(checks::keepalived::watch(startup.configuration.service_addresses(), reporter.clone()));
     host_names::start(startup);
     tokio::spawn(async {
         tokio::time::sleep(STARTUP_PERIOD).await;

@@ -1,6 +1,7 @@
 //! Inspects the local host through /proc, /sys and /etc.
 
 pub mod host_facts;
+pub mod keepalived;
 pub mod listening;
 pub mod manager;
 pub mod processes;

@@ -2,6 +2,7 @@
 //! the rules.
 
 mod cables;
+mod keepalived;
 mod preflight;
 mod programs;
 mod summary;
@@ -64,6 +65,7 @@ pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
         diagnostics.extend(super::setup::replica::findings(configuration));
         diagnostics.extend(super::ocf::findings(configuration));
         diagnostics.extend(programs::findings(configuration));
+        diagnostics.extend(keepalived::findings(configuration));
         diagnostics.extend(preflight::findings(configuration));
     }
     let text = match arguments.format {

@@ -1,0 +1,34 @@
+//! Reports a running keepalived that manages one of our service addresses.
+
+use std::net::IpAddr;
+use std::time::Duration;
+use systole_drivers::work::TaskReport;
+use systole_host::machine::keepalived::{self, KeepalivedProblem};
+use systole_host::timer::FixedTimer;
+use systole_protocol::text::clean;
+use systole_protocol::{Finding, FindingKind};
+use tokio::sync::mpsc::UnboundedSender;
+
+/// The time between searches, each of which lists all processes.
+const INTERVAL: FixedTimer = FixedTimer::new("keepalived-search", Duration::from_secs(30));
+
+/// Searches until the process exits.
+pub(crate) async fn watch(addresses: Vec<IpAddr>, reports: UnboundedSender<TaskReport>) {
+    let is_remark = |problem: &KeepalivedProblem| matches!(problem, KeepalivedProblem::Unreadable(_));
+    loop {
+        let addresses = addresses.clone();
+        let Ok(problems) = tokio::task::spawn_blocking(move || keepalived::problems(&addresses)).await else { return };
+        // The channel closes when the process exits.
+        let _ = reports.send(match problems.into_iter().min_by_key(is_remark) {
+            Some(problem) => {
+                let text = format!("another failover daemon on this node: {}", clean(&problem.to_string(), 700));
+                TaskReport::Found(Finding {
+                    remark: is_remark(&problem),
+                    ..Finding::new(FindingKind::Keepalived, text)
+                })
+            }
+            None => TaskReport::Resolved(FindingKind::Keepalived.into()),
+        });
+        tokio::time::sleep(INTERVAL.get()).await;
+    }
+}
