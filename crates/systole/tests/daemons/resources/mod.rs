@@ -3,6 +3,8 @@
 mod debian;
 mod disks;
 mod follow;
+mod keepalived;
+mod node_checks;
 mod order;
 mod replica;
 pub(crate) mod services;
