@@ -2,6 +2,7 @@
 //! the rules.
 
 mod cables;
+mod keepalived;
 mod preflight;
 mod programs;
 mod summary;
@@ -79,6 +80,7 @@ pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
 pub(super) fn host_findings(configuration: &Configuration) -> Vec<Diagnostic> {
     let mut diagnostics = super::ocf::findings(configuration);
     diagnostics.extend(programs::findings(configuration));
+    diagnostics.extend(keepalived::findings(configuration));
     diagnostics.extend(preflight::findings(configuration));
     diagnostics
 }
