@@ -26,7 +26,11 @@ pub fn record(bytes: &mut Unstructured<'_>) -> Result<GrantRecord> {
         GrantRequest::AsPrimary,
         GrantRequest::Arbiter,
     ])?;
-    Ok(GrantRecord { term: term(bytes, &[0, 1, 2, 3, GrantTerm::NUMBER_MAX - 1])?, asks, aside: bytes.arbitrary()? })
+    Ok(GrantRecord {
+        term: term(bytes, &[0, 1, 2, 3, GrantTerm::NUMBER_MAX - 1])?,
+        request: asks,
+        aside: bytes.arbitrary()?,
+    })
 }
 
 /// Generates the write grant entries of a heartbeat.
@@ -34,8 +38,8 @@ pub fn announcements(bytes: &mut Unstructured<'_>) -> Result<Vec<GrantAnnounceme
     let count = bytes.int_in_range(0..=KEYS.len())?;
     let announcement = |key: &&str| {
         let term = term(bytes, &[0, 1, 2, 3, 4, GrantTerm::NUMBER_MAX - 1, u64::MAX])?;
-        let asks = record(bytes)?.asks;
-        Ok(GrantAnnouncement { replica: GroupId::of_key(key), term, asks, in_sync: bytes.arbitrary()? })
+        let asks = record(bytes)?.request;
+        Ok(GrantAnnouncement { replica: GroupId::of_key(key), term, request: asks, in_sync: bytes.arbitrary()? })
     };
     KEYS.iter().take(count).map(announcement).collect()
 }
@@ -58,7 +62,7 @@ pub fn reports(bytes: &mut Unstructured<'_>) -> Result<Vec<ReplicaReport>> {
     let report = |key: &&str| {
         let ReplicaFacts { data, mut details } = facts(bytes)?;
         let data = bytes.ratio(3, 4)?.then_some(data);
-        Ok(ReplicaReport { copy: GroupId::of_key(key), primary: bytes.arbitrary()?, data, detail: details.pop() })
+        Ok(ReplicaReport { replica: GroupId::of_key(key), primary: bytes.arbitrary()?, data, detail: details.pop() })
     };
     KEYS.iter().take(count).map(report).collect()
 }
@@ -80,9 +84,9 @@ pub fn input(bytes: &mut Unstructured<'_>, checker: &OutputChecker) -> Result<In
                 .clone();
             Input::ReplicaObserved {
                 group,
-                sight: ReplicaObservation {
+                observation: ReplicaObservation {
                     serial: bytes.int_in_range(0..=4)?,
-                    writes: bytes.arbitrary()?,
+                    is_primary: bytes.arbitrary()?,
                     fit,
                     facts: Box::new(facts(bytes)?),
                 },
