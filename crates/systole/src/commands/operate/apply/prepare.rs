@@ -42,6 +42,7 @@ pub fn prepare(
         }
     }
     let ParseResult { configuration, mut diagnostics, .. } = parse(paths, &files, |change| &change.text);
+    diagnostics.extend(configuration.iter().flat_map(crate::commands::setup::replica::findings));
     diagnostics.extend(configuration.iter().flat_map(check::host_findings));
     report.extend(diagnostics.iter().filter(|found| found.severity >= Severity::Warning).map(check::render));
     let is_valid = diagnostics.iter().all(|found| found.severity != Severity::Error);

@@ -46,7 +46,9 @@ impl NewCluster {
              udpport {port}\n\
              {links}\n\n\
              # Groups do not move back by themselves.\n\
-             auto_failback off\n"
+             auto_failback off\n\n\
+             # `systole apply` may change all nodes. The key then gives root on each.\n\
+             #@ apply allow\n"
         );
         if let Some(witness) = &self.witness {
             text.push_str(&format!("\n# The third vote.\n#@ witness {witness}\n"));
