@@ -316,7 +316,8 @@ async fn await_adoption<W: GroupExecutor>(
     let Some(remaining) = group_executor.spares_for() else { return AdoptionOutcome::NotNeeded };
     let seconds = remaining.as_secs();
     let text = format!(
-        "Services keep running without the daemon. They will be stopped unless systoled starts within {seconds} s."
+        "Services keep running without the daemon for up to {seconds} s, because of a restart or maintenance. If \
+         systoled is not back by then, they will be stopped."
     );
     inbox.log.line(LogLevel::Notice, &text);
     let succeeded = maintenance::wait_for_new_heart(&startup.run_dir, inbox.heart_pid, remaining);

@@ -170,7 +170,10 @@ impl ReplicaLoop {
             if let Some(location) = answer.aside.last()
                 && script.reports
             {
-                let text = format!("writes that the primary lacks were set aside in {location}");
+                let text = format!(
+                    "writes that the primary lacks were set aside in {location}; they are missing from the live \
+                     data, so recover what you need before you delete them"
+                );
                 progress.facts.details.push(ReplicaDetail { kind: DetailKind::Note, text });
             }
             progress.facts.details.append(&mut answer.facts.details);

@@ -108,8 +108,10 @@ async fn check(runner: Arc<GroupRunner>, ports: Vec<SocketAddr>) {
         {
             let name = agent.public_name();
             let label = &runner.label;
-            let fix = agent.unit().map_or_else(|| "stop it".to_owned(), |unit| format!("systemctl stop {unit}"));
-            stray = Some(format!("{name} runs here, although this node is the standby of {label}: {fix}"));
+            let fix = agent
+                .unit()
+                .map_or_else(|| "stop it".to_owned(), |unit| format!("stop it with: systemctl stop {unit}"));
+            stray = Some(format!("{name} runs here, although this node is the standby of {label}; {fix}"));
             break;
         }
     }

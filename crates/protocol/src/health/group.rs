@@ -131,13 +131,13 @@ impl ReportedGroup<'_> {
             Some(FollowStatus { lead: LeaderState::Unclear, said: response }) if group.here.runs() => {
                 all.push(degraded!(
                     "{name} stays here until another node becomes the leader; the leader check is inconclusive: \
-                     {response} ({FOLLOW_HINT})"
+                     {response}. Repair the URL or program of `#@ follow=` in haresources"
                 ));
             }
             Some(FollowStatus { lead: LeaderState::Unclear, said: response }) if !group.owners.is_empty() => {
                 all.push(degraded!(
-                    "{name} cannot move to this node, because the leader check is inconclusive: {response} \
-                     ({FOLLOW_HINT})"
+                    "{name} cannot move to this node, because the leader check is inconclusive: {response}. \
+                     Repair the URL or program of `#@ follow=` in haresources"
                 ));
             }
             _ => {}
@@ -254,7 +254,9 @@ impl ReportedGroup<'_> {
             }
             (Some(wait), _) => format!("{}; {}", waiting(wait, *now_ms), shortcut(wait).unwrap_or(why)),
             (_, Some(FollowStatus { lead, said: response })) if *lead != LeaderState::Here => {
-                format!("it is waiting for a leader, and on this node {response} ({FOLLOW_HINT})")
+                format!(
+                    "it is waiting for a leader, and on this node {response}. Repair the URL or program of `#@ follow=` in haresources"
+                )
             }
             _ => why,
         };

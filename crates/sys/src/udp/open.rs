@@ -101,8 +101,7 @@ pub(super) fn join_v4(socket: &Socket, group: Ipv4Addr, index: u32) -> io::Resul
         io::Error::new(
             e.kind(),
             format!(
-                "cannot join multicast group {group}: {e}; the address must be between 224.0.0.0 and \
-                 239.255.255.255"
+                "cannot join multicast group {group}: {e}; check the interface and the address in the mcast line of ha.cf"
             ),
         )
     })?;
