@@ -15,8 +15,6 @@ use systole_types::{ClaimState, Fitness, LeaderState, UnknownLocation, WarmState
 /// If more groups than this have the same problems, they are reported together.
 const MAX_SEPARATE_GROUPS: usize = 3;
 
-/// Explains the term "leader" in messages.
-const FOLLOW_HINT: &str = "with `#@ follow=`, the group runs where the application reports that it is the primary";
 /// Explains the term "warm" in messages.
 const WARM_HINT: &str = "with `warm=yes`, services must already be running on the standby";
 
