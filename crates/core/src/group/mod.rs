@@ -36,8 +36,8 @@ pub(crate) use stop_reason::StopReason;
 pub(crate) use warm::warm_status;
 
 use crate::replica::LocalReplica;
+use checks::NodeCheckState;
 use checks::leader::LeaderCheckState;
-use checks::node::NodeCheckState;
 use crashes::CrashHistory;
 use reachability::history::ReachabilityHistory;
 use recovery::history::FailureHistory;

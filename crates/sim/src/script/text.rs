@@ -317,11 +317,9 @@ fn read_fault(words: &[&str], plan: &ClusterPlan) -> Result<LastingFault, Script
             LastingFault::Unanswered { host: host_of(host, plan)?, by: Some(node(name)?) }
         }
         ["leaderless", key] => LastingFault::Leaderless { group: group_of(key, plan)? },
-        ["needs-fails", name, key] => {
-            LastingFault::CheckFails { node: node(name)?, group: group_of(key, plan)?, kind: NodeCheckKind::Needs }
-        }
-        ["prefers-fails", name, key] => {
-            LastingFault::CheckFails { node: node(name)?, group: group_of(key, plan)?, kind: NodeCheckKind::Prefers }
+        [word @ ("needs-fails" | "prefers-fails"), name, key] => {
+            let kind = if word == "needs-fails" { NodeCheckKind::Needs } else { NodeCheckKind::Prefers };
+            LastingFault::CheckFails { node: node(name)?, group: group_of(key, plan)?, kind }
         }
         ["mute", name, key] => LastingFault::Mute { node: node(name)?, group: group_of(key, plan)? },
         ["starve", name] => LastingFault::Starved { node: node(name)? },

@@ -1,4 +1,18 @@
 //! Checks that the hands process runs on every node, and whose results decide where a group runs.
 
 pub(super) mod leader;
-pub(super) mod node;
+mod node;
+
+use serde::{Deserialize, Serialize};
+use systole_types::node_check::CheckFailures;
+
+/// The latest results of a group's `needs=` and `prefers=` checks on this node.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct NodeCheckState {
+    /// `None` until every check has run once.
+    pub(crate) failures: Option<CheckFailures>,
+    /// Describes the most serious failure.
+    reason: String,
+    /// A check caused the last release. The peer needs this to tell the move from a switchover, which does not fail back.
+    pub(crate) released: bool,
+}

@@ -4,20 +4,8 @@
 use crate::cluster::Cluster;
 use crate::group::{GroupState, ManagedGroup, StopReason};
 use crate::peer::{Peer, PeerPresence};
-use serde::{Deserialize, Serialize};
 use systole_types::names::{GroupId, NodeName};
 use systole_types::node_check::{CheckFailures, NodeCheckReport, NodeCheckStatus};
-
-/// The latest results of a group's checks on this node.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct NodeCheckState {
-    /// `None` until every check has run once.
-    pub(crate) failures: Option<CheckFailures>,
-    /// Describes the most serious failure.
-    reason: String,
-    /// A check caused the last release. The peer needs this to tell the move from a switchover, which does not fail back.
-    pub(crate) released: bool,
-}
 
 impl ManagedGroup {
     pub(crate) fn awaits_first_checks(&self) -> bool {

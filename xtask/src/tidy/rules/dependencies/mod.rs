@@ -12,15 +12,16 @@ const WHY: &str = "one-way dependencies keep each crate small and testable";
 
 /// Each crate's directory, and the workspace crates that it may depend on, without the prefix `systole-`. An unlisted crate is a
 /// violation.
-const ALLOWED: [(&str, &[&str]); 20] = [
+const ALLOWED: [(&str, &[&str]); 21] = [
     ("crates/types", &[]),
     ("crates/guard", &["types"]),
     ("crates/core", &["types", "guard"]),
     ("crates/wire", &["types", "core"]),
     ("crates/config", &["types"]),
     ("crates/sys", &[]),
+    ("crates/keepalived", &[]),
     ("crates/protocol", &["types", "core", "config", "sys"]),
-    ("crates/host", &["types", "core", "wire", "config", "sys", "protocol"]),
+    ("crates/host", &["types", "core", "wire", "config", "sys", "protocol", "keepalived"]),
     ("crates/heart", &["types", "core", "wire", "config", "sys", "protocol", "host"]),
     // The lab is optional, for the feature `testing`.
     ("crates/drivers", &["types", "config", "sys", "protocol", "host", "lab"]),
