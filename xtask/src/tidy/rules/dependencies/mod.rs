@@ -21,7 +21,7 @@ const ALLOWED: [(&str, &[&str]); 21] = [
     ("crates/sys", &[]),
     ("crates/keepalived", &[]),
     ("crates/protocol", &["types", "core", "config", "sys"]),
-    ("crates/host", &["types", "core", "wire", "config", "sys", "protocol"]),
+    ("crates/host", &["types", "core", "wire", "config", "sys", "protocol", "keepalived"]),
     ("crates/heart", &["types", "core", "wire", "config", "sys", "protocol", "host"]),
     // The lab is optional, for the feature `testing`.
     ("crates/drivers", &["types", "config", "sys", "protocol", "host", "lab"]),
