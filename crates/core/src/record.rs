@@ -14,7 +14,7 @@ pub const FORMAT: u32 = 3;
 /// Maximum number of outputs for one input. More would mean an endless loop.
 const OUTPUTS_MAX: usize = 10_000;
 
-/// One line of a recording. A file consists of one `RecordingHeader`, followed by consecutive turns.
+/// One line of a recording. A file has one `RecordingHeader`, followed by one entry for each input of the core.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RecordingEntry {
@@ -44,7 +44,7 @@ pub struct RecordingHeader {
 pub enum RecordingOrigin {
     /// The recording begins at the start of the daemon.
     Start { settings: Box<ClusterSettings>, identity: NodeIdentity, at: Moment },
-    /// The recording begins with a snapshot of a running node. The `lost` turns before it were not recorded.
+    /// The recording begins with a snapshot of a running node. `lost` counts the unrecorded inputs before it.
     Middle { lost: u64, cluster: Box<Cluster> },
 }
 
@@ -69,7 +69,7 @@ impl RecordingOrigin {
 }
 
 impl Cluster {
-    /// Returns the refusals that were logged and would not be logged again, for each group the newest first.
+    /// Returns the reasons for not starting a group that were logged and would not be logged again, newest first.
     pub fn logged_refusals(&self) -> Vec<(GroupId, String)> {
         let mut refusals = Vec::new();
         for group in &self.groups {

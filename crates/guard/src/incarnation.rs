@@ -1,4 +1,4 @@
-//! The guard's record of one incarnation of a peer: the messages received, and its latest claims.
+//! What the guard records about one run of a peer's daemon: the messages received, and its latest group states.
 
 use serde::{Deserialize, Serialize};
 use systole_types::message::beat::{Beat, ClaimState};
@@ -91,7 +91,7 @@ impl IncarnationRecord {
         }
     }
 
-    /// Takes the claims of a late heartbeat if no newer heartbeat has arrived. The peer's timeout is not restarted.
+    /// Takes the group states from a late heartbeat if no newer one has arrived. The peer's timeout is not restarted.
     pub(super) fn supplement(&mut self, message: &Message, number: u64) {
         if let MessageBody::Status { beat: Some(beat), .. } = &message.body
             && number > self.newest_heartbeat

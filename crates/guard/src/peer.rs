@@ -1,4 +1,5 @@
-//! The guard's record of one peer: its current incarnation, candidates for the next one, and what we have acknowledged.
+//! What the guard records about one peer: the current run of its daemon, any unconfirmed restarts, and which of its
+//! messages this node has acknowledged.
 
 use crate::incarnation::IncarnationRecord;
 use serde::{Deserialize, Serialize};
@@ -9,9 +10,10 @@ use systole_types::message::{Message, MessageBody};
 use systole_types::names::{Generation, GroupId, NodeName, Sequence};
 use systole_types::time::Moment;
 
-/// A message that is more than this many sequence numbers ahead does not replace a live peer's claims by itself.
+/// A single message that is more than this many sequence numbers ahead does not replace the group states known of a
+/// live peer.
 const FAR: u64 = 500;
-/// Maximum number of candidate incarnations per peer. More can only come from forged messages.
+/// Maximum number of unconfirmed restarts tracked per peer. More can only come from forged messages.
 const CANDIDATES_MAX: usize = 4;
 
 type GuardedNumber = (Generation, Sequence);
@@ -44,8 +46,8 @@ pub(super) struct GuardedPeer {
     floor: GuardedNumber,
     highest: GuardedNumber,
     current: Option<IncarnationRecord>,
-    /// Candidates: other generations, or numbers far ahead. They are tracked separately, as some may be replayed or
-    /// forged.
+    /// Unconfirmed restarts of the peer: messages with another generation, or with sequence numbers far ahead. Each is
+    /// tracked separately, as some may be replayed or forged.
     candidates: Vec<IncarnationRecord>,
     /// Our heartbeats have acknowledged the peer's newest message since its incarnation began.
     settled: bool,
@@ -114,7 +116,8 @@ impl GuardedPeer {
         if generation < record.generation {
             let known = generation <= self.acknowledged.0;
             if !known {
-                // The higher generation may have been forged. Track both until our heartbeats acknowledge one.
+                // The higher generation may have been forged. Track this lower one too, until our heartbeats
+                // acknowledge one of them.
                 self.record_candidate(message, number, now);
             }
             return known;
@@ -143,7 +146,7 @@ impl GuardedPeer {
         false
     }
 
-    /// Makes the first candidate that matches the predicate the current incarnation.
+    /// Accepts the first unconfirmed restart that matches `predicate` as the current run of the peer's daemon.
     fn promote_candidate(&mut self, predicate: impl Fn(&IncarnationRecord) -> bool) {
         if let Some(place) = self.candidates.iter().position(predicate) {
             let record = self.candidates.swap_remove(place);
@@ -154,7 +157,8 @@ impl GuardedPeer {
 
     fn record_candidate(&mut self, message: &Message, number: GuardedNumber, now: Moment) {
         let sequence = number.1.0;
-        // Match candidates by sequence number too: a message far ahead within the same generation may be forged.
+        // Compare sequence numbers as well as generations: a message far ahead within the same generation may be
+        // forged.
         if let Some(next) = self.candidates.iter_mut().find(|next| is_near(next, number)) {
             if sequence > next.top {
                 next.advance(message, sequence, now);
@@ -164,7 +168,7 @@ impl GuardedPeer {
             }
         } else if let Some(begun) = IncarnationRecord::from_heartbeat(message, number, now) {
             self.candidates.push(begun);
-            // Evict the candidate with the fewest messages: a real incarnation sends many consecutive ones.
+            // Forget the unconfirmed restart with the fewest messages: a real daemon sends many consecutive ones.
             if self.candidates.len() > CANDIDATES_MAX
                 && let Some((least, _)) =
                     self.candidates.iter().enumerate().min_by_key(|(_, next)| next.received_count())
@@ -193,8 +197,8 @@ impl GuardedPeer {
         }
     }
 
-    /// Returns the peer's claim on a group and its age, if it is younger than `deadtime`. The group counts as held only
-    /// if all candidate incarnations agree.
+    /// Returns the state that the peer reports for a group and the report's age, if that is below `deadtime`. The group
+    /// counts as held only if the messages of all unconfirmed restarts agree.
     pub(super) fn claim(
         &self,
         group: GroupId,
@@ -214,7 +218,7 @@ impl GuardedPeer {
         }
     }
 
-    /// Returns whether the peer's current incarnation is accepted, with no candidate pending.
+    /// Returns whether the current run of the peer's daemon is accepted, and no restart awaits confirmation.
     pub(super) fn is_settled(&self) -> bool {
         self.settled
     }
@@ -252,7 +256,7 @@ impl GuardedPeer {
     }
 }
 
-/// Returns whether a message has the candidate's generation and a sequence number close to its newest one.
+/// Returns whether a message has the generation of `next`, and a sequence number close to the highest in `next`.
 fn is_near(next: &IncarnationRecord, (generation, sequence): GuardedNumber) -> bool {
     next.generation == generation && next.top.abs_diff(sequence.0) <= FAR
 }

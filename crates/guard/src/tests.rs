@@ -143,7 +143,7 @@ fn s4_closed_port_shortens_the_timeout_until_the_next_heartbeat() {
     }
 }
 
-/// The peer stalls and is killed. Its next incarnation claims `Stopping` only because it has not inspected the group
+/// The peer stalls and is killed. Its restarted daemon reports `Stopping` only because it has not inspected the group
 /// yet.
 #[test]
 fn s7_reordered_shutdown_notice_refreshes_the_claim() {
@@ -311,7 +311,7 @@ fn candidates_shutdown_notice_does_not_hide_a_late_heartbeat() {
     assert_eq!(start(&mut guard, 1203), Ok(()));
 }
 
-/// The real messages arrive after the forged one, with lower numbers, and must not be ignored.
+/// The peer's real messages arrive after a forged one, with lower sequence numbers, and must not be ignored.
 #[test]
 fn forged_number_does_not_hide_a_candidates_messages() {
     let mut guard = guard(&[]);

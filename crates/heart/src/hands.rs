@@ -18,7 +18,7 @@ const RESTART_DELAY_NS: u64 = 1_000_000_000;
 /// The polling interval while waiting for a killed child to exit.
 const REAP_NS: u64 = 10_000_000;
 
-/// The child process and the buffers of the bridge.
+/// The hands process, a child that starts and stops resources, and the buffers of the socket that leads to it.
 pub struct HandsProcess {
     startup: StartupMessage,
     child: Option<Child>,
@@ -31,7 +31,7 @@ pub struct HandsProcess {
     /// The serial number of the current child.
     serial_number: u64,
     start_again_at_ns: Option<u64>,
-    /// A message for the next child to log. Printing it here could block on a stopped terminal.
+    /// A message for the next hands process to log. Printing it here could block on a stopped terminal.
     note: Option<String>,
 }
 
@@ -134,7 +134,7 @@ impl HandsProcess {
         self.queue(&ToHands::Log { level, text });
     }
 
-    /// Reports a finding, which also survives restarts of the hands process.
+    /// Reports a lasting problem to the hands process, and remembers it in case that process restarts.
     pub fn report_finding(&mut self, finding: Finding) {
         self.queue(&ToHands::Found(finding));
     }
@@ -256,7 +256,7 @@ impl HandsProcess {
 
     fn kill(&mut self) {
         if let Some(child) = &mut self.child {
-            // Already gone is fine; it is reaped below or with the next SIGCHLD.
+            // Ignore the error if the child has already exited; it is reaped below or with the next SIGCHLD.
             let _ = child.kill();
         }
         self.reap();

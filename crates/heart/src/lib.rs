@@ -113,7 +113,7 @@ fn initialise(options: HeartOptions) -> anyhow::Result<event_loop::Heart> {
                 continue;
             }
         };
-        // Only a remark: heartbeats may be late under load, but nothing has failed yet.
+        // Report this as a remark, not a fault: heartbeats may be late under load, but nothing has failed yet.
         hands.report_finding(Finding { remark: true, ..Finding::new(about, text) });
     }
     let core = &options.configuration.core;

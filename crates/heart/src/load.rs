@@ -1,4 +1,4 @@
-//! The load average for the `ld` field, from a descriptor that stays open: no path look-up in the loop.
+//! Reads the load average for the `ld` field of heartbeats. The file stays open, so the event loop looks up no path.
 
 use std::fs::File;
 
@@ -18,7 +18,7 @@ impl LoadAverage {
         LoadAverage { file: File::open("/proc/loadavg").ok(), line: String::new(), read_ns: 0 }
     }
 
-    /// Returns the content without its newline, or `n/a` like Heartbeat.
+    /// Returns the content of /proc/loadavg without its newline, or `n/a` if it is unreadable, as Heartbeat does.
     pub fn line(&mut self, now_ns: u64) -> String {
         if self.line.is_empty() || now_ns.saturating_sub(self.read_ns) >= FRESH_NS {
             self.line = self.read();

@@ -10,13 +10,14 @@ use systole_types::{ClusterSettings, Input, Moment, Output};
 
 /// The size limit of one file. The next file begins with a snapshot of the core.
 const SEGMENT_MAX: usize = 16 << 20;
-/// Entries are dropped and counted above this backlog on the bridge, because jobs and responses have priority.
+/// Recording entries are dropped and counted while more than this many bytes are queued for the hands process, because
+/// jobs and responses have priority.
 const UNREAD_MAX: usize = 1 << 20;
 
 /// The state of the current recording file.
 pub struct Recorder {
     on: bool,
-    /// The origin for the first header, until that is sent.
+    /// The daemon's initial state for the header of the first recording file, until that header is sent.
     start: Option<RecordingOrigin>,
     /// True if the next entry must begin a new file.
     needs_new_file: bool,
@@ -57,7 +58,7 @@ impl Recorder {
         self.on.then(|| RecordedTurn { at, input: input.clone(), outputs: Vec::with_capacity(2) })
     }
 
-    /// Sends the entry, after the core's last output.
+    /// Sends a recording entry to be written, once the core has produced all outputs for its input.
     pub fn end(&mut self, hands: &mut HandsProcess, turn: RecordedTurn) {
         self.send(hands, &RecordingEntry::Turn(turn));
     }
@@ -75,7 +76,7 @@ impl Recorder {
         }
         let hands_restarted = self.hands_serial_number != 0 && self.hands_serial_number != hands.serial_number();
         let middle = || {
-            // The count is a lower bound, because a previous hands process may have died with unwritten entries.
+            // The count of lost entries is a lower bound: a previous hands process may have died before writing some.
             RecordingOrigin::Middle { lost: self.lost.max(u64::from(hands_restarted)), cluster: Box::new(core.clone()) }
         };
         let origin = self.start.take().unwrap_or_else(middle);

@@ -24,7 +24,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct WatchdogFeeder {
     /// Each message asks the thread to feed the device once.
     feed_requests: SyncSender<()>,
-    /// Set on a clean shutdown, before `turns` is closed.
+    /// Set on a clean shutdown, before `feed_requests` is closed, so that the thread disarms the watchdog.
     clean_shutdown: Arc<AtomicBool>,
     /// Carries no messages, and disconnects when the thread exits.
     thread: Receiver<()>,
@@ -74,7 +74,7 @@ impl WatchdogFeeder {
         std::thread::Builder::new().name("watchdog".into()).stack_size(64 << 10).spawn(move || {
             let _exit_guard: SyncSender<()> = exit_guard;
             if realtime_config.enabled {
-                // The main thread has already reported the same failure.
+                // Ignore a failure to get real-time priority: the main thread has already reported that.
                 let _ = realtime::become_fifo(realtime_config.priority);
             }
             feed(device, &requests, &shutdown_flag);

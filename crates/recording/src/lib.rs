@@ -31,7 +31,8 @@ const BEFORE: usize = 5;
 pub struct ReplaySummary {
     pub inputs: u64,
     pub outputs: u64,
-    /// Number of turns lost before this file began. `None` if the file begins at the start of the daemon.
+    /// Number of inputs that went unrecorded before this file began. `None` if the file begins at the start of the
+    /// daemon.
     pub lost: Option<u64>,
     /// The reason why recording stopped while the node was still running.
     pub end: Option<String>,
@@ -40,10 +41,10 @@ pub struct ReplaySummary {
 /// The reason why a replay failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// The core made a different decision.
+    /// The replayed core made a decision that differs from the recorded one.
     #[error("{0}")]
     Differs(Box<ReplayDifference>),
-    /// The core made the same decision on a timer tick, but had not asked to be woken by that time.
+    /// The replayed core reproduced the recorded outputs of a timer tick, but had not asked to be woken by that time.
     #[error(
         "line {line}: a timer produced {led_to:?} in the recording, but this version would not have woken up in \
          time"
@@ -56,7 +57,7 @@ pub enum ReplayError {
     Unreadable(#[from] std::io::Error),
 }
 
-/// The first turn whose replayed outputs differ from the recorded ones.
+/// The first input whose replayed outputs differ from the recorded ones.
 #[derive(Debug)]
 pub struct ReplayDifference {
     pub line: u64,
@@ -139,7 +140,8 @@ pub fn replay(mut reader: impl BufRead) -> Result<ReplaySummary, ReplayError> {
     }
 }
 
-/// Returns the index of the first output that differs in more than wording. `line` is the text of the recorded turn.
+/// Returns the index of the first replayed output that differs from the recorded one in more than wording. `line` is
+/// the JSON text of `recorded`.
 fn first_difference(replayed: &RecordedTurn, recorded: &RecordedTurn, format: u32, line: &[u8]) -> Option<usize> {
     let pairs = decisions(replayed).zip(decisions(recorded));
     let same = pairs.take_while(|(replayed, recorded)| is_same_decision(replayed, recorded, format, line)).count();
@@ -149,7 +151,7 @@ fn first_difference(replayed: &RecordedTurn, recorded: &RecordedTurn, format: u3
 fn is_same_decision(replayed: &Output, recorded: &Output, format: u32, line: &[u8]) -> bool {
     let mut replayed = without_wording(replayed);
     let recorded = without_wording(recorded);
-    // Older versions recorded no typed cause.
+    // Older versions did not record the `cause` of a group event, so leave it out of the comparison.
     if let Output::Report(Event::Group { cause: None, .. }) = recorded
         && let Output::Report(Event::Group { cause, .. }) = &mut replayed
     {

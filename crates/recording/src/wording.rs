@@ -5,7 +5,7 @@ use systole_core::record::RecordedTurn;
 use systole_types::api::output::{FenceStep, GroupChange};
 use systole_types::{ClusterResponse, ClusterStatus, Event, GroupId, Output};
 
-/// Returns the output with every sentence of the core emptied. Whether a sentence is present at all is preserved.
+/// Returns the output with each human-readable message replaced by an empty string. An absent message stays absent.
 pub(super) fn without_wording(output: &Output) -> Output {
     let mut output = output.clone();
     match &mut output {
@@ -41,7 +41,8 @@ fn clear_status(status: &mut ClusterStatus) {
     texts.into_iter().for_each(String::clear);
 }
 
-/// The refusals in a recording's snapshot that are still in the wording of the version that wrote it.
+/// The logged reasons for refusing to start a group, in a recording's snapshot, that still have an older version's
+/// wording.
 ///
 /// The core does not log the same refusal twice in a row. It would take a reworded refusal for a new one and log it,
 /// where the recorded node stayed quiet. So each refusal of the snapshot may be translated once.
@@ -52,7 +53,8 @@ impl RecordedRefusals {
         Self(snapshot.logged_refusals())
     }
 
-    /// Translates the refusals that the core would repeat in the turn `recorded`, before that turn is replayed.
+    /// Before `recorded` is replayed, updates the wording of the logged start refusals that the core would otherwise
+    /// log again.
     pub(super) fn translate(&mut self, cluster: &mut Cluster, recorded: &RecordedTurn) {
         self.0.retain(|refusal| cluster.logged_refusals().contains(refusal));
         if self.0.is_empty() {

@@ -1,4 +1,4 @@
-//! Passes inputs to the legacy resource protocol, and sends the messages and events that it asks for.
+//! Connects the cluster to the resource protocol of legacy Heartbeat: passes inputs in, and messages and events out.
 
 use crate::cluster::Cluster;
 use crate::legacy::{self, HandoverRefusal, LegacyAction, LegacyState, ResourceHalves, operator};

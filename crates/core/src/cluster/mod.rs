@@ -200,7 +200,7 @@ impl Cluster {
         }
     }
 
-    /// Follows the placement, because the groups that this node wants or holds determine what must be probed.
+    /// Schedules the probes. Runs after `place_groups`, as the groups wanted or run here determine what to probe.
     fn schedule_probes(&mut self) {
         self.update_host_probes();
         self.request_host_checks();
@@ -208,31 +208,30 @@ impl Cluster {
         self.start_arp_probes();
     }
 
-    /// Answers move commands. This precedes the requests for permissions, so that a failed command causes no fencing.
+    /// Answers operators' move commands. Runs before `request_permissions`, so a failed command causes no fencing.
     fn finish_moves(&mut self) {
         if self.reconcile_requests() {
-            // A failed command withdraws its order. Update the claims, so that the next heartbeat does not request the
-            // move.
+            // A failed command cancels its move. Update the groups, so the next heartbeat does not request it.
             self.reconcile_groups();
         }
     }
 
-    /// Requests the write grants, fencing and votes that the final claims need. Replicas come before fencing, because
-    /// a pending write grant can be the reason to fence.
+    /// Requests the write grants, fencing and votes that this node needs for its groups. Replicas come before fencing,
+    /// because a pending write grant can be the reason to fence.
     fn request_permissions(&mut self) {
         self.reconcile_replicas();
         self.reconcile_fencing();
         self.quorum.request_votes(borrow_context!(self), &mut self.sender, &mut self.outbox);
     }
 
-    /// Completes a restart, a maintenance request or a shutdown. Each must see the jobs and disk writes begun above.
+    /// Completes a restart, a maintenance request or a shutdown. Runs late, to see all pending jobs and disk writes.
     fn advance_lifecycle(&mut self) {
         self.reconcile_restart();
         self.reconcile_maintenance_request();
         self.finish_shutdown();
     }
 
-    /// Comes last, so that one heartbeat carries everything that this input has changed.
+    /// Sends the messages that are due. Runs last, so that one heartbeat carries all changes made by an input.
     fn send_messages(&mut self) {
         self.request_retransmissions();
         self.request_peer_heartbeat();

@@ -14,7 +14,7 @@ impl Cluster {
         self.quorum.rule(&self.settings)
     }
 
-    /// The start of the kernel's lifetime for the service addresses, after a heartbeat sent at `sent_at`.
+    /// Returns the time from which the service addresses' expiry is counted, given a heartbeat sent at `sent_at`.
     pub fn lifetime_from(&self, sent_at: Moment) -> Moment {
         match self.quorum.lease(&self.settings) {
             Lease::NotNeeded => sent_at,
@@ -30,7 +30,7 @@ impl Cluster {
             self.raise_generation_past(ack);
         }
         let identity = beat.vote.and_then(|vote| vote.store).map(|head| head.identity);
-        // A granted term is never revoked, so accept it from a reply of any age.
+        // The witness never revokes a write grant's term, so accept the term from a reply of any age.
         for grant in &beat.grants {
             self.on_witness_term(grant.replica, identity.map(|identity| (identity, grant.term)));
         }

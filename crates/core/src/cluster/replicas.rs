@@ -74,15 +74,15 @@ impl Cluster {
         }
     }
 
-    /// Sets the override of `takeover --now`, which lasts until that command finishes.
+    /// Sets how `takeover --now` overrides the write grant rules of each replica, until that command finishes.
     pub(crate) fn set_grant_override(&mut self, grant_override: Option<GrantOverride>) {
         for replica in self.groups.iter_mut().filter_map(|group| group.replica.as_mut()) {
             replica.set_override(grant_override);
         }
     }
 
-    /// Handles a replication handler that has lost its peer and asks to continue standalone. `None` means that the
-    /// answer follows later.
+    /// Handles the request of a primary that has lost its replica and asks to keep writing alone. Returns `None` if the
+    /// response follows later.
     pub(crate) fn on_outdate_request(&mut self, id: RequestId, key: &str) -> Option<ClusterResponse> {
         let refused = |why: String| Some(ClusterResponse::Refused { why });
         let group = self.groups.iter_mut().find(|group| group.settings.key == key);

@@ -10,8 +10,8 @@ use systole_types::api::job::{Job, JobKind};
 use systole_types::api::output::Output;
 use systole_types::names::GroupId;
 
-/// The longest stall after which a group is suspended instead of stopped. After a longer one the services may not
-/// resume correctly, and the peer may have rebooted.
+/// The longest stall after which a group only loses its addresses instead of being stopped. After a longer stall the
+/// services may not resume correctly, and the peer may have rebooted.
 const SHORT_STALL: Duration = Duration::from_secs(20);
 
 impl Cluster {

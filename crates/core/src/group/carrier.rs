@@ -46,8 +46,8 @@ impl ManagedGroup {
             || cx.clock.due(no_carrier.until)
     }
 
-    /// How long a group without carrier waits for the peer's answer. While another link works, waiting only delays the failover.
-    /// Otherwise the group must be stopped, or suspended, before the peer declares this node dead.
+    /// How long to wait for the peer to acknowledge a carrier loss. If another link works, waiting only delays the
+    /// failover. Otherwise the group must be stopped, or suspended, before the peer declares this node dead.
     fn answer_timeout(&self, cluster: &Cluster) -> Duration {
         let longest = longest_without_carrier(&cluster.settings);
         let before_verdict = self.host_probe_grace(cluster).map_or(longest, |grace| grace.min(longest));

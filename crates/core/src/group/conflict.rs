@@ -17,16 +17,16 @@ use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::NodeName;
 use systole_types::settings::{ClusterSettings, Failback};
 
-/// The time that the peer gets to acknowledge our heartbeats. A peer that does not receive them would never give way.
+/// In a split brain, the time that the peer gets to acknowledge our heartbeats. Without them it would never yield.
 const HEARD_WITHIN: Duration = Duration::from_millis(300);
-/// A conflict that lasts this long is reported as a split brain, whatever the two claims say.
+/// If both nodes have a group for this long, a split brain is reported, whatever state each of them announces.
 const REPORTED_AFTER: Duration = Duration::from_secs(1);
 /// The time within which the loser of a conflict removes its service addresses.
 const REMOVED_WITHIN: Duration = Duration::from_millis(200);
 
 impl Cluster {
-    /// Raises the epoch if this node should win the conflict. Returns true while that waits for the peer's
-    /// acknowledgement.
+    /// Raises the group's epoch if both nodes run the group and this node should keep it. Returns true while this node
+    /// still waits for the peer to acknowledge its heartbeats.
     pub(super) fn contest(&mut self, index: usize, fitness: Fitness) -> bool {
         self.open_conflict(index);
         let group = &self.groups[index];
@@ -101,8 +101,8 @@ impl Cluster {
         }
     }
 
-    /// Updates a conflict. The report waits for the outcome, because neither a cancelled start nor a service without
-    /// its addresses is a split brain.
+    /// Tracks a group that both nodes have. Reporting a split brain waits for the outcome, because neither a cancelled
+    /// start nor a service without its addresses counts as one.
     fn follow_conflict(
         &mut self,
         index: usize,
@@ -157,8 +157,8 @@ impl ManagedGroup {
         settings.continuity && settings.is_pair() && !has_data && !self.settings.follows
     }
 
-    /// Returns whether this node should win: its service is running, while the peer's is still starting, is cut off
-    /// from the network, or would fail back anyway.
+    /// Returns whether this node should keep a group that both nodes have: its service is running, while the peer's is
+    /// still starting, is cut off from the network, or would fail back anyway.
     fn serves_better(&self, cx: RuleContext<'_>, peer: &Peer) -> bool {
         if self.claim_state() != ClaimState::Running {
             return false;

@@ -11,8 +11,8 @@ use systole_types::names::GroupId;
 use systole_types::status::FollowStatus;
 use systole_types::time::Moment;
 
-/// If no peer leads, the check must report "not the leader" for this long before the group is stopped. An application
-/// that has just started reports that until it knows its role.
+/// If no peer is the application's leader, the leader check must report "not the leader" for this long before the group
+/// is stopped. An application that has just started reports that until it knows its role.
 const NOT_LEADER_GRACE: Duration = Duration::from_secs(10);
 
 /// The latest result of a group's leader check on this node.
@@ -20,7 +20,7 @@ const NOT_LEADER_GRACE: Duration = Duration::from_secs(10);
 pub(crate) struct LeaderCheckState {
     pub(crate) lead: LeaderState,
     since: Moment,
-    /// The check's response, for messages.
+    /// The response of the leader check, for use in messages.
     response: String,
 }
 
@@ -36,8 +36,8 @@ impl ManagedGroup {
         self.lacks_lead().then(|| format!("waiting for this node to become the leader: {}", self.leader_response()))
     }
 
-    /// Returns the check's response if the group must leave this node. `another` means that a peer leads and can take
-    /// over. An unclear result alone never moves the group.
+    /// Returns the leader check's response if the group must leave this node. `another` means that a peer is the leader
+    /// and can take over. An unclear result alone never moves the group.
     pub(super) fn loses_lead(&self, another: bool, clock: &CoreClock) -> Option<String> {
         let goes = match self.following.lead {
             LeaderState::Here => false,

@@ -11,7 +11,7 @@ use crate::peer::{PeerPresence, PeerProtocol};
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::NodeName;
 
-/// The action to take for a leftover group.
+/// What to do with a group that the previous daemon left running.
 enum LeftoverAction {
     Keep(SafeToTake),
     /// A peer's heartbeat or a probe result is still missing.
@@ -20,7 +20,7 @@ enum LeftoverAction {
 }
 
 impl Cluster {
-    /// Adopts or stops a leftover group once that can be decided. Returns true if its state changed.
+    /// Adopts or stops a group that the previous daemon left running. Returns true if the group's state changed.
     pub(super) fn reconcile_leftover(&mut self, index: usize) -> bool {
         if self.groups[index].leftover().is_none() || self.clock.stalls.draining || !self.incarnation.hands.up {
             return false;
@@ -40,7 +40,7 @@ impl Cluster {
         true
     }
 
-    /// Returns whether a leftover group needs ARP probes, because a peer that may also run it has sent no claim for it.
+    /// Returns whether a group found running at startup needs ARP probes, because a peer has not reported on it.
     pub(super) fn leftover_needs_arp_probe(&self, index: usize) -> bool {
         let left =
             self.groups.get(index).is_some_and(|g| g.claim_state() == ClaimState::Stopping && g.leftover().is_some());
@@ -56,8 +56,8 @@ fn leftover_action(cluster: &Cluster, index: usize) -> LeftoverAction {
     let Some(leftover) = group.leftover() else { return LeftoverAction::Wait };
     let id = group.settings.id;
     let active_peer = cluster.peers.values().find(|p| p.claim(id).is_some_and(|claim| claim.state.runs()));
-    // After a split brain, a peer may have the same leftover. It then claims `Stopping` and `Fit`; a peer that has
-    // not inspected the group yet claims `Unable`.
+    // After a split brain, a peer may also have found the group running at startup. It then reports `Stopping` and
+    // `Fit`; a peer that has not inspected the group yet reports `Unable`.
     let twin = cluster.peers.values().find(|p| {
         let found = p.claim(id).is_some_and(|c| c.state == ClaimState::Stopping && c.fitness == Fitness::Fit);
         found

@@ -214,7 +214,7 @@ impl ManagedGroup {
         if let Some(MoveOrder::To(node)) = &self.order { Some(node) } else { None }
     }
 
-    /// Returns the sequence number of the first heartbeat that announced the current `Want` claim.
+    /// Returns the sequence number of the first heartbeat that announced this node's current request for the group.
     fn want_sequence(&self) -> Option<Sequence> {
         if let GroupState::Want { announced_in, .. } = self.state { announced_in } else { None }
     }

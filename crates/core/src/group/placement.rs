@@ -84,7 +84,7 @@ pub(crate) fn place_active(group: &ManagedGroup, fitness: Fitness, cluster: &Clu
         return ActivePlacement::Go { reason: StopReason::Leaving, to: successor };
     }
     if cluster.clock.stalls.draining || nobody_may_take(cluster) {
-        // After a stall, the queued messages may still show that the target has shut down or died.
+        // After a stall, the queued messages may still show that the peer to move to has shut down or died.
         return ActivePlacement::Stay;
     }
     if let Some(to) = group.ordered_to().cloned().or_else(|| asked_by(group, cluster))
@@ -128,8 +128,8 @@ pub(crate) fn better_connected_peer(group: &ManagedGroup, cluster: &Cluster) -> 
     best.map(|(name, comparison)| (name.clone(), comparison))
 }
 
-/// Returns whether a release caused by carrier loss is obsolete: our carrier is back, or the target cannot run the
-/// group either.
+/// Returns whether handing the group over after a carrier loss has become pointless: our carrier is back, or the chosen
+/// peer cannot run the group either.
 pub(crate) fn is_release_obsolete(group: &ManagedGroup, fitness: Fitness, cluster: &Cluster) -> bool {
     let unfit = |p: &Peer| p.is_alive() && p.incarnation.beat.is_some() && !p.is_fit(group.settings.id);
     let GroupState::Idle(release) = &group.state else { return false };
@@ -264,9 +264,9 @@ fn chosen<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeN
     latest.filter(|name| usable(name)).or_else(|| last_active(group, cluster)).or(steady).or(first)
 }
 
-/// Returns the node that stopped the group when it was cut off, if no node has started it since. A peer signals this
-/// with a `Want` claim in the same epoch. A peer of an older version that has priority ignores this rule, and gets the
-/// group.
+/// Returns the node that stopped the group on losing the network, if no node has started it since. Such a peer is
+/// recognised by its request for the group (`Want`) in the same epoch. A peer of an older version ignores this rule,
+/// and gets the group if it has priority.
 fn last_active<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeName> {
     let peer =
         cluster.context().partner().filter(|peer| cluster.settings.continuity && !peer.incarnation.config_differs)?;
@@ -291,7 +291,7 @@ fn last_active<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a 
 fn is_candidate(name: &NodeName, group: &ManagedGroup, cluster: &Cluster) -> bool {
     let Some(peer) = cluster.peers.get(name).filter(|p| p.incarnation.config_differs) else { return true };
     let wants = peer.claim(group.settings.id).is_some_and(|c| c.state == ClaimState::Want);
-    // Give way only after the peer has seen our `Want`. Otherwise both nodes could withdraw at once, again and again.
+    // Yield only once the peer has seen our request for the group, or both nodes could keep withdrawing at once.
     let insists =
         || group.want_sequence().is_none_or(|announced_in| peer.has_acknowledged(cluster.context(), announced_in));
     wants && (group.claim_state() != ClaimState::Want || has_priority(&group.settings, cluster, peer) && insists())
@@ -321,7 +321,7 @@ pub(crate) fn is_home_alive(group: &ManagedGroup, cluster: &Cluster) -> bool {
 /// Returns whether this node takes the group because its home node cannot run it, so that it should fail back later.
 pub(crate) fn failback_due(group: &ManagedGroup, cluster: &Cluster) -> bool {
     let Some(home) = group.settings.home().filter(|h| *h != &cluster.settings.me) else { return false };
-    // A home node that is held down after crashes reports `Fit`, but is still owed the failback.
+    // A home node that is passed over after crashes reports `Fit`, but the group must still fail back later.
     group.others.crashes.hold_down(home, cluster.settings.failback, cluster.deadtime(), cluster.clock.now)
         || !cluster.peers.get(home).is_some_and(|p| p.is_fit(group.settings.id))
 }

@@ -130,7 +130,7 @@ impl Cluster {
         self.track_resumed_peer(index);
         match decision {
             ActivePlacement::Stay => false,
-            // Postpone a switchover until the restarted target's new incarnation is accepted.
+            // The target node seems to have restarted. Postpone the switchover until that restart is confirmed.
             ActivePlacement::Go { reason, to: Some(to) }
                 if reason.is_planned() && self.has_pending_incarnation(&to) =>
             {
@@ -222,8 +222,8 @@ impl Cluster {
     }
 
     fn try_to_take(&mut self, index: usize) -> bool {
-        // Start nothing until the messages queued during a stall are processed: a release among them may have been
-        // revoked.
+        // Start nothing until all messages queued during a stall are processed: a peer may have released the group in
+        // one message and taken it back in a later one.
         if self.clock.stalls.draining {
             return false;
         }

@@ -88,18 +88,18 @@ pub(crate) struct ActiveGroup {
 pub(crate) struct GroupConflict {
     pub(crate) since: Moment,
     pub(crate) stage: ConflictStage,
-    /// In its last heartbeat that claimed the group, the peer served it while this node had the addresses too.
+    /// Both nodes served the group at once, according to the peer's last heartbeat that reported having the group.
     pub(super) both_served: bool,
     pub(crate) reported: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ConflictStage {
-    /// The peer has the later epoch, and this node may still raise its own.
+    /// The peer would win the conflict with its higher epoch, but this node may still raise its own epoch.
     Open,
     /// This node has raised its epoch, and announces the addresses as soon as the peer has removed them.
     Raised,
-    /// Only the epochs decide.
+    /// This node no longer raises its epoch: the node with the higher epoch keeps the group.
     Closed,
 }
 
@@ -109,7 +109,7 @@ pub(crate) struct Suspension {
     pub(crate) cause: Interruption,
     /// Our first message after the interruption, which the peer must acknowledge.
     pub(super) first_after: Sequence,
-    /// Without a confirmation the group is stopped at this moment.
+    /// The group is stopped at this time, unless the peer has confirmed that it did not take over.
     pub(crate) until: Moment,
 }
 

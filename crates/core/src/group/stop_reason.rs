@@ -16,7 +16,7 @@ pub(crate) enum StopReason {
     FewerPings { ours: u16, theirs: u16 },
     /// For long enough, neighbours on the service network have answered the peer but not this node.
     CutOff,
-    /// This node is no longer the leader. Contains the response of the leader check.
+    /// This node is no longer the application's leader. Contains the response of the leader check.
     NotLeader(String),
     /// This node is shutting down.
     Leaving,

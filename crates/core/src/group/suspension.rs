@@ -14,7 +14,7 @@ use systole_types::message::beat::Fitness;
 use systole_types::names::Sequence;
 use systole_types::time::Moment;
 
-/// The time for the peer's confirmation, once the interruption is over.
+/// After a stall or carrier loss has ended, the peer gets this long to confirm that it has not taken over.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(1);
 
 impl Interruption {
@@ -27,7 +27,7 @@ impl Interruption {
 }
 
 impl Cluster {
-    /// Suspends a group after an interruption that is over already.
+    /// Removes a group's addresses after an interruption, until the peer confirms that it has not taken over.
     pub(crate) fn suspend_briefly(&mut self, index: usize, cause: Interruption) {
         self.suspend(index, cause, self.clock.now + CONFIRMED_WITHIN);
     }
@@ -96,7 +96,7 @@ impl Cluster {
 }
 
 impl ManagedGroup {
-    /// Only a group with addresses that Systole adds itself can run without them.
+    /// Returns whether the group can keep running without its addresses, which Systole itself must have added.
     pub(crate) fn can_suspend(&self, cx: RuleContext<'_>) -> bool {
         self.is_contestable(cx.settings)
             && self.settings.probe == ArpProbeMode::On
@@ -107,8 +107,8 @@ impl ManagedGroup {
             && !cx.maintenance.covers(self.settings.id)
     }
 
-    /// Returns whether the group may resume. A peer that has acknowledged our claim and has none of the addresses
-    /// cannot start the group without declaring us dead again.
+    /// Returns whether a suspended group may get its addresses back. A peer that has none of them, and has acknowledged
+    /// that we run the group, cannot start it without declaring us dead again.
     fn may_resume(&self, cluster: &Cluster, suspension: Suspension) -> bool {
         let Some(peer) = cluster.context().partner().filter(|peer| peer.claim(self.settings.id).is_some()) else {
             return false;

@@ -60,12 +60,12 @@ impl ManagedGroup {
         );
     }
 
-    /// Withdraws the `Want` claim.
+    /// Withdraws this node's request to start the group.
     pub(super) fn withdraw(&mut self, now: Moment) {
         self.enter(GroupState::Idle(GroupRelease::default()), now, "this node is a standby");
     }
 
-    /// Starts the group in a new epoch, consuming the proof.
+    /// Starts the group in a new epoch, consuming the proof that the start is safe.
     pub(crate) fn take(&mut self, proof: SafeToTake, highest_epoch: u64, hold: ActiveGroup, now: Moment) -> GroupStep {
         debug_assert_eq!(proof.group(), self.settings.id);
         let why = proof.why();
@@ -79,7 +79,7 @@ impl ManagedGroup {
         GroupStep { with, cause, ..GroupStep::job_and_event(JobKind::Start, GroupChange::Acquiring, why) }
     }
 
-    /// Adopts a group that the previous daemon left running, consuming the proof. With `in_maintenance` (maintenance),
+    /// Adopts a group that the previous daemon left running, consuming the proof that this is safe. During maintenance,
     /// missing resources are not started.
     pub(crate) fn keep(
         &mut self,
@@ -137,8 +137,8 @@ impl ManagedGroup {
         let with = if reason.is_planned() { to.clone() } else { None };
         self.epochs.released = Some(self.epochs.known);
         self.order = self.order.take().filter(|order| *order == MoveOrder::Here);
-        // Name no target if the peer may already run the group: that release could contradict a later one in the same
-        // epoch.
+        // Name no successor if the peer may already run the group: a release to that peer could contradict a later
+        // release in the same epoch.
         let to = if reason.is_loss() { None } else { to };
         let release = GroupRelease { to, no_carrier: *reason == StopReason::NoCarrier };
         let in_order = self.has_addresses() && !reason.is_loss() && !self.is_suspended();
@@ -172,7 +172,7 @@ impl ManagedGroup {
         self.release(&StopReason::Failed(why), successor, now)
     }
 
-    /// Gives the group up without a restart, because a start that seemed to succeed has not.
+    /// Hands the group to `successor` without a local restart, because its start only seemed to succeed.
     pub(super) fn fail_start_late(&mut self, why: &str, successor: NodeName, now: Moment) -> GroupStep {
         self.warm.forget();
         self.failures.give_up(&self.settings.retries, why, now);
@@ -193,7 +193,7 @@ impl ManagedGroup {
         GroupStep::event(GroupChange::LeftFailed, why)
     }
 
-    /// Lifts the ban that a failure has put on this node.
+    /// Allows the group to run on this node again after it has failed here.
     pub(crate) fn try_again(&mut self, why: &str) -> GroupStep {
         self.failures.failed = None;
         self.explanation.refusal = None;

@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 use systole_types::message::LegacyGroupSet;
 
-/// A selection from the two halves of haresources: our home groups and the peer's. The peer's `local` is our `theirs`.
+/// Selects this node's home groups, the peer's, both or neither. What the peer calls `local` is `theirs` here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct ResourceHalves {
     /// Groups whose home is this node.
     pub(crate) ours: bool,
-    /// All other groups.
+    /// Groups whose home is not this node.
     pub(crate) theirs: bool,
 }
 

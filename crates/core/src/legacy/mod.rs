@@ -28,7 +28,7 @@ use systole_types::time::Moment;
 
 /// How long Heartbeat waits before it takes unclaimed groups, and for the answer to a standby request.
 pub(crate) const LEGACY_TIMEOUT: Duration = Duration::from_secs(10);
-/// How many times `starting` is repeated while the peer holds this node's home groups.
+/// How often the `starting` message is repeated while the legacy peer holds this node's home groups.
 const STARTING_REPEATS: u8 = 3;
 
 /// An output that the protocol asks the cluster to produce.
@@ -85,8 +85,8 @@ pub(crate) struct LegacyState {
     unanswered: u32,
     /// When an `hb_takeover` request was sent that is still unanswered.
     requested: Option<Moment>,
-    /// The remaining repeats of `starting`, and the time of the next. Heartbeat ignores a `starting` that arrives
-    /// during its takeover, and would then never fail back.
+    /// The remaining repeats of our `starting` message, and the time of the next. Heartbeat ignores that message during
+    /// its own takeover, and would then never fail back.
     starting_repeats: Option<(u8, Moment)>,
     /// Since when we are known to reach fewer ping nodes than the peer.
     fewer_pings_since: Option<Moment>,
@@ -213,7 +213,7 @@ impl LegacyState {
         }
     }
 
-    /// Whether to send `starting` again now. That makes the peer reconsider a failback, but does not force one.
+    /// Whether to repeat our `starting` message now. It makes the peer reconsider a failback, without forcing one.
     fn should_repeat_starting(&mut self, clock: &CoreClock) -> bool {
         let Some((left, at)) = self.starting_repeats else { return false };
         let known = self.leaving || self.stable && !self.claimed.ours;

@@ -15,7 +15,7 @@ use systole_types::settings::{ClusterSettings, Failback};
 use systole_types::time::Moment;
 
 impl LegacyState {
-    /// Takes the steps that are due. `state` and `generation` are those of the peer.
+    /// Takes the steps of the legacy protocol that are due. `state` and `generation` are those of the peer.
     pub(crate) fn advance(
         &mut self,
         cluster: &Cluster,
@@ -58,7 +58,7 @@ impl LegacyState {
                 self.phase = JoinPhase::Starting { since: now };
                 actions.push(LegacyAction::Send(MessageBody::Starting));
             }
-            // Nobody answered: the peer may have been busy joining itself.
+            // Repeat the unanswered `starting` message: the peer may have been busy joining the cluster itself.
             JoinPhase::Starting { since } if cluster.clock.due(since + LEGACY_TIMEOUT) => {
                 self.phase = JoinPhase::Starting { since: now };
                 actions.push(LegacyAction::Send(MessageBody::Starting));
@@ -93,8 +93,8 @@ impl LegacyState {
                     actions.push(LegacyAction::Send(body));
                 }
             }
-            // A group failed to stop, and the peer would start it along with the rest. Cancel the handover and keep
-            // them all.
+            // A group failed to stop, and the peer would start it along with the rest. Cancel the handover and keep all
+            // groups.
             LegacyHandover::Giving { halves } if are_halves_stuck(cluster.context(), halves) => {
                 self.cancel_handover(halves);
                 self.send_resource_report(cluster, None, actions);
@@ -160,8 +160,8 @@ impl LegacyState {
         self.own_fit_since.is_some_and(|since| cluster.clock.due(since + cluster.deadtime()))
     }
 
-    /// Offers groups to the peer. Skips a half that contains a group that failed to stop, since its handover could not
-    /// finish.
+    /// Offers groups to the legacy peer. Skips a set (local or foreign) in which a group failed to stop, since its
+    /// handover could not finish.
     pub(super) fn offer_unblocked(
         &mut self,
         cx: RuleContext<'_>,
@@ -178,7 +178,7 @@ impl LegacyState {
         }
     }
 
-    /// The assigned halves to report as held. A half in which every group has failed is left out.
+    /// The group sets (local, foreign) to report as held here. A set in which every group has failed is left out.
     fn held_halves(&self, cluster: &Cluster) -> ResourceHalves {
         let alive = |ours: bool| {
             let mut groups = (0..cluster.groups.len()).filter(|i| is_ours(cluster.context(), *i) == ours).peekable();
@@ -282,23 +282,23 @@ fn halves_where(cx: RuleContext<'_>, fits: impl Fn(usize) -> bool) -> ResourceHa
     halves
 }
 
-/// The halves with a group that this node holds and is not stopping.
+/// The group sets (local, foreign) that contain a group which this node holds and is not stopping.
 pub(crate) fn held_now(cx: RuleContext<'_>) -> ResourceHalves {
     halves_where(cx, |i| cx.groups[i].claim_state().is_held() && cx.groups[i].claim_state() != ClaimState::Stopping)
 }
 
-/// The halves that this node holds, plus those that contain no group.
+/// The group sets (local, foreign) that this node holds, plus any that are empty.
 pub(super) fn taken_halves(cx: RuleContext<'_>) -> ResourceHalves {
     ResourceHalves::ALL.minus(halves_where(cx, |_| true).minus(held_now(cx)))
 }
 
-/// Whether all of these groups are stopped here.
+/// Whether every group selected by `halves` is stopped on this node.
 fn are_halves_stopped(cx: RuleContext<'_>, halves: ResourceHalves) -> bool {
     let quiet = |i: usize| cx.groups[i].is_free();
     (0..cx.groups.len()).filter(|i| halves.has(is_ours(cx, *i))).all(quiet)
 }
 
-/// Whether each of these groups has either stopped or failed to stop.
+/// Whether every group selected by `halves` has either stopped or failed to stop.
 fn are_halves_stuck(cx: RuleContext<'_>, halves: ResourceHalves) -> bool {
     let over = |i: usize| cx.groups[i].is_free() || cx.groups[i].claim_state() == ClaimState::Blocked;
     (0..cx.groups.len()).filter(|i| halves.has(is_ours(cx, *i))).all(over)
@@ -308,7 +308,7 @@ pub(super) fn blocked_halves(cx: RuleContext<'_>) -> ResourceHalves {
     halves_where(cx, |i| cx.groups[i].claim_state() == ClaimState::Blocked)
 }
 
-/// Whether each of these groups that can run here has started.
+/// Whether every group selected by `halves` has started, unless it cannot run on this node.
 fn are_halves_started(cluster: &Cluster, halves: ResourceHalves) -> bool {
     let up = |i: usize| match cluster.groups[i].claim_state() {
         ClaimState::Running | ClaimState::Blocked => true,

@@ -21,15 +21,15 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) enum LegacyHandover {
     #[default]
     None,
-    /// The peer sent `me`. This node accepts as soon as it can run one of the groups.
+    /// The peer has offered groups (message `me`). This node accepts as soon as it can run one of them.
     Offered { halves: ResourceHalves, at: Moment },
-    /// This node sent `me` and waits for `other`.
+    /// This node has offered groups (message `me`), and waits for the peer to accept (message `other`).
     Asked { halves: ResourceHalves, at: Moment },
-    /// The peer sent `other`, and this node is stopping the groups.
+    /// The peer has accepted our offer (message `other`), and this node is stopping the groups.
     Giving { halves: ResourceHalves },
     /// This node sent `done`, and the peer is starting the groups.
     Given { halves: ResourceHalves, at: Moment },
-    /// This node accepted with `other`, and the peer is stopping the groups.
+    /// This node has accepted an offer (message `other`), and the peer is stopping the groups.
     Taking { halves: ResourceHalves, at: Moment },
     /// The peer sent `done`, and this node is starting the groups.
     Acquiring { halves: ResourceHalves },
@@ -102,7 +102,7 @@ impl LegacyState {
         }
     }
 
-    /// Starts a handover to the peer, and returns the `me` message to send.
+    /// Starts a handover to the peer, and returns the message that offers it the groups (`me`).
     ///
     /// # Errors
     /// As [`LegacyState::check_handover`].
@@ -114,8 +114,8 @@ impl LegacyState {
         Ok(ask(halves.to_own_view(), "me"))
     }
 
-    /// Records the peer's offer (`me`). Heartbeat offers only once and ignores requests until the offer times out, so
-    /// it is kept here equally long.
+    /// Records the peer's offer of groups. Heartbeat offers only once, and ignores requests until the offer times out,
+    /// so this node remembers the offer until then.
     pub(super) fn offered(&mut self, halves: ResourceHalves, now: Moment) {
         self.lent |= halves.ours && !self.assigned.ours;
         if matches!(self.handover, LegacyHandover::None | LegacyHandover::Offered { .. }) {
@@ -123,7 +123,7 @@ impl LegacyState {
         }
     }
 
-    /// Accepts the pending offer and returns the `other` message, unless it is too late or a node is not stable.
+    /// Accepts the peer's offer of groups and returns the reply, unless it is too late or a node is not stable.
     pub(crate) fn accept(&mut self, clock: &CoreClock) -> Option<MessageBody> {
         let LegacyHandover::Offered { halves, at } = self.handover else { return None };
         if clock.due(at + ACCEPT_TIMEOUT) || self.both_settled(clock).is_err() {

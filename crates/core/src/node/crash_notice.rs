@@ -11,8 +11,8 @@ use systole_types::message::{Message, MessageBody};
 use systole_types::names::Sequence;
 use systole_types::time::ms;
 
-/// The offset of the crash notice above our newest sequence number. It exceeds what is sent before the notice is
-/// renewed, but is too small for a peer to treat as a suspicious jump.
+/// How far ahead the prepared crash notice is numbered. Fewer messages than this are sent before the notice is rebuilt,
+/// yet a peer does not treat a sequence jump of this size as suspicious.
 const AHEAD: u64 = 64;
 
 impl Cluster {

@@ -70,7 +70,7 @@ pub(crate) struct NeighbourProbes {
 pub(super) enum Connectivity {
     #[default]
     Unchecked,
-    /// `cut_off`: a neighbour that used to answer has left a probe unanswered.
+    /// The neighbours are being probed. `cut_off` is set if one that used to answer has missed a probe.
     Checking {
         since: Moment,
         cut_off: bool,

@@ -33,8 +33,8 @@ impl Cluster {
 }
 
 impl LocalNetwork {
-    /// Returns the interfaces on which to probe neighbours. There are none if ping nodes do that job, or with a legacy
-    /// peer.
+    /// Returns the interfaces on which to probe neighbours. There are none if ping nodes are configured, or with a
+    /// legacy peer.
     fn doubtful_networks(&self, cx: RuleContext<'_>) -> Vec<String> {
         let alone = cx.settings.outside && cx.settings.pings.is_empty() && cx.incarnation.hands.up;
         let peer = cx.partner().filter(|peer| alone && peer.incarnation.beat.is_some());

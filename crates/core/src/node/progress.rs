@@ -34,7 +34,7 @@ impl Cluster {
                 MoveProgress::Waiting => index += 1,
                 MoveProgress::Reached => {
                     let request = self.requests.pending.swap_remove(index);
-                    // A group that was already starting has not consumed its order. Clear it, or it would pull the
+                    // A group that was already starting still has its move order. Clear the order, or it would pull the
                     // group back after a later move.
                     if request.direction == MoveDirection::Here {
                         for (group, _) in &request.groups {
@@ -97,7 +97,7 @@ fn away(cluster: &Cluster, index: usize, epoch: u64) -> MoveProgress {
         ClaimState::Blocked => {
             MoveProgress::Failed(format!("{} could not be stopped: {}", group.settings.label(), group.explanation.why))
         }
-        // The group has come back in a new epoch. The reason for that start explains why the move failed.
+        // The group was started here again. The reason for that start explains why the move failed.
         ClaimState::Running if group.epochs.known > epoch => {
             MoveProgress::Failed(format!("{} is back on this node: {}", group.settings.label(), group.explanation.why))
         }
@@ -113,8 +113,8 @@ fn away(cluster: &Cluster, index: usize, epoch: u64) -> MoveProgress {
     }
 }
 
-/// Returns whether the target can no longer run the group, or another failed command has cleared the order. Moves to a
-/// legacy peer use no order.
+/// Returns whether the target node of a move can no longer run the group, or another failed command has cancelled the
+/// move. Always false with a legacy peer, for which no target is recorded.
 fn lost_target(cluster: &Cluster, index: usize) -> bool {
     let group = &cluster.groups[index];
     let target = group.ordered_to().and_then(|to| cluster.peers.get(to));

@@ -24,7 +24,7 @@ const LONGEST: Duration = Duration::from_secs(60);
 /// The default restart timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const SHORTEST: Duration = Duration::from_secs(2);
-/// The time that peers get to confirm. That takes one round trip, and heartbeats go out every 100 ms meanwhile.
+/// The time that peers get to confirm a restart. One round trip is enough, and heartbeats repeat every 100 ms.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Returns an address lifetime, in seconds, that ends before a peer takes over after `wait`. Allows for 1 % drift of
@@ -166,7 +166,7 @@ impl Cluster {
 }
 
 impl Peer {
-    /// Returns whether the peer has acknowledged the announcement, and waits for at least `within`.
+    /// Returns whether the peer has acknowledged our restart announcement, and will wait for at least `within`.
     fn awaits_our_restart(&self, cx: RuleContext<'_>, within: Duration, announced: Option<(Sequence, Moment)>) -> bool {
         let me = &cx.settings.me;
         let generation = cx.incarnation.identity.generation;

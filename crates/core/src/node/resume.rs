@@ -19,7 +19,7 @@ impl Cluster {
         // Discount short stalls too: many in a row would make a ping node seem dead.
         self.pings.discount_stall(self.clock.now, stall, long);
         self.clock.stalls.note(stall, self.clock.now);
-        // Our clock may have stood still while the addresses of a leftover group kept expiring.
+        // Our clock may have stood still while the addresses left by the previous daemon kept expiring.
         for group in &mut self.groups {
             if let GroupState::Found(leftover) = &mut group.state {
                 leftover.until = leftover.until - stall;

@@ -82,7 +82,7 @@ impl Cluster {
         self.persist_peers();
     }
 
-    /// The configuration digest in our heartbeats: the former one if a peer sends it, because that peer may know no other.
+    /// The configuration digest for our heartbeats. If a peer sends the former digest, so do we: it may know no other.
     pub fn announced_digest(&self) -> u32 {
         let beats = || self.peers.values().filter_map(|peer| peer.incarnation.beat.as_ref());
         let former = self.settings.former.filter(|former| beats().any(|beat| beat.configuration == former.digest));

@@ -26,12 +26,12 @@ use uptime::{RunEnd, UptimeTracker};
 /// Maximum number of uptime periods per heartbeat, which must fit on a serial link. Further groups are sent in
 /// rotation.
 pub const PERIODS_MAX: usize = 8;
-/// The number of times that each period is sent to a peer that may lack it, because heartbeats can be lost.
+/// How often each group's uptime is sent to a peer that may lack it, because heartbeats can be lost.
 const REPEATS: usize = 3;
-/// The interval at which the periods are sent when nothing has changed.
+/// The interval at which the groups' uptimes are sent to the peers when nothing has changed.
 const ROUND: Duration = Duration::from_secs(10);
 
-/// Extra data that some heartbeats carry for the peer's observer.
+/// Extra data that some heartbeats carry for the peer's status output. No decision depends on it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObserverRemarks {
     /// The sender's software version.
@@ -59,7 +59,7 @@ pub struct Observer {
     peer_info: BTreeMap<NodeName, PeerInfo>,
     /// The generation of each peer that has acknowledged our heartbeats.
     listeners: Vec<Option<Generation>>,
-    /// The number of upcoming heartbeats that must carry remarks. `turn` selects their groups.
+    /// How many more heartbeats must carry our version, keys and uptimes. `turn` rotates through the groups.
     remarks_due: usize,
     turn: usize,
     next_round: Moment,
@@ -122,7 +122,7 @@ impl Observer {
         self.trackers.len().div_ceil(PERIODS_MAX).max(1)
     }
 
-    /// Returns the remarks to attach to the outgoing heartbeat, if any are due.
+    /// Returns the version, keys and uptimes to attach to the outgoing heartbeat, if they are due.
     pub fn remarks(&mut self, cluster: &Cluster) -> Option<ObserverRemarks> {
         if self.remarks_due == 0 && self.next_round <= cluster.clock.now {
             self.remarks_due = self.beats_of_a_round();
@@ -134,14 +134,14 @@ impl Observer {
         Some(ObserverRemarks { version: self.version.clone(), keys: self.keys, periods })
     }
 
-    /// Returns all periods except those of groups that run on a peer, which has better data for them.
+    /// Returns the uptime or downtime of each group, except those that run on a peer, which has better data.
     fn first_hand(&self, cluster: &Cluster) -> impl Iterator<Item = (GroupId, UptimePeriod)> {
         let all = cluster.groups.iter().zip(&self.trackers);
         let all = all.filter_map(|(group, track)| Some((group.settings.id, track.period(cluster.clock.now)?)));
         all.filter(|(_, period)| period.on.as_ref().is_none_or(|on| *on == cluster.settings.me))
     }
 
-    /// Processes the remarks of a received heartbeat, if the cluster has accepted that heartbeat.
+    /// Records the version, keys and uptimes attached to a peer's heartbeat, if the cluster has accepted it.
     pub fn receive(&mut self, cluster: &Cluster, beat: &Message, remarks: ObserverRemarks) {
         let believed = |peer: &Peer| {
             peer.is_alive()
@@ -162,7 +162,7 @@ impl Observer {
         }
     }
 
-    /// Returns the periods to save for the next daemon, if they have changed since the last call.
+    /// Returns the groups' uptimes to save for the next daemon, if they have changed since the last call.
     pub fn changed(&mut self, cluster: &Cluster) -> Option<SavedPeriods> {
         let changed = self.trackers.iter_mut().fold(false, |any, track| any | track.take_change());
         changed.then(|| SavedPeriods { at: cluster.clock.now, groups: self.first_hand(cluster).collect() })
@@ -184,7 +184,7 @@ impl Observer {
         Some(Event::Safeguard { check })
     }
 
-    /// Restores the periods that the previous daemon saved. Has no effect on groups that were already inspected.
+    /// Restores the uptimes that the previous daemon saved. Has no effect on groups that were already inspected.
     pub fn restore(&mut self, cluster: &Cluster, SavedPeriods { at, groups }: SavedPeriods) {
         if at > cluster.incarnation.started {
             return;
@@ -288,7 +288,7 @@ fn wait(cluster: &Cluster, index: usize) -> Option<StartDelay> {
         PeerPresence::Dead(_) => cluster.clock.now,
         PeerPresence::Alive { .. } | PeerPresence::Left => return None,
     };
-    // Silence counts only after a link has had carrier for a deadtime (group/safety/mod.rs).
+    // A peer's silence counts only after a link has had carrier for a deadtime (group/safety/mod.rs).
     let listened = cluster.network.connected_since? + cluster.deadtime();
     let unblocked = cluster.network.port_blocked_until(cluster.context(), peer).unwrap_or_default();
     Some(StartDelay::Unheard { node: peer.name.clone(), left_ms: left_ms(verdict.max(listened).max(unblocked))? })

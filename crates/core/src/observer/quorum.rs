@@ -13,7 +13,7 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// An unknown quorum is normal for a deadtime after a start, so it is reported this much later than a failed one.
 const SETTLING: Duration = Duration::from_secs(10);
 
-/// Reports each lasting problem of a safeguard once, and its end.
+/// Reports once when the quorum or a replica develops a lasting problem, and once when the problem ends.
 #[derive(Debug, Default)]
 pub(super) struct SafeguardNotifier {
     next_check: Moment,

@@ -23,12 +23,12 @@ pub(crate) struct PendingIncarnation {
 }
 
 impl PendingIncarnation {
-    /// Buffers a message, replacing the candidate if the message does not belong to it. Returns false if the message
-    /// was ignored.
+    /// Buffers a message in `candidate`, first discarding the buffered ones if its generation or sequence number does
+    /// not fit them. Returns false if the message was ignored.
     pub(crate) fn offer(candidate: &mut Option<PendingIncarnation>, link: &LinkName, message: Message) -> bool {
         let (Some(generation), Some(number)) = (message.generation, message.sequence) else { return false };
         let fits = candidate.as_ref().is_some_and(|c| c.fits(generation, number.0));
-        // Only a heartbeat may displace a candidate that has one, because other messages cannot start an incarnation.
+        // Only a heartbeat may displace a buffered heartbeat, because no other message can establish a restart.
         if !fits && !is_status(&message) && candidate.as_ref().is_some_and(PendingIncarnation::has_status) {
             return false;
         }
@@ -72,7 +72,7 @@ impl PendingIncarnation {
         self.messages.values().any(is_status)
     }
 
-    /// Whether at least two messages are buffered. A single one proves nothing.
+    /// Whether at least two messages are buffered. A single one does not prove that the peer has restarted.
     pub(super) fn is_rising(&self) -> bool {
         self.messages.len() >= 2
     }

@@ -25,7 +25,7 @@ use systole_types::vote::QuorumRule;
 /// overload a serial link, and the peer distrusts large jumps in sequence numbers.
 const RAPID_REQUESTS: u32 = 10;
 const SLOW_REQUEST_INTERVAL: Duration = Duration::from_millis(100);
-/// The maximum number of requests to a legacy peer, which answers each with a full node list.
+/// The maximum number of liveness requests to a legacy peer, which answers each with a full node list.
 const LEGACY_REQUESTS_MAX: u32 = 3;
 
 /// A failure timeout from fast failure detection, and its reason.
@@ -72,12 +72,12 @@ impl Cluster {
         dead.iter().for_each(|(node, _)| self.persist_peer(node, true));
         events.into_iter().for_each(|event| self.emit(event));
         if !dead.is_empty() {
-            // Accept any pending incarnation of the dead peer before a failover can start.
+            // If a dead peer seems to have restarted, accept its buffered messages before a failover can start.
             self.try_candidates();
         }
     }
 
-    /// Requests a host check for each sign of failure that needs one now.
+    /// Requests a test of whether a peer's host is up, for each sign of failure (such as carrier loss) that needs one.
     pub(crate) fn request_host_checks(&mut self) {
         let mut due = Vec::new();
         for peer in failover_sources(self) {
@@ -123,7 +123,7 @@ impl Cluster {
             peer.heard.requests.note(self.clock.now);
         }
         self.send_to(&node, MessageBody::ReqNodes);
-        // Reconcile again immediately, because the signs of failure depend on the number of unanswered requests.
+        // Run the rules again immediately, because failure detection depends on the number of unanswered requests.
         self.clock.wake_now();
     }
 }
@@ -155,7 +155,7 @@ impl Peer {
         Ok(floor)
     }
 
-    /// Evaluates every sign of failure for a peer.
+    /// Evaluates every sign that a peer has failed, such as carrier loss or a closed port.
     fn signs(
         &self,
         cx: RuleContext<'_>,
@@ -193,7 +193,7 @@ impl Peer {
         let FastTimeout { reason: verdict, after } = self.fast_timeout(cluster).ok()?;
         let silence =
             if verdict == TimeoutReason::Early { self.silent_from(cluster.context()) } else { self.heard.silence };
-        // A peer with a pending new incarnation is not silent.
+        // A peer is not silent while messages from its apparent restart await confirmation.
         let silent = self.candidate.is_none() && cluster.clock.due(silence.reaches(after));
         let due = silent && !cluster.clock.stalls.draining && cluster.incarnation.hands.up;
         (due && self.are_addresses_unanswered(cluster)).then_some(verdict)

@@ -11,23 +11,23 @@ use systole_types::names::{Generation, GroupId, Sequence};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct FailedStops {
-    /// Failed stops of earlier incarnations. A replayed heartbeat of a newer one must not clear them.
+    /// Groups that the peer failed to stop before it restarted. A replayed later heartbeat must not clear them.
     before: BTreeSet<GroupId>,
     /// Failed stops in the latest unconfirmed heartbeat, with its number. Even a replay was true once, so older
     /// heartbeats must not clear them.
     unconfirmed: Option<((Generation, Sequence), BTreeSet<GroupId>)>,
-    /// The set that was last persisted.
+    /// The peer's failed stops as they were last written to disk.
     #[serde(default)]
     pub(super) persisted: BTreeSet<GroupId>,
 }
 
 impl FailedStops {
-    /// Restores the persisted set.
+    /// Restores the peer's failed stops from the set that was read from disk.
     pub(super) fn remembered(kept: BTreeSet<GroupId>) -> FailedStops {
         FailedStops { before: kept.clone(), unconfirmed: None, persisted: kept }
     }
 
-    /// Clears the record, because the peer's current claims supersede it.
+    /// Forgets the peer's earlier failed stops, because its current heartbeats supersede them.
     pub(super) fn clear(&mut self) {
         self.before = BTreeSet::new();
         self.unconfirmed = None;

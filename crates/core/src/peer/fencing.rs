@@ -123,8 +123,8 @@ impl Peer {
         self.fencing.fenced_at.is_some_and(|at| !clock.due(at + MIN_FENCE_INTERVAL))
     }
 
-    /// Whether this node fences without delay. The active node goes first; if both are active, the first by name. With
-    /// a quorum, only one node gets this far.
+    /// Whether this node fences the peer without delay. The active node goes first; if both are active, the first by
+    /// name. With a quorum, only one node may fence anyway.
     fn is_fenced_without_delay(&self, cluster: &Cluster) -> bool {
         let holds = cluster.groups.iter().any(|group| group.claim_state().runs());
         let held =
@@ -169,7 +169,7 @@ pub(crate) fn is_fenced(cluster: &Cluster, silent: &NodeName) -> Result<(), Star
     }
 }
 
-/// A failed check for each peer that is back, and that this node would not fence again yet.
+/// Returns a failed check for each live peer that was fenced too recently to be fenced again.
 pub(crate) fn fence_limit_checks(cx: RuleContext<'_>) -> impl Iterator<Item = SafeguardCheck> {
     cx.peers.values().filter(|peer| peer.is_alive()).filter_map(|Peer { name, fencing, .. }| {
         let age = Some(cx.clock.now.since(fencing.fenced_at?)).filter(|age| *age < MIN_FENCE_INTERVAL)?;

@@ -127,13 +127,13 @@ impl Cluster {
         links.into_iter().for_each(|(link, newest)| self.seen_on(from, &link, Some(newest)));
     }
 
-    /// Whether the node has a newer incarnation that is not accepted yet. It has no acknowledgement from us, so it
-    /// would not take a group that we release.
+    /// Whether the node seems to have restarted, but that is not confirmed yet. We have not acknowledged its new
+    /// daemon, so it would not take a group that we release.
     pub(crate) fn has_pending_incarnation(&self, node: &NodeName) -> bool {
         self.peers.get(node).is_some_and(Peer::has_pending_incarnation)
     }
 
-    /// Accepts the pending incarnations that have waited long enough.
+    /// Accepts the apparent restarts of peers whose buffered messages have waited long enough.
     pub(super) fn try_candidates(&mut self) {
         let waiting: Vec<_> = self.peers.values().filter(|p| p.candidate.is_some()).map(|p| p.name.clone()).collect();
         for node in waiting {
@@ -150,8 +150,8 @@ impl Cluster {
         let deadtime = self.deadtime();
         let Some(peer) = self.peers.get_mut(from) else { return };
         let Some(candidate) = &peer.candidate else { return };
-        // Our own stall does not extend this timeout: if the known incarnation were alive, its messages would have been
-        // queued for us.
+        // Our own stall does not extend this timeout: if the peer's previous daemon were alive, its messages would have
+        // been queued for us.
         let known_is_silent =
             || !self.clock.stalls.draining && peer.heard.last.is_none_or(|at| self.clock.due(at + timeout));
         let is_dead = || self.clock.due(peer.heard.silence.reaches(deadtime));
@@ -258,15 +258,15 @@ pub(super) fn freshness(cx: RuleContext<'_>, message: &Message) -> MessageFreshn
             match peer.incarnation.window.place(sequence) {
                 SequencePosition::Repeated => MessageFreshness::Repeated,
                 SequencePosition::Late => MessageFreshness::Late,
-                // After a shutdown, such a jump means that the peer restarted but could not persist a new
+                // After a shutdown, a large sequence jump means that the peer restarted but could not persist a new
                 // generation.
                 SequencePosition::Next
                     if peer.incarnation.window.is_far(sequence) && peer.has_predictable_sequence(cx.clock) =>
                 {
                     MessageFreshness::Unconfirmed
                 }
-                // Accepting this jump gives up on the skipped messages, and only an acknowledged heartbeat tells
-                // the peer so. Wait for a heartbeat.
+                // Accepting this sequence jump abandons the skipped messages. Wait for a heartbeat, because the peer
+                // learns of that only when we acknowledge one.
                 SequencePosition::Next if !has_heartbeat && !peer.incarnation.window.is_near(sequence) => {
                     MessageFreshness::Unconfirmed
                 }

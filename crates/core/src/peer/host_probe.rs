@@ -30,7 +30,8 @@ impl Cluster {
         let changes: Vec<(NodeName, Vec<LinkName>)> = self.peers.values().filter_map(changed).collect();
         for (node, links) in changes {
             if let Some(peer) = self.peers.get_mut(&node) {
-                // Keep the outage of a dead peer: if it was only stalled, the gap is recorded when it returns.
+                // Remember when a dead peer stopped answering: if it was only stalled, the gap is recorded on its
+                // return.
                 let outage = if peer.is_alive() { None } else { peer.host_probe.outage };
                 peer.host_probe = HostProbeState { links: links.clone(), outage, ..HostProbeState::default() };
             }

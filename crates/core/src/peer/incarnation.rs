@@ -19,7 +19,7 @@ pub(crate) enum PeerProtocol {
     /// No heartbeat has arrived yet.
     #[default]
     Unknown,
-    /// Systole's protocol, with claims in each heartbeat.
+    /// Systole's protocol, in which each heartbeat carries the state of the sender's groups.
     Systole,
     /// Heartbeat's own protocol only.
     Heartbeat,
@@ -58,9 +58,9 @@ pub(crate) struct LivenessProof {
     pub(crate) given: bool,
     /// The peer must acknowledge a sequence number above this, since older acknowledgements may be replays.
     pub(super) above: Sequence,
-    /// Messages deferred until the proof arrives.
+    /// Messages held back until the peer proves that it is live by acknowledging one of ours.
     pub(crate) deferred: VecDeque<Message>,
-    /// The number of heartbeats received. `hurried` counts the extra ones sent to get an acknowledgement. Both are
+    /// The number of heartbeats received. `extra_heartbeats` counts those sent to get an acknowledgement. Both are
     /// capped.
     pub(crate) beats: u8,
     pub(super) extra_heartbeats: u8,

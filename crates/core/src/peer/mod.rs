@@ -93,7 +93,7 @@ pub(crate) struct Peer {
     pub(crate) state: NodeState,
     pub(crate) presence: PeerPresence,
     pub(crate) incarnation: PeerIncarnation,
-    /// Buffered messages that may be from the peer's next incarnation.
+    /// Buffered messages that suggest a restart of the peer, which is not confirmed yet.
     pub(crate) candidate: Option<PendingIncarnation>,
     pub(crate) heard: LastContact,
     pub(crate) links: PeerLinks,
@@ -103,8 +103,7 @@ pub(crate) struct Peer {
     pub(crate) gaps: GapTracker,
     /// Rejected messages that claimed to be from this peer.
     pub(crate) rejected: RejectedMessages,
-    /// Since when the peer has not been receiving our heartbeats although we receive its, and whether that has been
-    /// reported.
+    /// Since when heartbeats have passed only from the peer to this node, and whether that has been reported.
     pub(crate) one_way: Option<(Moment, bool)>,
     /// Set while the peer's daemon performs an announced restart.
     pub(crate) restart: Option<AnnouncedRestart>,
@@ -206,8 +205,8 @@ impl Peer {
         self.fencing.record_contact();
     }
 
-    /// Records that the peer has acknowledged our messages. Its current claims then replace those of earlier
-    /// incarnations.
+    /// Records that the peer has acknowledged our messages. The group states that it now reports then replace those
+    /// from before its restart.
     fn prove(&mut self) {
         self.incarnation.proof.given = true;
         self.failed_stops.clear();
@@ -226,12 +225,12 @@ impl Peer {
         self.incarnation.proof = LivenessProof::wanted(last_sent);
     }
 
-    /// The peer's latest claim on a group, if the peer is alive and runs Systole.
+    /// The state that the peer last reported for a group, if the peer is alive and runs Systole.
     pub(crate) fn claim(&self, group: GroupId) -> Option<&Claim> {
         if self.is_alive() { self.last_claim(group) } else { None }
     }
 
-    /// The peer's latest claim on a group, even if the peer is dead.
+    /// The state that the peer last reported for a group, even if the peer is dead.
     pub(crate) fn last_claim(&self, group: GroupId) -> Option<&Claim> {
         self.incarnation.beat.as_ref()?.claim(group)
     }

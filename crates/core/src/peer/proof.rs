@@ -9,15 +9,15 @@ use systole_types::message::{Message, MessageBody};
 use systole_types::names::{NodeName, Sequence};
 use systole_types::time::Moment;
 
-/// The maximum number of deferred messages from an unproven peer. The oldest are dropped first.
+/// The maximum number of messages held back until a peer proves that it is live. The oldest are dropped first.
 const KEPT_MAX: usize = 16;
 /// The maximum number of extra heartbeats sent to get an acknowledgement. A legacy peer acknowledges every tenth
 /// message; the rest allows for loss.
 const EXTRA_HEARTBEATS_MAX: u8 = 25;
-/// The bounds of the interval between extra heartbeats.
+/// The bounds of the interval between the extra heartbeats that prompt a legacy peer to acknowledge us.
 const FASTEST: Duration = Duration::from_millis(100);
 const SLOWEST: Duration = Duration::from_millis(200);
-/// A legacy peer without flow control never acknowledges, so this many heartbeats with rising numbers count as proof.
+/// A legacy peer without flow control never acknowledges, so this many heartbeats in order prove that it is live.
 const BEATS_ENOUGH: u8 = 2;
 
 impl Cluster {
@@ -34,8 +34,8 @@ impl Cluster {
         None
     }
 
-    /// Accepts an acknowledgement as proof if it is addressed to us and refers to a message that this incarnation sent
-    /// after the peer was last gone.
+    /// Accepts an acknowledgement as proof that the peer is live, if it is addressed to us and refers to a message that
+    /// this daemon sent after the peer was last dead or shut down.
     pub(super) fn on_ack(&mut self, message: &Message, acknowledged: Sequence) {
         let addressed = message.to.is_some() || message.to_uuid.is_some();
         let Some(peer) = self.peers.get(&message.from) else { return };

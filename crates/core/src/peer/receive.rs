@@ -271,7 +271,7 @@ impl Cluster {
         ));
         self.clock.stalls.woke = self.clock.stalls.woke.map(|(at, _)| (at, Sequence(self.sender.last_sequence.0 + 1)));
         for peer in self.peers.values_mut() {
-            // The threshold refers to our previous incarnation, whose sequence numbers may be higher.
+            // Reset the number that the peer must acknowledge: our previous generation's numbers may be higher.
             peer.incarnation.proof.above = Sequence(0);
         }
         for group in &mut self.groups {

@@ -22,8 +22,8 @@ const UNKNOWN_SOURCE_MAX: Duration = Duration::from_secs(600);
 pub(crate) struct RejectedMessages {
     /// The frames rejected since the last accepted one.
     pub(super) streak: Option<RejectionStreak>,
-    /// The highest generation rejected as too old, so that each is reported only once. `told` is the time of the last
-    /// report.
+    /// The highest generation rejected as too old, so that each is reported only once. `reported_at` is the time of the
+    /// last report.
     pub(crate) old_generation: Option<Generation>,
     pub(crate) reported_at: Option<Moment>,
     /// Whether messages below the peer's highest sequence number arrive while it is considered gone.
@@ -59,14 +59,14 @@ impl RejectionStreak {
         *streak = Some(RejectionStreak { why, link, count, since, last: now, known_source_at: known_source, reported });
     }
 
-    /// Until when the streak shows that the peer is alive; `None` if it is too short. Each frame counts for `fresh`.
+    /// Until when these rejected frames show that the peer is alive; `None` if too few. Each counts for `fresh`.
     pub(crate) fn until(&self, fresh: Duration) -> Option<Moment> {
         let strange = (self.last + fresh).min(self.since + UNKNOWN_SOURCE_MAX);
         let until = self.known_source_at.map_or(strange, |at| strange.max(at + fresh));
         (self.count >= STREAK_MIN).then_some(until)
     }
 
-    /// Whether the streak is long enough to count and is still going on.
+    /// Whether enough frames in a row were rejected to rule out corruption, the last of them within `fresh`.
     pub(crate) fn lasts(&self, fresh: Duration, now: Moment) -> bool {
         self.count >= STREAK_MIN && now.since(self.last) < fresh
     }

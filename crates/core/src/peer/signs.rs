@@ -26,7 +26,7 @@ use systole_types::vote::QuorumRule;
 
 /// A host's last frame arrives at most this long after it loses power.
 const IN_FLIGHT_TIME: Duration = Duration::from_millis(5);
-/// The number of heartbeat requests that must go unanswered before a closed port counts.
+/// How many heartbeat requests must go unanswered before a closed port counts as a failure of the peer.
 const UNANSWERED_MIN: u32 = 3;
 /// The allowance for the kernel removing an expired address late, which avoids another round of ARP probes.
 const LATE: Duration = Duration::from_millis(50);
@@ -44,16 +44,16 @@ pub(super) enum FailureSign {
     LongSilence,
 }
 
-/// The current evaluation of one sign of failure for a peer.
+/// What one sign of a peer's failure, such as carrier loss, calls for: the probes to send, and a timeout.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SignEvaluation {
     /// When to start requesting heartbeats from the peer. A missed heartbeat starts that in any case.
     pub(super) request_heartbeat_at: Option<Moment>,
-    /// When to run the host check.
+    /// When to test whether the peer's host is up.
     pub(super) check_host_at: Option<Moment>,
     /// When to start short rounds of ARP probes. If `None`, the rounds are timed to end with the failure timeout.
     pub(super) probe_arp_at: Option<Moment>,
-    /// The failure timeout, or the reason why this sign gives none.
+    /// The silence after which the peer is declared dead, or the reason why this sign of failure sets no timeout.
     pub(super) dead_after: Result<Duration, TimeoutReason>,
 }
 
@@ -65,7 +65,7 @@ const NOTHING: SignEvaluation = SignEvaluation {
 };
 
 impl FailureSign {
-    /// All signs in order of priority. The first that gives a timeout decides.
+    /// All signs of a peer's failure, in order of priority. The first that gives a timeout decides.
     pub(super) const ALL: [FailureSign; 5] = [
         FailureSign::Carrier,
         FailureSign::HostProbe,
@@ -91,7 +91,7 @@ impl FailureSign {
         }
     }
 
-    /// The host check for this sign. Each sign has its own, because a result from before the sign proves nothing.
+    /// The test of the peer's host for this sign of failure. Each has its own, as an earlier result proves nothing.
     pub(super) fn host_check(self, peer: &mut Peer) -> Option<&mut HostCheckState> {
         match self {
             FailureSign::Carrier => peer.links.carrier_loss.as_mut().map(|carrier_loss| &mut carrier_loss.host_check),
@@ -234,7 +234,7 @@ fn host_probe(cx: RuleContext<'_>, quorum: &QuorumState, peer: &Peer, floor: Dur
     // give the switch a deadtime to recover.
     let steady = peer.heard.last.is_some_and(|heard| heard > cx.network.reconnected)
         && cx.network.isolated_until.is_none_or(|at| outage.noticed.since(at) >= cx.deadtime());
-    // Request no ARP probes before the host check begins, so that a faster sign can schedule them.
+    // Request no ARP probes before the host check begins, so that a faster detection method can schedule them.
     let begin = end - HOST_CHECK_TIME;
     let sooner = end < peer.heard.silence.reaches(cx.deadtime());
     if !steady || !sooner || !can_check_host(cx, peer, outage.noticed) || !cx.clock.due(begin) {
@@ -300,7 +300,7 @@ fn expiry(cx: RuleContext<'_>, quorum: &QuorumState, peer: &Peer, floor: Duratio
 
 /// The timeout for a peer that is silent much longer than usual on two independent links.
 fn long_silence(cx: RuleContext<'_>, quorum: &QuorumState, peer: &Peer) -> Result<Duration, TimeoutReason> {
-    // Unsafe with a quorum, because the active node does not withdraw its addresses on this sign.
+    // Unsafe with a quorum, because a long silence alone does not make the active node withdraw its addresses.
     if quorum.rule(cx.settings) != QuorumRule::Pair {
         return Err(TimeoutReason::NotEarlier);
     }

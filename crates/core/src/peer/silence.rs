@@ -185,8 +185,8 @@ pub(crate) struct HostProbeState {
     pub(crate) answers: Option<HostProbeProtocol>,
     /// An interruption of probe replies that began after the peer's last message.
     pub(super) outage: Option<ProbeOutage>,
-    /// A gap after which heartbeats resumed before probe replies did. It is recorded if replies resume by the given
-    /// deadline.
+    /// The length of an interruption after which heartbeats resumed before probe replies did. It enters the statistics
+    /// if the replies resume by the given deadline.
     #[serde(default)]
     pub(super) open_gap: Option<(Duration, Moment)>,
     /// Whether no other host is known on these links, in which case missing replies cannot be blamed on the peer.

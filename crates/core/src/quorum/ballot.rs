@@ -5,7 +5,7 @@ use std::time::Duration;
 use systole_types::fastdead::HOST_CHECK_TIME;
 use systole_types::vote::{ExclusionCause, ExclusionRequest, NodeIndex, Vote};
 
-/// One of the two other nodes, as seen by the third voter.
+/// What the third voter (a witness daemon or third node) knows about one of the two other nodes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct VoterView {
     pub(super) index: NodeIndex,
@@ -17,14 +17,14 @@ pub(super) struct VoterView {
     pub(super) vote: Option<Vote>,
 }
 
-/// The third voter's decision. It has a single field, so that both nodes can never be excluded at once.
+/// Which node the witness or third node excludes from the quorum. With one field, it can never exclude both.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Ballot {
     pub(super) excluded: Option<NodeIndex>,
 }
 
 impl Ballot {
-    /// Updates the decision from the latest vote of `requester`, which may ask to exclude `other`.
+    /// Updates which node is excluded, from the latest vote of `requester`, which may ask to exclude `other`.
     pub(super) fn update(&mut self, requester: VoterView, other: VoterView) {
         let Some(vote) = requester.vote else { return };
         if requester.silence >= requester.timeout {
@@ -34,14 +34,14 @@ impl Ballot {
         let Some(ExclusionRequest { cause, .. }) =
             vote.exclusion_request.filter(|exclusion| exclusion.against == other.index)
         else {
-            // Only the node that may have acted on an exclusion can lift it.
+            // Only the peer of an excluded node can lift the exclusion, because that peer may have taken over.
             self.excluded = self.excluded.filter(|out| *out != other.index || vote.misses(other.index));
             return;
         };
         let granted = match cause {
             _ if other.silence >= other.timeout => true,
-            // A node that already knows of the partition was alive after the sign of failure, and may have renewed its
-            // lease.
+            // If the suspected node already knows of the partition, it was alive after it seemed to fail, and may have
+            // renewed its lease.
             ExclusionCause::Sign => {
                 let unaware = other.vote.is_some_and(|vote| !vote.misses(requester.index) && !vote.missed);
                 undecided && other.silence >= HOST_CHECK_TIME / 2 && unaware

@@ -45,7 +45,7 @@ impl QuorumState {
         }
     }
 
-    /// Processes the voters' replies, and updates our vote and the rule.
+    /// Processes the other voters' replies, and updates our vote and the quorum mode.
     pub(crate) fn process_votes(&mut self, cx: RuleContext<'_>, outbox: &mut OutputQueue) {
         let me = Some(cx.node_index(&cx.settings.me));
         let answers = cx.peers.values().filter(|peer| peer.vote(cx.settings).is_none_or(|vote| vote.excluded != me));
@@ -100,7 +100,7 @@ impl QuorumState {
         // messages.
         let third = if cx.peers.values().any(Peer::is_legacy) { None } else { cx.settings.third.as_ref() };
         let vote = third.map(|third| self.own_vote(cx, third.digest));
-        // A new store entry needs no extra heartbeat: an active node without its peer creates them constantly.
+        // A new witness store entry needs no extra heartbeat: an active node without its peer creates many.
         let urgent = |vote: Option<Vote>| vote.map(|vote| Vote { store: None, wants_reply: false, ..vote });
         let before = self.vote;
         let needs_reply = vote.is_some_and(|vote| vote.wants_reply);
@@ -120,7 +120,7 @@ impl QuorumState {
         self.send_store_request(cx, outbox);
     }
 
-    /// Is that peer silent, suspected, or unable to answer?
+    /// Whether the peer is silent, suspected of having failed, or unable to answer.
     pub(super) fn is_missed(&self, cx: RuleContext<'_>, peer: &Peer) -> bool {
         let late = || cx.clock.due(peer.heard.silence.reaches(cx.settings.timing.suspicion_timeout()));
         let unprobed = || self.probes_lost.is_some_and(|lost| self.answered_by(cx, peer) < Some(lost));

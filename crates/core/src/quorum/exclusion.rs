@@ -1,4 +1,4 @@
-//! Asks the third voter to exclude an unreachable node, and blocks the failover until it has.
+//! Asks the witness or third node to exclude an unreachable node from the quorum, and blocks failover until it has.
 //!
 //! See ballot.rs and store_view.rs for the vote, and group/safety/mod.rs for the other conditions of a failover.
 
@@ -84,7 +84,7 @@ impl QuorumState {
         // later too.
         let asked = peer.heard.silence.reaches(cx.deadtime()).max(self.gone_since(cx, peer).unwrap_or_default());
         let asked = self.isolated_since(cx, peer).unwrap_or(asked);
-        // A refusal means nothing until the witness has been reachable for a deadtime.
+        // A refused vote means nothing until the witness has been reachable for a deadtime.
         let watched = match third {
             ThirdVoter::Node => Some(asked),
             _ => self.witness.steady_since.map(|since| asked.max(since + cx.deadtime())),

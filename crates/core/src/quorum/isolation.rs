@@ -20,7 +20,7 @@ impl QuorumState {
         cx.uses_extended_votes() && !cx.peers.values().any(Peer::is_alive) && !self.has_lease(cx) && no_witness()
     }
 
-    /// Notes whether this node is isolated.
+    /// Updates whether this node is isolated: it holds no group, lacks quorum, and has heard no peer for a deadtime.
     pub(crate) fn reconcile_isolation(&mut self, cx: RuleContext<'_>, sender: &HeartbeatSender) {
         let last_heard = cx.peers.values().filter_map(|peer| peer.heard.last).fold(cx.incarnation.started, Moment::max);
         let holds = cx.groups.iter().any(|group| group.claim_state().is_held());
@@ -40,7 +40,7 @@ impl QuorumState {
         self.rejoined
     }
 
-    /// Since when that peer is isolated, if a vote against it can replace its consent.
+    /// Since when the peer reports reaching no voter, if a vote against it can replace its consent to a start.
     pub(crate) fn isolated_since(&self, cx: RuleContext<'_>, peer: &Peer) -> Option<Moment> {
         let can_vote = cx.uses_extended_votes() && self.rule(cx.settings) == QuorumRule::Majority && !self.overridden;
         let since = peer.isolated_since?;
@@ -63,7 +63,7 @@ impl QuorumState {
 impl Peer {
     /// Whether the peer announces that it is isolated.
     pub(crate) fn announces_isolation(&self, cx: RuleContext<'_>) -> bool {
-        // Ignore the flag just after a partition ends: the peer's first heartbeats may still carry it.
+        // Ignore the `isolated` flag just after a partition ends: the peer's first heartbeats may still carry it.
         self.vote(cx.settings).is_some_and(|vote| vote.isolated)
             && self.alive_since().is_some_and(|since| cx.clock.due(since + cx.max_heartbeat_gap()))
     }

@@ -10,7 +10,7 @@ use crate::peer::Peer;
 use std::time::Duration;
 use systole_types::vote::{NodeIndex, QuorumRule, ThirdVoter};
 
-/// How long a shutdown waits for the promise to be persisted.
+/// How long a node that shuts down waits to persist its promise not to vote against the last running node.
 const PERSIST_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn stays(peer: &Peer) -> bool {
@@ -38,14 +38,14 @@ impl QuorumState {
         last.filter(|last| self.ballot.excluded != Some(*last))
     }
 
-    /// Whether the shutdown must wait for the promise to be persisted, so that the last node receives it.
+    /// Whether the shutdown must wait until our promise not to vote against the last node is on disk and can be sent.
     pub(crate) fn is_promising(&self, cx: RuleContext<'_>) -> bool {
         self.knows_promises(cx)
             && matches!(self.persistence, RulePersistence::Writing(since) if !cx.clock.due(since + PERSIST_TIMEOUT))
     }
 
-    /// Accepts a departing peer's promise, only at the moment it arrives. The promise ends when any peer returns, since
-    /// that peer may then hold groups.
+    /// Accepts a departing peer's promise not to vote against this node, only at the moment it arrives. The promise
+    /// ends when any peer returns, since that peer may then hold groups.
     pub(super) fn reconcile_last_node(&mut self, cx: RuleContext<'_>) {
         let me = Some(cx.node_index(&cx.settings.me));
         let now = Some(cx.clock.now);
@@ -80,8 +80,8 @@ impl QuorumState {
     }
 }
 
-/// Will a single node remain when this one has left? In a pair this node must have released everything first, since the witness
-/// would go on renewing its lease.
+/// Whether a single node remains after this one shuts down. In a pair, this node must first have released all groups,
+/// since the witness would go on renewing its lease.
 fn leaves_one_node(cx: RuleContext<'_>) -> bool {
     if cx.settings.is_pair() {
         !cx.groups.iter().any(|group| group.claim_state().is_held())

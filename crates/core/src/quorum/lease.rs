@@ -19,8 +19,8 @@ use systole_types::settings::ClusterSettings;
 use systole_types::time::{Moment, ms32};
 use systole_types::vote::{NodeIndex, QuorumRule, ThirdVoter};
 
-/// How long the voters have to reply after a sign of failure. The addresses are then withdrawn 20 ms before the peer's
-/// host probe could trigger a failover.
+/// How long the active node waits for a voter's reply when it seems to be cut off. It then withdraws its addresses, 20
+/// ms before the peer's host probe could trigger a failover.
 const WITHDRAWAL_GRACE: Duration = Duration::from_millis(80);
 
 /// This node's lease.
@@ -138,8 +138,8 @@ impl QuorumState {
         answered || refused && !self.is_witness_lost(cx)
     }
 
-    /// Whether the entry that excludes this node already existed when the store became reachable again. It may be from
-    /// an old failover; a live peer would keep creating entries.
+    /// Whether the witness store entry that excludes this node already existed when the store became reachable again.
+    /// It may be from an old failover; a live peer would keep creating entries.
     pub(super) fn is_excluded_by_old_entry(&self, cx: RuleContext<'_>) -> bool {
         let store = &self.store;
         let contact = &self.witness;
@@ -151,8 +151,8 @@ impl QuorumState {
     fn reconcile_override(&mut self, cx: RuleContext<'_>) {
         let Some(requested_at) = self.override_requested else { return };
         let mut heard = cx.peers.values().map(|peer| peer.heard.last).chain([self.witness.answered]);
-        // A reachable witness prevents the override even without a vote: a standby only reads the store, which may yet
-        // show that the active node is alive.
+        // An operator cannot override the quorum while the witness is reachable, even if it has not voted: a standby
+        // only reads the store, which may yet show that the active node is alive.
         let has_witness = self.rule(cx.settings) == QuorumRule::Majority && cx.third_voter() != Some(&ThirdVoter::Node);
         let may_vote = has_witness && self.is_agreed_store() && !self.is_witness_lost(cx);
         if heard.any(|at| at > Some(requested_at)) {
@@ -163,7 +163,7 @@ impl QuorumState {
         }
     }
 
-    /// Updates the override and the signs of failure. `None` if the groups must not be judged yet.
+    /// Checks the lease, and whether addresses must be withdrawn. `None` while input queued in a stall is pending.
     pub(crate) fn check_lease(&mut self, cx: RuleContext<'_>) -> Option<LeaseCheck> {
         self.reconcile_override(cx);
         if self.has_witness_voted(cx) && !self.spared && !self.is_excluded_by_old_entry(cx) {
@@ -214,7 +214,7 @@ impl QuorumState {
         true
     }
 
-    /// Tracks signs of failure after which no voter has replied. Returns true while the addresses must be withdrawn.
+    /// Returns whether the addresses must be withdrawn: this node seems cut off, and no voter has replied in time.
     fn update_withdrawal(&mut self, cx: RuleContext<'_>) -> bool {
         let lease = self.lease(cx.settings);
         let grace = if lease.is_needed() && self.may_withdraw(cx) { withdrawal_grace(cx.settings) } else { None };

@@ -37,16 +37,16 @@ const SENT_HISTORY_MAX: usize = 128;
 pub(crate) struct QuorumState {
     /// The quorum record that this node follows and announces.
     agreed: QuorumRecord,
-    /// The first heartbeat that announced the current rule number.
+    /// Our first heartbeat that announced the latest change of the quorum mode.
     #[serde(default)]
     announced: Option<Sequence>,
-    /// The peer's latest rule number, if the peer supports [`in_force`](systole_types::vote::QuorumRule::in_force).
+    /// The peer's counter of quorum mode changes, if the peer supports extended votes.
     #[serde(default)]
     peer_number: Option<u64>,
     persistence: RulePersistence,
     /// The sequence numbers and send times of our recent heartbeats.
     sent: VecDeque<(Sequence, Moment)>,
-    /// The send time of our latest heartbeat that another node acknowledged. `by_witness` is the same for the witness.
+    /// When we sent the latest heartbeat that another node acknowledged and, below, that the witness acknowledged.
     renewed_by_node: Option<Moment>,
     renewed_by_witness: Option<Moment>,
     witness: WitnessContact,
@@ -77,7 +77,7 @@ pub(crate) struct QuorumState {
     /// present for a while.
     #[serde(default)]
     override_requested: Option<Moment>,
-    /// The vote to send in the next heartbeat. `asks_since` is when it began to request a reply.
+    /// The vote to send in the next heartbeat. `requesting_since` is when it began to request a reply.
     vote: Option<Vote>,
     requesting_since: Option<Moment>,
 }

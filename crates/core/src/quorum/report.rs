@@ -130,7 +130,7 @@ impl QuorumState {
         })
     }
 
-    /// Has either node of a pair begun to leave the rule in force? Both finish that step, even if the witness is back by then.
+    /// Whether either node of a pair has begun to change the quorum mode. Both finish even if the witness returns.
     fn is_about_to_step(&self, cx: RuleContext<'_>) -> bool {
         let vote = cx.partner().filter(|peer| peer.is_alive()).and_then(|peer| peer.vote(cx.settings));
         vote.is_some_and(|vote| {
@@ -138,8 +138,8 @@ impl QuorumState {
         })
     }
 
-    /// The node that has yet to persist its next rule number, while this node is in transition and follows its peer's
-    /// rule.
+    /// The node that has yet to persist its next quorum mode, while this node is between modes and follows its peer's
+    /// mode.
     fn node_behind<'a>(&'a self, cx: RuleContext<'a>) -> Option<&'a NodeName> {
         let number = self.agreed.number;
         let peer = cx.partner().filter(|peer| peer.is_alive() && QuorumRule::of(number) != self.rule(cx.settings))?;

@@ -42,7 +42,7 @@ impl QuorumState {
             Some(StoreIntent::Renew) => FAST_INTERVAL,
             Some(StoreIntent::Repair) => self.retry_pause(poll_interval),
             Some(_) => cx.settings.timing.renewal(),
-            // Poll sooner after an error. `Falling` means that the store may have failed for the peer.
+            // Poll sooner after an error. The quorum mode `Falling` means that the store may have failed for the peer.
             None if has_error || self.rule(cx.settings) == QuorumRule::Falling => self.retry_pause(poll_interval),
             None => poll_interval,
         };
@@ -150,7 +150,7 @@ impl QuorumState {
             outbox.emit(Event::StoreRolledBack { from: before.floor, to });
         }
         if intent == StoreIntent::Repair {
-            // Until the peer knows the new number, a failover would have to wait for deadtime.
+            // Until the peer knows of the new store entry, a failover would have to wait for deadtime.
             sender.send_now();
         }
     }

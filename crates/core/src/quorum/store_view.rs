@@ -15,11 +15,11 @@ pub(super) struct StoreView {
     /// When this node last found an entry that it had not created and the peer had not announced. The peer's lease may
     /// have started as late as this.
     pub(super) changed_at: Moment,
-    /// Whether the latest entry excludes this node.
+    /// Whether the latest entry in the witness store excludes this node from the quorum.
     pub(super) excludes_us: bool,
     /// Whether this node has created an entry that excludes the peer, and the peer has created none since.
     pub(super) excludes_peer: bool,
-    /// The request in progress. `asked_at` is when the latest request was sent.
+    /// The store request in progress. `requested_at` is when the latest request was sent.
     pub(super) pending: Option<StoreIntent>,
     pub(super) requested_at: Option<Moment>,
     /// The highest entry number known when the request was sent. A lower number in the response means that the store
@@ -92,14 +92,14 @@ impl StoreView {
             self.excludes_us = true;
             self.excludes_peer = false;
         }
-        // Never set `barred` for a known entry: once the peer has announced it in a heartbeat, it no longer excludes
-        // this node.
+        // Never set `excludes_us` for a known store entry: once the peer has announced the entry in a heartbeat, it no
+        // longer excludes this node.
         self.excludes_us &= origin == EntryOrigin::Against;
         false
     }
 
-    /// Adopts the entry announced in the peer's heartbeat. `moved` stays: the entry predates the heartbeat, so the
-    /// heartbeat timeout covers its lease.
+    /// Adopts the store entry announced in the peer's heartbeat. `changed_at` stays: the entry predates the heartbeat,
+    /// so the heartbeat timeout covers its lease.
     pub(super) fn adopt_announced(&mut self, theirs: StoreHead) {
         if self.newest.is_some_and(|ours| ours.identity == theirs.identity && ours.number <= theirs.number) {
             self.excludes_peer &= self.newest == Some(theirs);

@@ -17,13 +17,13 @@ const LOST_AFTER: Duration = Duration::from_secs(1);
 /// The time allowed to reconnect to the witness after a partition. Without it, a flapping link would switch the quorum
 /// off.
 const RECONNECT_GRACE: Duration = Duration::from_secs(13);
-/// The minimum timeout for persisting a rule change.
+/// The minimum timeout for persisting a change of the quorum mode.
 const PERSIST_TIMEOUT: Duration = Duration::from_secs(2);
-/// An upper limit that no real cluster reaches. Higher rule numbers are ignored, to rule out overflow.
+/// A count of quorum mode changes that no real cluster reaches. Higher counts are ignored, to rule out overflow.
 const NUMBER_MAX: u64 = 1 << 60;
 
 impl QuorumState {
-    /// The rule that this node follows.
+    /// The quorum mode that this node follows, such as `Pair` (no quorum) or `Majority`.
     pub(crate) fn rule(&self, settings: &ClusterSettings) -> QuorumRule {
         match settings.third {
             Some(_) => QuorumRule::in_force(self.agreed.number, self.peer_number),
@@ -31,8 +31,8 @@ impl QuorumState {
         }
     }
 
-    /// Reads the peer's rule number. A new one is accepted only from a heartbeat proven to be fresh, and stays valid
-    /// while the peer is unreachable.
+    /// Reads the peer's counter of quorum mode changes. A new value is accepted only from a heartbeat proven to be
+    /// fresh, and stays valid while the peer is unreachable.
     pub(super) fn read_peer_number(&mut self, cx: RuleContext<'_>, outbox: &mut OutputQueue) {
         let Some(peer) = cx.partner().filter(|peer| peer.incarnation.beat.is_some()) else { return };
         let is_known = |number: &u64| peer.incarnation.proof.given || self.peer_number == Some(*number);
@@ -43,7 +43,7 @@ impl QuorumState {
         self.emit_rule_change(cx, before, outbox);
     }
 
-    /// Whether both nodes are in the same transition, and the peer has not yet acknowledged our rule number.
+    /// Whether both nodes are making the same change of quorum mode, and the peer has not yet acknowledged ours.
     pub(super) fn is_step_unconfirmed(&self, cx: RuleContext<'_>) -> bool {
         let number = self.agreed.number;
         let announced = self.announced;
@@ -120,7 +120,7 @@ impl QuorumState {
         if let Some(node) = non_voter.map(|peer| peer.name.clone())
             && self.rule(cx.settings) != QuorumRule::Pair
         {
-            // Go straight to `Pair`: that peer ignores the quorum anyway, so a transition would protect nothing.
+            // Switch the quorum off at once: the peer ignores it, so a transitional mode would protect nothing.
             self.agreed.number = self.agreed.number.next_multiple_of(4);
             self.persistence = RulePersistence::Unknown;
             self.announced = None;
@@ -163,11 +163,11 @@ impl QuorumState {
             store_identity =
                 identities.filter(|(theirs, ours)| theirs == ours).map(|(identity, _)| identity).or(store_identity);
         }
-        // Require a fresh lease from a node, because the witness cannot renew it during a transition.
+        // Require a fresh lease from a node, because the witness cannot renew it while the quorum mode changes.
         let leased = self.renewed_by_node.is_some_and(|at| cx.clock.now.since(at) < cx.settings.timing.renewal());
         let number = self.agreed.number;
-        // Enter a transition only at the moment a heartbeat arrives. A node that has lost the witness may have lost its
-        // peer too, or the peer may just have died, and a node cannot finish a transition alone.
+        // Begin to change the quorum mode only as a heartbeat arrives. A node that has lost the witness may have lost
+        // its peer too, or the peer may just have died, and a node cannot finish the change alone.
         let joins = cx.uses_extended_votes() && !QuorumRule::of(number).is_transition() && numbers.1 > number;
         let heard = self.rule(cx.settings) != QuorumRule::Majority && !joins
             || cx.partner().is_none_or(|peer| peer.heard.last == Some(cx.clock.now));
@@ -182,7 +182,7 @@ impl QuorumState {
             return;
         }
         if self.is_step_abandoned(cx, agreed.number) {
-            // The new number was never announced, so the previous one can be written back.
+            // The new quorum mode was never announced, so the previous one can be written back.
             self.agreed = QuorumRecord { number: self.agreed.number, ..agreed };
             self.persistence = RulePersistence::Unknown;
             return;
@@ -194,14 +194,14 @@ impl QuorumState {
         self.emit_rule_change(cx, before, outbox);
     }
 
-    /// Has the write of the rule missed its deadline, as on a disk that is full or hangs?
+    /// Whether persisting the quorum mode has missed its deadline, as on a disk that is full or hangs.
     pub(super) fn is_write_overdue(&self, cx: RuleContext<'_>) -> bool {
         let RulePersistence::Writing(since) = self.persistence else { return false };
         cx.clock.now.since(since.max(awake_since(cx))) > cx.deadtime().max(PERSIST_TIMEOUT)
     }
 
-    /// Whether to abandon a transition because a peer may have died during the write. A node cannot finish a transition
-    /// without its peers.
+    /// Whether to abandon a change of quorum mode because a peer may have died while it was written to disk. A node
+    /// cannot finish the change without its peers.
     fn is_step_abandoned(&self, cx: RuleContext<'_>, number: u64) -> bool {
         let enters = QuorumRule::of(number).is_transition() && number == self.agreed.number + 1;
         enters

@@ -29,15 +29,15 @@ impl ManagedGroup {
         let is_candidate = match replica.promotion(cx.clock, self, peer) {
             PromotionDecision::Refused(_) => return true,
             PromotionDecision::Preferred | PromotionDecision::Pending => true,
-            // A node that has won the comparison stays a candidate while it waits for the grant.
+            // A node whose data were chosen for promotion stays eligible while it waits for the write grant.
             PromotionDecision::AsUsual => {
                 replica.settings.reports && replica.grant.record.request != GrantRequest::Nobody
             }
         };
-        // Before the first term, the home node is assumed to have the data.
+        // Until a write grant has ever been recorded, the home node is assumed to have the data.
         let begins =
             self.settings.home() == Some(&cx.settings.me) || replica.settings.grant_on_timeout || !self.is_free();
-        // The peer may be one term ahead: it has given the grant back, and this node is still persisting that.
+        // The peer's term may be one ahead: it has returned the write grant, and this node is still persisting that.
         let is_near = |term: GrantTerm| term == replica.term() || term.number == replica.term().number + 1;
         let caught_up = replica
             .announcement_of(peer)

@@ -8,7 +8,7 @@ use systole_types::grant::{GrantAnnouncement, GrantArbiter, GrantRecord, GrantRe
 use systole_types::names::GroupId;
 use systole_types::vote::NodeIndex;
 
-/// Seizing the grant skips at least this many terms, to get ahead of any term that the peer has reached meanwhile.
+/// Taking the write grant by force raises its term number by at least this, to pass any that the peer has reached.
 const JUMP: u64 = 1000;
 
 /// One node's view of the write grant.
@@ -41,7 +41,7 @@ impl GrantState {
         self.record.term.grant == WriteGrant::Of(self.other())
     }
 
-    /// The arbiter of the current term. `None` while one node has the grant.
+    /// Who issues the write grant if a node is unreachable, such as the witness. `None` while one node has the grant.
     pub(super) fn arbiter(&self) -> Option<GrantArbiter> {
         if let WriteGrant::Both(arbiter) = self.record.term.grant { Some(arbiter) } else { None }
     }
@@ -54,8 +54,8 @@ impl GrantState {
         GrantTerm { number: self.record.term.number + 1, grant }
     }
 
-    /// The record after adopting a term. If this node was overridden or had no record, it may have commits that the
-    /// peer lacks, so its data are marked to be set aside.
+    /// Returns the write grant record after adopting `term`. If the peer took the grant by force, or this node had no
+    /// record, this node may have commits that the peer lacks, so its data are marked to be set aside.
     fn adopt(&self, term: GrantTerm) -> GrantRecord {
         let before = self.record.term.number;
         let overridden = self.record.aside || self.has_grant() || before == 0 || term.number > before + 2;
@@ -66,12 +66,12 @@ impl GrantState {
         }
     }
 
-    /// The new record, if the peer's announcement changes it. A node that `holds` the group never gives the peer the
-    /// grant.
+    /// Returns the new write grant record, if the peer's announcement changes it. A node that `holds` the group never
+    /// gives the peer the grant.
     pub(super) fn on_announcement(&self, other: GrantAnnouncement, holds: bool) -> Option<GrantRecord> {
         let GrantRecord { term, request, aside } = self.record;
-        // A node that lost its state may have lost its data too, so accept a favourable term only if it directly
-        // follows ours.
+        // A node that lost its state may have lost its data too, so accept a term that would let this node write only
+        // if it directly follows our own term.
         let is_next = other.term.number == term.number + 1;
         let accepted = match other.term.grant {
             WriteGrant::Of(node_index) if node_index == self.me => is_next && request != GrantRequest::Nobody,
@@ -88,7 +88,7 @@ impl GrantState {
         }
     }
 
-    /// The record that requests the grant. The first term may be requested only if the peer has no term either.
+    /// Returns the record that requests the write grant. A node without a term may ask only if its peer has none.
     pub(crate) fn request(&self, request: GrantRequest, other: Option<GrantAnnouncement>) -> Option<GrantRecord> {
         let new = self.record.request == GrantRequest::Nobody
             || self.record.request < request && request == GrantRequest::Arbiter;
@@ -96,7 +96,7 @@ impl GrantState {
         (new && may && self.arbiter().is_some()).then_some(GrantRecord { request, ..self.record })
     }
 
-    /// The new record, if the term reported by the witness with identity `identity` decides our request.
+    /// Returns the new record, if the `term` reported by the witness `identity` settles our write grant request.
     pub(crate) fn on_witness_term(&self, identity: u32, term: GrantTerm) -> Option<GrantRecord> {
         let asked =
             self.record.request == GrantRequest::Arbiter && self.arbiter() == Some(GrantArbiter::Witness(identity));
@@ -124,7 +124,7 @@ impl GrantState {
         self.adopt(GrantTerm { number, grant: WriteGrant::Of(self.me) })
     }
 
-    /// Gives the grant back. The peer must know the current term, or it would not accept the next one.
+    /// Gives the write grant up. The peer must know the grant's current term, or it would not accept the next one.
     pub(super) fn return_grant(&self, other: GrantAnnouncement, arbiter: GrantArbiter) -> Option<GrantRecord> {
         let both = self.has_grant() && self.in_sync && other.term == self.record.term;
         both.then(|| self.adopt(self.next(WriteGrant::Both(arbiter))))
@@ -146,7 +146,7 @@ impl GrantState {
     }
 }
 
-/// The witness's next term, if it grants the request of node `node_index`. Each term is granted at most once.
+/// Returns the witness's next term, if it gives node `node_index` the write grant. No term is granted twice.
 pub(crate) fn grant(
     identity: u32,
     kept: GrantTerm,

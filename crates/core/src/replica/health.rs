@@ -37,7 +37,7 @@ impl ManagedGroup {
         status.blocked = self.switchover_blocker(cx).is_some();
     }
 
-    /// All details of this node, and the main one of the peer.
+    /// All messages of this node's replica script, and the main message of the peer's.
     fn replica_details(&self, cx: RuleContext<'_>) -> Vec<NodeDetail> {
         let Some((replica, peer)) = self.replica_and_peer(cx) else { return Vec::new() };
         let on = |node: &NodeName, detail: &ReplicaDetail| NodeDetail {
@@ -81,8 +81,8 @@ impl ManagedGroup {
         Some(SafeguardCheck { safeguard: Safeguard::Replica, subject, result, reason, age_ms: None })
     }
 
-    /// The check, if this node should notify about it. A replica that is out of sync has events of its own, and the peer notifies
-    /// about the problems that it has found.
+    /// The replica's readiness check, if this node should notify operators of it. A replica that is out of sync has
+    /// events of its own, and the peer reports the problems that it has found.
     pub(crate) fn replica_check_to_notify(&self, cx: RuleContext<'_>) -> Option<SafeguardCheck> {
         let (replica, peer) = self.replica_and_peer(cx).filter(|(replica, _)| replica.settings.reports)?;
         let is_blocked = replica.is_in_sync(peer) && self.switchover_blocker(cx).is_some();

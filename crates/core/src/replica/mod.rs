@@ -35,11 +35,11 @@ pub(crate) struct LocalReplica {
     grant: GrantState,
     /// When the persisted grant record last changed.
     changed: Moment,
-    /// The witness's identity and the latest term that it has reported.
+    /// The witness's identity, and the latest term of the write grant that it has reported.
     witness_term: Option<(u32, GrantTerm)>,
     /// The earliest time of the next grant request to the witness store; the maximum while one is in progress.
     next_store_request: Option<Moment>,
-    /// The latest instruction to the hands process. `None` until one has been sent.
+    /// The role that the replica was last told to take, through the hands process. `None` before the first time.
     instruction: Option<ReplicaInstruction>,
     last_serial: u64,
     observed: ObservedReplica,
@@ -68,7 +68,7 @@ struct ObservedReplica {
     error: Option<String>,
     #[serde(default)]
     facts: Option<ReplicaFacts>,
-    /// When the step in `facts` last changed.
+    /// When the replica script last reported a change in what it is doing, such as crash recovery.
     #[serde(default)]
     step_since: Option<Moment>,
 }
@@ -116,7 +116,7 @@ impl LocalReplica {
         self.grant.announcement(self.settings.id)
     }
 
-    /// The report for this node's heartbeat.
+    /// The state of the local replica, to be sent in this node's heartbeat.
     pub(crate) fn report(&self) -> Option<ReplicaReport> {
         self.settings.reports.then(|| ReplicaReport {
             replica: self.settings.id,
@@ -131,7 +131,7 @@ impl LocalReplica {
         })
     }
 
-    /// The report of a peer that is alive.
+    /// The state that the peer reports for its replica, if the peer is alive.
     fn report_of<'a>(&self, peer: &'a Peer) -> Option<&'a ReplicaReport> {
         self.announcement_of(peer)?;
         peer.incarnation.beat.as_ref()?.replicas.iter().find(|report| report.replica == self.settings.id)

@@ -21,9 +21,9 @@ const WITNESS: GrantArbiter = GrantArbiter::Witness(MARK);
 enum GrantBug {
     /// The grant is given back before the replica is in sync.
     BothFirst,
-    /// The witness loses its term but keeps its identity.
+    /// The witness forgets which write grants it has issued, but keeps its identity.
     Forgetful,
-    /// A node that has asked the witness for a term also grants that term to its peer.
+    /// A node that has asked the witness for the write grant also gives the grant to its peer, in the same term.
     NoPromise,
     /// A database boots as a standalone primary.
     BootAlone,
@@ -52,7 +52,7 @@ struct GrantModelNode {
     heard: Option<GrantAnnouncement>,
 }
 
-/// The acting node, its peer, and the witness's term.
+/// A state of the model: the node that acts next, its peer, and the write grant term stored by the witness.
 type GrantModelState = (GrantModelNode, GrantModelNode, GrantTerm);
 
 impl GrantModelNode {

@@ -14,15 +14,15 @@ use systole_types::replication::{DataComparison, DetailKind};
 
 /// A database that starts at boot reports its position, or its crash recovery, within this time.
 const POSITION_TIMEOUT: Duration = Duration::from_secs(30);
-/// The timeout while either node reports a step, such as crash recovery.
+/// How long to wait for the databases' log positions while either node reports work such as crash recovery.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The consequence of a comparison for this node.
+/// Whether this node's database may be promoted, after comparing the data of both nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PromotionDecision {
-    /// The write grant and the home node decide.
+    /// Comparing the data changes nothing: the write grant and the home node decide which node is promoted.
     AsUsual,
-    /// This node may ask for the first term, even if it is not the home node.
+    /// This node may request the cluster's first write grant, even if it is not the home node.
     Preferred,
     /// Wait: a node has not reported its log position yet.
     Pending,
@@ -57,7 +57,7 @@ impl PromotionObjection {
 }
 
 impl LocalReplica {
-    /// Whether the peer has all of the local log and more. If so, the peer is not stale, whatever the grant says.
+    /// Whether the peer's transaction log contains all of ours and more. It is then not stale, even if marked so.
     pub(super) fn has_lost_its_log_tail(&self, peer: &Peer) -> bool {
         let both = self.data().zip(self.report_of(peer).and_then(|report| report.data));
         both.is_some_and(|(ours, theirs)| theirs.extends(&ours))
@@ -88,8 +88,8 @@ impl LocalReplica {
             && self.announcement_of(peer).is_some()
     }
 
-    /// Decides when no term is recorded: after setup, after the replica was renamed, or after both state directories
-    /// were lost.
+    /// Decides on a promotion when no write grant is on record: after setup, after the replica was renamed, or after
+    /// both state directories were lost.
     fn first_promotion(&self, clock: &CoreClock, peer: &Peer) -> PromotionDecision {
         let is_earlier_version = self.report_of(peer).is_none();
         let peer_has_term = self.announcement_of(peer).is_some_and(|announcement| announcement.term.number > 0);
@@ -127,8 +127,8 @@ impl LocalReplica {
         }
     }
 
-    /// Decides for a node that has the grant. The stale peer is ahead only if this node's disk lost writes, which is
-    /// too rare to wait for the peer's crash recovery.
+    /// Decides on promoting a node that has the write grant. The stale peer is ahead only if this node's disk lost
+    /// writes, which is too rare to justify waiting for the peer's crash recovery.
     fn promotion_with_grant(&self, clock: &CoreClock, peer: &Peer) -> PromotionDecision {
         let may_be_ahead = self.report_of(peer).and_then(|report| report.data).is_none_or(|data| data.follower);
         let is_open = || self.comparing_since.is_none_or(|since| !clock.due(since + POSITION_TIMEOUT));

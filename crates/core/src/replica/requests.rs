@@ -88,7 +88,7 @@ impl GrantPersistence {
         self.write_records(outbox);
     }
 
-    /// Ends the write in progress. Returns false if `records` are from another write.
+    /// Marks the write grant records as persisted. Returns false if `records` are not those being written.
     pub(crate) fn confirm_write(&mut self, records: &GrantRecords) -> bool {
         let is_awaited = matches!(self, GrantPersistence::Writing(wanted) if wanted == records);
         if is_awaited {
@@ -125,7 +125,7 @@ impl LocalReplica {
         (before.has_grant() && self.grant.is_stale()).then_some(ReplicationChange::Overridden)
     }
 
-    /// Asks the witness store for the next term, if such a request is due.
+    /// Asks the witness store for the write grant, if such a request is due.
     pub(crate) fn request_grant_from_store(&mut self, clock: &CoreClock, outbox: &mut OutputQueue) {
         if self.asks_witness()
             && self.next_store_request.is_none_or(|retry_at| retry_at != NEVER && clock.due(retry_at))
@@ -169,7 +169,7 @@ impl LocalReplica {
         })
     }
 
-    /// The arbiter to record when the replicas are next in sync. It issues the grant if one node is unreachable.
+    /// Who should issue the write grant if a node is unreachable. Recorded when the replicas are next in sync.
     pub(super) fn arbiter(&self, cluster: &Cluster) -> GrantArbiter {
         match cluster.quorum.witness_identity(cluster.context()) {
             Some(identity) => GrantArbiter::Witness(identity),
@@ -185,8 +185,8 @@ impl LocalReplica {
         let inherits = peer.is_alive() && peer.is_leaving() && !cluster.incarnation.is_leaving();
         if group.hold().is_some() || self.has_waiting_handler() && !group.is_stopping() {
             let arbiter = self.arbiter(cluster);
-            // Wait a deadtime before changing the arbiter: a daemon that has just started has no answer from the
-            // witness yet.
+            // Wait a deadtime before changing who issues the write grant: a daemon that has just started has no answer
+            // from the witness yet.
             let settled = cluster.clock.due(cluster.incarnation.started + cluster.deadtime());
             let stale = self.grant.arbiter() != Some(arbiter) || arbiter == GrantArbiter::Nobody;
             let peer_asks =
@@ -231,8 +231,8 @@ impl LocalReplica {
         let ask =
             grant_state.request(if use_witness { GrantRequest::Arbiter } else { request }, self.announcement_of(peer));
         let fenced = if peer.fencing.is_off() { last.and_then(|last| grant_state.fenced(last)) } else { None };
-        // Seizing the grant loses nothing if the peer cannot have gone standalone: there is no arbiter, or the arbiter
-        // is a fence device and this daemon saw the peer fail without asking for the grant.
+        // Forcing the write grant loses nothing if the peer cannot have written alone: nobody could issue it the grant,
+        // or only fencing could, and this daemon saw the peer fail without asking for the grant.
         let harmless = arbiter == GrantArbiter::Nobody && self.term().number > 0 || fenced.is_some();
         match self.grant_override {
             Some(_) if silent && harmless => Some(seized()),
@@ -251,8 +251,8 @@ impl LocalReplica {
             .is_none_or(|announcement| !announcement.in_sync || announcement.term.number + 1 < self.term().number)
     }
 
-    /// Returns the record that gives the grant back, once the replicas are in sync. Without an arbiter the primary
-    /// keeps the grant, so that a failure of the peer does not block writes.
+    /// Returns the record that gives the write grant up, once the replicas are in sync. Without a witness or fencing
+    /// the primary keeps the grant, so that a failure of the peer does not block writes.
     fn return_grant(&self, cluster: &Cluster, index: usize, peer: &Peer) -> Option<GrantRecord> {
         let group = &cluster.groups[index];
         let arbiter = self.arbiter(cluster);

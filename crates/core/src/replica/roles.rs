@@ -20,10 +20,10 @@ use systole_types::settings::ClusterSettings;
 
 /// The primary replicates synchronously once the replica lags by no more than this.
 const NEAR_BYTES: u64 = 16 << 20;
-/// How long a starting group avoids going standalone, so that it can move back if the start fails.
+/// How long a starting primary avoids writing without its replica, so the group can move back if the start fails.
 const STANDALONE_DELAY: Duration = Duration::from_secs(1);
-/// How long beyond deadtime a replication handler waits for the grant. After that, writes stay blocked until the grant
-/// arrives.
+/// How long beyond deadtime a replication handler, such as DRBD's fence-peer, waits for the write grant. After that,
+/// writes stay blocked until the grant arrives.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDLERS_MAX: usize = 64;
 
@@ -43,7 +43,7 @@ impl LocalReplica {
         self.instruction.unwrap_or_default().role
     }
 
-    /// The sync state, if it was observed after the latest instruction took effect.
+    /// The replica's sync state, if it was observed after the latest change of role took effect.
     pub(super) fn sync_state(&self) -> Option<SyncState> {
         self.observed
             .sync_state
@@ -57,12 +57,12 @@ impl LocalReplica {
             && self.observed.sync_state.is_some_and(|(_, sync_state)| sync_state > SyncState::Behind(NEAR_BYTES))
     }
 
-    /// Whether a replication handler is waiting for the write grant.
+    /// Whether a replication handler, such as DRBD's fence-peer, is waiting for the write grant.
     pub(crate) fn has_waiting_handler(&self) -> bool {
         !self.handlers.is_empty()
     }
 
-    /// Removes all pending handler requests. The caller must answer them.
+    /// Removes all waiting requests for the write grant, as from DRBD's fence-peer. The caller must answer them.
     pub(crate) fn take_handlers(&mut self) -> impl Iterator<Item = RequestId> {
         self.handlers.drain(..).map(|(id, _)| id)
     }
@@ -74,7 +74,7 @@ impl LocalReplica {
     pub(crate) fn observe(&mut self, clock: &CoreClock, observation: ReplicaObservation, sender: &mut HeartbeatSender) {
         let ReplicaObservation { serial, is_primary: writes, fit: sync_state, facts } = observation;
         let now = clock.now;
-        // Progress can wait for the next heartbeat; a promotion should not.
+        // Tell the peer at once of a promotion or changed data. Progress messages can wait for the next heartbeat.
         let urgent = self.settings.reports && (self.observed.is_primary != writes || self.data() != Some(facts.data));
         if self.detail(DetailKind::Step) != facts.text(DetailKind::Step) {
             self.observed.step_since = Some(now);
@@ -104,7 +104,7 @@ impl LocalReplica {
             || stays.is_some_and(|hold| peer.is_gone_or_failing(cluster) || self.has_lost_replica() && tried(hold.up))
     }
 
-    /// Adopts the plan and instructs the hands process. Returns the change to report, if any.
+    /// Tells the hands process to give the replica its planned role. Returns the change to report, if any.
     pub(crate) fn apply_role(
         &mut self,
         clock: &CoreClock,
@@ -131,7 +131,7 @@ impl LocalReplica {
         changed.then_some(if alone { ReplicationChange::Alone } else { ReplicationChange::Complete })
     }
 
-    /// Is the group starting here, with a peer that would catch up meanwhile and could then run it?
+    /// Whether the group is starting here, and the peer could catch up and take it back if the start failed.
     fn could_go_back(&self, group: &ManagedGroup, peer: &Peer) -> bool {
         let able = |claim: &Claim| matches!(claim.fitness, Fitness::Fit | Fitness::Unable) && !peer.is_leaving();
         let follows_early = self.settings.reports && self.report_of(peer).is_some();
@@ -182,7 +182,7 @@ impl LocalReplica {
         }
     }
 
-    /// Queues the request of a replication handler. Returns false if too many are waiting.
+    /// Queues a request for the write grant, as from DRBD's fence-peer. Returns false if too many are waiting.
     pub(crate) fn queue_handler(&mut self, settings: &ClusterSettings, clock: &CoreClock, id: RequestId) -> bool {
         let has_room = self.handlers.len() < HANDLERS_MAX;
         if has_room {
@@ -191,7 +191,7 @@ impl LocalReplica {
         has_room
     }
 
-    /// Sends `answer` to the handlers that have timed out, or to all of them if it `is_final`.
+    /// Sends `answer` to the waiting write grant requests that have timed out, or to all if `is_final` is set.
     pub(crate) fn reply_to_handlers(
         &mut self,
         clock: &CoreClock,
@@ -217,7 +217,7 @@ pub(crate) fn plan_role(cluster: &Cluster, index: usize) -> Option<RolePlan> {
     let (replica, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
     let role = replica.next_role(cluster, index, peer);
     let mut grant_state = replica.grant;
-    // A peer that is several terms behind has lost its state, and perhaps its data too.
+    // A peer whose write grant record is several terms behind has lost its state, and perhaps its data too.
     let lags =
         replica.announcement_of(peer).is_some_and(|announcement| announcement.term.number + 1 < replica.term().number);
     let both =

@@ -14,7 +14,7 @@ pub struct AddressRenewal {
     lifetime_ns: Option<u64>,
     /// When the last heartbeat was sent.
     heartbeat_sent_ns: u64,
-    /// The start time in the last renewal, or 0 if none was sent.
+    /// The time from which the last renewal counts the addresses' lifetime, or 0 if no renewal was sent.
     renewed_from_ns: u64,
     /// True if the hands process was told about a maintenance.
     in_maintenance: bool,
@@ -42,11 +42,12 @@ impl AddressRenewal {
         self.lifetime_ns.is_some_and(|lifetime| self.renewed_from_ns > 0 && now_ns >= self.renewed_from_ns + lifetime)
     }
 
-    /// Returns true after each fifth of the lifetime, which leaves a busy hands process enough time. Addresses that
-    /// never expire are announced once, so that a restarted process knows that they are ours.
+    /// Returns whether to renew the addresses: after each fifth of their lifetime, which leaves a busy hands process
+    /// enough time. Addresses that never expire are sent once, so that a restarted hands process knows that they are
+    /// ours.
     fn is_due(&self, since_ns: u64, now_ns: u64) -> bool {
-        // A quorum lease that is no longer extended stops short of the next fifth. Send the remainder, or the address
-        // would expire before the lease.
+        // The last extension of a quorum lease may be too small to trigger a regular renewal. Send it anyway, or the
+        // address would expire before the lease.
         let remainder_due = |lifetime| since_ns > self.renewed_from_ns && now_ns >= self.renewed_from_ns + lifetime / 2;
         let due = |lifetime| since_ns >= self.renewed_from_ns + lifetime / 5 || remainder_due(lifetime);
         self.renewed_from_ns == 0 || self.lifetime_ns.is_some_and(due)
@@ -101,8 +102,8 @@ impl Heart {
         let group = job.group;
         let kind = job.kind;
         if kind == JobKind::Start {
-            // Grant the address lifetime before the start; the heartbeat with our claim follows immediately. Renew only
-            // this group, or a thousand consecutive starts would cause half a million renewals.
+            // Give the addresses a lifetime before the group starts; the heartbeat that announces the start follows
+            // immediately. Renew only this group, or a thousand consecutive starts would cause half a million renewals.
             let since_ns = self.lifetime_from(self.moment_ns);
             self.hands.queue(&ToHands::GroupRequest(GroupRequest::RenewAddresses { groups: vec![group], since_ns }));
         }

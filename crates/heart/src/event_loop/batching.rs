@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// Batching delays frames by up to one keepalive, so it is used only with fast heartbeats.
 const KEEPALIVE_MAX: Duration = Duration::from_millis(20);
-/// Batching starts after this many consecutive steady frames, which show that no node is late and no state is changing.
+/// Frames are read in batches after this many in a row have shown that no node is late and no state is changing.
 const STEADY: u32 = 40;
 /// In a flood, about this many rejected frames are read at once. A socket buffers several times more, so no heartbeat
 /// is lost.
@@ -18,7 +18,7 @@ const FLOOD_NS: u64 = 100_000_000;
 #[derive(Debug)]
 pub struct ReceiveBatching {
     fast: bool,
-    /// The number of frames received since the last unsteady frame in either direction.
+    /// The number of frames received since a sent or received frame last showed a change or a late node.
     steady: u32,
     /// The rejected frames in the current batch, its start time, and the duration of the previous batch.
     refused: u32,

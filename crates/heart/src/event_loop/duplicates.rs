@@ -11,9 +11,11 @@ use systole_protocol::bridge::ToHands;
 use systole_protocol::{Finding, FindingKey, FindingKind};
 use systole_types::{ClusterSettings, Generation, Message, MessageBody, NodeName, Sequence};
 
-/// More than one conflict is required, because a node that has lost its state contradicts its earlier heartbeats once.
+/// How many contradictory heartbeats prove that two machines use one node name. One is not enough, because a node that
+/// has lost its state contradicts its earlier heartbeats once.
 const CONFLICTS_NEEDED: u32 = 3;
-/// The finding ends after two deadtimes without a conflict, and no sooner than this.
+/// A duplicate node name counts as resolved after two deadtimes without contradictory heartbeats, and no sooner than
+/// this.
 const QUIET_MIN: Duration = Duration::from_secs(5);
 const ADDRESSES_MAX: usize = 4;
 
@@ -22,18 +24,18 @@ type Number = (Generation, Sequence);
 #[derive(Debug, Clone, Copy)]
 struct HeartbeatSample {
     number: Number,
-    /// The heartbeat of the reference node that this one acknowledges.
+    /// The number of another node's heartbeat that this heartbeat acknowledges. It serves as a timestamp.
     acknowledges: Number,
     from: Option<IpAddr>,
 }
 
-/// The evidence about one name.
+/// The evidence that two machines send heartbeats under one node name.
 #[derive(Debug, Default)]
 struct DuplicateEvidence {
     /// The two heartbeats with the highest numbers that differ in what they acknowledge, the older one first. Two machines may
     /// send in step, so the last one alone is not enough.
     highest: [Option<HeartbeatSample>; 2],
-    /// The acknowledgement in the last counted conflict. A replay of that conflict cannot exceed it.
+    /// What the last contradictory heartbeat acknowledged. Only a higher value counts again, which rules out replays.
     counted: Option<Number>,
     conflicts: u32,
     last_conflict_ns: u64,
@@ -41,7 +43,7 @@ struct DuplicateEvidence {
 }
 
 impl DuplicateEvidence {
-    /// Records a heartbeat. Returns true once enough conflicts prove that there are two senders.
+    /// Records a heartbeat. Returns true once enough contradictory heartbeats prove that two machines use the name.
     fn add(&mut self, new: HeartbeatSample, now_ns: u64) -> bool {
         let conflicts = |known: &HeartbeatSample| new.number < known.number && new.acknowledges > known.acknowledges;
         let is_fresh = Some(new.acknowledges) > self.counted;
@@ -66,7 +68,8 @@ impl DuplicateEvidence {
 
 #[derive(Debug)]
 pub(super) struct Duplicates {
-    /// By name: the reference node, whose acknowledged heartbeats serve as a clock, and the evidence.
+    /// For each node name: another node, whose acknowledged heartbeats serve as a clock, and the evidence that two
+    /// machines use the name.
     nodes: BTreeMap<NodeName, (NodeName, DuplicateEvidence)>,
     quiet: Duration,
 }

@@ -5,25 +5,26 @@ use std::time::Duration;
 use systole_host::timer::FixedTimer;
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// The shortest timeout. The hands process has normal priority, so it can be slow on an overloaded host.
+/// The shortest time after which the hands process counts as hung. It has normal priority, so it can be slow on an
+/// overloaded host.
 const TIMEOUT_MIN_NS: u64 = 2 * SECOND_NS;
-/// The longest timeout, which also applies if addresses do not expire.
+/// The longest time before a silent hands process counts as hung. It also applies if addresses do not expire.
 const TIMEOUT_MAX_NS: u64 = 10 * SECOND_NS;
 /// The hands process counts as missing after this long without a message. Any successful restart takes less.
 const MISSING_TIMEOUT: FixedTimer = FixedTimer::new("hands-missing", Duration::from_secs(30));
 
-/// The state of the liveness checks.
+/// The state of the regular checks that the hands process still responds.
 #[derive(Debug)]
 pub struct HangDetector {
     timeout_ns: u64,
-    /// The child that was checked last, and when.
+    /// The serial number of the hands process that was checked last, and the time of that check.
     last_check: Option<(u64, u64)>,
     answered: bool,
-    /// When the last message from any child arrived.
+    /// When the last message from the current or an earlier hands process arrived.
     last_message_ns: u64,
 }
 
-/// The action that the loop must take.
+/// What the event loop must do next to supervise the hands process.
 #[derive(Debug, PartialEq, Eq)]
 pub enum LivenessAction {
     Wait,
@@ -44,7 +45,7 @@ impl HangDetector {
         HangDetector { timeout_ns, last_check: None, answered: true, last_message_ns: now_ns }
     }
 
-    /// Returns the next action. `child` is the serial number of the running child, if any.
+    /// Returns whether to wait, check the hands process, or treat it as hung. `child` is its serial number, if it runs.
     pub fn poll(&mut self, child: Option<u64>, now_ns: u64) -> LivenessAction {
         let Some(child) = child else { return LivenessAction::Wait };
         let last_check = self.last_check.filter(|(who, _)| *who == child);

@@ -44,7 +44,7 @@ use systole_types::{ClusterResponse, Input, Moment, Output, RequestId, Uuid};
 use systole_wire::WireSession;
 use waiting::EventSource;
 
-/// The time after the goodbye for the hands process to exit and serial links to drain.
+/// At shutdown, the time allowed for the hands process to exit and for serial links to drain.
 const EXIT_TIMEOUT_NS: u64 = 10_000_000_000;
 /// The id of the heart process's own requests to the core. The hands process never uses it.
 const OWN_REQUEST: RequestId = RequestId(u64::MAX);
@@ -53,7 +53,7 @@ const OWN_REQUEST: RequestId = RequestId(u64::MAX);
 pub struct Heart {
     core: Cluster,
     observer: Observer,
-    /// The earliest time to send the groups' periods to the hands process again.
+    /// The earliest time at which the groups' uptimes and downtimes may be saved again.
     periods_due_ns: u64,
     /// The display name of each group, by key.
     labels: BTreeMap<String, String>,
@@ -95,7 +95,7 @@ pub struct Heart {
     stall_ns: u64,
     /// The renewal state of the service addresses.
     address_renewal: address_renewal::AddressRenewal,
-    /// The goodbye that the hands process sends if this process crashes.
+    /// Tracks the notice that the hands process sends to the peers if this process crashes.
     crash_goodbye: crash_goodbye::GoodbyeTracker,
     /// Detects a hung hands process.
     hang: hang::HangDetector,
@@ -106,7 +106,7 @@ pub struct Heart {
     probed_interfaces: Vec<String>,
     /// The identity of this node in its messages.
     uuid: Uuid,
-    /// The deadline for exiting, set once the goodbye has been sent.
+    /// The deadline for exiting, set once the core has finished shutting down.
     exit_deadline_ns: Option<u64>,
     _lock: std::fs::File,
 }
@@ -214,7 +214,7 @@ impl Heart {
         }
     }
 
-    /// Returns when to restart the hands process. It is never restarted after the goodbye.
+    /// Returns when to restart the hands process. It is never restarted once the daemon is exiting.
     fn hands_due_ns(&self) -> Option<u64> {
         if self.exit_deadline_ns.is_none() { self.hands.start_again_at_ns() } else { None }
     }
@@ -300,12 +300,13 @@ impl Heart {
     fn feed_at(&mut self, at_ns: u64, input: Input) {
         let is_stall_report = matches!(input, Input::Stalled { .. });
         if !is_stall_report && self.detect_stall(wait::monotonic_ns()) && input == Input::Tick {
-            // Skip the tick so that queued input comes first. The next iteration starts immediately.
+            // After a stall, skip the timer tick so that queued input comes first. The next iteration starts
+            // immediately.
             return;
         }
         let now = Moment(at_ns.min(wait::monotonic_ns()).max(self.moment_ns));
         self.moment_ns = now.0;
-        // Stop recording after the goodbye: nothing more is decided, and the hands process writes no more.
+        // Stop recording once the daemon is exiting: the core decides nothing more, and no further entries are written.
         let recorder = if self.exit_deadline_ns.is_none() { Some(&mut self.recorder) } else { None };
         let mut turn = recorder.and_then(|recorder| recorder.begin(&self.core, &mut self.hands, now, &input));
         let ended_before = self.exit_deadline_ns.is_some();
@@ -328,7 +329,7 @@ impl Heart {
         self.save_periods();
         self.report_safeguards();
         if self.exit_deadline_ns.is_some() && !ended_before {
-            // `End` must follow the recording entry of this input.
+            // Tell the hands process to exit only after it has been sent the recording entry for this input.
             self.hands.queue(&ToHands::End);
         }
         self.hands.send();
@@ -380,7 +381,7 @@ impl Heart {
             hang::LivenessAction::Check => self.hands.queue(&ToHands::LivenessCheck),
             hang::LivenessAction::Hangs { for_ns } => {
                 self.hands.kill_hung(for_ns);
-                // Do not wait for its exit: a process blocked on a dead disk survives SIGKILL.
+                // Do not wait for the killed hands process to exit: a process blocked on a dead disk survives SIGKILL.
                 self.hands_gone();
             }
         }
@@ -392,7 +393,7 @@ impl Heart {
         }
     }
 
-    /// Returns true after the goodbye, once the hands process has exited and the links have drained, or on timeout.
+    /// Returns true at shutdown, once the hands process has exited and the links have drained, or on timeout.
     fn can_exit(&mut self, now_ns: u64) -> bool {
         let Some(limit_ns) = self.exit_deadline_ns else { return false };
         self.wake_ns = now_ns + 10_000_000;

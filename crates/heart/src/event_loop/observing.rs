@@ -1,5 +1,5 @@
-//! Connects the core's observer to the loop: feeds it heartbeats, completes status responses, and saves the groups'
-//! periods.
+//! Connects the event loop to the observer, which collects status data: passes it heartbeats, completes status
+//! responses, and saves the groups' uptimes.
 
 use super::Heart;
 use systole_host::machine::new_session_id;

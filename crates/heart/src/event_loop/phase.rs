@@ -7,13 +7,14 @@
 use std::time::Duration;
 use systole_types::Timing;
 
-/// The number of consecutive heartbeat periods with a second wake-up after which the schedule is shifted.
+/// The heartbeat schedule is shifted after the process has woken twice in each of this many consecutive heartbeat
+/// intervals.
 const PERIODS: u32 = 20;
 
 /// Detects that the timer fires twice in every heartbeat period.
 #[derive(Debug)]
 pub(super) struct PhaseAligner {
-    /// The size of a shift, or `None` if these timers leave no phase in which both nodes wake only once.
+    /// How far to shift the heartbeat schedule, or `None` if no shift lets both nodes wake only once per heartbeat.
     shift: Option<Duration>,
     wakeups_in_period: u32,
     wasteful_periods: u32,
@@ -21,7 +22,7 @@ pub(super) struct PhaseAligner {
 
 impl PhaseAligner {
     pub(super) fn new(timing: &Timing) -> PhaseAligner {
-        // A shift takes the age of the peer's heartbeat from nearly a whole period to about half of one.
+        // After this shift, the peer's heartbeat lies unread for about half an interval instead of nearly a whole one.
         let shift = timing.keepalive() * 3 / 8;
         let tolerated_age = timing.suspicion_timeout().saturating_sub(timing.keepalive());
         let helps = timing.keepalive() - shift < tolerated_age;
@@ -49,7 +50,8 @@ impl PhaseAligner {
 mod tests {
     use super::*;
 
-    /// Returns the shifts for a repeating pattern of wake-ups, of which `true` sends a heartbeat.
+    /// Returns the shifts of the heartbeat schedule that a repeating `pattern` of wake-ups causes. `true` stands for a
+    /// wake-up that sends a heartbeat.
     fn shifts(keepalive_ms: u64, pattern: &[bool]) -> Vec<Duration> {
         let keepalive = Duration::from_millis(keepalive_ms);
         let timing = Timing::new(keepalive, keepalive * 2, keepalive * 3, Duration::from_secs(30)).unwrap();

@@ -12,7 +12,7 @@ use systole_wire::MessageStamp;
 /// At most one request and one response per peer pass in this time. This also drops duplicates from a second link.
 const RELAY_INTERVAL_NS: u64 = 10_000_000;
 
-/// The state of the rate limit.
+/// Limits the rate of the messages that are relayed between the hands processes of the nodes.
 #[derive(Debug, Default)]
 pub struct RelayLimiter {
     /// When the last request (true) or response (false) of each configured peer was relayed.
@@ -53,7 +53,7 @@ impl Heart {
 
     /// Sends a message to a peer's hands process. Skips serial links, where it would delay heartbeats.
     pub(super) fn relay_to_peer(&mut self, to: NodeName, body: MessageBody) {
-        // After its goodbye a node stays silent: another message would make it seem alive.
+        // After announcing its shutdown a node stays silent: another message would make it seem alive.
         if self.core.has_announced_shutdown() {
             return;
         }

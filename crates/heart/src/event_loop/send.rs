@@ -12,7 +12,7 @@ impl Heart {
         if self.must_fall_silent() {
             return;
         }
-        // Flush jobs first, so that they do not wait for signing and sending.
+        // Pass queued jobs to the hands process first, so that they do not wait while this message is signed and sent.
         self.hands.send();
         self.crash_goodbye.observe_sent(message);
         // A serial link queues only one heartbeat, so a retransmitted one must not count as the newest.
@@ -30,7 +30,8 @@ impl Heart {
         let remarks = if is_beat { self.observer.remarks(&self.core) } else { None };
         let class = match message.body {
             _ if is_beat => QueueClass::Beat,
-            // A legacy peer requests every sequence number that it misses, so this may be dropped only without one.
+            // A liveness request may be dropped only if all peers run Systole: a legacy peer asks again for every
+            // message that it misses.
             MessageBody::ReqNodes if self.core.all_peers_run_systole() => QueueClass::Droppable,
             _ => QueueClass::Ordered,
         };
@@ -48,7 +49,8 @@ impl Heart {
         match encoded {
             Ok(encoded) => {
                 self.batching.sent(encoded.steady);
-                // Deferred, because the core's output for another input is still being processed.
+                // Queue any link changes for later, because the core's output for another input is still being
+                // processed.
                 self.changes.extend(self.link_set.send(encoded, class, wait::monotonic_ns()));
             }
             Err(e) => self.hands.log(LogLevel::Error, e.to_string()),

@@ -5,8 +5,8 @@ use std::time::Duration;
 /// A wake-up that is this late is always a stall.
 const STALL_MAX_NS: u64 = 100_000_000;
 
-/// Returns the threshold, at most a quarter of `deadtime`. With the fastest timing, nodes that pause together for 30 ms
-/// would otherwise declare each other dead.
+/// Returns how late a wake-up must be to count as a stall: at most a quarter of `deadtime`. With the fastest timing,
+/// nodes that pause together for 30 ms would otherwise declare each other dead.
 pub fn stall_ns(deadtime: Duration) -> u64 {
     u64::try_from(deadtime.as_nanos() / 4).unwrap_or(u64::MAX).min(STALL_MAX_NS)
 }

@@ -9,7 +9,7 @@ use systole_sys::wait;
 /// An event source that is ready.
 #[derive(Clone, Copy)]
 pub(super) enum EventSource {
-    /// All links, because none was polled while frames were batched.
+    /// Any link may have frames waiting, because links are not polled while frames are read in batches.
     BatchedLinks,
     Timer,
     Signals,

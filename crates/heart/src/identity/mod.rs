@@ -1,4 +1,4 @@
-//! Establishes the identity of this incarnation. Its disk access happens before the process becomes real-time.
+//! Loads this node's UUID and generation at startup. The disk is accessed before the process becomes real-time.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Tests the identity with a real directory and clock.
+//! Tests of loading the node's UUID and generation, with a real directory and clock.
 #![allow(clippy::unwrap_used)]
 
 use super::{load, load_at};
@@ -28,7 +28,7 @@ fn heartbeats_own_files_are_enough_and_keep_their_form() {
     assert_eq!((&identity.uuid.0, identity.generation), (b"sixteen of bytes", Generation(1_795_368_774)));
     assert!(warnings.is_empty(), "{warnings:?}");
     assert_eq!(std::fs::read(dir.path().join("hb_generation")).unwrap(), b"     1795368774\n");
-    // Heartbeat ran here for a while: its file is ahead of our copy.
+    // Legacy Heartbeat ran here for a while, so its generation file has a higher number than ours.
     std::fs::write(dir.path().join("hb_generation"), "     1795368799\n").unwrap();
     assert_eq!(load_at(dir.path(), 0).unwrap().0.generation, Generation(1_795_368_800));
 }

@@ -126,7 +126,7 @@ impl Pinger {
         if self.echo.is_some() {
             return Ok(());
         }
-        // As Heartbeat: the low half of the process id.
+        // Use the low 16 bits of the process ID as the ICMP identifier, as Heartbeat does.
         let id = (std::process::id() & 0xffff) as u16;
         match EchoSocket::open(id) {
             Ok(echo) => {

@@ -1,4 +1,4 @@
-//! Tests of `pings`: the bytes as Heartbeat writes them, and which answers count.
+//! Tests that ping payloads match those of Heartbeat, and of which replies are accepted.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -10,7 +10,7 @@ fn node(name: &str, hosts: &[&str], group: bool) -> PingNode {
     PingNode { name: NodeName::new(name).unwrap(), hosts: hosts.iter().map(|h| (*h).to_owned()).collect(), group }
 }
 
-/// Two targets whose addresses are known.
+/// Returns a ping node and a ping group whose addresses are already resolved.
 fn targets() -> Vec<PingTarget> {
     let nodes = [node("10.9.0.1", &["10.9.0.1"], false), node(GROUP, &["10.9.0.2", "10.9.0.3"], true)];
     let mut targets = Pinger::new(&nodes, &super::ResolverFallback::Getent).targets;

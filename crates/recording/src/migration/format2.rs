@@ -39,7 +39,7 @@ impl RenameTable {
             let renamed = items.into_iter().map(|item| self.apply(item, path, depth + 1));
             to_raw_value(&renamed.collect::<Result<Vec<_>, _>>()?)
         } else if json.starts_with('"') {
-            // A variant without fields.
+            // A JSON string may be the name of an enum variant without fields.
             to_raw_value(&self.current_name(path, serde_json::from_str(json)?))
         } else {
             Ok(value.to_owned())
@@ -63,7 +63,8 @@ mod tests {
     use std::collections::BTreeSet;
     use systole_core::Cluster;
 
-    /// Each starts with a snapshot of an active node whose hands process was just restarted.
+    /// Recordings of released versions. Each starts with a snapshot of an active node whose hands process was just
+    /// restarted.
     const RELEASED: [&str; 2] = [
         include_str!("../../recordings/snapshot-9753fecf.jsonl"),
         include_str!("../../recordings/snapshot-2f61f0ea.jsonl"),
@@ -95,7 +96,7 @@ mod tests {
         }
     }
 
-    /// Without a row in the table, a renamed field that has a default would be dropped silently.
+    /// A renamed field that has a default would be dropped silently if the rename table, format2.txt, did not list it.
     #[test]
     fn core_reads_every_field_of_the_latest_released_snapshot() {
         let migrated = migrate_snapshot(&snapshot_of(RELEASED[1])).unwrap();

@@ -1,7 +1,8 @@
 //! Migrates recordings of older versions.
 //!
-//! Turns are the same in all formats. Only the header differs, because its snapshot holds the private state of the
-//! core. Each submodule converts a snapshot of one format to the next, so the core needs no aliases for old names.
+//! Inputs and outputs are recorded alike in all formats. Only the header differs, because its snapshot holds the
+//! private state of the core. Each submodule converts a snapshot of one format to the next, so the core needs no
+//! aliases for old names.
 
 pub(super) mod format1;
 mod format2;

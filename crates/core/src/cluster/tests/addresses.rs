@@ -7,7 +7,7 @@ fn keeps_addresses(world: &TestCluster) -> bool {
     world.nodes[&name("a")].core.as_ref().is_some_and(|core| core.entitled().next().is_some())
 }
 
-/// Returns a pair in the middle of a switchover: a is still stopping the group.
+/// Returns a pair in the middle of a switchover: node `a` is still stopping the group.
 fn stopping() -> TestCluster {
     let mut world = TestCluster::settled(&["a", "b"]);
     world.ask("a", ClusterRequest::Standby { which: GroupSelection::All });

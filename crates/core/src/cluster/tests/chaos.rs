@@ -61,8 +61,8 @@ fn fix_all_faults(world: &mut TestCluster) {
     }
 }
 
-/// Runs the seeds on all processors, as they dominate this crate's test time. Without `EVERY_SEED`, only every fourth
-/// runs.
+/// Runs `seed` for each random seed, in parallel, as these runs dominate this crate's test time. Unless the environment
+/// variable `EVERY_SEED` is set, only every fourth seed runs.
 fn play(seeds: impl Iterator<Item = u64> + Send, seed: impl Fn(u64) + Sync) {
     let every = if std::env::var_os("EVERY_SEED").is_some() { 1 } else { 4 };
     let seeds = Mutex::new(seeds.filter(|seed| seed % every == 0));
@@ -120,7 +120,7 @@ fn random_faults_cause_no_split_brain_among_three_nodes() {
 
 #[test]
 fn one_node_is_active_after_random_partitions_and_stalls() {
-    // In the extra seed, both nodes release the group to each other in the same epoch, which must not deadlock.
+    // With seed 768, both nodes release the group to each other in the same epoch, which must not deadlock.
     play((0..400).chain([768]), |seed| {
         let mut world = TestCluster::new(&["a", "b"]).seed(seed, seed % 100);
         world.boot("a");

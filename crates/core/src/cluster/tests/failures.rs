@@ -3,7 +3,7 @@
 use super::world::{TestCluster, millis, name, secs};
 use systole_types::{ClaimState, Event, Input};
 
-/// Kills node a and sends its crash notice, of which the first `ahead` messages are lost.
+/// Kills node `a` and delivers the messages that announce its crash, except for the first `ahead` of them.
 fn crash_with_notice(world: &mut TestCluster, ahead: usize) {
     let messages = world.core("a").crash_notice();
     world.power_cut("a");

@@ -1,4 +1,4 @@
-//! A replication handler that requests the write grant blocks writes until the response, so it must always get one.
+//! Tests that a primary's request to write without its replica is always answered, as its writes block until then.
 
 use super::world::{TestCluster, secs};
 use crate::Cluster;
@@ -9,7 +9,7 @@ use systole_types::{ClusterRequest, ClusterResponse, GroupId, Input, Moment, Out
 
 const HANDLER: RequestId = RequestId(7);
 
-/// Returns the core of a replicated group's active node, the handler's request, and the current time.
+/// Returns the core of a primary's node, a request to write without the replica, and the current time.
 fn holder() -> (Cluster, Input, Moment) {
     let world = TestCluster::settled(&["a", "b"]);
     let mut core = world.core("a").clone();

@@ -67,7 +67,7 @@ fn failure_is_reported_and_recovered_only_after_maintenance() {
     assert_eq!(jobs(&world), before);
 }
 
-/// Without a second inspection, the group would stay down for ever.
+/// Groups are inspected after maintenance. Unless a cancelled inspection is repeated, the group stays down for ever.
 #[test]
 fn cancelled_inspection_after_maintenance_is_repeated() {
     let mut world = TestCluster::settled(&["a", "b"]);

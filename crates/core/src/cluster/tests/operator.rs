@@ -7,7 +7,7 @@ use systole_types::{ClusterRequest, ClusterResponse, Event, GroupSelection};
 fn standby_just_after_a_heal_waits_for_the_other_to_show_that_it_hears_us() {
     let mut world = TestCluster::settled(&["a", "b"]);
     world.partition("b", "a", true);
-    // Heal the partition when a has declared b dead, but b has not yet done the same.
+    // Heal the partition when node `a` has declared `b` dead, but `b` still considers `a` alive.
     world.until(secs(11), "a takes b for dead", |w| w.count_events("a", |e| matches!(e, Event::PeerDead { .. })) == 1);
     world.partition("a", "b", false);
     let returned = |w: &TestCluster| w.count_events("a", |e| matches!(e, Event::PeerReturned { .. })) == 1;
@@ -19,8 +19,8 @@ fn standby_just_after_a_heal_waits_for_the_other_to_show_that_it_hears_us() {
     assert!(matches!(world.answer("a", id), Some(ClusterResponse::Done { .. })), "{:?}", world.answer("a", id));
 }
 
-/// Mixing the order of preference with the order of names would give a cycle (d, a, b, d), in which no node has
-/// priority.
+/// If some nodes broke ties by configured preference and others by name, the priorities could form a cycle (d, a, b,
+/// d), and no node would start the group.
 #[test]
 fn one_of_four_nodes_starts_despite_different_configurations() {
     let mut world = TestCluster::new(&["a", "b", "c", "d"]);

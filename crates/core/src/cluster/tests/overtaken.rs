@@ -6,7 +6,7 @@ use systole_types::{
     LinkName, Message, MessageBody, NodeState, Sequence,
 };
 
-/// Copies the last heartbeat that `to` received from `from`, with a number `ahead` higher and optionally another claim.
+/// Copies the last heartbeat of `from` at `to`, adds `ahead` to its sequence number, and optionally sets `claim`.
 pub fn forged(world: &TestCluster, to: &str, from: &str, ahead: u64, claim: Option<(ClaimState, u64)>) -> Message {
     let peer = &world.core(to).peers[&name(from)];
     let mut beat = peer.incarnation.beat.as_deref().unwrap().clone();
@@ -55,7 +55,7 @@ fn connected_nodes_recover_from_forged_numbers_before_deadtime() {
     assert!(world.serves("a"));
 }
 
-/// Forged numbers must not make two nodes reject each other for ever, which would be a permanent split brain.
+/// Forged sequence numbers must not make two nodes reject each other for ever, which would be a lasting split brain.
 #[test]
 fn partitioned_nodes_recover_from_forged_numbers() {
     for asks in [false, true] {
@@ -120,7 +120,7 @@ fn epochs_seen_while_active_count_at_the_next_start() {
     let conflicting = forged(&world, "b", "a", 1, Some((ClaimState::Running, 9)));
     hears(&mut world, "b", conflicting);
     world.until(secs(1), "b gives way", |w| w.here("b") == ClaimState::Idle);
-    // After its reboot, a receives nothing, so it starts nothing and announces epoch 0.
+    // After its reboot, node `a` receives nothing, so it starts nothing and announces epoch 0.
     world.cut_from("b", "a");
     world.power_cut("a");
     world.boot("a");
@@ -149,7 +149,7 @@ fn release_is_ignored_while_a_newer_incarnation_is_pending() {
     world.until(secs(2), "b starts", |w| w.here("b").is_held());
 }
 
-/// Since that release, the peer may have declared this node dead and taken the group back.
+/// After releasing the group, a peer that misses our heartbeats may have declared us dead and taken it back.
 #[test]
 fn release_is_ignored_if_the_peer_misses_our_heartbeats() {
     for hears_us in [true, false] {
@@ -164,8 +164,8 @@ fn release_is_ignored_if_the_peer_misses_our_heartbeats() {
     }
 }
 
-/// A request on the LAN can overtake a `Want` heartbeat on the serial link. Acknowledging the request could let both
-/// nodes start the group.
+/// A liveness request on the LAN can overtake a heartbeat on the serial link that asks for the group. If the request
+/// were acknowledged like a heartbeat, both nodes could start the group.
 #[test]
 fn liveness_request_is_not_acknowledged_as_a_heartbeat() {
     let mut world = TestCluster::settled(&["a", "b"]);
@@ -181,8 +181,8 @@ fn liveness_request_is_not_acknowledged_as_a_heartbeat() {
     assert_eq!(named(&world), Sequence(before.0 + 1));
 }
 
-/// The first version acknowledges requests like heartbeats, so a `Want` still queued on the serial link seems
-/// acknowledged. The peer has only seen the earlier release, so both nodes could start the group.
+/// Systole's first version acknowledges liveness requests like heartbeats. An earlier heartbeat that asks for the group
+/// then seems acknowledged while still queued on the serial link, so both nodes could start the group.
 #[test]
 fn earlier_versions_ack_of_a_request_does_not_confirm_a_want() {
     let mut world = TestCluster::settled(&["a", "b"]);
@@ -200,8 +200,8 @@ fn earlier_versions_ack_of_a_request_does_not_confirm_a_want() {
     assert_eq!((world.both, world.serves("a")), (secs(0), true));
 }
 
-/// The start fails on b, and a takes the group back. A delayed heartbeat with the old release must not start it on b
-/// again.
+/// Node `a` releases the group, the start fails on `b`, and `a` takes the group back. A delayed heartbeat with the old
+/// release must not make `b` start the group again.
 #[test]
 fn release_allows_only_one_start() {
     let mut world = TestCluster::settled(&["a", "b"]);

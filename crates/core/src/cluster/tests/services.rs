@@ -95,7 +95,7 @@ fn group_failing_on_both_nodes_is_retried_in_turn_within_ten_seconds() {
     assert_eq!(world.both, Duration::ZERO);
 }
 
-/// The peer's last accepted claim says that the group failed there too, but a newer heartbeat is still deferred.
+/// The peer last reported that the group failed there too, but a newer heartbeat from it awaits confirmation.
 #[test]
 fn retry_waits_for_an_unconfirmed_message_of_the_peer() {
     let mut world = TestCluster::settled(&["a", "b"]);

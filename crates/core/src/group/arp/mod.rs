@@ -18,7 +18,7 @@ use systole_types::time::{Moment, ms};
 
 /// The longest duration of a round of three probes. Below this limit, a round takes a quarter of the failure timeout.
 const ROUND_MAX: Duration = Duration::from_millis(600);
-/// Returns the duration of a round, and how long before the failure timeout `limit` the first one begins.
+/// Returns how long a round of ARP probes lasts, and how long before the failure timeout `limit` probing begins.
 fn spans(limit: Duration) -> (Duration, Duration) {
     let span = ROUND_MAX.min(limit / 4);
     (span, span + span / 3)
@@ -36,7 +36,7 @@ struct ProbeSchedule {
 enum FirstRound {
     /// At a fixed time: together with the host probe, or when the peer's service addresses expire.
     At(Moment),
-    /// This long before the failure timeout. The second field is that timeout, if it is shorter than deadtime.
+    /// Probing starts the first duration before the failure timeout. The second is that timeout, if below deadtime.
     Before(Duration, Option<Duration>),
 }
 
@@ -85,7 +85,7 @@ impl Cluster {
             let since = suspected_since(self, index, rounds).filter(|at| self.clock.due(*at));
             let Some(group) = self.groups.get_mut(index) else { continue };
             if since.is_none() {
-                // Let a round finish after the group has started: its result can reveal an address conflict.
+                // Let ARP probes finish after the group has started: their result can reveal an address conflict.
                 if !group.claim_state().runs() {
                     group.arp.forget();
                 }
@@ -118,7 +118,7 @@ impl Cluster {
             return;
         }
         let news = arp != ArpProbeResult::Silent && group.arp.reported.as_ref() != Some(&arp);
-        // A reply that blocks the takeover needs no event of its own: the refusal reports it.
+        // An ARP reply that blocks the takeover needs no event of its own: the refused start is reported.
         let news = news
             && (held || group.settings.probe == ArpProbeMode::Warn || matches!(arp, ArpProbeResult::Useless { .. }));
         let id = group.settings.id;

@@ -5,27 +5,27 @@ use std::time::Duration;
 use systole_types::api::network::ArpProbeResult;
 use systole_types::time::Moment;
 
-/// The delay before the next round after a host has answered. It is short at first, as the address may be about to
-/// expire.
+/// The delay before the next round of ARP probes after a host has answered. It is short at first, as the address may be
+/// about to expire.
 const AGAIN: Duration = Duration::from_millis(200);
 const AGAIN_LATER: Duration = Duration::from_secs(1);
-/// The delay before the next round after an inconclusive result.
+/// The delay before the next round of ARP probes after an inconclusive result.
 const AGAIN_USELESS: Duration = Duration::from_secs(5);
-/// The time by which the hands process may overrun a round before the request is repeated.
+/// How late the result of a round of ARP probes may be before the round is requested again.
 const OVERRUN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The running round of ARP probes for one group, and the latest result.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ArpProbeState {
-    /// The start time of the running round.
+    /// The start time of the running round of ARP probes.
     pub(crate) round_started: Option<Moment>,
-    /// The running round is out of date, and its result will be ignored. It must still finish, so that a flapping link
-    /// never causes overlapping rounds.
+    /// The running round of ARP probes is out of date, and its result will be ignored. It must still finish, so that a
+    /// flapping link never causes overlapping rounds.
     pub(crate) outdated: bool,
     pub(crate) answer: Option<(Moment, ArpProbeResult)>,
-    /// A host has just stopped answering. One more round follows immediately, because a briefly slow network looks the
-    /// same.
+    /// A host has just stopped answering ARP probes. One more round follows immediately, because the cause may only be
+    /// a briefly slow network.
     pub(crate) fell_silent: bool,
     /// The time at which probing began.
     pub(crate) since: Option<Moment>,
@@ -33,7 +33,7 @@ pub(crate) struct ArpProbeState {
 }
 
 impl ArpProbeState {
-    /// Returns when the next round is due. `span` is the duration of a round.
+    /// Returns when the next round of ARP probes is due. `span` is the duration of a round.
     pub(crate) fn next_at(&self, span: Duration, now: Moment) -> Moment {
         if let Some(asked) = self.round_started {
             return asked + span + OVERRUN_TIMEOUT;
@@ -54,7 +54,7 @@ impl ArpProbeState {
         self.since.zip(self.answer.as_ref().map(|(at, _)| *at))
     }
 
-    /// Discards all results, including that of the running round.
+    /// Discards all ARP probe results, including that of the round still running.
     pub(crate) fn forget(&mut self) {
         *self = ArpProbeState {
             round_started: self.round_started,
@@ -63,7 +63,7 @@ impl ArpProbeState {
         };
     }
 
-    /// Abandons the running round, because the hands process has exited.
+    /// Abandons the running round of ARP probes, because the hands process, which sends them, has exited.
     pub(crate) fn lose_round(&mut self) {
         self.round_started = None;
         self.outdated = false;

@@ -11,8 +11,8 @@ use systole_types::util::backoff::{backoff_delay, backoff_reset_after};
 pub(crate) struct ReachabilityHistory {
     /// The time since which a peer has reached more hosts than this node.
     since: Option<Moment>,
-    /// The peer's lead in ping nodes when an operator moved the group here. A lead up to this size does not move it
-    /// back.
+    /// How many more ping nodes the peer reached when an operator moved the group here. A difference up to this size
+    /// does not move the group back.
     accepted: u16,
     /// The number of recent moves caused by reachability, in either direction.
     moves: u32,
@@ -33,7 +33,7 @@ impl ReachabilityHistory {
         }
     }
 
-    /// Restarts the timer after a stall, during which the peer's lead may have ended.
+    /// Restarts timing the peer's better connectivity, which may have been interrupted while this node was stalled.
     pub(crate) fn restart_timer(&mut self) {
         self.since = None;
     }
@@ -45,7 +45,7 @@ impl ReachabilityHistory {
         }
     }
 
-    /// Tolerates a peer's lead of `more` hosts, because the group was moved here deliberately.
+    /// Tolerates that a peer reaches `more` additional hosts, because the group was moved here deliberately.
     pub(crate) fn accept(&mut self, more: u16) {
         self.since = None;
         self.accepted = more;
@@ -73,7 +73,7 @@ impl ReachabilityHistory {
         }
     }
 
-    /// Returns when the group moves if the peer keeps its lead. `most` caps the delay.
+    /// Returns when the group moves if a peer keeps reaching more hosts than this node. `most` caps the delay.
     pub(crate) fn due_at(&self, usual: Duration, most: Duration, deadtime: Duration, now: Moment) -> Option<Moment> {
         self.since.map(|since| since + self.move_delay(usual, deadtime, now).min(most))
     }

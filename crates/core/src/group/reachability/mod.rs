@@ -14,11 +14,11 @@ use systole_types::message::NodeState;
 use systole_types::message::beat::ClaimState;
 use systole_types::names::NodeName;
 
-/// A difference must last for three probes, because the nodes do not notice a dead host at the same instant. The router
-/// is probed every 150 ms, other neighbours in every seventh round.
+/// A difference in reachability must last for three probes, as the nodes do not notice a dead host at the same instant.
+/// The router is probed every 150 ms, other neighbours in every seventh round.
 const ROUTER_LASTS: Duration = Duration::from_millis(450);
 const NEIGHBOURS_LAST: Duration = Duration::from_millis(3150);
-/// The number of heartbeat intervals for which a difference must last: for ping nodes, and below for neighbours.
+/// For how many keepalives a peer must reach more ping nodes (or, below, neighbours) before a group moves.
 const BEATS: u32 = 3;
 const BEATS_OUTSIDE: u32 = 2;
 
@@ -56,7 +56,7 @@ impl ReachComparison {
         if self.of == OutsideHostKind::Pings { Duration::MAX } else { self.min_delay(keepalive) }
     }
 
-    /// Returns how long the difference must last before the group moves.
+    /// Returns how long a peer must reach more hosts than this node before the group moves.
     pub(super) fn min_delay(self, keepalive: Duration) -> Duration {
         match self.of {
             OutsideHostKind::Pings => keepalive * BEATS,
@@ -124,7 +124,7 @@ impl Cluster {
         let reach = &mut self.groups[index].reach;
         match ours.cmp(&theirs) {
             Ordering::Greater if proof.is_for_reach() => reach.note_move(deadtime, now),
-            // Accept the peer's lead in ping nodes only. If this node reaches no neighbour, the group must move back.
+            // Tolerate reaching fewer ping nodes, but move the group back if this node reaches no neighbour.
             Ordering::Less if of == OutsideHostKind::Pings => reach.accept(theirs - ours),
             // The move had another cause, such as carrier loss, so it does not count towards the backoff.
             Ordering::Greater | Ordering::Less | Ordering::Equal => {}

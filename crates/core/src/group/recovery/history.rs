@@ -14,7 +14,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 pub(crate) const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 /// A failure that comes this long after the start of the previous attempt resets the retry delay.
 const STREAK_WINDOW: Duration = Duration::from_secs(30);
-/// The shortest ban of this node while a peer runs the group. Normally the ban lasts for the retry window.
+/// The shortest time for which a failed group is banned from this node while a peer runs it.
 const BAN_MIN: Duration = Duration::from_secs(10);
 
 /// The failure history of one group on this node.
@@ -34,7 +34,7 @@ pub(crate) struct FailureHistory {
     begun: Option<Moment>,
 }
 
-/// The cause of a ban, and the time since which no node has run the group.
+/// Why a group is banned from this node, and the time since which no node has run the group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct CurrentFailure {
     pub(crate) why: String,
@@ -43,7 +43,7 @@ pub(crate) struct CurrentFailure {
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct GroupBan {
-    /// The start of the latest ban.
+    /// The time at which the group was last banned from this node.
     at: Moment,
     /// The number of consecutive bans. Each one doubles the duration.
     times: u32,
@@ -60,7 +60,7 @@ impl FailureHistory {
         self.recent.push_back(now);
         let count = u32::try_from(self.recent.len()).unwrap_or(u32::MAX);
         if count > retries.count {
-            // The limit is already exceeded, so the oldest failure no longer matters.
+            // The restart limit is already exceeded, so the oldest failure no longer matters.
             self.recent.pop_front();
         }
         self.on_trial &= now.since(begun) < retries.within;
@@ -83,7 +83,7 @@ impl FailureHistory {
         self.on_trial = true;
     }
 
-    /// Returns the end of the ban, which applies while a peer runs the group.
+    /// Returns until when the failed group is banned from this node. The ban applies only while a peer runs it.
     pub(crate) fn banned_until(&self, retries: &RetryLimit) -> Option<Moment> {
         self.ban.map(|g| g.at + ban_duration(retries, g.times))
     }
@@ -99,7 +99,7 @@ impl FailureHistory {
         self.begun.map_or(Moment::default(), |begun| begun + pause)
     }
 
-    /// Returns the start of the latest ban.
+    /// Returns when the group was last banned from this node after failing.
     pub(crate) fn given_up_at(&self) -> Option<Moment> {
         self.ban.map(|g| g.at)
     }
@@ -132,7 +132,7 @@ mod tests {
         for (s, count) in [(0, 1), (300, 2), (500, 3)] {
             assert_eq!(fails(&mut failures, &RETRIES, s), (count, true));
         }
-        // Only the first failure has left the window.
+        // Only the first failure is now too old to count towards the restart limit.
         assert_eq!(fails(&mut failures, &RETRIES, 600), (3, true));
         assert_eq!(fails(&mut failures, &RETRIES, 700), (4, false));
         // A failure above the limit does not reset the count.
@@ -178,7 +178,7 @@ mod tests {
         let mut now = at(1000);
         for wanted in [600, 1200, 2400, 4800, 9600, 19_200, 38_400, 38_400] {
             failures.give_up(&RETRIES, "it ended", now);
-            // A failed early retry does not lengthen the ban.
+            // A retry that fails while the group is still banned from this node does not lengthen the ban.
             now = now + Duration::from_secs(1);
             failures.give_up(&RETRIES, "it ended", now);
             let next = failures.banned_until(&RETRIES).unwrap();

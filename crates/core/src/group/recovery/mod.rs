@@ -14,7 +14,7 @@ use systole_types::time::{Moment, ms};
 
 /// If a group has failed on two nodes, they retry in turn. Each waits this long for the other to begin.
 const TURN: Duration = Duration::from_millis(500);
-/// After a failed start the primary is stopped as soon as its replica is in sync. The peer gets this long to report that.
+/// The time that the peer gets to report its replica as in sync, after a failed start of the primary here.
 const REPLICA_REPORTS_WITHIN: Duration = Duration::from_secs(2);
 
 impl Cluster {
@@ -56,8 +56,8 @@ impl Cluster {
         self.apply_step(index, step);
     }
 
-    /// Treats a refusing port as a failed start, but only if a peer can take over: the group's other ports may still
-    /// work.
+    /// Treats a service port that refuses connections as a failed start, but only if a peer can take over: the group's
+    /// other ports may still work.
     pub(crate) fn port_refused(&mut self, id: GroupId, why: &str) {
         let Some(index) = self.index_of(id) else { return };
         let group = &self.groups[index];
@@ -164,7 +164,7 @@ pub(crate) fn retry_at(cx: RuleContext<'_>, index: usize) -> Option<Moment> {
     Some(group.failures.next_try().max(others_first))
 }
 
-/// Returns whether every peer has either reported its claims or is known to be down.
+/// Returns whether every peer has either reported the state of its groups or is known to be down.
 pub(super) fn knows_all_peer_claims(peers: &Peers) -> bool {
     !peers.values().any(is_unknown)
 }
@@ -190,7 +190,7 @@ pub(crate) fn explain_state(cx: RuleContext<'_>, index: usize) -> String {
     }
 }
 
-/// Returns whether the peer may be up but has not reported its claims.
+/// Returns whether the peer may be up but has not reported the state of its groups.
 fn is_unknown(peer: &Peer) -> bool {
     matches!(peer.presence, PeerPresence::NeverHeard) || peer.is_alive() && peer.incarnation.beat.is_none()
 }

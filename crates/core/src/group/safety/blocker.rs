@@ -6,7 +6,7 @@ use systole_types::api::command::SuggestedCommand::{Cleanup, Reload, Takeover, T
 use systole_types::api::input::RejectReason;
 use systole_types::names::NodeName;
 
-/// The advice for a peer that is known to be alive: no command overrides it.
+/// The advice shown when a peer known to be alive blocks a failover, which no command can override.
 const FORCE: &str = "to force a failover, power off";
 
 /// The reason why a group may not be started yet. `Display` gives the message for the log and `status`.
@@ -16,7 +16,7 @@ pub(crate) enum StartBlocker {
     Held { by: NodeName },
     /// A stop failed on the peer, so resources may still be running there.
     Blocked { on: NodeName, alive: bool },
-    /// The peer has not acknowledged our `Want` claim yet.
+    /// The peer has not yet acknowledged this node's request to start the group.
     NotConfirmed { by: NodeName },
     /// The peer also wants the group, and has priority.
     WantedBy { by: NodeName },
@@ -51,7 +51,7 @@ pub(crate) enum StartBlocker {
     OneWayLink { node: NodeName },
     /// The peer is silent and the third voter gives no vote, so this node may be the isolated one.
     NoVote { silent: NodeName, voter: String },
-    /// The silent peer was the last of three nodes, and so may run groups without a lease.
+    /// The silent peer was the last of three nodes still running, and so may run groups without a quorum lease.
     LeftAlone { silent: NodeName, by: NodeName },
     /// The peer went silent while the quorum rule was changing.
     BetweenRules { silent: NodeName },

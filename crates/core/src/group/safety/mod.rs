@@ -36,13 +36,13 @@ pub(crate) struct SafeToTake {
 /// The evidence that a start is safe. Later variants are more informative; the greatest over all peers is reported.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StartEvidence {
-    /// Every peer has acknowledged our `Want` claim and does not run the group.
+    /// Every peer has acknowledged this node's request to start the group, and none of them runs it.
     Free,
     /// A peer has released all its groups and announced its shutdown.
     Left { node: NodeName },
     /// The active node stopped the group and released it to this node.
     Released { by: NodeName, because: ReleaseReason },
-    /// A leftover group's address never expired and no other host has it, although a peer has sent no heartbeat yet.
+    /// A peer is not heard yet, but the address left by our previous daemon never expired and no other host has it.
     NeverGone { unheard: NodeName },
     /// A peer reports that it runs no group and reaches no other voter, so a vote replaces its consent.
     Isolated { node: NodeName },
@@ -93,7 +93,7 @@ struct SafetyCheck<'a> {
     arp: ArpProbeProgress<'a>,
     /// The result of the negotiation for this group, if the peer is a live legacy Heartbeat.
     legacy_consent: Option<Result<StartEvidence, StartBlocker>>,
-    /// The sequence number of our first heartbeat with the current claim. Every peer must have acknowledged it.
+    /// The sequence number of our first heartbeat with the group's current state. Every peer must acknowledge it.
     announced_in: Option<Sequence>,
 }
 
@@ -278,7 +278,7 @@ impl SafetyCheck<'_> {
         let silent = peer.name.clone();
         let unread = peer.rejection(self.cluster.context());
         let arp = match self.arp {
-            // A node without quorum sends no probe, so the missing vote is what it waits for.
+            // A node without quorum sends no ARP probe, so report the missing vote as the obstacle.
             ArpProbeProgress::Pending if self.cluster.quorum.lacks_quorum(self.cluster.context()) => {
                 return Err(self
                     .cluster
@@ -345,8 +345,8 @@ impl SafetyCheck<'_> {
         self.group.settings.has_data && !cluster.clock.due(peer.heard.silence.reaches(cluster.deadtime()))
     }
 
-    /// Checks a live peer. It must have released the group to us, or have acknowledged our `Want` while not running the
-    /// group. The peer needs the same confirmation from us, so two nodes cannot start the group at once.
+    /// Checks that a live peer allows the start: it has released the group to us, or has acknowledged our request for
+    /// it while not running it. The peer needs the same from us, so two nodes cannot start the group at once.
     fn check_live_peer(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
         let cluster = self.cluster;
         let name = || peer.name.clone();
@@ -389,7 +389,7 @@ impl SafetyCheck<'_> {
             let because = release_reason(peer, claim.fitness, self.group, cluster);
             return Ok(StartEvidence::Released { by: name(), because });
         }
-        // An acknowledgement from before a stall is not enough: the peer forgets our `Want` when it declares us dead.
+        // Require an acknowledgement from after a stall: a peer that declared us dead has forgotten our request.
         let announced_in = self.announced_in.map(|at| woke_at.map_or(at, |woke| at.max(woke)));
         match hears_us && announced_in.is_some_and(|at| peer.has_acknowledged(cluster.context(), at)) {
             false => Err(StartBlocker::NotConfirmed { by: name() }),
@@ -398,7 +398,7 @@ impl SafetyCheck<'_> {
         }
     }
 
-    /// Checks that a peer without a claim for this group does not run it under another name.
+    /// Checks that a peer whose heartbeats do not list this group does not run it under another name.
     fn examine_other_names(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
         let other = |answers| Err(StartBlocker::OtherName { node: peer.name.clone(), answers });
         let unknown = |held| self.cluster.index_of(held).is_none();

@@ -1,11 +1,11 @@
-//! Accessors of `SafeToTake`.
+//! Accessors of `SafeToTake`, the proof that a group may be started.
 
 use super::{ReleaseReason, SafeToTake, StartEvidence};
 use systole_types::api::cause::StartCause;
 use systole_types::names::{GroupId, NodeName};
 
 impl SafeToTake {
-    /// Returns the peer that released the group to this node, if a release is the evidence.
+    /// Returns the peer that released the group to this node, if that release is what makes the start safe.
     pub(crate) fn releaser(&self) -> Option<&NodeName> {
         match &self.evidence {
             StartEvidence::Released { by, .. } => Some(by),
@@ -57,7 +57,7 @@ impl SafeToTake {
             .as_ref()
             .map_or_else(|| self.evidence.to_string(), |voter| format!("{}; confirmed by {voter}", self.evidence))
     }
-    /// Returns the peer that the evidence is about.
+    /// Returns the peer whose release, shutdown or failure makes the start safe.
     pub(crate) fn from(&self) -> Option<&NodeName> {
         match &self.evidence {
             StartEvidence::Free => None,

@@ -62,7 +62,7 @@ impl ManagedGroup {
             if count > 1 {
                 often = format!(" ({count} failures on this node within {within})");
             }
-            // The ban may be lifted immediately, and the failed service must not count as ready then.
+            // The group may be retried here immediately, and the failed service must not count as ready then.
             self.warm.forget();
         }
         self.give_up_on_standby(format!("{why}{often}"), now)

@@ -11,7 +11,7 @@ impl Cluster {
     /// Starts or stops the warm services on a standby. On the active node, the start of the group includes them.
     pub(crate) fn reconcile_warm(&mut self, index: usize) {
         let group = &self.groups[index];
-        // A blocked group must not keep a shutdown from stopping the warm services.
+        // A group that failed to stop must not keep a shutdown from stopping its warm (always-on) services.
         let aside = group.is_free() || self.incarnation.is_leaving() && group.claim_state() == ClaimState::Blocked;
         if !group.settings.warm || !aside || !self.incarnation.hands.up || self.maintenance.covers(group.settings.id) {
             return;
@@ -23,7 +23,7 @@ impl Cluster {
             _ if self.is_started_whole(index) => return,
             (WarmState::Unknown | WarmState::Cold | WarmState::Stuck, None) if wanted => self.groups[index].warm_up(),
             (WarmState::Unknown | WarmState::Warm, None) if !wanted => self.groups[index].cool_down(),
-            // Stop without waiting for the slow start to finish.
+            // Stop the warm (always-on) services without waiting for their start to finish.
             (WarmState::Warming, Some(JobKind::Warm)) if !wanted => self.groups[index].cool_down(),
             _ => return,
         };

@@ -89,8 +89,8 @@ impl Cluster {
         }
     }
 
-    /// Pins a group that an operator requests on the node where it already runs: cancels its failback, and accepts a
-    /// peer's lead in ping nodes.
+    /// Pins a group that an operator requests on the node where it already runs: cancels its failback, and keeps it
+    /// here even though a peer reaches more ping nodes.
     fn pin_group(&mut self, index: usize) {
         let home_lives = placement::is_home_alive(&self.groups[index], self);
         if let Some(hold) = self.groups[index].hold_mut() {
@@ -99,7 +99,7 @@ impl Cluster {
         }
     }
 
-    /// Lifts the ban after a failure, because an operator requests the group on this node.
+    /// Allows a group that has failed on this node to run here again, because an operator requests it.
     fn retry_for_operator(&mut self, index: usize) {
         if self.groups[index].failures.failed.is_some() {
             let step = self.groups[index].try_again("an operator requested a start on this node");
@@ -116,8 +116,8 @@ pub(super) fn matching(cluster: &Cluster, which: GroupSelection, also: impl Fn(&
         GroupSelection::Foreign | GroupSelection::Failback => !mine(i),
     };
     let all: Vec<usize> = (0..cluster.groups.len()).filter(wanted).filter(|i| also(cluster, *i)).collect();
-    // Skip groups that follow a leader, so that they do not block the command. If no other group is selected, the
-    // response reports them.
+    // Skip groups that follow an application's leader, so that they do not block the command. If no other group is
+    // selected, the response reports them.
     let free = |i: &usize| !cluster.groups[*i].settings.follows;
     if all.iter().any(free) { all.into_iter().filter(free).collect() } else { all }
 }
@@ -212,8 +212,8 @@ fn order_away(cluster: &mut Cluster, id: RequestId, groups: &[usize], to: Option
     }
     for (index, target) in targets {
         let group = &mut cluster.groups[index];
-        // A group that is already stopping needs no order. The order would linger, and move the group when it comes
-        // back.
+        // Record no move for a group that is already stopping. The record would linger, and move the group again when
+        // it comes back.
         if group.claim_state().runs() {
             group.order = Some(MoveOrder::To(target));
         }

@@ -3,7 +3,7 @@
 use crate::peer::ACK_EVERY;
 use systole_types::names::{Generation, Sequence, Uuid};
 
-/// The lowest starting point. A hash of the identity adds up to `SPAN` to it.
+/// The lowest initial sequence number. A hash of the node's UUID and generation adds up to `SPAN` to it.
 const LOWEST: u64 = 1 << 16;
 const SPAN: u64 = (1 << 24) - LOWEST;
 /// The range of the random offset. Heartbeat writes sequence numbers as signed 32-bit decimals, so they must stay below

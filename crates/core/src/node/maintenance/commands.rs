@@ -20,9 +20,9 @@ use systole_types::time::ms32;
 /// The default duration of a maintenance.
 const DEFAULT_DURATION: Duration = Duration::from_secs(3600);
 const SHORTEST: Duration = Duration::from_secs(1);
-/// The time that peers get to confirm. That takes one round trip, and heartbeats go out every 100 ms meanwhile.
+/// The time that peers get to confirm a maintenance. One round trip is enough, and heartbeats repeat every 100 ms.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
-/// A record number modulo this is the index of its author, so two nodes never create the same number.
+/// A maintenance record's number modulo this is the index of the node that created it, so numbers never collide.
 const PLACES: u64 = 64;
 
 /// The reason why a request for maintenance is invalid.
@@ -244,7 +244,7 @@ fn maintenance_blocker(cluster: &Cluster, groups: &[GroupId], before: &Maintenan
     let moves = |state| matches!(state, ClaimState::Want | ClaimState::Starting | ClaimState::Stopping);
     let named = |group: &ManagedGroup| groups.is_empty() || groups.contains(&group.settings.id);
     let concerned = |group: &&ManagedGroup| named(group) && !before.covers(group.settings.id);
-    // A `Want` claim whose start is blocked for good does not count as a move in progress.
+    // A request to start a group does not count as a move in progress if that start is blocked for good.
     let vain = |index| matches!(safety::examine(cluster, index), Err(blocker) if !blocker.is_transient());
     for (index, group) in cluster.groups.iter().enumerate().filter(|(_, group)| concerned(group)) {
         let id = group.settings.id;

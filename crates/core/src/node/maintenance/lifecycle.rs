@@ -226,7 +226,7 @@ impl MaintenanceState {
     }
 }
 
-/// Returns whether this node has the lowest name among the live nodes. Only that node sends the notification.
+/// Returns whether this node's name sorts first among the live nodes. Only that node notifies the operators.
 fn is_first_of_living(cx: RuleContext<'_>) -> bool {
     cx.peers.values().filter(|peer| peer.is_alive()).all(|peer| cx.settings.me < peer.name)
 }

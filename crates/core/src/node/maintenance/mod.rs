@@ -16,8 +16,8 @@ use systole_types::time::{Moment, ms32};
 const LONGEST: Duration = Duration::from_secs(24 * 3600);
 /// Operators are notified this long before maintenance ends.
 const SOON: Duration = Duration::from_secs(600);
-/// If two nodes' end times differ by more than this, their clocks have drifted and the earlier one applies. A smaller
-/// difference is network delay.
+/// If two nodes' end times for a maintenance differ by more than this, their clocks have drifted and the earlier time
+/// applies. A smaller difference is network delay.
 const DRIFT: Duration = Duration::from_secs(1);
 /// The highest valid record number. Normal use never reaches it; without a cap, a forged record could never be
 /// superseded.
@@ -26,13 +26,13 @@ const NUMBER_MAX: u64 = 1 << 40;
 /// This node's view of the cluster-wide maintenance.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct MaintenanceState {
-    /// The number of the record. A record with a higher number replaces it.
+    /// The version number of the current maintenance record. A record with a higher number replaces it.
     number: u64,
-    /// The time at which this node applied the record.
+    /// The time at which this node applied the current maintenance record.
     since: Moment,
     until: Moment,
-    /// Until this time, a node that missed this record may follow an earlier one. So it is repeated in heartbeats, and
-    /// earlier records are ignored.
+    /// Until this time, a node that missed the current maintenance record may follow an earlier one. So heartbeats
+    /// repeat the current record, and earlier records are ignored.
     repeat_until: Moment,
     /// The groups under maintenance. Empty means all groups.
     groups: Vec<GroupId>,
@@ -48,17 +48,17 @@ enum MaintenanceStage {
     #[default]
     Over,
     On,
-    /// The reminder of the end was sent, or the maintenance was too short to need one.
+    /// Operators were reminded that the maintenance ends soon, or it was too short to need a reminder.
     EndsSoon,
 }
 
 /// The node that sends the notification about a new maintenance record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum NotifyingNode {
-    /// This node, which received the command.
+    /// This node sends the notification, because it received the command.
     Here,
     Another,
-    /// This node, once all peers have confirmed the record.
+    /// This node sends the notification once all peers have confirmed the maintenance.
     Later,
 }
 

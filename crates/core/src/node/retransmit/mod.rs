@@ -14,7 +14,7 @@ const KEPT_MAX: usize = 500;
 const WEIGHT_MAX: usize = 20_000;
 /// Minimum interval between two retransmissions of the same message.
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(240);
-/// One request gets this many messages at most.
+/// Maximum number of messages sent in response to one retransmission request.
 const PER_REQUEST: u64 = 50;
 /// Maximum number of responses to all peers per [`WINDOW`], so that a flood of requests is not amplified. The window is
 /// Heartbeat's retry interval.

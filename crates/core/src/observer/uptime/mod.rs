@@ -6,19 +6,19 @@ use systole_types::names::NodeName;
 use systole_types::status::UptimePeriod;
 use systole_types::time::{Moment, ms};
 
-/// A run that fails within this time counts towards a crash loop. The default health check runs every 10 s.
+/// A group that fails this soon after its start may be in a crash loop. The default health check runs every 10 s.
 const SHORT: Duration = Duration::from_secs(15);
-/// This many short runs in a row are a crash loop: the next run is on trial, and does not count as uptime yet.
+/// This many quick failures in a row are a crash loop: the group's next run does not count as uptime at first.
 const LOOP: u32 = 2;
-/// A run on trial counts as uptime once it has outlasted the longest short run by this much.
+/// After a crash loop, a group counts as up once it has outlasted its longest run in that loop by this much.
 const MARGIN: Duration = Duration::from_secs(3);
-/// Two nodes' durations that differ by less than this describe the same period.
+/// If two nodes' values for a group's uptime or downtime differ by less than this, they describe the same period.
 const SAME_MS: u64 = 2000;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct UptimeTracker {
-    /// The current period and the time of its measurement. A start time would not do, as the period may predate this
-    /// host's boot.
+    /// The current uptime or downtime, and when it was measured. A start time would not do, as the period may predate
+    /// this host's boot.
     period: Option<(UptimePeriod, Moment)>,
     run: Option<GroupRun>,
     /// The node that was starting the group at the last update.
@@ -42,7 +42,7 @@ struct ShortRuns {
     longest: Duration,
 }
 
-/// How a run ended.
+/// When a group stopped running on a node, and whether it failed.
 pub(super) struct RunEnd {
     pub(super) at: Moment,
     pub(super) failed: bool,
@@ -116,14 +116,14 @@ impl UptimeTracker {
         *self = UptimeTracker { changed: self.changed || self.period.is_some(), ..UptimeTracker::default() };
     }
 
-    /// Adopts a peer's value for the current period if it is more accurate than ours.
+    /// Adopts a peer's value for the group's uptime or downtime if it is more accurate than ours.
     pub(super) fn merge(&mut self, theirs: UptimePeriod, now: Moment) {
         let Some(ours) = self.period(now).filter(|ours| ours.on == theirs.on) else { return };
         let better = match (ours.exact, theirs.exact) {
             (true, false) => false,
             (false, true) => true,
             (false, false) => theirs.for_ms.saturating_sub(ours.for_ms) > SAME_MS,
-            // The peer saw a later change, which we missed.
+            // The peer saw a later start or stop of the group, which this node missed.
             (true, true) => ours.for_ms.saturating_sub(theirs.for_ms) > SAME_MS,
         };
         if better {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use systole_types::fastdead::ObservedGaps;
 use systole_types::time::{Moment, ms};
 
-/// How often statistics are sent to the hands process. A new maximum is sent sooner, at most once per `REPORT_PAUSE`.
+/// How often heartbeat statistics are persisted. A new longest gap is saved sooner, at most once per `REPORT_PAUSE`.
 const REPORT_EVERY: Duration = Duration::from_secs(600);
 const REPORT_PAUSE: Duration = Duration::from_secs(10);
 /// The number of messages over which packet loss is averaged.
@@ -19,19 +19,19 @@ const BILLION: u64 = 1_000_000_000;
 pub(crate) struct GapTracker {
     /// The persisted statistics from the hands process, which include earlier reports.
     remembered: ObservedGaps,
-    /// The longest gap not yet included in `remembered`. `unreported` is the longest since the last report.
+    /// The longest heartbeat gap not yet in `remembered`. `unreported` is the longest not yet sent to be persisted.
     since: Duration,
     unreported: Duration,
-    /// The equivalents of `since` and `unreported` for host probe replies, in milliseconds.
+    /// The longest gaps between host probe replies, in ms: not yet in `remembered`, and not yet sent to be persisted.
     #[serde(default)]
     probe_gaps: (u64, u64),
-    /// How long the peer has been observed since the last report.
+    /// How long the peer has been observed since its statistics were last sent to be persisted.
     watched: Duration,
     reported: Moment,
     /// The share of messages lost on all links, in parts per billion.
     loss: u64,
     pub(crate) lost: u64,
-    /// The number of gaps longer than half the failure timeout.
+    /// The number of gaps between heartbeats that were longer than half the failure timeout.
     pub(crate) near_misses: u64,
 }
 

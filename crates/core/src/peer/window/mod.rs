@@ -49,7 +49,7 @@ pub(crate) struct RetransmitRequests {
     pub(crate) numbers: Vec<Sequence>,
     /// Inclusive ranges of the numbers that are requested for the first time.
     pub(crate) lost: Vec<(Sequence, Sequence)>,
-    /// The numbers that have just been given up.
+    /// The sequence numbers of the missing messages that are no longer requested from now on.
     pub(crate) gone: Vec<Sequence>,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct ReceiveWindow {
     last: Option<u64>,
     missing: BTreeMap<u64, MissingMessage>,
     acknowledged: u64,
-    /// No request before this moment.
+    /// No retransmission is requested before this time.
     pause_until: Moment,
     /// Whether a retransmission request is outstanding.
     asked: bool,
@@ -81,7 +81,7 @@ impl ReceiveWindow {
         number.0.saturating_sub(self.last().0) > JUMP_MAX
     }
 
-    /// Whether the jump is small enough for the skipped messages to be accepted later.
+    /// Whether the jump to this sequence number is small enough for the skipped messages to be accepted later.
     pub(super) fn is_near(&self, number: Sequence) -> bool {
         number.0.saturating_sub(self.last().0) <= MISSING_MAX
     }

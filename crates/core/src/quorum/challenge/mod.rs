@@ -1,4 +1,4 @@
-//! The challenge across nodes, which proves that both use the same witness store and that it keeps its writes.
+//! The store challenge: a test that both nodes use the same witness store, and that the store keeps its writes.
 //!
 //! Each node writes a random value to the store, reads it back and announces it in its heartbeats. Its peer must find
 //! the value there, and must fail to create the same name. The hands process makes the requests; see store_view.rs for leases.
@@ -14,18 +14,18 @@ use systole_types::api::output::Output;
 use systole_types::time::Moment;
 use systole_types::vote::{ChallengeResponse, StoreChallenge, ThirdVoter};
 
-/// The minimum time for which a passed challenge stays valid after the next one is due.
+/// The minimum time for which a passed test of the witness store stays valid after the next test is due.
 const GRACE: Duration = Duration::from_secs(2);
 
 impl QuorumState {
-    /// The challenge and the response for the next heartbeat.
+    /// For the next heartbeat: our test value in the witness store, and our result of checking the peer's value.
     pub(super) fn challenge_fields(&self, cx: RuleContext<'_>) -> (Option<StoreChallenge>, Option<ChallengeResponse>) {
         let challenges = &self.challenges;
         let understood = cx.partner().is_some_and(|peer| peer.shares_extended_votes(cx));
         if understood { (challenges.posted.map(|(challenge, _)| challenge), challenges.response) } else { (None, None) }
     }
 
-    /// Takes the peer's result for the newest challenge of this node.
+    /// Reads whether the peer has found the test value that this node last wrote to the witness store.
     pub(super) fn read_response(&mut self, cx: RuleContext<'_>) {
         let response = cx.partner().and_then(|peer| peer.vote(cx.settings)?.response);
         let challenges = &mut self.challenges;
@@ -36,7 +36,7 @@ impl QuorumState {
         }
     }
 
-    /// Starts the step that is due. Requests are served one at a time, so none is started that could delay a failover.
+    /// Starts the next step of testing the witness store, unless it could delay a failover: requests run one by one.
     pub(super) fn request_challenge(&mut self, cx: RuleContext<'_>, outbox: &mut OutputQueue) {
         let is_well = |peer: &&Peer| peer.is_alive() && peer.incarnation.proof.given && !self.is_missed(cx, peer);
         let Some(peer) = cx.partner().filter(is_well) else { return };
@@ -73,7 +73,7 @@ impl QuorumState {
         let Some((step, asked_at)) = self.challenges.pending.take() else { return };
         let now = cx.clock.now;
         let slow = self.slowness(cx, asked_at);
-        // A peer of an earlier version gives no response, so reading the value back is all that can be checked.
+        // An older peer does not verify our test value in the store, so reading it back is the only check.
         let is_answered = cx.partner().is_none_or(|peer| peer.shares_extended_votes(cx));
         let challenges = &mut self.challenges;
         let ChallengeStep::Verify(theirs) = step else {
@@ -108,7 +108,7 @@ impl QuorumState {
         }
     }
 
-    /// Has the store passed the challenge recently, in every direction that the peer allows? True for any other kind of witness.
+    /// Whether the witness store has recently passed each write test that the peer supports. True for other witnesses.
     pub(super) fn is_store_verified(&self, cx: RuleContext<'_>) -> bool {
         let Some((_, every)) = challenge_periods(cx) else { return true };
         let challenges = &self.challenges;
@@ -119,7 +119,7 @@ impl QuorumState {
     }
 }
 
-/// The polling interval and the challenge interval. `None` unless the witness is a store.
+/// The intervals at which the witness store is polled and tested. `None` unless the witness is a store.
 fn challenge_periods(cx: RuleContext<'_>) -> Option<(Duration, Duration)> {
     if !cx.uses_extended_votes() {
         return None;

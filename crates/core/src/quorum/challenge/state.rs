@@ -1,30 +1,30 @@
-//! The state of the witness store challenges in both directions.
+//! The state of the witness store's tests (challenges), in which each node writes a value for its peer to find.
 
 use serde::{Deserialize, Serialize};
 use systole_types::api::network::{ChallengeStep, StoreFault};
 use systole_types::time::Moment;
 use systole_types::vote::{ChallengeResponse, StoreChallenge};
 
-/// After a fault, this many challenges in a row must pass. A mount with a cache passes one whenever the cache expires.
+/// After a fault, the witness store must pass this many tests in a row. A caching mount passes one at each expiry.
 const PASSES: u8 = 3;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::quorum) struct ChallengeState {
-    /// The request in progress, and when it was sent.
+    /// The test request to the witness store that is in progress, and when it was sent.
     pub(in crate::quorum) pending: Option<(ChallengeStep, Moment)>,
-    /// The newest challenge of this node, and whether its result is still open.
+    /// The test value that this node last wrote to the witness store, and whether the peer has yet to verify it.
     pub(in crate::quorum) posted: Option<(StoreChallenge, bool)>,
     pub(in crate::quorum) posted_at: Option<Moment>,
-    /// The result for the newest challenge of the peer.
+    /// The result of looking for the peer's newest test value in the witness store.
     pub(in crate::quorum) response: Option<ChallengeResponse>,
-    /// When a verification last ended without a result. The retry delay counts from here.
+    /// When a check of the peer's test value last ended without a result. The retry delay counts from this time.
     pub(in crate::quorum) unverified_at: Option<Moment>,
-    /// When a challenge of this node, and one of the peer, has last passed.
+    /// When the witness store last passed a test with this node's value and, below, with the peer's.
     pub(in crate::quorum) own_passed: Option<Moment>,
     pub(in crate::quorum) peer_passed: Option<Moment>,
-    /// The last fault, and the number of challenges that must still pass.
+    /// The witness store's last fault, and how many more tests the store must pass to clear it.
     fault: Option<(StoreFault, u8)>,
-    /// Why the last challenge could not be written in time.
+    /// Why the last test value could not be written to the witness store in time.
     pub(in crate::quorum) error: Option<String>,
 }
 

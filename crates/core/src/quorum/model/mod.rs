@@ -24,7 +24,7 @@ struct ModelParameters {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum QuorumBug {
-    /// From `Pair` to `Majority` in one step.
+    /// The quorum mode changes from `Pair` to `Majority` directly, without a transitional mode.
     NoTransit,
     /// A witness that was restarted calls a node dead at once.
     Forgetful,
@@ -32,26 +32,26 @@ enum QuorumBug {
     Blind,
     /// An active node treats a failed store write as a lease renewal.
     Late,
-    /// A node leaves a transitional rule before its peer has acknowledged it.
+    /// A node leaves a transitional quorum mode before its peer has acknowledged that mode.
     Unconfirmed,
     /// A node that has given up its vote still takes over on a timeout.
     BrokenPromise,
 }
 
-/// The `lead` of a node that has not heard its peer since its start.
+/// The value of the field `lead` while a node has received no heartbeat from its peer since it started.
 const UNHEARD: i8 = -2;
 
 const CORRECT: ModelParameters = ModelParameters { lease: 2, timeout: 3, mistake: None, promises: false };
-/// Giving up votes at shutdown multiplies the states, so separate tests in the full tier cover it.
+/// Also lets nodes give up their vote at shutdown. That multiplies the states, so only the full test tier uses it.
 const WITH_PROMISES: ModelParameters = ModelParameters { promises: true, ..CORRECT };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct QuorumModelNode {
     holds: bool,
-    /// This node's rule number. `lead` is how far ahead the peer's was in its last heartbeat.
+    /// This node's counter of quorum mode changes. `lead` is how far ahead the peer's was in its last heartbeat.
     number: u8,
     lead: i8,
-    /// The other node has confirmed that it knows this node's number.
+    /// The peer has acknowledged this node's latest change of the quorum mode.
     confirmed: bool,
     /// Whether this node has given up its vote (persisted). `spared` means that the peer has, so this node needs no
     /// lease.
@@ -74,7 +74,7 @@ impl QuorumModelNode {
         [true, false].map(|holds| QuorumModelNode { holds, ..node })
     }
 
-    /// A node that knows only what is on its disk.
+    /// Returns a node that has just started, and so knows only its persisted state.
     fn started(number: u8, spares: bool, ModelParameters { lease, .. }: ModelParameters) -> QuorumModelNode {
         let holds = false;
         let confirmed = false;
@@ -92,7 +92,7 @@ impl QuorumModelNode {
         }
     }
 
-    /// The rule numbers of this node and its peer, offset by one cycle to avoid underflow.
+    /// The quorum mode counters of this node and its peer, each raised by a full cycle of four to avoid underflow.
     fn numbers(self) -> (u64, Option<u64>) {
         let number = u64::from(self.number) + 4;
         (number, number.checked_add_signed(self.lead.into()).filter(|_| self.lead != UNHEARD))
@@ -129,11 +129,11 @@ impl QuorumModelNode {
         }
         self.holds &= !(second && other.holds);
         self.by_node = if other.holds { self.by_node } else { self.by_node.min(other.heard) };
-        // The heartbeat may have changed the rule, and the core checks the lease after each input.
+        // The heartbeat may have changed the quorum mode, and the core checks the lease after each input.
         self.holds &= self.is_leased(parameters);
     }
 
-    /// Steps to the next rule, assuming whichever witness health allows a step.
+    /// Advances to the next quorum mode, assuming the witness to be up or down as that change requires.
     fn step(self, parameters: ModelParameters) -> Option<QuorumModelNode> {
         let (number, theirs) = self.numbers();
         let may_step = self.confirmed || parameters.mistake == Some(QuorumBug::Unconfirmed);
@@ -171,8 +171,8 @@ impl QuorumModelNode {
             .then_some((left, true));
         let given = [QuorumModelNode { holds: false, ..node }, QuorumModelNode { holds: true, by_node: 0, ..other }];
         let given = (node.holds && node.heard == 0 && other.heard == 0).then_some((given, false));
-        // The node abandons a rule change that was persisted too late, and crashes before it has restored the previous
-        // number.
+        // The node abandons a change of quorum mode that was persisted too late, and crashes before it has restored the
+        // previous mode on disk.
         let abandoned = QuorumModelNode { by_node: 0, ..node }
             .step(parameters)
             .filter(|next| QuorumRule::of(next.number.into()).is_transition());

@@ -8,32 +8,34 @@ use systole_protocol::bridge::ToHands;
 use systole_sys::wait;
 use systole_types::{Beat, Generation, Message, MessageBody, Sequence};
 
-/// Tracks whether the stored goodbye is still valid. It inspects sent messages, because building a goodbye in each
-/// iteration would cost as much as a heartbeat.
+/// Tracks whether the crash notice, which is sent to the peers if this process dies, is still current. It inspects sent
+/// messages, because rebuilding the notice in each loop iteration would cost as much as a heartbeat.
 #[derive(Debug, Default)]
 pub struct GoodbyeTracker {
-    /// True if the hands process has no valid goodbye.
+    /// True if the hands process has no current notice to send to the peers if this process crashes.
     stale: bool,
     /// The last heartbeat sent, and its generation.
     beat: Option<(Option<Generation>, Arc<Beat>)>,
-    /// The goodbye uses future sequence numbers. It must be replaced when our heartbeats reach this one.
+    /// The prepared crash notice uses future sequence numbers. It must be rebuilt when our heartbeats reach this
+    /// number.
     until: Sequence,
-    /// The earliest time for the next update.
+    /// The earliest time at which the crash notice may be rebuilt.
     next_update_ns: u64,
 }
 
-/// After an update, wait this multiple of its duration. A failover of a thousand groups changes the goodbye a thousand
-/// times, which is slow for both processes. With few groups the delay is negligible.
+/// After rebuilding the crash notice, wait this multiple of the time that it took. A failover of a thousand groups
+/// would otherwise rebuild it a thousand times. With few groups the delay is negligible.
 const BACKOFF_FACTOR: u64 = 50;
 
 impl GoodbyeTracker {
-    /// Forces an update for a restarted hands process.
+    /// Forces the crash notice to be rebuilt, because a restarted hands process has no copy of it.
     pub fn renew(&mut self) {
         self.stale = true;
         self.next_update_ns = 0;
     }
 
-    /// Checks whether a sent message invalidates the goodbye. Every relevant change is sent in a heartbeat immediately.
+    /// Checks whether a sent message makes the prepared crash notice out of date. That is enough, because every
+    /// relevant change is sent in a heartbeat immediately.
     pub fn observe_sent(&mut self, message: &Message) {
         self.stale |= message.sequence.is_some_and(|number| number >= self.until);
         let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
@@ -46,7 +48,7 @@ impl GoodbyeTracker {
 }
 
 impl Heart {
-    /// Sends a new goodbye to the hands process if the stored one is stale.
+    /// Updates the notice that the hands process sends to the peers if this process crashes, if it is out of date.
     pub(super) fn update_crash_goodbye(&mut self) {
         let begun_ns = wait::monotonic_ns();
         let too_soon = begun_ns < self.crash_goodbye.next_update_ns;

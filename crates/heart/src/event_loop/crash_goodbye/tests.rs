@@ -1,4 +1,4 @@
-//! Tests when the stored goodbye must be updated.
+//! Tests of when the notice that tells the peers of a crash must be rebuilt.
 #![allow(clippy::unwrap_used)]
 
 use super::*;
@@ -23,7 +23,7 @@ fn message_with(life: u64, number: u64, body: MessageBody) -> Message {
     Message { from, uuid: None, to: None, to_uuid: None, generation, sequence, body }
 }
 
-/// Imitates the end of a loop iteration. Returns true if the goodbye is updated.
+/// Imitates the end of an event loop iteration. Returns true if the crash notice would be rebuilt.
 fn is_updated(tracker: &mut GoodbyeTracker, newest: u64) -> bool {
     let stale = std::mem::take(&mut tracker.stale);
     if stale {

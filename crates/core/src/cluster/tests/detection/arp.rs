@@ -60,7 +60,7 @@ fn nothing_is_taken_while_a_host_answers_and_at_once_when_it_falls_silent() {
 
 #[test]
 fn one_unanswered_round_after_a_reply_is_not_enough() {
-    // Each unanswered round simulates a network that is slow for half a second.
+    // Each unanswered round of ARP probes simulates a network that is slow for half a second.
     let mut world = world(ArpProbeMode::On);
     world.arp_result = Some(answered(true));
     world.partition("a", "b", true);

@@ -10,8 +10,8 @@ use systole_types::{
 
 const DAY: u64 = 24 * 3600;
 
-/// Returns a pair with the tutorial's timers, a LAN and a serial link, in which b has `observed` the heartbeat gaps of
-/// a.
+/// Returns a pair with the tutorial's timers, a LAN and a serial link. `observed` holds the statistics that node `b`
+/// has collected on the gaps between the heartbeats of node `a`.
 fn world(fastdead: FastDead, observed: ObservedGaps) -> TestCluster {
     let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap().with_fastdead(fastdead);
     let mut world = TestCluster::with(&["a", "b"], timing, Failback::On);

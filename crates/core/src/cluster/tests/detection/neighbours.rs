@@ -61,7 +61,7 @@ fn a_neighbour_that_sleeps_counts_for_nothing_beside_a_router() {
     assert!(world.serves("a"));
 }
 
-/// Clients beyond the router are lost, even if a neighbour answers.
+/// A node that cannot reach the router cannot serve clients behind it, even if another local host answers.
 #[test]
 fn neighbour_does_not_make_up_for_an_unreachable_router() {
     let mut world = world(true);

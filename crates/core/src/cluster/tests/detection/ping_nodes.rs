@@ -96,7 +96,7 @@ fn before_ping_nodes_had_the_time_to_answer_nothing_is_known_of_them() {
     world.power_cut("b");
     pinging(&mut world, secs(20));
     world.boot("b");
-    // b sends its first heartbeats before any ping node has answered.
+    // Node `b` sends its first heartbeats before any ping node has answered.
     world.run(millis(500));
     let reached = |node: &str| world.core(node).pings.count();
     assert_eq!((reached("a"), reached("b")), (Some(2), None));

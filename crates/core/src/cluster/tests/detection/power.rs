@@ -1,4 +1,4 @@
-//! Tests of power failures that a cable signals, and of faults that look like one.
+//! Tests of detecting a peer's power failure from the signal of a direct cable, and of faults that look the same.
 
 use crate::cluster::tests::world::{LINKS, TestCluster, millis, name, secs};
 use std::time::Duration;
@@ -74,7 +74,7 @@ fn first_day() -> TestCluster {
     world
 }
 
-/// The cable's signal flaps before any heartbeat has arrived on it.
+/// A loose cable makes the peer's power signal flap before any heartbeat has arrived on that cable.
 #[test]
 fn loose_cable_is_no_power_failure_without_gap_history() {
     let mut world = first_day();
@@ -116,7 +116,7 @@ fn short_deadtime_does_not_wait_for_the_host_check() {
     assert!(took < millis(70), "{took:?}");
 }
 
-/// The signal drops instantly, so the peer's last heartbeat can arrive after it.
+/// A power cut drops the cable's signal instantly, so the peer's last heartbeat can arrive after the drop.
 #[test]
 fn frame_in_flight_does_not_hide_a_power_failure() {
     let mut world = world();
@@ -126,8 +126,8 @@ fn frame_in_flight_does_not_hide_a_power_failure() {
     assert!(took < millis(260), "{took:?}");
 }
 
-/// The peer may only have been unplugged briefly. Once its signal is back, the retry of a failed start waits for
-/// deadtime.
+/// A peer whose cable signal is back may only have been unplugged briefly. This node must then wait for deadtime before
+/// it retries a failed takeover.
 #[test]
 fn deadtime_applies_once_the_carrier_returns() {
     let mut world = world();
@@ -227,7 +227,7 @@ fn two_cables_that_tell_the_same_power_cut_begin_one_round_of_probes() {
     assert_eq!(world.examinations - before, 1);
 }
 
-/// A frozen host keeps its signals up. On resuming, it releases the group at the first heartbeat that it receives.
+/// A frozen host keeps its cable signals up. On resuming, it releases the group at the first heartbeat it receives.
 #[test]
 fn resumed_node_learns_of_the_failover_immediately() {
     let mut world = world();
@@ -240,7 +240,7 @@ fn resumed_node_learns_of_the_failover_immediately() {
     assert!(both < millis(300), "{both:?}");
 }
 
-/// Switches rate-limit ARP, and the budget is needed if the peer loses power just after the cable has failed.
+/// Switches rate-limit ARP, so probes are saved in case the peer loses power just after the cable has failed.
 #[test]
 fn carrier_loss_to_a_live_peer_sends_no_arp_probe() {
     let mut world = TestCluster::new(&["a", "b"]);

@@ -49,7 +49,7 @@ fn rejected_frames_of_unknown_source_block_failover_for_ten_minutes() {
     world.run(secs(590));
     assert!(world.active_nodes().is_empty());
     world.power_cut("b");
-    // Another host keeps sending frames in the name of b.
+    // Another host keeps sending frames that claim to come from node `b`.
     for _ in 0..60 {
         let link = LinkName(LINKS[0].into());
         let node = name("b");

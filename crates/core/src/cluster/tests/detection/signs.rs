@@ -8,8 +8,8 @@ use systole_types::{
     ArpProbeMode, ArpProbeResult, Event, Failback, FastDead, HostCheckResult, Input, LinkName, ObservedGaps, Timing,
 };
 
-/// Returns a pair with the tutorial's timers and no gap statistics, so that only a definite sign can shorten the
-/// timeout.
+/// Returns a pair with the tutorial's timers and no heartbeat statistics, so that only direct evidence, such as a
+/// closed port, can shorten the failure timeout.
 fn world() -> TestCluster {
     with_clients_on("eth0")
 }
@@ -23,7 +23,7 @@ fn with_clients_on(interface: &'static str) -> TestCluster {
     world
 }
 
-/// Makes the host of a report its heartbeat port as closed, for `span`.
+/// Tells node `b` repeatedly, for the duration `span`, that the heartbeat port of node `a` is closed.
 fn refuse(world: &mut TestCluster, span: Duration) {
     for _ in 0..span.as_millis() / 20 {
         world.input("b", Input::Unreachable { link: LinkName("eth0".into()) });
@@ -101,7 +101,7 @@ fn a_cable_that_goes_dead_with_the_peer_still_counts_as_one_of_two() {
 
 #[test]
 fn carrier_loss_on_a_direct_cable_triggers_liveness_requests() {
-    // Carrier loss on the service network causes no requests, because the remaining link must carry the release.
+    // Carrier loss on the clients' network causes no liveness requests: the other link is needed for the handover.
     for (interface, asks) in [("eth1", true), ("eth0", false)] {
         let mut world = with_clients_on(interface);
         world.power_cut("a");
@@ -177,7 +177,7 @@ fn a_cable_that_flaps_has_a_live_peer_asked_once_a_keepalive() {
     assert!(asked < 40, "{asked} questions in 10 s");
 }
 
-/// Returns how long b takes to declare the hung daemon of a dead. Addresses expire after one second in this test.
+/// Hangs the daemon of node `a`, and returns how long `b` takes to declare it dead. Addresses expire after 1 s here.
 fn hangs(change: impl FnOnce(&mut TestCluster)) -> Duration {
     let mut world =
         TestCluster::with(&["a", "b"], Timing::new(millis(200), secs(1), secs(2), secs(30)).unwrap(), Failback::On);

@@ -1,5 +1,5 @@
-//! Tests of the resource protocol with a legacy peer, based on captured messages. Node b runs Systole and node a runs
-//! Heartbeat; each is the home of one group.
+//! Tests of the resource protocol with a legacy peer, based on captured messages. Node `b` runs Systole and node `a`
+//! runs Heartbeat; each is the home node of one group.
 
 mod moves;
 mod pings;
@@ -307,7 +307,7 @@ fn shutdown_notice_follows_the_release_and_can_be_retransmitted() {
     assert!(b.core.incarnation.has_ended());
 }
 
-/// The exit waits for that stop, and the core must sleep meanwhile instead of spinning.
+/// The daemon exits only once the group has stopped, and the core must sleep meanwhile instead of spinning.
 #[test]
 fn group_found_after_the_shutdown_notice_is_stopped_before_exit() {
     let mut b = settled(Failback::On);

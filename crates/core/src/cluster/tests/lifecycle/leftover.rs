@@ -5,7 +5,7 @@ use crate::cluster::tests::world::{KEY, TestCluster, millis, name, secs};
 use systole_types::api::output::GroupChange;
 use systole_types::{ArpProbeMode, ArpProbeResult, Event, GroupCondition, GroupId, Input};
 
-/// Returns a settled pair in which a runs the group.
+/// Returns a settled pair in which node `a` runs the group.
 fn world(probe: ArpProbeMode) -> TestCluster {
     let mut world = TestCluster::new(&["a", "b"]);
     world.probe = probe;
@@ -66,7 +66,7 @@ fn adoption_waits_for_a_heartbeat_despite_unanswered_arp_probes() {
     let mut world = world(ArpProbeMode::On);
     world.kill("a", Some(9));
     world.until(secs(12), "b took it", |w| w.nodes[&name("b")].runs);
-    // Boot just after a heartbeat of b, so that its next one arrives after the round of probes.
+    // Boot just after a heartbeat of node `b`, so that its next heartbeat arrives after the ARP probes have ended.
     world.run(millis(100));
     world.boot("a");
     world.until(secs(6), "only b", |w| w.active_nodes() == ["b"]);
@@ -75,7 +75,7 @@ fn adoption_waits_for_a_heartbeat_despite_unanswered_arp_probes() {
 
 #[test]
 fn adopted_group_is_restarted_like_any_other() {
-    // After the adoption, the hands process restarts and finds the group partly running.
+    // A restarted daemon keeps its group. Then its hands process restarts and finds the group only partly running.
     let mut world = world(ArpProbeMode::On);
     world.kill("a", Some(8));
     world.run(secs(1));

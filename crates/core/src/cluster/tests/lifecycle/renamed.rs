@@ -4,7 +4,7 @@ use crate::cluster::tests::world::{TestCluster, millis, name, secs};
 use systole_types::api::output::GroupChange;
 use systole_types::{ArpProbeMode, ClusterRequest, Event, Failback, GroupSelection, Timing};
 
-/// Returns a cluster whose active node a has restarted with a different key for the group.
+/// Returns a cluster whose active node, `a`, has restarted with a different name for the group.
 fn renamed(probe: ArpProbeMode, nodes: &[&str]) -> TestCluster {
     let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap();
     let mut world = TestCluster::with(nodes, timing, Failback::On);

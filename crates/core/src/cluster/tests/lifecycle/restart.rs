@@ -7,7 +7,7 @@ use systole_types::{
     Sequence,
 };
 
-/// Returns a pair without ARP probes, so that only the restart announcement keeps b from taking over.
+/// Returns a pair without ARP probes, so that only a restart announcement keeps the standby from taking over.
 fn world() -> TestCluster {
     world_with(ArpProbeMode::Off)
 }
@@ -40,7 +40,7 @@ fn restarting(world: &TestCluster, back: bool) -> usize {
     world.count_events("b", |e| matches!(e, Event::PeerRestarting { within_ms, .. } if within_ms.is_none() == back))
 }
 
-/// Builds a heartbeat of a that announces a restart.
+/// Builds a heartbeat in which node `a` announces a restart of its daemon.
 fn restart_announcement(world: &TestCluster, within_ms: u32, number: u64) -> Message {
     let core = world.core("a");
     let mut beat = core.beat();
@@ -124,7 +124,7 @@ fn restart_is_refused_while_busy_or_with_an_invalid_timeout() {
         matches!(world.answer("a", second), Some(ClusterResponse::Refused { why }) if why.contains("already in progress"))
     );
     assert!(world.answer("a", id).is_none());
-    // A resource fails before b has confirmed the restart.
+    // A resource fails on node `a` before its peer has confirmed the planned daemon restart.
     world.input("a", Input::ResourceFailed { group: GroupId::of_key(KEY), why: "apache2 has ended".into() });
     refused(&mut world, id, "is being started, stopped");
     world.ask("a", ClusterRequest::Shutdown);

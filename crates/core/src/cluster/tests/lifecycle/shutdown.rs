@@ -4,8 +4,8 @@ use crate::cluster::tests::overtaken::forged;
 use crate::cluster::tests::world::{LINKS, TestCluster, millis, name, secs};
 use systole_types::{ClaimState, ClusterRequest, Event, Input};
 
-/// The shutdown notice arrives over the LAN, before the final heartbeat on the slower serial link. That must not cost a
-/// deadtime.
+/// The peer's shutdown notice arrives over the LAN, before its final heartbeat on the slower serial link. That order
+/// must not delay the takeover until deadtime.
 #[test]
 fn a_shutdown_notice_that_overtakes_the_last_heartbeat_counts_when_that_has_come() {
     let mut world = TestCluster::settled(&["a", "b"]);
@@ -162,8 +162,8 @@ fn failback_waits_for_messages_queued_during_a_stall() {
     assert!(world.serves("b"));
 }
 
-/// A database starts slowly, after its address is announced. Without a second announcement, clients would use the
-/// resumed peer until then.
+/// A database starts slowly after its address is announced by ARP, and the stalled peer resumes meanwhile. Without a
+/// second announcement, clients would use that peer until the start has finished.
 #[test]
 fn addresses_are_announced_when_a_stalled_peer_releases_during_our_start() {
     let mut world = TestCluster::settled(&["a", "b"]);

@@ -5,7 +5,7 @@ use systole_types::{ClaimState, Event, Input, LinkName, Message, MessageBody, No
 
 #[test]
 fn a_home_that_crashes_when_its_group_is_due_waits_as_long_again() {
-    // The failback delay may expire when only one frame of the new incarnation has arrived, too few to accept it.
+    // The failback may fall due when only one frame of the restarted peer has arrived, too few to trust the restart.
     for moment in (8_000..9_950).step_by(50) {
         let mut world = TestCluster::settled(&["a", "b"]);
         world.power_cut("a");
@@ -42,7 +42,7 @@ fn two_nodes_that_lost_their_generations_reconnect() {
 
 #[test]
 fn a_number_forged_while_its_node_was_unheard_locks_it_out_for_a_heartbeat_or_two_only() {
-    // An attacker who has the key sends a heartbeat in the name of a.
+    // An attacker who has the key sends a heartbeat that claims to come from node `a`.
     let mut world = TestCluster::settled(&["a", "b"]);
     world.partition("a", "b", true);
     world.until(secs(12), "b serves too", |w| w.here("b") == ClaimState::Running);
@@ -130,8 +130,8 @@ fn heartbeats_keep_their_rhythm_over_a_stall_and_are_not_made_up_for() {
     assert!(beats.iter().filter(|at| (7_000..8_000).contains(*at)).count() <= 3, "a burst after waking: {beats:?}");
 }
 
-/// With reordered frames, a `Want` can arrive after the heartbeat that should acknowledge it, so each one needs a
-/// reply.
+/// With reordered frames, a request for a group (`Want`) can arrive after the heartbeat that should acknowledge it, so
+/// each repeated request needs a reply.
 #[test]
 fn each_repeated_want_is_answered() {
     let mut world = TestCluster::settled(&["a", "b", "c"]);
@@ -155,7 +155,7 @@ fn each_repeated_want_is_answered() {
     }
 }
 
-/// Since an old acknowledgement, the peer may have declared this node dead. Such a message can be delayed or replayed.
+/// An acknowledgement can be delayed or replayed, and the peer may have declared this node dead since sending it.
 #[test]
 fn old_acknowledgement_allows_no_start() {
     let mut world = TestCluster::new(&["a", "b"]);

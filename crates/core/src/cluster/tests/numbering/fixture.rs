@@ -12,7 +12,7 @@ pub const LINKS: [&str; 2] = ["eth0", "/dev/ttyS0"];
 pub const OURS: Uuid = Uuid([0xb0; 16]);
 pub const THEIRS: Uuid = Uuid([0xa0; 16]);
 
-/// Node b is the core under test, and node a is the legacy peer.
+/// A test cluster of two nodes: `b` is the core under test, and `a` is a scripted legacy Heartbeat peer.
 pub struct LegacyFixture {
     pub core: Cluster,
     pub now: Moment,
@@ -117,7 +117,7 @@ impl LegacyFixture {
         }
     }
 
-    /// Advances the time, waking the core whenever it has asked for that.
+    /// Advances the time by `span`, and sends the core a tick at each wake-up time that it has requested.
     pub fn pass(&mut self, span: Duration) {
         let end = self.now + span;
         while self.wake <= end && !self.core.incarnation.has_ended() {

@@ -117,7 +117,7 @@ fn single_frame_starts_an_incarnation_only_for_a_silent_peer() {
     assert_eq!(b.count_events(|e| matches!(e, Event::PeerDead { .. })), 1, "that life is silent too");
 }
 
-/// A request from a third generation must not evict the candidate, or the peer would be declared dead.
+/// A stray request must not erase the record of a peer's unconfirmed restart, or the peer would be declared dead.
 #[test]
 fn request_does_not_evict_a_candidate_incarnation() {
     let mut b = LegacyFixture::joined();
@@ -129,7 +129,7 @@ fn request_does_not_evict_a_candidate_incarnation() {
     assert_eq!(b.count_events(|e| matches!(e, Event::PeerDead { .. })), 0);
 }
 
-/// The peer must not be declared dead at the moment at which its deferred heartbeat is accepted.
+/// A heartbeat numbered far ahead is accepted after a delay. The peer must not be declared dead at that moment.
 #[test]
 fn one_frame_far_ahead_shows_too_that_a_silent_peer_is_not_dead() {
     let mut b = LegacyFixture::joined();
@@ -176,7 +176,7 @@ fn pending_messages_are_bounded_and_need_a_heartbeat() {
     assert!(b.core.peers[&name("a")].candidate.is_none());
 }
 
-/// The newest heartbeat carries the peer's claims, and later messages must never evict it.
+/// The peer's newest heartbeat carries its group states, so later messages must never push it out of the buffer.
 #[test]
 fn newest_deferred_heartbeat_is_never_evicted() {
     let mut b = LegacyFixture::joined();
@@ -241,7 +241,7 @@ fn sequence_jump_keeps_the_replay_protection_of_links() {
     assert_eq!(b.count_events(|e| matches!(e, Event::LinkUp { .. })), 0);
 }
 
-/// A deferred frame counts for every link that delivered it. Otherwise the slower link would time out.
+/// A frame buffered until it is confirmed keeps alive every link that delivered it, or the slower would time out.
 #[test]
 fn links_of_unconfirmed_frames_come_up_on_confirmation() {
     let mut b = LegacyFixture::joined();
@@ -307,8 +307,8 @@ fn sequence_numbers_do_not_repeat_in_the_highest_generation() {
     assert_eq!(b.count_events(|e| matches!(e, Event::GenerationRaised { .. })), 0);
 }
 
-/// The shutdown notice arrives first over the faster link. It is so far ahead that it is deferred until a heartbeat
-/// arrives.
+/// The peer's shutdown notice arrives first, over the faster link. Its sequence number is so far ahead that the notice
+/// is buffered until a heartbeat arrives.
 #[test]
 fn deferred_shutdown_notice_applies_with_the_preceding_heartbeat() {
     let mut b = LegacyFixture::joined();

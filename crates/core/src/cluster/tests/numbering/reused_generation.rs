@@ -21,7 +21,7 @@ fn identity(seed: u32) -> NodeIdentity {
     }
 }
 
-/// Returns node b, the home node of one group.
+/// Returns a fixture whose node under test, `b`, is the home node of one group.
 fn home(seed: u32) -> LegacyFixture {
     let group = GroupSettings {
         id: GroupId::of_key(KEY),
@@ -39,7 +39,7 @@ fn home(seed: u32) -> LegacyFixture {
     LegacyFixture::of(systole_types::ClusterSettings { groups: vec![group], ..settings() }, identity(seed))
 }
 
-/// Builds a heartbeat of a that claims no group and acknowledges everything that b has sent.
+/// Builds a heartbeat in which node `a` runs no group and acknowledges everything that node `b` has sent.
 fn answer(b: &LegacyFixture, number: u64) -> Message {
     let group = GroupId::of_key(KEY);
     let beat = Beat {
@@ -107,7 +107,7 @@ fn replayed_legacy_acks_of_a_reused_generation_are_ignored() {
     }
 }
 
-/// A failed stop must block the group even if it is reported by an incarnation that is never accepted.
+/// A peer's report of a failed stop must block the group, even if it follows a restart that is never confirmed.
 #[test]
 fn failed_stop_of_a_candidate_incarnation_blocks_the_group() {
     for (state, free) in [(ClaimState::Idle, true), (ClaimState::Blocked, false)] {
@@ -128,7 +128,7 @@ fn failed_stop_of_a_candidate_incarnation_blocks_the_group() {
         hears(&mut b, 500, 4, ClaimState::Idle);
         b.pass(secs(120));
         assert_eq!(starts(&b), free, "{state:?}");
-        // The peer unblocks the group with an idle claim that acknowledges our heartbeats.
+        // The peer unblocks the group by reporting it as idle, in heartbeats that acknowledge ours.
         b.generation = 502;
         for number in 1..10 {
             b.receive(answer(&b, number));

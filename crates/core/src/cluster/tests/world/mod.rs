@@ -113,7 +113,7 @@ pub struct TestCluster {
     pub announced: u32,
     /// The interface of the service address.
     pub service: &'static str,
-    /// The ARP probe mode. `wire` is the result of each probe; with `None`, no result ever arrives.
+    /// The ARP probe mode. `arp_result` is the result of each probe; with `None`, no result ever arrives.
     pub probe: ArpProbeMode,
     pub arp_result: Option<ArpProbeResult>,
     pub probes: u32,
@@ -214,7 +214,7 @@ impl TestCluster {
         if self.renamed.contains(me) { "192.0.2.36" } else { KEY }
     }
 
-    /// Returns a node's settings. Nodes are preferred in the order of their names, so a is the home node.
+    /// Returns a node's settings. Nodes are preferred in the order of their names, so `a` is the home node.
     pub fn settings(&self, me: &NodeName) -> ClusterSettings {
         let nodes: Vec<NodeName> = self.nodes.keys().cloned().collect();
         let mut preferred = nodes.clone();

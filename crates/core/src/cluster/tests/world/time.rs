@@ -11,14 +11,14 @@ use systole_types::{
 };
 
 impl TestCluster {
-    /// Returns a settled cluster in which a runs the group.
+    /// Returns a settled cluster in which node `a` runs the group.
     pub fn settled(names: &[&str]) -> TestCluster {
         let mut world = TestCluster::new(names);
         world.settle(secs(30));
         world
     }
 
-    /// Boots all nodes, and lets a serve for this long.
+    /// Boots all nodes, and lets node `a` run the group for the duration `span`.
     pub fn settle(&mut self, span: Duration) {
         for node in self.nodes.keys().cloned().collect::<Vec<_>>() {
             self.boot(node.as_str());
@@ -66,7 +66,7 @@ impl TestCluster {
     }
 
     fn happen(&mut self) {
-        // Events that these events queue for the same instant are handled after all nodes have woken.
+        // Handle only the events queued so far. New events for the same instant wait until all nodes have woken.
         let last = (self.now, self.count);
         while let Some(due) = self.queue.first_entry().filter(|next| *next.key() <= last) {
             match due.remove() {
