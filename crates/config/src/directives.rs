@@ -9,13 +9,13 @@ pub enum ValueSyntax {
     Time,
     /// One or more network interfaces.
     Devices,
-    /// `dev group port ttl loop`.
+    /// An IPv4 multicast link: `dev group port ttl loop`.
     Mcast,
-    /// `dev group port hops loop`, for IPv6.
+    /// An IPv6 multicast link: `dev group port hops loop`.
     Mcast6,
-    /// `dev host`.
+    /// An IPv4 unicast link: the interface and the peer's host name or address.
     Ucast,
-    /// `dev host`, for IPv6.
+    /// An IPv6 unicast link: the interface and the peer's host name or address.
     Ucast6,
     /// One or more paths of serial ports.
     Ttys,
@@ -35,13 +35,13 @@ pub enum ValueSyntax {
     Number(u32),
     /// true/on/yes/y/1 or false/off/no/n/0.
     Boolean,
-    /// `NAME=VALUE`.
+    /// An environment variable: `NAME=VALUE`.
     Environment,
     /// Only these words are acceptable.
     Only(&'static [&'static str]),
     /// One or more hosts that answer pings.
     Pings,
-    /// `name host...`: one ping node.
+    /// `name host...`: a named group of hosts that counts as one ping node.
     PingGroup,
     /// Free text up to the end of the line.
     Line,

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
-/// Each round applies at least one fix. Files that need more rounds than this are left unchanged.
+/// The maximum number of passes that parse the files and apply fixes. Files that need more passes are left unchanged.
 const ROUNDS_MAX: usize = 64;
 
 /// The changes that `--fix` should write.

@@ -72,10 +72,11 @@ impl TimingProfile {
     }
 }
 
-/// The longest time without a heartbeat that a peer has survived in the last seven days.
+/// The longest gap between a running peer's heartbeats in the last seven days.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LongestSilence {
     pub length: Duration,
-    /// The keepalive at that time, if known. Only the part of the gap beyond it counts as a delay.
+    /// The heartbeat interval when the gap occurred, if known. Only the part of the gap beyond this interval counts as
+    /// a delay.
     pub keepalive: Option<Duration>,
 }

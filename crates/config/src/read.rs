@@ -263,7 +263,7 @@ fn assemble(head: CheckedHaCf, mut groups: BuiltGroups, path: &Path) -> Option<C
     let digest_with = |timing: &Timing| digest(&nodes, &groups, timing, failback, &pings, witness.as_ref());
     let former = former.map(|timing| FormerReading { timing, digest: digest_with(&timing) });
     let digest = digest_with(&timing);
-    // `fastdead` may differ between nodes, so it is not part of the digest.
+    // `fastdead` may differ between nodes, so it is left out of the configuration digest that the nodes compare.
     let timing = timing.with_fastdead(file.fastdead);
     let link_configs: Vec<_> = file.links.into_iter().map(|m| m.value).collect();
     let links = link_configs.iter().map(|m| m.link()).collect();

@@ -127,7 +127,8 @@ impl ExternalProgram {
     }
 }
 
-/// Runs this executable again in a session of its own, where it survives when the daemon kills the calling verb.
+/// Runs this executable again in a new session, so that it survives if the daemon kills the script action that started
+/// it.
 pub fn in_background(arguments: &[&str]) -> Result<()> {
     let executable = std::env::current_exe().context("read", "/proc/self/exe")?;
     let mut setsid = ExternalProgram::privileged("setsid").arg("--fork").arg(executable).args(arguments).spawn()?;

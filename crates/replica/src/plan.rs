@@ -1,13 +1,14 @@
 //! Decides how a node rejoins the primary, and whether its old data must be kept. Pure, and the same for every database.
 
-/// The local log compared with the primary's.
+/// How this node's transaction log relates to the primary's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogRelation {
     /// The primary's log continues the local one, byte for byte.
     Prefix,
-    /// According to the timeline history the primary has everything, but it has deleted the log that would prove it.
+    /// The timeline history says that the primary has all local transactions, but the primary has deleted the log files
+    /// that would prove it.
     OutOfReach,
-    /// The local log has a tail that the primary lacks.
+    /// The local transaction log ends with records that the primary lacks.
     Diverged { rewindable: bool },
     /// The local data belong to another database.
     Unrelated,
@@ -15,14 +16,15 @@ pub enum LogRelation {
 
 /// Reasons to believe that this node has acknowledged commits that the primary lacks.
 ///
-/// Without such a reason, a diverged tail holds only commits that were still waiting for the replica.
+/// Without such a reason, the log records that only this node has are commits that no client saw confirmed, because
+/// they were still waiting for the replica.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CommitEvidence {
-    /// The peer was promoted by an override.
+    /// The administrator forced the peer's promotion.
     pub overridden: bool,
     /// This node was the replica, and has acknowledged everything that it received.
     pub was_replica: bool,
-    /// The tail has more commits than could have been waiting for the replica.
+    /// The log records that the primary lacks contain more commits than could have been waiting for the replica.
     pub unwaited_commits: bool,
 }
 
@@ -30,9 +32,9 @@ pub struct CommitEvidence {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OldData {
     Discard,
-    /// Set aside and reported until the administrator removes them.
+    /// The old data directory is moved aside, and reported as a problem until the administrator removes it.
     Preserve,
-    /// Set aside at the administrator's own command, so they need no lasting report.
+    /// The old data directory is moved aside without a lasting report, because the administrator requested the rebuild.
     Replace,
 }
 

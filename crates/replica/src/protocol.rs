@@ -1,4 +1,5 @@
-//! The script protocol of docs/data.md, from the driver's side: verbs, environment, answers and exit statuses.
+//! The driver's side of the replication script protocol (docs/data.md): actions, environment variables, output and exit
+//! statuses.
 
 use std::fmt::{self, Display};
 use std::io::Write;
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 const EXIT_STOPPED: u8 = 3;
 const EXIT_UNKNOWN: u8 = 4;
 
-/// One database instance on this node. The methods are the verbs.
+/// One database instance on this node. Each method implements a script action, such as `start` or `rejoin`.
 pub trait Driver {
     type Error: Display;
     type Finding: Finding;
@@ -18,9 +19,10 @@ pub trait Driver {
     fn start(&self) -> Result<(), Self::Error>;
     /// Ends every process of a primary. Leaves a replica alone.
     fn stop(&self) -> Result<(), Self::Error>;
-    /// Answers `status`. An error means hung or unknown, and never stopped.
+    /// Returns whether the database runs as the primary, for the `status` action. An error means hung or unknown, never
+    /// stopped.
     fn is_primary(&self) -> Result<bool, Self::Error>;
-    /// Observes the replication. The daemon gets `report` also after an error.
+    /// Returns the replication state and fills in `report`, which the daemon receives even after an error.
     fn fit(
         &self,
         request: &VerbEnvironment,
@@ -40,7 +42,7 @@ pub trait Driver {
     fn check(&self, request: &VerbEnvironment) -> Result<Vec<Self::Finding>, Self::Error>;
 }
 
-/// The variables that the daemon passes to a verb.
+/// The environment variables that the daemon passes to a script action, such as `rejoin`.
 pub struct VerbEnvironment {
     pub peer: String,
     /// Addresses that may be the peer's. This node's own are among them.
@@ -48,7 +50,7 @@ pub struct VerbEnvironment {
     pub is_home: bool,
     /// The replication secret, which is the same on both nodes.
     pub secret: String,
-    /// The last `fit` said in sync, so this one may wait for a change.
+    /// The previous replication check (`fit`) reported "in sync", so the current check may wait for a change.
     pub was_in_sync: bool,
     /// The peer was promoted without commits that this node may have.
     pub overridden: bool,
@@ -89,12 +91,12 @@ impl Display for DriverSyncState {
     }
 }
 
-/// How a finding affects the pair.
+/// How seriously a reported problem affects the replicated database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DriverSeverity {
     /// The replica cannot be promoted promptly, so a switchover is refused.
     Blocker,
-    /// Commits could be lost or freeze, so the pair is degraded.
+    /// Commits could be lost or blocked, so the cluster's status is degraded.
     Risk,
     Note,
 }
@@ -104,14 +106,14 @@ pub trait Finding: Display {
     fn severity(&self) -> DriverSeverity;
 }
 
-/// The details that `fit` prints before its answer.
+/// The details that the replication check (the `fit` action) prints before the replication state.
 #[derive(Debug)]
 pub struct DriverReport<F> {
     pub identity: Option<String>,
     /// The timeline and offset at which the local log ends.
     pub position: Option<(u32, u64)>,
     pub is_origin: bool,
-    /// The end of the log was received from the peer.
+    /// Whether the newest records of the local transaction log were received from the peer, rather than written here.
     pub is_follower: bool,
     pub is_primary: bool,
     pub step: Option<&'static str>,
@@ -160,7 +162,7 @@ impl<F: Finding> DriverReport<F> {
     }
 }
 
-/// Runs one verb, with its parameters taken from the environment.
+/// Runs one script action, such as `start`, with its parameters taken from the environment.
 pub fn dispatch(driver: &impl Driver, verb: &str) -> ExitCode {
     let request = VerbEnvironment::from_environment();
     finish(match verb {
@@ -189,7 +191,7 @@ pub fn dispatch(driver: &impl Driver, verb: &str) -> ExitCode {
     })
 }
 
-/// Answers the `status` verb. Only a primary counts as running.
+/// Prints the answer to the `status` action, and returns its exit status. Only a primary counts as running.
 pub fn status(is_primary: Result<bool, impl Display>) -> ExitCode {
     let (answer, code) = match is_primary {
         Ok(true) => ("running".to_owned(), 0),
@@ -201,7 +203,7 @@ pub fn status(is_primary: Result<bool, impl Display>) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Converts a verb's result to an exit status, and prints any error.
+/// Converts the result of a script action to an exit status, and prints any error.
 pub fn finish(result: Result<(), impl Display>) -> ExitCode {
     result.map_or_else(fail, |()| ExitCode::SUCCESS)
 }

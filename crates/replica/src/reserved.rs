@@ -17,7 +17,8 @@ const MODE: u32 = 0o644;
 pub struct ReservedFile(pub PathBuf);
 
 impl ReservedFile {
-    /// One spare becomes the file, and the other is exchanged with it.
+    /// Returns the paths of the two spare files that reserve space: one for creating the file, and one for replacing it
+    /// atomically.
     fn spares(&self) -> impl Iterator<Item = PathBuf> {
         ["spare1", "spare2"].into_iter().map(|extension| self.0.with_added_extension(extension))
     }
@@ -46,7 +47,8 @@ impl ReservedFile {
         renameat_with(CWD, &spare, CWD, &self.0, flags).context("replace", &self.0)
     }
 
-    /// Removes the file, keeping its block as a spare if one is missing.
+    /// Removes the file. If a spare file is missing, the file is renamed to that spare instead, so that its space stays
+    /// reserved.
     pub fn remove(&self) -> Result<()> {
         match self.spares().find(|spare| !spare.exists()) {
             Some(vacant) if self.0.exists() => files::rename(&self.0, &vacant),

@@ -15,11 +15,11 @@ const PRESERVED: &str = "systole.preserved";
 pub enum DataMarker {
     /// A rewind or a rebuild has begun to change the data, which must not be promoted.
     Incomplete,
-    /// The incomplete data only lack log from the primary.
+    /// A rewind has finished, and the data only need to replay the primary's transaction log to be complete.
     Rewound,
-    /// Setup found the user's data here, and the daemon has not started them yet.
+    /// Setup found the user's original data on this node, and the daemon has not yet started the database.
     Origin,
-    /// The end of the log was received from the peer.
+    /// The newest records of the local transaction log were received from the peer, rather than written here.
     Replica,
     RebuildRequested,
 }
@@ -99,13 +99,14 @@ impl DataDirectory {
         Ok(path)
     }
 
-    /// Lists the dated siblings of one kind, oldest first.
+    /// Lists the paths named `DATA.KIND-DATE-TIME` beside the data directory, oldest first.
     pub fn dated(&self, kind: &str) -> Vec<PathBuf> {
         let prefix = format!("{}.{kind}-", files::name(&self.0));
         files::list(files::parent(&self.0)).into_iter().filter(|path| files::name(path).starts_with(&prefix)).collect()
     }
 
-    /// Lists the old copies that the administrator has to look at.
+    /// Lists the old data directories that were kept for the administrator, because they may have commits that the
+    /// primary lacks.
     pub fn preserved(&self) -> Vec<PathBuf> {
         self.dated("aside").into_iter().filter(|path| path.join(PRESERVED).exists()).collect()
     }

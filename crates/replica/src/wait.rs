@@ -33,7 +33,8 @@ impl Deadline {
         }
     }
 
-    /// Sleeps until the next attempt, or fails when the time is up. The first pauses are short, because a failover waits for them.
+    /// Sleeps until the next poll, or fails when the time is up. The first sleeps are short, because they can delay a
+    /// failover.
     pub fn pause(&self) -> Result<()> {
         if self.progressed.elapsed() >= self.limit {
             return Err(SystemError::Timeout { what: self.what.to_owned(), after: self.limit });

@@ -1,4 +1,5 @@
-//! The executable on a machine without its database. The stories with PostgreSQL are in the `daemons` tests of the crate `systole`.
+//! Tests `systole-replica` on a machine without the database. The tests with a real PostgreSQL are in the `daemons`
+//! tests of the crate `systole`.
 #![allow(clippy::unwrap_used)]
 
 use std::process::Command;

@@ -14,7 +14,7 @@ const SIZES: [u32; 3] = [1, 100, 1000];
 const SAMPLES: usize = 40;
 const INSIDE: &str = "SYSTOLE_BENCH_INSIDE";
 
-/// A measurement, given the number of addresses.
+/// A benchmark function: takes the number of addresses, and returns the time measured.
 type Measured = fn(u32) -> Duration;
 
 fn main() -> ExitCode {

@@ -24,7 +24,7 @@ struct WakeOnLan {
 pub fn has_wake_on_lan(interface: &str) -> io::Result<Option<bool>> {
     let socket = std::net::UdpSocket::bind((std::net::Ipv4Addr::LOCALHOST, 0))?;
     let mut answer = WakeOnLan { command: ETHTOOL_GWOL, ..WakeOnLan::default() };
-    // SAFETY: a struct of plain numbers, for which all zeros are a value.
+    // SAFETY: `ifreq` is a plain C struct, for which all-zero bytes are valid.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     // Leave room for the terminating NUL.
     if interface.len() >= request.ifr_name.len() {

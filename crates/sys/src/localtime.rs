@@ -49,7 +49,8 @@ mod tests {
     #[test]
     fn a_known_second_has_its_calendar_day_in_every_zone() {
         let time = local_time(1_795_368_774);
-        // 2026-11-22 17:32:54 UTC; whatever the zone, local minus offset is that second of the day.
+        // The input is 2026-11-22 17:32:54 UTC. In any time zone, the local time minus its offset must give that time
+        // of day.
         let seconds = i64::from(time.hour) * 3600 + i64::from(time.minute) * 60 + i64::from(time.second);
         let utc = (seconds - i64::from(time.offset)).rem_euclid(86_400);
         assert_eq!(utc, 1_795_368_774 % 86_400);

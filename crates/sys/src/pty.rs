@@ -16,7 +16,7 @@ pub struct Pty {
     pub master: OwnedFd,
     /// The device that a program opens as its serial port.
     pub path: PathBuf,
-    /// Kept open, so that the line does not hang up between two programs that use it one after the other.
+    /// The slave side, kept open so that the terminal does not hang up between two programs that use it in turn.
     pub(crate) _line: OwnedFd,
 }
 

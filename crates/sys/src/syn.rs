@@ -27,7 +27,7 @@ pub enum PortState {
 #[derive(Debug)]
 pub struct SynProbe {
     raw: Socket,
-    /// Keeps real connections off the source port.
+    /// A TCP socket that reserves the probe's source port, so that no real connection uses it.
     _reservation: Socket,
     from: SocketAddr,
     to: IpAddr,
@@ -68,7 +68,7 @@ impl SynProbe {
         };
         // The pseudo-headers of both families have the same sum: the addresses, protocol 6 and the length.
         let sum = checksum(&[octets(self.from.ip()), octets(self.to), vec![0, 6, 0, LENGTH], segment(0)].concat());
-        // An ICMP error about an earlier port would fail this call.
+        // Clear any pending ICMP error from an earlier probe, which would make this send fail.
         self.raw.take_error()?;
         self.raw.send(&segment(sum)).map(drop)
     }

@@ -76,14 +76,14 @@ pub(crate) fn cable() -> NamespaceHost {
     machine
 }
 
-/// Waits until both ends of the cable are up. Until then the kernel drops what is sent, and says nothing.
+/// Waits until both ends of the veth pair are up. Until then the kernel silently drops packets.
 pub(crate) fn await_carrier(other: &NamespaceHost) {
     let passes = |name: &str| until(|| ip(&format!("-o link show {name}")).contains("state UP"));
     other.run(move || passes("right"));
     passes("left");
 }
 
-/// Only a test that hangs waits this long.
+/// The timeout for waits in tests, so long that only a hung test reaches it.
 pub(crate) const LONG: Duration = Duration::from_secs(60);
 
 /// Waits until `ready` returns a value, retrying whenever `fd` is readable.

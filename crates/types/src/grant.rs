@@ -12,9 +12,10 @@ use std::collections::BTreeMap;
 /// The replication settings of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaSettings {
-    /// A digest of the replica's entry in haresources, so that the term survives a change of the group's key.
+    /// A digest of the replica's entry in haresources. Write grants are stored under this ID, so they survive a change
+    /// of the group's first resource.
     pub id: GroupId,
-    /// `alone=yes`: without a witness or fence device, take the grant when the peer times out.
+    /// `alone=yes`: without a witness or fence device, the node may commit writes alone as soon as its peer times out.
     #[serde(rename = "risk")]
     pub grant_on_timeout: bool,
     /// Whether the replica script reports [`ReplicaFacts`].
@@ -22,7 +23,8 @@ pub struct ReplicaSettings {
     pub reports: bool,
 }
 
-/// One term of the write grant. A term with a higher number supersedes a lower one.
+/// A numbered period in which one node, or neither, may commit writes alone. A term with a higher number supersedes a
+/// lower one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GrantTerm {
     /// The term number. 0 means that no term is recorded for these data.
@@ -32,25 +34,26 @@ pub struct GrantTerm {
 }
 
 impl GrantTerm {
-    /// The term of data for which nothing is recorded.
+    /// The placeholder term, number 0, for a replica that has no recorded write grant.
     pub const UNKNOWN: GrantTerm = GrantTerm { number: 0, grant: WriteGrant::Both(GrantArbiter::Nobody) };
     /// An upper limit that no real cluster reaches. Higher terms are ignored, to rule out overflow.
     pub const NUMBER_MAX: u64 = 1 << 39;
 }
 
-/// The node that has the write grant during a term, if any.
+/// Which node, if any, may commit writes without its replica.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WriteGrant {
-    /// Both nodes have every committed write. Either can get the next term from its peer or from this arbiter.
+    /// Both nodes have every committed write. Either can get permission to write alone from its peer or from the given
+    /// arbiter.
     Both(GrantArbiter),
     /// This node may commit writes standalone, and the other node is stale.
     Of(NodeIndex),
 }
 
-/// The authority that issues the grant when the peer is unreachable. It is part of the term, so both nodes always ask
-/// the same one.
+/// The authority that lets a node commit writes alone when its peer is unreachable. It is recorded in the shared
+/// `GrantTerm`, so both nodes always ask the same one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GrantArbiter {
@@ -59,12 +62,12 @@ pub enum GrantArbiter {
     Witness(u32),
     /// A fence device, which powers the unreachable node off.
     Fence,
-    /// A timeout alone. In a partition, both nodes take the grant.
+    /// No arbiter: a node commits alone once its peer times out. In a partition, both nodes do so.
     Silence,
 }
 
-/// A node's request for the next term. A request is never withdrawn, so if both nodes ask, only one yields. Later
-/// variants have priority.
+/// A node's request for the write grant (the permission to commit alone). A request is never withdrawn, so if both
+/// nodes ask, only one yields. Later variants have priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GrantRequest {
@@ -79,7 +82,8 @@ pub enum GrantRequest {
     Arbiter,
 }
 
-/// A node's persistent grant state. A change is neither announced nor acted on until it is on disk.
+/// A node's persistent record of which node may commit writes alone. A change is neither announced nor acted on until
+/// it is on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct GrantRecord {
     #[serde(rename = "line")]
@@ -99,7 +103,8 @@ impl GrantRecord {
 /// The grant records, keyed by [`ReplicaSettings::id`].
 pub type GrantRecords = BTreeMap<GroupId, GrantRecord>;
 
-/// The grant state of one replica, as sent in each heartbeat. A witness sends its own term.
+/// The sender's view of which node may commit writes alone, for one replica. Nodes and the witness send it in each
+/// heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GrantAnnouncement {
     /// The replica's [`ReplicaSettings::id`].
@@ -114,7 +119,7 @@ pub struct GrantAnnouncement {
     pub in_sync: bool,
 }
 
-/// The terms that a witness daemon persists for one pair.
+/// The write grants (permissions to commit alone) that a witness daemon persists for one two-node cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WitnessGrants {
     /// The witness's identity, chosen at random when this state is created.
@@ -127,7 +132,8 @@ pub struct WitnessGrants {
 /// The desired state of a replica, sent to the hands process. Each instruction replaces the previous one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaInstruction {
-    /// Echoed in observations, so that those made before this instruction can be ignored.
+    /// The instruction's number. Each `ReplicaObservation` repeats it, so that observations from before this
+    /// instruction can be ignored.
     pub serial: u64,
     pub role: ReplicaRole,
     /// Keep the primary running if the group fails to start, because the peer can take over only after catching up.
@@ -141,7 +147,7 @@ pub struct ReplicaInstruction {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicaRole {
-    /// Change nothing.
+    /// Only monitor the replica, without changing its replication mode.
     #[default]
     Watch,
     /// Standalone: the primary commits without its replica.

@@ -86,7 +86,8 @@ impl NodeName {
 impl Ord for NodeName {
     fn cmp(&self, other: &Self) -> Ordering {
         match self.head.cmp(&other.head) {
-            // If `head` ends in padding, both names fit into it and are equal.
+            // `head` has a name's first eight bytes. If the heads are equal and end in zero padding, they contain the
+            // whole names.
             Ordering::Equal if self.head & 0xff == 0 || Arc::ptr_eq(&self.text, &other.text) => Ordering::Equal,
             Ordering::Equal => self.text.cmp(&other.text),
             order => order,
@@ -235,7 +236,7 @@ impl fmt::Display for Uuid {
 #[serde(transparent)]
 pub struct Generation(pub u64);
 
-/// The sequence number of a message within one incarnation.
+/// The sequence number of a message within one run of the sender's daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Sequence(pub u64);

@@ -90,7 +90,8 @@ enum PingLossPattern {
     JustBack,
     /// Single replies alternate with losses.
     Intermittent,
-    /// ARP works and pings are intermittent. No more are sent, because they would use up the allowance of all other ICMP.
+    /// The host answers ARP but only some pings, so it rate-limits ICMP. Pinging stops, because it would use up the
+    /// host's allowance for all other ICMP.
     RateLimited,
 }
 
@@ -106,23 +107,23 @@ impl HostProbeSchedule {
             && self.unanswered >= self.pace().misses
     }
 
-    /// Does this round send a ping?
+    /// Returns whether the next probe of the host includes a ping.
     pub fn wants_ping(self) -> bool {
         self.pings != PingLossPattern::RateLimited
     }
 
-    /// Does this round send an ARP request?
+    /// Returns whether the next probe of the host includes an ARP request.
     pub fn wants_arp(self) -> bool {
         self.protocol == Some(HostProbeProtocol::Arp)
             || self.lost_pings > 0 && self.lost_pings.is_multiple_of(ARP_AFTER)
     }
 
-    /// How long a round waits. A later answer counts for the next round.
+    /// How long to wait for the reply to a probe. A later reply counts for the next probe.
     pub fn timeout(self) -> Duration {
         self.pace().timeout
     }
 
-    /// Ends a round. Returns the change to report to the core, if any.
+    /// Records the result of one probe. Returns the change in the host's responsiveness to report to the core, if any.
     pub fn note(&mut self, answer: Option<HostProbeProtocol>) -> Option<HostProbeChange> {
         let pace = self.pace();
         self.note_ping(answer);
@@ -143,7 +144,7 @@ impl HostProbeSchedule {
             }
             (PingLossPattern::JustBack, Some(HostProbeProtocol::Icmp)) => (PingLossPattern::Steady, 0),
             (PingLossPattern::Steady, Some(HostProbeProtocol::Icmp)) if lost == 0 => (PingLossPattern::Steady, 0),
-            // Cap the count, so that one long outage weighs less than repeated losses.
+            // Cap the count of lost pings, so that one long outage weighs less than repeated losses.
             (PingLossPattern::Steady, Some(HostProbeProtocol::Icmp)) => {
                 (PingLossPattern::JustBack, lost.min(ARP_AFTER / 2))
             }
@@ -158,7 +159,7 @@ impl HostProbeSchedule {
         };
     }
 
-    /// The pause before the next round.
+    /// Returns how long to pause before the next probe.
     pub fn pause(self) -> Duration {
         let pace = self.pace();
         if (1..=pace.retries).contains(&self.unanswered) || self.pings == PingLossPattern::JustBack {

@@ -8,24 +8,24 @@ use std::cmp::Ordering;
 /// The longest text of a [`ReplicaReport`], in bytes. A serial link carries it in every heartbeat.
 pub const TEXT_MAX: usize = 160;
 
-/// The end of a replica's log.
+/// The position at which a replica's transaction log ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LogPosition {
-    /// Grows with each promotion.
+    /// The number of the log's timeline, which grows with each promotion to primary.
     pub timeline: u64,
     pub offset: u64,
 }
 
-/// The data that a node has.
+/// A description of one node's replicated data, used to decide which node has the newest.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DataState {
     /// A digest that is equal for all replicas of one database.
     pub identity: Option<u32>,
-    /// Known only while the data do not change.
+    /// The end of the transaction log. Known only while the data do not change.
     pub position: Option<LogPosition>,
     /// Replication was set up from these data, and Systole has never promoted them. Clients may be writing to them.
     pub origin: bool,
-    /// The end of its log was received from the peer, not written here.
+    /// The newest records of the transaction log were received from the peer, rather than written on this node.
     pub follower: bool,
 }
 
@@ -43,7 +43,7 @@ pub enum DetailKind {
     Note,
 }
 
-/// One sentence of a script for the administrator.
+/// A one-sentence message from a replica script to the administrator.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ReplicaDetail {
     pub kind: DetailKind,
@@ -60,12 +60,12 @@ pub struct ReplicaFacts {
 /// The part of its [`ReplicaFacts`] that a node sends in each heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ReplicaReport {
-    /// [`ReplicaSettings::id`](crate::grant::ReplicaSettings::id).
+    /// Identifies the replica; see [`ReplicaSettings::id`](crate::grant::ReplicaSettings::id).
     #[serde(rename = "copy")]
     pub replica: GroupId,
     /// The sender's replica has been promoted, even if the rest of its group is still starting.
     pub primary: bool,
-    /// `None` until its script has answered.
+    /// The state of the sender's data. `None` until its replica script has reported.
     pub data: Option<DataState>,
     pub detail: Option<ReplicaDetail>,
 }
@@ -76,9 +76,9 @@ pub enum DataComparison {
     Ahead,
     Equal,
     Behind,
-    /// A position is missing.
+    /// The log position of at least one node is unknown.
     Unknown,
-    /// Either may have commits that the other lacks.
+    /// Either node may have commits that the other lacks.
     Diverged,
 }
 
@@ -88,7 +88,7 @@ impl ReplicaFacts {
         *self == ReplicaFacts::default()
     }
 
-    /// The first text of that kind.
+    /// Returns the replica script's first message of the given kind.
     pub fn text(&self, kind: DetailKind) -> Option<&str> {
         self.details.iter().find(|detail| detail.kind == kind).map(|detail| detail.text.as_str())
     }
@@ -113,8 +113,8 @@ impl ReplicaDetail {
 }
 
 impl DataState {
-    /// Did these data receive more of the peer's log than the peer still has? Two nodes that were promoted separately can use one
-    /// timeline number for different logs, so only a follower's position proves that.
+    /// Returns whether this node has received more of the peer's log than the peer still has. Only a log received from
+    /// the peer counts, because separately promoted nodes can use one timeline number for different logs.
     pub fn extends(&self, peer: &DataState) -> bool {
         let is_longer = |(ours, theirs): (LogPosition, LogPosition)| {
             ours.timeline == theirs.timeline && ours.offset > theirs.offset
@@ -122,13 +122,14 @@ impl DataState {
         self.follower && self.identity == peer.identity && self.position.zip(peer.position).is_some_and(is_longer)
     }
 
-    /// Compares these data with the peer's. `in_sync` means that the grant record says both nodes had every commit;
-    /// without it, the data are the only evidence.
+    /// Compares this node's data with the peer's. `in_sync` means that both nodes were last recorded as having every
+    /// commit; otherwise the data are the only evidence.
     pub fn compare(&self, peer: &DataState, in_sync: bool) -> DataComparison {
         let unrelated = self.identity.zip(peer.identity).is_some_and(|(ours, theirs)| ours != theirs);
         let order = match (self.origin, peer.origin) {
             (true, true) => return DataComparison::Diverged,
-            // A node that was set up again from another database does not have the commits that the record is about.
+            // The nodes were in sync, but one has since been set up again from another database. It lacks the earlier
+            // commits, so the other node is ahead.
             (ours, theirs) if unrelated && in_sync && ours != theirs => theirs.cmp(&ours),
             _ if unrelated => return DataComparison::Diverged,
             (true, false) => Ordering::Greater,

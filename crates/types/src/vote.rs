@@ -36,7 +36,7 @@ pub enum ThirdVoter {
     Store {
         name: String,
         look_every: Duration,
-        /// The period of the challenge that proves that both nodes use the same store.
+        /// The interval between tests that both nodes use the same witness store.
         #[serde(default)]
         challenge_every: Duration,
     },
@@ -71,13 +71,13 @@ pub enum QuorumRule {
 }
 
 impl QuorumRule {
-    /// The rule that a rule number stands for.
+    /// Returns the quorum rule for a value of the nodes' shared counter, which cycles through the four rules.
     pub fn of(number: u64) -> QuorumRule {
         [QuorumRule::Pair, QuorumRule::Rising, QuorumRule::Majority, QuorumRule::Falling][(number % 4) as usize]
     }
 
-    /// The effective rule, given this node's rule number and the peer's. A node in transition follows a peer that is
-    /// one step away, so failover still works if that peer cannot persist its next step.
+    /// Returns the quorum rule to apply, given both nodes' rule numbers. A node in `Rising` or `Falling` applies the
+    /// rule of a peer that is one number away, so failover still works if that peer cannot persist its next number.
     pub fn in_force(number: u64, peer: Option<u64>) -> QuorumRule {
         match peer {
             Some(peer) if QuorumRule::of(number).is_transition() && peer.abs_diff(number) == 1 => QuorumRule::of(peer),
@@ -85,8 +85,8 @@ impl QuorumRule {
         }
     }
 
-    /// Whether a node must wait for its peer to acknowledge its rule number. Until then the peer may follow the
-    /// previous rule.
+    /// Whether a node that is switching quorum on or off must wait for the peer to acknowledge the node's rule number.
+    /// Until then the peer may apply the previous rule.
     pub fn awaits_confirmation(number: u64, peer: u64) -> bool {
         QuorumRule::of(number).is_transition() && peer == number
     }
@@ -96,7 +96,8 @@ impl QuorumRule {
         matches!(self, QuorumRule::Rising | QuorumRule::Falling)
     }
 
-    /// The next rule number, if a step is due. `lowest` and `highest` are the extremes that the other nodes announce.
+    /// Returns the quorum rule number that this node should advance to, if any. `lowest` and `highest` are the extremes
+    /// of the other nodes' numbers.
     pub fn step(number: u64, (lowest, highest): (u64, u64), third_works: bool) -> Option<u64> {
         // Catch up in one jump: this node's state was lost or restored from a backup.
         if highest > number + 1 {
@@ -128,13 +129,13 @@ impl QuorumRule {
 /// The quorum state that a node persists.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumRecord {
-    /// The number of the rule.
+    /// The counter that selects the quorum rule; see `QuorumRule::of`.
     pub number: u64,
     /// The identity of the witness store that both nodes saw. Without it, an empty mount point would grant every
     /// request.
     #[serde(rename = "folder")]
     pub store: Option<u32>,
-    /// The last remaining node, which this node promised at shutdown not to vote against.
+    /// The last node that was still running when this node shut down. This node has promised not to vote to exclude it.
     pub spares: Option<NodeIndex>,
 }
 
@@ -193,8 +194,8 @@ pub struct Vote {
     /// The latest known entry of the witness store. A witness daemon sends its own identity here.
     #[serde(rename = "folder")]
     pub store: Option<StoreHead>,
-    /// Whether the sender understands the fields below, honours `spares` in a pair, and follows `QuorumRule::in_force` during
-    /// a transition.
+    /// Whether the sender supports the extended vote: it understands the fields below, honours `spares` in a two-node
+    /// cluster, and applies `QuorumRule::in_force` while quorum is being switched on or off.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub extended: bool,
     /// Whether the sender holds no group and receives nothing from other voters. It starts no group until its peers
@@ -207,12 +208,14 @@ pub struct Vote {
     /// The newest value that the sender has written to the witness store. Heartbeat version 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub challenge: Option<StoreChallenge>,
-    /// The sender's result for the newest challenge of its peer. Heartbeat version 7.
+    /// The sender's result from checking the newest test value that its peer wrote to the witness store. Heartbeat
+    /// version 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response: Option<ChallengeResponse>,
 }
 
-/// A random value that one node has written to the witness store under a numbered name.
+/// A random value that one node has written to a numbered entry of the witness store, to test that both nodes use the
+/// same store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StoreChallenge {
     pub number: u64,
@@ -223,7 +226,8 @@ pub struct StoreChallenge {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ChallengeResponse {
     pub value: u32,
-    /// Whether the peer read the value back and, as required, failed to create the same name.
+    /// Whether the peer read the test value from the witness store and, as required, could not create the same entry
+    /// again.
     pub passed: bool,
 }
 
@@ -250,7 +254,7 @@ pub enum ExclusionCause {
     Sign,
     /// The node has sent no heartbeat for deadtime.
     Silence,
-    /// The sender already runs groups that failed over from the node. A restarted witness recovers its vote from this.
+    /// The sender has already taken over the excluded node's groups. This lets a restarted witness restore its vote.
     Taken,
 }
 

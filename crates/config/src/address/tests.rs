@@ -65,7 +65,7 @@ fn slips_are_read_as_debian_reads_them() {
         ("10.0.0.5/24/eth0/+", None),
         ("10.0.0.5/24/10.0.0.255/eth0", None),
         ("10.0.0.5/24/:0", Some("eth0:0")),
-        // IPaddr generates its own label in this case.
+        // This label is too long for the kernel, so Debian's IPaddr script generates its own.
         ("10.0.0.5/24/eth0:averylonglabel", None),
     ] {
         let spec = parse(text).unwrap();

@@ -39,7 +39,7 @@ pub(super) struct Keyring<'a> {
     pub next: Option<&'a (u8, Range<usize>)>,
 }
 
-/// Runs all checks. The signing key must be among the keys.
+/// Runs all security checks on the keys of authkeys. Does nothing if the signing key is missing.
 pub(super) fn audit_keys(source: SourceText<'_>, ring: &Keyring<'_>, found: &mut Vec<Diagnostic>) {
     let Some((signing, _)) = ring.keys.iter().find(|(key, _)| key.index == ring.active) else { return };
     for (key, span) in ring.keys {
@@ -61,7 +61,7 @@ pub(super) fn audit_keys(source: SourceText<'_>, ring: &Keyring<'_>, found: &mut
     secrets(source, ring.keys, found);
 }
 
-/// Builds the warning for a crc key when the signing key is crc too.
+/// Builds the warning that a `crc` key authenticates nothing. Used when the signing key also has the method `crc`.
 fn crc(source: SourceText<'_>, ring: &Keyring<'_>, key: &AuthKey, span: &Range<usize>) -> Diagnostic {
     let message = "crc provides no authentication: any host on this network can move or stop your services";
     let active = key.index == ring.active;

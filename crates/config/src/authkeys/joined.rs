@@ -26,7 +26,8 @@ impl AuthkeysParser<'_> {
         all
     }
 
-    /// Returns whether `rest` defines a key. If that key also has a line of its own, `rest` is just ignored text.
+    /// Returns whether the words in `rest`, which follow `auth N` on its line, define a key that has no line of its
+    /// own.
     fn is_key(&self, rest: &[SourceWord]) -> bool {
         let [index, method, ..] = rest else { return false };
         let own = |line: words::SourceLine<'_>| {
@@ -54,7 +55,8 @@ fn method_prefix(text: &str) -> Option<&'static str> {
     METHODS.into_iter().find(|method| text.starts_with(method))
 }
 
-/// Finds two words that have run together. Returns the index, the length of the first word, and a description of both.
+/// Finds a word that lacks a space, such as `auth1`. Returns its index in `line`, the offset of the missing space, and
+/// a description of the two parts.
 fn find_joined_word(line: &[SourceWord]) -> Option<(usize, usize, String)> {
     match line {
         [auth] if auth.text.strip_prefix("auth").is_some_and(|n| number(n).is_some()) => {

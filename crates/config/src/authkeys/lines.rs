@@ -249,7 +249,7 @@ impl AuthkeysParser<'_> {
                 Some((key, span)) => {
                     let edits = vec![(span.start..span.start, format!("auth {}\n", key.index))];
                     let fixed = source.fixed(diagnostic, edits, format!("key {} is the signing key", key.index));
-                    // Replace the generated suggestion, which contains the secret.
+                    // Replace the automatically suggested line, because it would reveal the key's secret.
                     fixed.suggest(format!("auth {}", key.index))
                 }
                 None => diagnostic.note("also add a key: `1 sealed KEY`").note(MAKE_KEY),

@@ -83,8 +83,8 @@ pub enum AuthMethod {
 }
 
 impl AuthMethod {
-    /// Compares the strength of two methods. Keys weaker than the signing key are rejected by default, because a
-    /// forgotten line would otherwise defeat the stronger key.
+    /// Compares the strength of two methods. Keys weaker than the signing key are rejected by default, because an
+    /// attacker could otherwise use a weak key that was left in authkeys.
     pub(crate) fn is_weaker_than(self, other: AuthMethod) -> bool {
         let strength = |method| match method {
             AuthMethod::Crc => 0,

@@ -82,7 +82,8 @@ impl KeyRotation {
         in_turn.into_iter().find(|index| self.keys.keys.iter().all(|key| key.index != *index))
     }
 
-    /// Step 1: adds the new key. It replaces the key of an unfinished rotation, unless that key is already signing.
+    /// Step 1 of a key rotation: adds the new key. It replaces the key of an unfinished rotation, unless that key is
+    /// already signing.
     ///
     /// # Errors
     /// Another key already uses the new key's number.
@@ -97,7 +98,7 @@ impl KeyRotation {
         Ok(self.text(self.keys.active, stays, &new.line(), accept, Some(new.index)))
     }
 
-    /// Step 2: signs with the new key. All previously accepted keys remain accepted.
+    /// Step 2 of a key rotation: makes `new` the signing key. All previously accepted keys remain accepted.
     pub fn signing(&self, new: &AuthKey) -> Text {
         let accepted =
             self.keys.protection().into_iter().flat_map(|keys| [keys.signs].into_iter().chain(keys.accepted));
@@ -105,7 +106,7 @@ impl KeyRotation {
         self.text(new.index, |_| true, b"", weaker, Some(new.index))
     }
 
-    /// Step 3: removes every key except the new one.
+    /// Step 3 of a key rotation: removes every key except the new one.
     pub fn without_old_keys(&self, new: &AuthKey) -> Text {
         self.text(new.index, |index| index == new.index, b"", std::iter::empty(), None)
     }

@@ -28,7 +28,8 @@ fn owned(authkeys: &Path, host_facts: &HostFacts, found: &mut Vec<Diagnostic>) {
     }
 }
 
-/// Warns about a file that exists in both directories, because the user may be editing the wrong one.
+/// Warns that the configuration file `path` is ignored in favour of one in another directory, because the user may be
+/// editing the wrong copy.
 fn unread(path: &Path, read: &Path) -> Diagnostic {
     let kind = match path.file_name().and_then(|name| name.to_str()) {
         Some("haresources") => FileKind::Haresources,

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use systole_types::NodeName;
 
 const UNKNOWN_NODE: &str = "fence-unknown-node";
-/// Plugins of cluster-glue whose parameters hold no password.
+/// The fence plugins of the cluster-glue package whose parameters contain no password.
 const WITHOUT_PASSWORD: &str = "null ssh suicide meatware rps10 rcd_serial apcsmart nw_rpc100s ibmhmc external/ssh external/libvirt \
                     external/xen0 external/xen0-ha external/kdumpcheck";
 /// Agents that pass the password to ipmitool on the command line.
@@ -52,7 +52,7 @@ fn unknown_node<'s>(line: &'s FenceLine, nodes: &[NodeName]) -> Option<&'s Sourc
     nodes::find(nodes, &word.text).is_none().then_some(word)
 }
 
-/// Returns the devices that this node uses, and those that peers use to fence it, in file order.
+/// Returns the fence devices that this node uses, and the devices that peers use to fence this node, in file order.
 pub(crate) fn of(lines: &[FenceLine], nodes: &[NodeName], me: &NodeName) -> Vec<NodeFence> {
     let fences = |line: &FenceLine| {
         let known = targets(line, nodes).filter(|node| *node == me || is_used(line, nodes, me));
@@ -114,7 +114,7 @@ pub(crate) fn check(
     }
 }
 
-/// Warns about a line that was copied for another node without changing the outlet.
+/// Warns if the fence lines of two nodes control the same power outlet, as happens when a line is copied.
 fn check_plugs(source_text: SourceText<'_>, lines: &[FenceLine], nodes: &[NodeName], found: &mut Vec<Diagnostic>) {
     for (at, line) in lines.iter().enumerate() {
         let Some(node) = targets(line, nodes).next() else { continue };

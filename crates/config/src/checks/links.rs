@@ -29,7 +29,8 @@ pub(crate) fn check_names(source: SourceText<'_>, file: &HaCf, facts: &HostFacts
     }
 }
 
-/// Warns of interfaces with a service address on which only a lost carrier would cause a failover.
+/// Warns about interfaces that have a service address but no monitoring: a network fault there causes a failover only
+/// if the interface loses its carrier.
 pub(crate) fn unwatched_interfaces(
     source: SourceText<'_>,
     file: &HaCf,

@@ -13,7 +13,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 use systole_types::{GroupId, NodeName, QuorumSettings, ThirdVoter, Timing};
 
-/// With a shorter deadtime, a brief delay on one voter costs the active node its lease.
+/// The shortest deadtime that suits a cluster with quorum. Below it, a brief delay on the peer or witness lets the
+/// active node's lease expire.
 const DEADTIME_MIN: Duration = Duration::from_secs(1);
 
 /// The settings with which a witness host serves one cluster.
@@ -44,7 +45,7 @@ impl WitnessedCluster {
     /// Parses ha.cf and authkeys. The nodes' services, interfaces and serial ports need not exist on this host.
     ///
     /// # Errors
-    /// The errors of the two files.
+    /// Returns the errors found in ha.cf and authkeys.
     pub fn read(sources: &ConfigSources, my_uid: u32) -> Result<WitnessedCluster, Vec<Diagnostic>> {
         let mut found = Vec::new();
         let file = main_file(sources, &mut found);

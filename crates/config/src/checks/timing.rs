@@ -6,8 +6,8 @@ use crate::ha_cf::HaCf;
 use std::time::Duration;
 use systole_types::{Timing, TimingError};
 
-/// Builds the timing. Each invalid value is reported and replaced by a valid one, so that one run finds all errors.
-/// Returns `None` only if that does not produce a valid timing.
+/// Builds the timeouts from ha.cf. Each invalid value is reported and replaced by a valid one, so that one run finds
+/// all errors. Returns `None` only if the timeouts are still inconsistent afterwards.
 pub(crate) fn check(source: SourceText<'_>, file: &HaCf, found: &mut Vec<Diagnostic>) -> Option<Timing> {
     let of_profile = |name: &str| file.profile.as_ref().and_then(|profile| profile.value.time(name));
     // An explicit directive overrides the profile.
@@ -53,7 +53,7 @@ pub(crate) fn check(source: SourceText<'_>, file: &HaCf, found: &mut Vec<Diagnos
                 }
                 ("deadtime", deadtime, why)
             }
-            // Only a warning, because Heartbeat accepts this.
+            // A warntime above deadtime is only a warning, because Heartbeat accepts it.
             TimingError::WarntimeAboveDeadtime => {
                 warntime = deadtime;
                 found.push(late_warning(source, file, deadtime));
@@ -69,7 +69,8 @@ pub(crate) fn check(source: SourceText<'_>, file: &HaCf, found: &mut Vec<Diagnos
     None
 }
 
-/// The times as version 0.2 reads them, if they differ: see [`systole_types::FormerReading`].
+/// Returns the timeouts that Systole 0.2 derives from the same ha.cf, if they differ from `timing`. See
+/// [`systole_types::FormerReading`].
 pub(crate) fn former(file: &HaCf, timing: &Timing) -> Option<Timing> {
     file.profile.as_ref()?;
     let explicit = |name: &str| file.times.get(name).map(|time| time.value);

@@ -22,7 +22,7 @@ pub(crate) fn by_resource(groups: &[ResourceGroup]) -> BTreeMap<String, String> 
 /// Maps every lower-case name that commands accept for a group to that group's key.
 pub fn group_aliases(groups: &[ResourceGroup]) -> BTreeMap<String, String> {
     let mut aliases = by_resource(groups);
-    // Handlers such as `outdate-peer` identify a replica by its name and arguments.
+    // Hooks such as DRBD's `outdate-peer` identify a group by the name and arguments of its replicated resource.
     for group in groups {
         let replicas = group.resources.iter().filter(|resource| resource.replica_script.is_some());
         aliases.extend(replicas.map(|replica| (replica.word.to_lowercase(), group.key.clone())));

@@ -35,7 +35,7 @@ pub struct Configuration {
     pub environment: Vec<(String, String)>,
     /// The directory the files came from (`HA_DIR`).
     pub directory: PathBuf,
-    /// `watchdog` device.
+    /// The path of the watchdog device, from the `watchdog` directive.
     pub watchdog: Option<PathBuf>,
     /// A summary of the keys. The secrets stay in the heart process.
     #[serde(default)]
@@ -107,7 +107,7 @@ pub struct PingNode {
     pub name: NodeName,
     /// Names or IPv4 addresses, resolved while the node runs.
     pub hosts: Vec<String>,
-    /// Written with `ping_group`.
+    /// Whether a `ping_group` line defines this ping node, rather than a `ping` line.
     pub group: bool,
 }
 
@@ -198,7 +198,7 @@ pub struct ResourceGroup {
     pub id: GroupId,
     /// The first resource as written. It identifies the group, as in Heartbeat.
     pub key: String,
-    /// `#@ name=shop`.
+    /// The group's display name, set with a line such as `#@ name=shop`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     pub home: NodeName,
@@ -225,7 +225,7 @@ pub struct Resource {
     #[serde(default)]
     #[serde(rename = "watching")]
     pub options: ServiceOptions,
-    /// For a replica, the script that implements the verbs `fit`, `alone`, `both` and `rejoin`.
+    /// For replicated data, the script that implements the replication actions `fit`, `alone`, `both` and `rejoin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "copy")]
     pub replica_script: Option<PathBuf>,
@@ -242,9 +242,9 @@ impl Resource {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ResourceKind {
-    /// Native address (IPaddr, IPaddr2, IPv6addr, or a bare address).
+    /// An IP address, managed by the built-in driver: IPaddr, IPaddr2, IPv6addr, or a bare address.
     Address,
-    /// Native Apache (`apache`, or `apache2` where no systemd runs).
+    /// Apache, managed by the built-in driver: the resource `apache`, or `apache2` on a host without systemd.
     Apache,
     /// Built-in email notification; never fails a group.
     MailTo,
@@ -261,7 +261,7 @@ pub enum ResourceKind {
 /// The log destinations and debug level.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoggingConfig {
-    /// `logfacility`; `None` for none.
+    /// The syslog facility from the `logfacility` directive, if there is one.
     pub facility: Option<String>,
     pub logfile: Option<PathBuf>,
     pub debugfile: Option<PathBuf>,
@@ -286,6 +286,6 @@ pub enum LogTarget {
 pub struct RealtimeConfig {
     /// `realtime`: lock memory and run SCHED_FIFO.
     pub enabled: bool,
-    /// `rtprio`.
+    /// The real-time scheduling priority, from the `rtprio` directive.
     pub priority: Option<u8>,
 }

@@ -34,14 +34,14 @@ fn lines_with(configuration: &Configuration, timing: Timing) -> Vec<String> {
         Failback::Legacy => "legacy",
     };
     let nodes: Vec<&str> = core.nodes.iter().map(|node| node.as_str()).collect();
-    // All nodes share one line, because their order matters.
+    // List all node names on one line, so that a different node order shows as a difference.
     let mut lines = vec![format!("ha.cf: node {}", nodes.join(" "))];
     lines.extend(times.map(|(name, time)| format!("ha.cf: {name} {}", duration::show(time))));
     lines.push(format!("ha.cf: auto_failback {failback}"));
     let mut pings: Vec<&str> = configuration.pings.iter().map(|ping| ping.name.as_str()).collect();
     pings.sort_unstable();
     lines.extend(pings.into_iter().map(|ping| format!("ha.cf: ping {ping}")));
-    // Number the groups, because the digest covers their order too.
+    // Number the groups, because their order must also be the same on all nodes.
     for (group, number) in configuration.groups.iter().zip(1..) {
         lines.push(format!("haresources: {number}: {}", masked(&group.line)));
         let warm = group.resources.iter().filter(|r| r.options.warm == Some(true));

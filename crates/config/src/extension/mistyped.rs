@@ -62,7 +62,7 @@ fn comment(source: SourceText<'_>, line: SourceLine<'_>) -> Option<String> {
     if let Some(extension) = ExtensionLine::of(line) {
         return Some(extension.comment);
     }
-    // A key may contain `#`.
+    // In authkeys, a `#` within a line may be part of a secret, so only whole-line comments are checked.
     if source.file == FileKind::Authkeys && !line.is_comment() {
         return None;
     }
@@ -73,7 +73,7 @@ fn comment(source: SourceText<'_>, line: SourceLine<'_>) -> Option<String> {
 
 /// If the comment looks like a setting, returns the offset at which the setting's name ends.
 fn setting_name_end(comment: &str) -> Option<usize> {
-    // `?` also replaces bytes that are not UTF-8, such as the no-break space of Latin-1.
+    // `?` counts as a gap too: it stands in for bytes that are not UTF-8, such as the no-break space of Latin-1.
     let is_gap = |letter: char| {
         letter.is_whitespace() || matches!(letter, '?' | '\u{200b}'..='\u{200d}' | '\u{2060}' | '\u{feff}' | '\u{ad}')
     };
@@ -89,7 +89,8 @@ fn setting_name_end(comment: &str) -> Option<usize> {
         word => (word, &[SettingScope::HaCf, SettingScope::Services, SettingScope::Authkeys]),
     };
     let mut known = EXTENSIONS.iter().filter(|word| scopes.contains(&word.scope)).map(|word| word.name);
-    // `# @wes` mentions a person, so a misspelt name matches only after `@` and a space, or if it is long.
+    // A comment such as `# @wes` may just mention a person. So a word counts as a misspelt setting only if it is long,
+    // or follows `@` and a space.
     let may_be_misspelt = (after_at_sign.is_some() && rest.starts_with(is_gap)) || name.len() >= LONG_WORD;
     let is_known = if may_be_misspelt { nearest(name, known).is_some() } else { known.any(|known| known == name) };
     is_known.then_some(comment.find(name)? + name.len())

@@ -121,7 +121,8 @@ pub(crate) fn ha_cf(
             return fence::ha_cf(source, word, &line.tokens[1..], found)
                 .map(|fence_line| HaCfSetting::Fence(fence_line.into()));
         }
-        // Only a warning: released versions accept this line, because they read the comment as recipients.
+        // `#@ notify` followed by nothing but a comment is only a warning: released versions accept it, because they
+        // read the comment as recipients.
         NOTIFY if values.is_empty() && !line.comment.is_empty() => {
             found.push(source.at_masked(
                 Severity::Warning,
@@ -333,8 +334,8 @@ fn of_group(word: &SourceWord) -> Option<Result<GroupOption, service_options::Se
     })
 }
 
-/// Builds the error for `#@` in the middle of a line. It is forbidden because Heartbeat's two parsers disagree about
-/// it.
+/// Builds the error for `#@` in the middle of a line, which is forbidden because Heartbeat's two parsers read such a
+/// line differently.
 pub(crate) fn trailing(source: SourceText<'_>, span: &Range<usize>) -> Diagnostic {
     source
         .at(Severity::Error, "extension-not-alone", span, "a `#@` setting must be on a line of its own")

@@ -31,7 +31,8 @@ pub(super) fn read<'w>(
     }
     let name = parts.join(" ");
     let span = first.word.span.start..last.word.span.end;
-    // Many scripts write vowels and tones as combining marks, and Persian and Sinhala need the two joiners.
+    // Many writing systems use combining marks for vowels and tones, and Persian and Sinhala need the zero-width joiner
+    // and non-joiner.
     let allowed = |letter: &char| {
         letter.is_alphanumeric()
             || letter.general_category_group() == GeneralCategoryGroup::Mark

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use systole_types::{GroupId, NodeName};
 
-/// Services and addresses seen so far.
+/// The groups and resources read from haresources so far, recorded to detect duplicates.
 #[derive(Debug, Default)]
 pub(super) struct SeenResources {
     services: BTreeMap<String, ResourceUse>,
@@ -26,7 +26,7 @@ pub(super) struct SeenResources {
 struct ResourceUse {
     key: String,
     home: NodeName,
-    /// The resource has `warm=yes` in that group.
+    /// Whether the group sets `warm=yes` for the resource, so that it runs on all nodes.
     warm: bool,
 }
 
@@ -93,7 +93,8 @@ impl GroupBuilder<'_> {
                 let diagnostic = match (elsewhere, resources.iter().any(is_single_node)) {
                     (true, true) => self.redundant_line(entry, Severity::Error, "resource-twice", message),
                     (false, _) => self.redundant_line(entry, Severity::Warning, "resource-twice", message),
-                    // One instance per node may be intentional, so offer no fix.
+                    // The user may want each node to run its own instance of these resources, so offer no automatic
+                    // fix.
                     (true, false) => self
                         .source
                         .at(Severity::Warning, "resource-twice", &entry.home_span, message)
@@ -129,8 +130,8 @@ impl GroupBuilder<'_> {
     ) -> Diagnostic {
         let home = &entry.home_span;
         let diagnostic = self.source.at(severity, code, home, message).label("delete this line");
-        // Offer no fix for a continued line or one with `#@` settings: `#` disables only one line, and the settings
-        // would attach to the previous group. If any node name is unknown, this line may be the only correct one.
+        // Do not offer to comment out a continued line or one with `#@` settings: the remainder would attach to the
+        // previous group. Nor if any node name is unknown, because this line may then be the only correct one.
         let doubtful = self.found.iter().any(|reported| reported.code == "unknown-node");
         if doubtful || !entry.is_single_line(self.source) {
             return diagnostic;

@@ -57,7 +57,7 @@ const SINGLE_NODE_TYPES: &[&str] =
 /// Network and cluster file systems, which several nodes may mount.
 const SHARED_TYPES: &[&str] =
     &["nfs", "nfs4", "cifs", "smb3", "ocfs2", "gfs2", "glusterfs", "ceph", "lustre", "beegfs", "9p"];
-/// Other valid types for `mount`.
+/// The file system types that `mount` accepts besides `SINGLE_NODE_TYPES` and `SHARED_TYPES`.
 const OTHER_TYPES: &str = "auto none bind tmpfs ramfs overlay fuse fuseblk sshfs davfs s3fs rclone virtiofs vboxsf smbfs gfs gpfs \
     cvfs vxfs acfs afs efs aznfs moosefs lizardfs juicefs pvfs2 bcachefs exfat msdos ntfs-3g hfs hfsplus ufs udf iso9660 squashfs \
     erofs ecryptfs ubifs jffs2 reiser4 minix proc sysfs devpts hugetlbfs nfsd rpc_pipefs";
@@ -114,7 +114,8 @@ fn file_system(resource: &Resource) -> Option<(String, String)> {
     Some((kind.to_lowercase(), argument(3, "options").unwrap_or_default()))
 }
 
-/// Returns whether the resource must run on only one node. Warm services are exempt: they already run everywhere.
+/// Returns whether the resource must run on only one node. Services with `warm=yes` are exempt: they are configured to
+/// run on all nodes.
 pub(super) fn is_exclusive(resource: &Resource) -> bool {
     let warm = resource.options.warm == Some(true);
     !warm && name(resource).is_some_and(|name| keeps_data(&name.to_lowercase()))

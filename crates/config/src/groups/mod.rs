@@ -29,7 +29,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use systole_types::{ArpProbeMode, GroupId, GroupSettings, NodeName};
 
-/// The maximum number of groups whose claims fit into a heartbeat.
+/// The maximum number of groups. Every heartbeat carries the state of each group, and no more would fit.
 const GROUPS_MAX: usize = 1024;
 
 /// The groups, both as full definitions and as settings for the core.
@@ -42,7 +42,8 @@ pub(crate) struct BuiltGroups {
 }
 
 impl BuiltGroups {
-    /// Sets each group's display name where it differs from the key. A label depends on the other groups too.
+    /// Sets each group's display name where it differs from the group's key. Display names must be unique, so all
+    /// groups must be known first.
     fn set_labels(&mut self) {
         let mut labels = labels(&self.groups);
         for group in &mut self.core {
@@ -218,7 +219,8 @@ impl GroupBuilder<'_> {
                 let mut diagnostic =
                     self.source.at(Severity::Error, "unknown-resource", &(word.span.start..name_end), missing.why);
                 diagnostic.notes = missing.notes;
-                // Do not correct a name to one that the file already uses: it is probably a different resource.
+                // Do not correct a misspelt resource to a name that haresources already uses: the user probably meant a
+                // different resource.
                 let free = |meant: &str| missing.is_unambiguous && !self.words.contains(meant);
                 self.found.push(match missing.suggestion {
                     Some(meant) => {

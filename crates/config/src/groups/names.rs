@@ -14,7 +14,7 @@ impl GroupBuilder<'_> {
             Some(_) if others().any(|other| other == name) => {
                 (Severity::Error, format!("two groups have the name `{name}`"))
             }
-            // Only a warning, because released versions accept such names.
+            // Group names that differ only in case are just a warning, because released versions accept them.
             Some(other) => {
                 (Severity::Warning, format!("the group names `{other}` and `{name}` differ only in case; rename one"))
             }

@@ -90,9 +90,9 @@ impl GroupBuilder<'_> {
         })
     }
 
-    /// Returns true if a failover must wait for the full deadtime to protect the group's data. That is unnecessary if
-    /// the old primary cannot commit without a write grant from the witness. Disks and replica scripts of protocol 1
-    /// give no such guarantee.
+    /// Returns whether a failover must wait the full deadtime to protect the group's data. It need not if the old
+    /// primary cannot commit alone without the witness's permission, which disks and version 1 replica scripts do not
+    /// guarantee.
     pub(super) fn needs_deadtime(&self, resources: &[Resource], replica: Option<ReplicaSettings>) -> bool {
         let has_quorum = self.guards.witness && replica.is_some_and(|replica| !replica.grant_on_timeout);
         let is_protected = |resource: &Resource| has_quorum && self.speaks_protocol_2(resource) && !resource.is_disk();

@@ -20,7 +20,8 @@ pub(crate) fn of(resources: &[Resource], replica: Option<ReplicaSettings>, follo
     let is_replicated = |disk: &Resource| disk.replica_script.is_some() || is_replicated_disk(disk);
     match replica {
         _ if disks().next().is_none() && database(resources, follows).is_some() => StorageKind::Local,
-        // The replica of a database does not cover another disk of its group.
+        // Database replication does not protect an unreplicated disk in the same group, so the group counts as using a
+        // shared disk.
         Some(ReplicaSettings { grant_on_timeout: false, .. })
             if disks().next().is_some() && !disks().any(is_replicated) =>
         {
@@ -34,7 +35,8 @@ pub(crate) fn of(resources: &[Resource], replica: Option<ReplicaSettings>, follo
     }
 }
 
-/// Returns the first unreplicated database. A group that follows a leader is assumed to have its own replication.
+/// Returns the first unreplicated database. A group with `follow=`, which tracks a leader such as Patroni's, is assumed
+/// to have its own replication.
 fn database(resources: &[Resource], follows: bool) -> Option<&Resource> {
     resources.iter().find(|resource| !follows && resource.replica_script.is_none() && is_database(resource))
 }
@@ -48,7 +50,8 @@ impl GroupBuilder<'_> {
             .push(warning.label("usual types are ext4, xfs, btrfs and nfs").note("`blkid DEVICE` shows the type"));
     }
 
-    /// Warns about a database that can fail over without its data, or to a second writer. Replicas have warnings of their own.
+    /// Warns about an unreplicated database that could fail over without its data, or end up with two nodes writing to
+    /// them. Replicated databases are checked separately.
     pub(super) fn check_storage(
         &mut self,
         entry: &GroupEntry,

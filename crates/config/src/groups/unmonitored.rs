@@ -6,7 +6,7 @@ use crate::haresources::GroupEntry;
 use crate::host_facts::ResourceCatalogue;
 use crate::service_options::MonitorInterval;
 
-/// Adds a note for each such resource, unless it has an explicit `check=` or `monitor=off`.
+/// Adds a note for each resource that cannot report its status, unless it has an explicit `check=` or `monitor=off`.
 pub(super) fn check(
     source: SourceText<'_>,
     entry: &GroupEntry,

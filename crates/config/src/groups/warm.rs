@@ -5,7 +5,8 @@ use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::haresources::GroupEntry;
 use crate::service_options::MonitorInterval;
 
-/// Applies a group-level `warm=` to every service. Per-resource settings override it later.
+/// Copies the group's `warm=` setting (run on all nodes) to each of its services. Per-resource settings override it
+/// later.
 pub(super) fn of_group(entry: &GroupEntry, resources: &mut [Resource]) {
     let Some(warm) = &entry.warm else { return };
     for resource in resources.iter_mut().filter(|r| is_service(r)) {
@@ -13,7 +14,7 @@ pub(super) fn of_group(entry: &GroupEntry, resources: &mut [Resource]) {
     }
 }
 
-/// Validates the `warm=` settings. Returns whether the group has a warm service.
+/// Validates the `warm=` settings. Returns whether the group has a warm service: one that runs on all nodes.
 pub(super) fn check(
     source: SourceText<'_>,
     entry: &GroupEntry,

@@ -9,7 +9,7 @@ use crate::ha_cf::values::parse_bool;
 use crate::syntax::words::SourceWord;
 use std::net::IpAddr;
 
-/// How a `node` line is read in which a name looks like a directive: `node alpha ping beta`.
+/// Whether a `node` line is split at a name that looks like a directive, such as `ping` in `node alpha ping beta`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NodeLines {
     Split,
@@ -37,7 +37,7 @@ fn cut(line: &[SourceWord]) -> Option<(Vec<SourceWord>, Vec<SourceWord>)> {
         if at > 1 && directive(&word.text).is_some_and(|second| begins(second, behind)) {
             return Some((before.to_vec(), line[at..].to_vec()));
         }
-        // The last word of one line may have merged with the first of the next, as in `onnode`.
+        // A lost line break may have merged two words, as `auto_failback on` and `node` merge into `onnode`.
         let (head, name) = DIRECTIVES.iter().find_map(|second| {
             let head = word.text.strip_suffix(second.name).filter(|head| !head.is_empty() && word.clean)?;
             (is_value(first, head, second) && begins(second, behind)).then_some((head, second.name))
@@ -54,7 +54,7 @@ fn cut(line: &[SourceWord]) -> Option<(Vec<SourceWord>, Vec<SourceWord>)> {
 /// Returns whether `values` are plausible values for the directive `second`.
 fn begins(second: &Directive, values: &[SourceWord]) -> bool {
     let Some(value) = values.first().map(|word| word.text.as_str()) else { return false };
-    // The value may in turn have merged with a third directive.
+    // Another lost line break may have joined this value to the name of a third directive.
     let heads = DIRECTIVES.iter().filter_map(|third| value.strip_suffix(third.name)).filter(|head| !head.is_empty());
     std::iter::once(value).chain(heads).any(|value| fits(second, value, values))
 }
@@ -76,12 +76,14 @@ fn fits(second: &Directive, value: &str, values: &[SourceWord]) -> bool {
         ValueSyntax::Only(allowed) => allowed.contains(&value),
         ValueSyntax::PingGroup => values.len() > 1,
         ValueSyntax::Facility => value == "none" || value.starts_with("local") || value == "daemon",
-        // Require a path, because directives such as `cluster` are also plausible host names.
+        // A free-text directive counts only if a path follows it, because names such as `cluster` are also plausible
+        // host names.
         ValueSyntax::Line => values.iter().take(2).any(path),
     }
 }
 
-/// Returns whether `head` is clearly a complete value of `first`, so that the suffix must be the directive `second`.
+/// For a word made of `head` and the name of the directive `second`: returns whether `head` is clearly a complete value
+/// of the directive `first`, so that the word should be split.
 fn is_value(first: &Directive, head: &str, second: &Directive) -> bool {
     match first.form {
         ValueSyntax::Time => duration::parse(head).is_ok(),
@@ -95,7 +97,8 @@ fn is_value(first: &Directive, head: &str, second: &Directive) -> bool {
         }
         // A host name cannot end in a separator, so `lb1-udp` is one name.
         ValueSyntax::Nodes if head.ends_with(['-', '_', '.']) => false,
-        // `mynode` is a plausible host name, but `betabcast` is not.
+        // Split a node name only before directives that rarely end a host name: `mynode` is a plausible host, but
+        // `betabcast` is not.
         ValueSyntax::Nodes => matches!(
             second.form,
             ValueSyntax::Devices | ValueSyntax::Time | ValueSyntax::Ttys | ValueSyntax::Failback | ValueSyntax::Ucast

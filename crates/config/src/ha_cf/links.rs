@@ -42,7 +42,7 @@ impl HaCfParser<'_> {
         let Some(value) = self.last(directive, values) else { return };
         let Some(port) = self.port_number(value) else { return };
         self.file.port = port;
-        // Earlier links need no warning if they already use this port.
+        // `udpport` affects only the links after it. Warn about earlier links only if they use a different port.
         let other = |m: &LinkConfig| match m {
             LinkConfig::Bcast { port: used, .. }
             | LinkConfig::Ucast { port: used, .. }
@@ -215,7 +215,7 @@ impl HaCfParser<'_> {
         }
         let own = |ip: IpAddr| self.facts.interfaces.iter().flat_map(|i| &i.networks).any(|(own, _)| *own == ip);
         if host.text.parse().is_ok_and(own) {
-            // Pairs share one ha.cf that names both addresses; each node leaves out its own.
+            // Both nodes share one ha.cf with a `ucast` line for each, so a node skips the line with its own address.
             let message = format!("`{}` is this node's own address, so only the peer uses this line", host.text);
             self.found.push(self.source.at(Severity::Note, "own-address", &host.span, message));
             return;

@@ -47,27 +47,27 @@ pub(crate) struct HaCf {
     pub realtime: RealtimeConfig,
     pub watchdog: Option<PathBuf>,
     pub environment: Vec<(String, String)>,
-    /// `#@ probe` and `#@ expire`.
+    /// `#@ probe`: whether to check by ARP, before a failover, that no machine answers for the service address.
     pub probe: ArpProbeMode,
     pub expire: bool,
     /// A `respawn` or `apiauth` line names `dopd`, Heartbeat's helper that marks the peer's DRBD data as outdated.
     pub dopd: bool,
     /// `#@ outside`: whether to probe neighbours to find out which node clients can still reach.
     pub outside: bool,
-    /// `#@ profile`.
+    /// `#@ profile`: the preset of timeouts.
     pub profile: Option<Spanned<TimingProfile>>,
     /// `#@ fastdead`: whether a peer may be declared dead before deadtime.
     pub fastdead: FastDead,
-    /// `#@ witness`.
+    /// `#@ witness`: the host or store that provides the third vote.
     pub witness: Option<Spanned<WitnessConfig>>,
-    /// `#@ fence`, `stonith` and `stonith_host`.
+    /// The fence devices from `#@ fence`, `stonith` and `stonith_host` lines.
     pub fences: Vec<FenceLine>,
     /// The most recent `udpport`.
     pub port: u16,
     /// The accumulated values of all `#@ web` lines.
     pub web: Vec<SocketAddr>,
     pub notify: Vec<NotifyTarget>,
-    /// `#@ monitor`, `timeout`, `retries`, `stop-fail`.
+    /// The defaults for all services, from `#@ monitor`, `timeout`, `retries` and `stop-fail`.
     pub services: ServiceDefaults,
 }
 

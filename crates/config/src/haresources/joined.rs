@@ -12,7 +12,7 @@ impl HaresourcesParser<'_> {
         let is_node = |word: &SourceWord| {
             nodes::find(self.nodes, &word.text).is_some() && lookup::resource(&word.text, self.catalogue).is_err()
         };
-        // Both groups need at least one resource.
+        // Look for a node name that starts a second group, leaving at least one resource before and after it.
         let at = (2..all.len().saturating_sub(1)).find(|at| is_node(&all[*at]))?;
         let word = &all[at];
         let message = format!("node name `{}` starts a new group, which needs its own line", word.text);

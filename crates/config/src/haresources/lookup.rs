@@ -156,7 +156,7 @@ fn explicit(
                 known.iter().map(String::as_str).collect(),
             )
         }
-        // `IPaddr2:192...` with one colon.
+        // The user wrote one colon instead of `::` after a known resource, as in `IPaddr2:192.168.1.5`.
         _ if is_known(scheme, catalogue) => {
             let tail = word.get(scheme.len() + 1..).unwrap_or_default();
             let suggestion = Some(format!("{scheme}::{tail}"));
@@ -187,7 +187,8 @@ fn unit(name: &str, catalogue: &ResourceCatalogue) -> Option<String> {
         Some(format!("{stem}@.{suffix}"))
     };
     let there = catalogue.units.contains(&full) || template().is_some_and(|t| catalogue.units.contains(&t));
-    // Managed services must be disabled, which removes aliases such as `redis.service` for `redis-server`.
+    // Services that Systole manages must be disabled in systemd, which removes aliases such as `redis.service`. Fall
+    // back to the unit's real name.
     let own = catalogue.aliases.get(&full).filter(|own| catalogue.units.contains(*own));
     if there { Some(full) } else { own.cloned() }
 }

@@ -120,10 +120,11 @@ struct HaresourcesParser<'a> {
     pending: Option<Vec<SourceWord>>,
     /// The previous line is a comment.
     after_comment: bool,
-    /// The diagnostics whose fix guesses the first node as home: each one's index in `found`, and the word that it
-    /// replaces.
+    /// The diagnostics whose fix replaces a placeholder such as `master` with the first node of ha.cf. Each entry is an
+    /// index into `found` and the placeholder.
     guessed: Vec<(usize, String)>,
-    /// Some line starts with a word that is not a placeholder, so the home nodes may differ.
+    /// Whether some line starts with a node name rather than a placeholder such as `master`. The groups may then have
+    /// different home nodes.
     named: bool,
 }
 

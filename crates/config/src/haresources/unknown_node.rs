@@ -50,7 +50,7 @@ impl HaresourcesParser<'_> {
         diagnostic.note(format!("nodes in ha.cf: {}", names.join(", ")))
     }
 
-    /// Accepts any valid node name. ha.cf defines no nodes to compare with, which is reported separately.
+    /// Accepts any valid name as the home node. Used when ha.cf defines no nodes, which is reported separately.
     fn without_nodes(&mut self, first: &SourceWord, all: &[SourceWord], end: usize) {
         match NodeName::new(&first.text) {
             Ok(name) => self.add(name, first, all, end),
@@ -101,7 +101,8 @@ impl HaresourcesParser<'_> {
         true
     }
 
-    /// Handles any other first word. It is usually a placeholder from a manual, such as `master`, or comment text.
+    /// Reports a line whose first word is neither a node nor a resource. That word is usually a placeholder from a
+    /// manual, such as `master`, or comment text.
     fn unknown_first_word(&mut self, first: &SourceWord, all: &[SourceWord], end: usize) {
         let known = |word: &SourceWord| {
             word.text.contains("::")
@@ -149,7 +150,8 @@ impl HaresourcesParser<'_> {
         let resources = if first.text.starts_with("::") { Vec::new() } else { self.join(all) };
         if let Some(entry) = self.entries.last_mut() {
             let above = source.place(&entry.home_span, crate::syntax::words::printable).line;
-            // A second address may equally be a separate group, so offer no fix.
+            // If the previous group already has an address, this address may be meant as a new group, so do not offer
+            // to join the lines.
             let address = |word: &str| is_bare_address(word) || word.starts_with("IP");
             if address(&first.text) && entry.words.iter().any(|word| address(&word.value)) {
                 let label = "if this is a separate group, start the line with its home node".to_owned();
@@ -189,7 +191,8 @@ impl HaresourcesParser<'_> {
     /// words, the order in ha.cf does not reveal which node each one means.
     pub(super) fn drop_ambiguous_fixes(&mut self) {
         let first = self.nodes.first().map(NodeName::as_str);
-        // If a resource has the first node's name, the fix would merge two different names.
+        // If a resource is named like the first node, replacing the placeholder with that node would merge two
+        // different names.
         let elsewhere = |word: &str| first.is_some_and(|first| first.eq_ignore_ascii_case(word));
         let differ = self.named
             || self.guessed.windows(2).any(|two| two[0].1 != two[1].1)

@@ -11,7 +11,7 @@ use systole_types::LinkName;
 /// Facts about this host. An empty list of interfaces, ttys or users means "unknown", and disables the related checks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HostFacts {
-    /// `uname -n`.
+    /// The host name, as `uname -n` prints it.
     pub uname: String,
     /// The user that reads the files, and would run the daemon.
     pub my_uid: u32,
@@ -139,7 +139,7 @@ pub struct ResourceCatalogue {
     pub shipped: BTreeMap<String, PathBuf>,
     /// The scripts in `resource_d` and `shipped` that declare themselves replica scripts.
     pub replica_scripts: BTreeSet<PathBuf>,
-    /// The replica scripts that speak protocol 2.
+    /// The replica scripts that implement version 2 of the script protocol, and so report their replication state.
     pub reporting: BTreeSet<PathBuf>,
     /// Executable init scripts, by name.
     pub lsb: BTreeMap<String, PathBuf>,

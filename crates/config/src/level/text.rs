@@ -7,7 +7,7 @@ use systole_types::{LinkName, Timing};
 /// The time after deadtime within which the cluster reacts to a killed daemon.
 const REACTION_TIME: Duration = Duration::from_secs(5);
 
-/// Returns the guarantee that a level gives.
+/// Describes in one sentence what a protection level (0 to 4) guarantees.
 pub fn means(level: u8) -> &'static str {
     match level {
         0 => "a network fault can cause a split brain",
@@ -23,7 +23,8 @@ pub fn line(link: &LinkName) -> String {
     format!("bcast {}", link.0)
 }
 
-/// Returns the fault that causes a split brain, in the syntax of `systole plan`. `None` for level 2 and above.
+/// Returns a fault that would cause a split brain, in the syntax of `systole plan`. `None` at protection level 2 and
+/// above.
 pub fn fault(limit: &LevelLimit, timing: &Timing) -> Option<String> {
     match limit {
         LevelLimit::SingleLink { link, .. } => Some(format!("silent {}", link.0)),
@@ -37,7 +38,7 @@ pub fn fault(limit: &LevelLimit, timing: &Timing) -> Option<String> {
     }
 }
 
-/// The reason why a level is not higher.
+/// Explains why the cluster does not reach a higher protection level.
 pub fn because(limit: &LevelLimit) -> String {
     match limit {
         LevelLimit::SingleLink { group, link } => {

@@ -24,7 +24,7 @@ pub struct ServiceOptions {
     pub expect: Option<ExpectedResponse>,
     /// The service runs on every node that may run its group.
     pub warm: Option<bool>,
-    /// The replica may run standalone whenever the peer is unreachable.
+    /// Whether the primary may commit writes without its replica whenever the peer is unreachable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alone: Option<bool>,
 }

@@ -55,7 +55,7 @@ fn of_one_series(left: &str, right: &str) -> bool {
     if digits(left) != digits(right) {
         return true;
     }
-    // `weba` and `web` are a series, but a doubled last letter is a typo.
+    // An extra suffix makes a different name, as with `weba` and `web`, but a doubled last letter is a typo.
     if let Some(more) = left.strip_prefix(right) {
         return !more.is_empty() && !right.ends_with(more);
     }

@@ -1,4 +1,4 @@
-//! authkeys: keys, faults, permissions, and that no secret is ever shown.
+//! Tests for authkeys: valid keys, errors, file permissions, and that no diagnostic shows a secret.
 
 use crate::common::{brief, full, nico, with_authkeys};
 use systole_config::{AuthKey, AuthMethod, DirectoryFact, FileKind, KeyRotation, Severity, fix, read};

@@ -13,7 +13,7 @@ fn files(lines: &str) -> ConfigSources {
     sources
 }
 
-/// The same kind of device for both nodes; this machine is nico.
+/// Returns `#@ fence` lines that give both test nodes the same kind of device. The local node is `nico`.
 fn both(device: &str) -> String {
     format!("#@ fence nico {}\n#@ fence dracofeu {device}", device.replace("//plug", "//other-plug"))
 }
@@ -156,7 +156,8 @@ fn unusable_or_insecure_devices_get_a_warning() {
         ("stonith_host * baytech a me hunter2".into(), 0o644, "other users can read ha.cf"),
         (format!("#@ fence dracofeu {PLUG}"), 0o644, "but nico.test.local has none"),
         (format!("#@ fence dracofue {PLUG} token=hunter2"), 0o600, "did you mean `dracofeu`"),
-        // Only the other machine needs that agent.
+        // No warning: only the peer runs the agent that fences this node, so this node needs neither the agent nor its
+        // password file.
         (format!("#@ fence nico fence_redfish password=@/gone\n#@ fence dracofeu {PLUG}"), 0o644, ""),
     ] {
         let mut sources = files(&lines);

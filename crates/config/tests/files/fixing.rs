@@ -39,7 +39,8 @@ fn lost(files: &ConfigSources, fixed: &FixResult) -> Vec<String> {
     let assumptions = fixed.assumptions.join("\n");
     let pairs = texts(&files.plain()).into_iter().zip(texts(&fixed.sources));
     let gone = |(before, after): (String, String)| {
-        // Ignore whitespace, so that a split word counts as kept. Assumptions cannot mention words from authkeys.
+        // Ignore whitespace, so that a word that `--fix` splits counts as kept. For authkeys, the report of `--fix`
+        // cannot mention the word instead, because it may be secret.
         let after: String = after.split_whitespace().collect();
         let gone = |word: &&str| *word != "\\" && !after.contains(*word) && !assumptions.contains(*word);
         before.split_whitespace().filter(gone).map(str::to_owned).collect::<Vec<_>>()
@@ -123,7 +124,8 @@ fn numbered_names_are_not_corrected_as_typos() {
     let (after, report) = fix_haresources("dracofeu2 192.168.1.5\n", &nico());
     assert_eq!(after, "dracofeu2 192.168.1.5\n");
     assert!(report.contains("the closest match is `dracofeu`; correct the node name"), "{report}");
-    // A single placeholder becomes the first node. Two different ones are ambiguous.
+    // `--fix` replaces a placeholder such as `master` with the first node, but not if the lines start with different
+    // words.
     assert_eq!(fix_haresources("master 192.168.1.5\n", &nico()).0, "nico.test.local 192.168.1.5\n");
     for text in ["master 192.168.1.5\nslave 192.168.1.6\n", "master 192.168.1.5\ndracofeu 192.168.1.6\n"] {
         assert_eq!(fix_haresources(text, &nico()).0, text);

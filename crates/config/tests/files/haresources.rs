@@ -79,7 +79,8 @@ fn group_is_found_by_its_unique_resources() {
     assert_eq!(aliases.get("filesystem"), None, "it may be either");
 }
 
-/// With different home nodes, both nodes run the resource. That is not an error if each can have its own instance.
+/// A resource in two groups with different home nodes runs on both nodes. That is not an error if each node can have
+/// its own instance.
 #[test]
 fn shareable_resources_may_be_in_two_groups() {
     let mut facts = with_systemd(nico());
@@ -103,7 +104,7 @@ fn shareable_resources_may_be_in_two_groups() {
     ] {
         assert_eq!(found(word, ""), ["warning resource-twice haresources:3:29"], "{word}");
     }
-    // These can be shared: a node stops them with the last group that uses them.
+    // Two groups may share these resources: a node stops each one with the last group that uses it.
     for word in [
         "postfix",
         "Filesystem::nas:/a::/a::nfs",
@@ -114,7 +115,7 @@ fn shareable_resources_may_be_in_two_groups() {
     }
     let both = "ocf:heartbeat:Filesystem::device=/dev/a::directory=/a::fstype=xfs";
     assert_eq!(found(both, ""), ["error resource-twice haresources:3:29"]);
-    // A warm service runs everywhere, so moving one group does not stop it.
+    // A service with `warm=yes` runs on all nodes, so moving one group does not stop it.
     assert_eq!(found("mariadb", "#@ warm=yes"), [""; 0]);
     assert_eq!(found("mariadb", "#@ mariadb: warm=yes"), [""; 0]);
 }

@@ -19,7 +19,7 @@ fn parse_group(more: &str, line: &str) -> ParseResult {
     read(&sources(ha_cf.as_bytes(), haresources.as_bytes(), GOOD_AUTHKEYS.as_bytes()), &facts)
 }
 
-/// Returns the `risk` flag of the first group's replica, and the diagnostics for haresources.
+/// Returns whether the first group's primary may write alone after a mere timeout, and the diagnostics for haresources.
 fn verdict(more: &str, line: &str) -> (Option<bool>, Vec<String>) {
     let ParseResult { configuration, diagnostics, .. } = parse_group(more, line);
     let reported = diagnostics.iter().map(brief).filter(|reported| reported.contains(" haresources"));

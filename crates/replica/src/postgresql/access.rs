@@ -33,7 +33,7 @@ pub fn password(cluster: &PgCluster) -> Result<String> {
     password.map(str::to_owned).ok_or_else(|| Error::NoPassword(cluster.password_file()))
 }
 
-/// Puts the peer's rule first, where no other rule shadows it.
+/// Puts the rule that admits the peer at the top of `pg_hba.conf`, where no other rule shadows it.
 pub fn add_rule(cluster: &PgCluster) -> Result<()> {
     files::edit_lines(&cluster.hba_file(), |lines| {
         lines.retain(|line| line != HBA_LINE);
@@ -62,7 +62,8 @@ pub fn role_exists(session: &SqlSession) -> Result<bool> {
     session.value("to_regrole('systole') IS NOT NULL")
 }
 
-/// Creates or repairs the role. The password is hashed here, so that no log or statistics view can show it.
+/// Creates or repairs the `systole` database role. The password is hashed here, so that no log or statistics view can
+/// show it.
 pub fn create_role(session: &SqlSession, secret: &str) -> Result<()> {
     let verb = if role_exists(session)? { "ALTER" } else { "CREATE" };
     let verifier = escape_literal(&postgres_protocol::password::scram_sha_256(secret.as_bytes()));
@@ -116,7 +117,7 @@ pub fn rules(session: &SqlSession) -> Result<Vec<HbaRule>> {
     )
 }
 
-/// Returns a finding for each rule that the server rejects.
+/// Returns a problem report for each `pg_hba.conf` rule that the server cannot parse.
 pub fn invalid_rules(cluster: &PgCluster, rules: &[HbaRule]) -> Vec<PgFinding> {
     let invalid = rules.iter().filter_map(|rule| Some((rule.line, rule.error.clone()?)));
     invalid
@@ -189,7 +190,8 @@ pub fn missing_rule(primary: &[HbaRule], replica: &[HbaRule], nodes: &[String]) 
     None
 }
 
-/// Returns the line of a rejection that only the replica has, if it can shadow a later rule.
+/// Returns the line number of a `reject` rule that is only in the replica's `pg_hba.conf`, if it can shadow a later
+/// rule.
 pub fn extra_rejection(primary: &[HbaRule], replica: &[HbaRule]) -> Option<usize> {
     let rejects = |rule: &&HbaRule| rule.kind.starts_with("host") && rule.method == "reject";
     let is_shared = |rule: &HbaRule| {

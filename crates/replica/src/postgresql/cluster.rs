@@ -1,4 +1,4 @@
-//! Finds a cluster in Debian's layout, and names its files.
+//! Finds a PostgreSQL instance (a "cluster") in Debian's directory layout, and provides the paths of its files.
 
 use super::conf::PgConfiguration;
 use super::error::{Error, Result};
@@ -30,15 +30,15 @@ fn runtime_file(etc: &Path, extension: &str) -> PathBuf {
     format!("/run/postgresql-replica-{}.{extension}", label(etc, '-')).into()
 }
 
-/// Returns whether Systole manages the cluster. The content of the settings file is checked, because
-/// `pg_upgradecluster` copies it to other clusters. A cluster with a role counts even without that file, so that it can
-/// still be stopped.
+/// Returns whether Systole manages this PostgreSQL cluster. The settings file must name this cluster, because
+/// `pg_upgradecluster` copies it to others. A role file in `/run` also counts, so that the server can still be stopped
+/// without the settings file.
 fn is_set_up(etc: &Path) -> bool {
     let role = runtime_file(etc, "conf");
     role.exists() || files::read_text(etc.join(SETTINGS)).is_ok_and(|text| text.contains(&*role.to_string_lossy()))
 }
 
-/// Chooses the cluster that is set up, or else the only one.
+/// Chooses the PostgreSQL cluster that is set up for Systole, or else the only cluster on this host.
 fn choose() -> Result<PathBuf> {
     let directories = files::list(ROOT).into_iter().flat_map(files::list);
     let mut candidates: Vec<_> = directories.filter(|etc| etc.join("postgresql.conf").exists()).collect();
@@ -73,7 +73,7 @@ impl PgCluster {
         Ok(owner.ok_or_else(|| Error::NoOwner(data.to_owned()))?.assume()?)
     }
 
-    /// Returns `VERSION/NAME`.
+    /// Returns the PostgreSQL cluster's identifier, `VERSION/NAME`, such as `15/main`.
     pub fn id(&self) -> String {
         label(&self.etc, '/')
     }
@@ -108,7 +108,7 @@ impl PgCluster {
         ExternalProgram::unprivileged(self.program_path(name))
     }
 
-    /// Runs a verb of this driver in the background.
+    /// Runs an action of this driver, such as `checkpoint`, in a background process.
     pub fn start_job(&self, verb: &str) -> Result<()> {
         Ok(command::in_background(&["postgresql", &self.id(), verb])?)
     }
@@ -149,7 +149,7 @@ impl PgCluster {
         runtime_file(&self.etc, extension)
     }
 
-    /// The runtime file with the settings of the current role.
+    /// The file in `/run` whose settings make the server a primary or a replica.
     pub fn role_file(&self) -> PathBuf {
         self.runtime_file("conf")
     }

@@ -27,7 +27,7 @@ pub struct StandbyLimit {
 #[derive(Debug)]
 pub struct ControlFile {
     pub identity: String,
-    /// The server was out of recovery when it last wrote the file.
+    /// Whether the server was running as a primary, not in recovery, when it last wrote `pg_control`.
     pub in_production: bool,
     /// The position at which recovery from the last checkpoint begins.
     pub redo: Lsn,

@@ -1,4 +1,4 @@
-//! The reasons for which a verb fails. Each message gives the cause first.
+//! The errors of the PostgreSQL driver's actions, such as `start` or `rejoin`. Each message gives the cause first.
 
 use super::wal::Lsn;
 use crate::error::SystemError;
@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The result of a step of the PostgreSQL driver.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why a verb failed, worded for the administrator.
+/// Why an action of the PostgreSQL driver failed, worded for the administrator.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]

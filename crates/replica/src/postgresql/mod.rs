@@ -31,7 +31,8 @@ use recovery::archive;
 use recovery::rejoin;
 use std::process::ExitCode;
 
-/// Runs a verb on a cluster. Only `setup`, `check` and `remove` work before setup.
+/// Runs a script action, such as `start`, on a PostgreSQL cluster. Only `setup`, `check` and `remove` work before
+/// setup.
 pub fn run(name: Option<&str>, verb: &str) -> ExitCode {
     let cluster = PgCluster::find(name).and_then(|cluster| {
         if !cluster.is_set_up() && !matches!(verb, "setup" | "check" | "remove") {

@@ -1,4 +1,4 @@
-//! One observation of the replication, taken from the server, and the pure decisions that follow from it.
+//! Queries the server's replication state, and decides from the result whether the replica is in sync.
 
 use super::error::Result;
 use super::finding::PgFinding;
@@ -8,7 +8,7 @@ use super::wal::Lsn;
 use crate::protocol::{Bytes, DriverSyncState};
 use serde::Deserialize;
 
-/// Replaying more than this would delay a promotion by seconds.
+/// The most WAL, in bytes, that a replica should have left to replay. More would delay a promotion by seconds.
 const MAX_REPLAY_LAG: u64 = 256 << 20;
 
 const QUERY: &str = "CASE WHEN pg_is_in_recovery() THEN (SELECT jsonb_build_object('Replica', r) FROM (SELECT
@@ -58,7 +58,7 @@ struct WalSender {
 pub struct ReplicaState {
     pub receiver: Option<WalReceiver>,
     pub wait: Option<ReplayWait>,
-    /// `None` if the server has not streamed since it started.
+    /// The end of the WAL received from the primary. `None` if the server has not streamed since it started.
     pub received: Option<Lsn>,
     pub replayed: Lsn,
     pub paused: bool,
@@ -73,17 +73,17 @@ pub struct WalReceiver {
     host: Option<String>,
 }
 
-/// The reason for which the startup process sleeps.
+/// The reason why PostgreSQL's startup process, which replays the WAL, is waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub enum ReplayWait {
-    /// No source has more WAL.
+    /// All available WAL has been replayed.
     Exhausted,
     Delayed,
     /// Replay is blocked by a conflicting query.
     Conflict,
 }
 
-/// The sync state to report, with any finding that explains it.
+/// The replication state to report to the daemon, with the problem that explains it, if any.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Assessment {
     pub state: DriverSyncState,
@@ -109,7 +109,8 @@ impl ReplicationObservation {
     pub fn assess(&self, standalone: bool) -> Assessment {
         match self {
             ReplicationObservation::Primary(primary) => match primary.broken_guarantee(standalone) {
-                // The daemon answers this by recording the replica as stale.
+                // Commits may not be waiting for the replica. Reporting `Disconnected` makes the daemon record the
+                // replica as stale.
                 Some(finding) => Assessment { state: DriverSyncState::Disconnected, finding: Some(finding) },
                 None => Assessment { state: primary.sync_state(), finding: None },
             },

@@ -44,7 +44,8 @@ fn conninfo(cluster: &PgCluster, host: &str) -> String {
     format!("{target} user=systole connect_timeout=3 tcp_user_timeout=10000 keepalives_idle=5 keepalives_interval=2")
 }
 
-/// Extends a connection string for SQL.
+/// Adds the database name and the driver's session options to a connection string, so that it can be used for SQL
+/// queries.
 pub fn with_database(conninfo: &str, version: u32) -> String {
     format!("{conninfo} {}", session::conninfo(&[("dbname", "postgres"), ("options", &session::options(version))]))
 }
@@ -105,7 +106,8 @@ impl PeerServer {
         })
     }
 
-    /// Returns `None` if the address leads back to this node's server, as a secondary or a translated address can.
+    /// Connects to the peer's server at `host`. Returns `None` if that address leads back to the local server, as a
+    /// secondary or NAT address can.
     fn at(cluster: &PgCluster, name: &str, host: &str) -> Result<Option<PeerServer>> {
         let mut session = connect(cluster, host)?;
         session.timeout = QUERY_TIMEOUT;
@@ -138,7 +140,8 @@ impl PeerServer {
         Ok(TimelineHistory::new(&file.unwrap_or_default(), timeline, end))
     }
 
-    /// Returns whether the control file names the current timeline.
+    /// Returns whether the peer has made a checkpoint since its promotion, so that its control file names the current
+    /// timeline.
     pub fn has_checkpointed(&self) -> Result<bool> {
         self.session.value(&format!("SELECT timeline_id = {TIMELINE} FROM pg_control_checkpoint()"))
     }

@@ -1,4 +1,5 @@
-//! The verbs of the primary: `start`, `stop`, `alone` and `both`.
+//! The script actions for the primary: `start` (promote), `stop` (demote), `alone` (commit without the replica) and
+//! `both` (wait for the replica again).
 
 use super::cluster::PgCluster;
 use super::control::ControlFile;
@@ -17,7 +18,7 @@ use crate::wait::Deadline;
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// The verb of the background checkpoint.
+/// The name of the driver action that runs a checkpoint in the background after a promotion.
 pub const CHECKPOINT_JOB: &str = "checkpoint";
 /// The time allowed for a clean shutdown, which avoids a rewind. It is short because clients wait while the server
 /// waits for a checkpoint, the archive and a replica that may be gone.
@@ -36,7 +37,8 @@ pub fn start(cluster: &PgCluster) -> Result<()> {
     }
     watermark::verify_identity(cluster)?;
     replay::prepare(cluster)?;
-    // In this order: the control file of a crashed primary is out of date until the server is ready.
+    // Check readiness before reading the control file: after a crash of the primary, that file is out of date until the
+    // server is ready.
     let is_ready = process::phase(cluster) == Some(PostmasterPhase::Ready);
     let control = ControlFile::read(cluster)?;
     if is_ready && control.in_production {
@@ -53,13 +55,15 @@ pub fn start(cluster: &PgCluster) -> Result<()> {
         promote_closed(cluster)?;
     } else {
         match promote_hot(cluster, &control) {
-            // The server runs, but does not let us in. If its data are inconsistent, it refuses this promotion itself.
+            // The server runs but accepts no SQL session from us, so promote it without one. PostgreSQL itself refuses
+            // the promotion if its data are inconsistent.
             Err(error) if error.is_refusal() || matches!(error, Error::Starved(_)) => promote_closed(cluster)?,
             result => result?,
         }
     }
     cluster.data.clear(&[DataMarker::Origin, DataMarker::Replica, DataMarker::RebuildRequested])?;
-    // The new timeline may begin before a record that was cut short.
+    // Forget the highest recorded WAL position: if the last record was incomplete, the new timeline may begin before
+    // that position.
     watermark::clear(cluster)?;
     server::end_comparison(cluster)?;
     settings::complete(cluster)?;
@@ -93,7 +97,8 @@ fn megabytes(value: &str) -> Option<u64> {
     Some(u64::from(number.trim().parse::<u32>().ok()?) * factor)
 }
 
-/// Restarts and promotes without a session. No query and no pause can hold up the replay of such a server.
+/// Restarts the server with `hot_standby` off, and promotes it without an SQL session. In that mode no query or pause
+/// can delay WAL replay.
 fn promote_closed(cluster: &PgCluster) -> Result<()> {
     server::shut_down(cluster, Duration::ZERO)?;
     ServerRole::Primary { keep_mb: None }.write(cluster)?;
@@ -108,12 +113,13 @@ fn expect_at_start(cluster: &PgCluster, names: &str) -> Result<()> {
 
 fn promote(cluster: &PgCluster, is_promoted: impl Fn() -> Result<bool>) -> Result<()> {
     let log = ServerLog::from_here(cluster);
-    // The same request as `pg_ctl promote`.
+    // Request the promotion as `pg_ctl promote` does: create the file `promote`, then signal the postmaster.
     let request = cluster.data.join("promote");
     std::fs::File::create(&request).context("create", &request)?;
     let mut deadline = Deadline::new("the promotion", server::RECOVERY_STALL);
     loop {
-        // Repeated, because the signal also wakes a startup process that has gone to sleep before it read the role.
+        // Send SIGUSR1 on every pass: it also wakes PostgreSQL's startup process, which may have gone to sleep before
+        // reading the primary's settings.
         Postmaster::find(cluster).ok_or_else(|| log.start_failure())?.signal(Signal::USR1);
         if !cluster.standby_signal().exists() && is_promoted()? {
             return Ok(files::touch(&cluster.standby_signal())?);
@@ -128,12 +134,13 @@ fn promote(cluster: &PgCluster, is_promoted: impl Fn() -> Result<bool>) -> Resul
 
 /// Records the new timeline in the control file, where the peer's `pg_rewind` reads it.
 pub fn checkpoint(cluster: &PgCluster) -> Result<()> {
-    // Wait first: a checkpoint would delay the switch to standalone that follows a failover.
+    // Wait before the checkpoint, which would otherwise delay the step after a failover that lets commits proceed
+    // without the replica.
     std::thread::sleep(Duration::from_secs(1));
     SqlSession::local(cluster, server::CLEAN_SHUTDOWN)?.execute("CHECKPOINT")
 }
 
-/// Demotes the server, unless the daemon has not taken it over since setup.
+/// Demotes the primary. Does nothing to the user's original server if the daemon has not started it since setup.
 pub fn stop(cluster: &PgCluster) -> Result<()> {
     if is_origin(cluster) || !demote(cluster)? {
         return Ok(());
@@ -148,7 +155,8 @@ pub fn stop(cluster: &PgCluster) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether the server is still the user's plain primary, which no `start` has touched.
+/// Returns whether the server is still the user's original primary, on which the daemon has not run `start` since
+/// setup.
 pub fn is_origin(cluster: &PgCluster) -> bool {
     cluster.data.has(DataMarker::Origin) && !ServerRole::read(cluster).is_some_and(|role| role.is_primary())
 }
@@ -160,7 +168,7 @@ pub fn may_be_primary(cluster: &PgCluster) -> bool {
         || is_in_production(cluster).unwrap_or(true)
 }
 
-/// Ends a server that may be a primary. Returns whether there was one.
+/// Stops the server if it may be a primary. Returns whether it did so.
 pub fn demote(cluster: &PgCluster) -> Result<bool> {
     if !may_be_primary(cluster) {
         return Ok(false);
@@ -188,7 +196,8 @@ fn require_primary(cluster: &PgCluster) -> Result<Option<u64>> {
 /// Lets commits complete without the replica.
 pub fn alone(cluster: &PgCluster) -> Result<()> {
     let role = ServerRole::Standalone { keep_mb: require_primary(cluster)? };
-    // Commits are blocked, so request the reload before running any query.
+    // Clients' commits are blocked waiting for the replica, so write the new settings and request a reload before
+    // running any query.
     role.write(cluster)?;
     match SqlSession::local(cluster, HEALTH_CHECK_TIMEOUT) {
         Ok(session) => role.apply(cluster, &session),
@@ -228,8 +237,8 @@ pub fn both(cluster: &PgCluster) -> Result<()> {
     ServerRole::Synchronous { since: primary.flushed }.apply(cluster, &session)
 }
 
-/// Commits begin to wait when the checkpointer has read the setting, which may be long after `pg_stat_replication` says so.
-/// The only proof is a commit that is seen waiting: one session commits, and another watches it.
+/// Verifies that commits wait for the replica: one session commits, and another sees it waiting. `pg_stat_replication`
+/// is no proof, because commits wait only once the checkpointer has read the setting, which may be much later.
 fn prove_that_commits_wait(cluster: &PgCluster, watcher: &SqlSession) -> Result<()> {
     let name = format!("systole probe {}", std::process::id());
     let commits = format!(

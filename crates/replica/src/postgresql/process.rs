@@ -58,7 +58,8 @@ impl Postmaster {
         Path::new(&self.socket_directory).join(format!(".s.PGSQL.{}", self.port))
     }
 
-    /// Asks whether the server offers TLS, which a new backend answers before it reads any catalog.
+    /// Returns whether the server responds to a new connection. The test is a TLS request, which a backend answers
+    /// before it reads any catalog.
     pub fn accepts_connections(&self, timeout: Duration) -> bool {
         let mut request = Default::default();
         postgres_protocol::message::frontend::ssl_request(&mut request);
@@ -128,7 +129,7 @@ pub fn has_blocked_login(cluster: &PgCluster) -> bool {
 #[derive(Debug)]
 pub struct RecoveryProgress {
     pub segment: String,
-    /// The startup process sleeps, and no WAL receiver feeds it.
+    /// WAL replay is idle: PostgreSQL's startup process is sleeping, and no WAL receiver is fetching more.
     pub is_idle: bool,
 }
 

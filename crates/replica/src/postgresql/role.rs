@@ -1,4 +1,5 @@
-//! The role of the server: a configuration file below `/run`, and the proof that the server has applied it.
+//! Sets the server's replication role, such as primary or replica, through a configuration file in `/run`, and verifies
+//! that the server has applied it.
 //!
 //! The file's first line names the role. Earlier releases wrote the same names, so a running server survives an upgrade of Systole.
 
@@ -29,14 +30,15 @@ pub enum ServerRole {
     Replica {
         conninfo: String,
     },
-    /// A primary whose commits are configured to wait. `keep_mb` raises `wal_keep_size` until the peer has rejoined.
+    /// A primary whose commits are configured to wait for the replica. `keep_mb` raises `wal_keep_size` until the peer
+    /// has rejoined.
     Primary {
         keep_mb: Option<u64>,
     },
     Standalone {
         keep_mb: Option<u64>,
     },
-    /// A primary whose commits are proven to wait since that position.
+    /// A primary whose commits are verified to wait for the replica from the WAL position `since` onwards.
     Synchronous {
         since: Lsn,
     },
@@ -62,13 +64,13 @@ impl ServerRole {
         Ok(as_root(|| ReservedFile(cluster.role_file()).remove())?)
     }
 
-    /// Reserves the space for later changes of role.
+    /// Reserves space in `/run`, so that the role file can be rewritten even when that file system is full.
     pub fn reserve(cluster: &PgCluster) {
         // Ignore errors: the audit reports a full /run.
         let _ = as_root(|| ReservedFile(cluster.role_file()).reserve());
     }
 
-    /// Clears the role, and frees the reserved space.
+    /// Removes the role file, and frees the space reserved for it in `/run`.
     pub fn release(cluster: &PgCluster) -> Result<()> {
         ServerRole::clear(cluster)?;
         Ok(as_root(|| ReservedFile(cluster.role_file()).release())?)
@@ -100,7 +102,8 @@ impl ServerRole {
     /// Writes the role and requests a reload, without waiting for its effect.
     pub fn write(&self, cluster: &PgCluster) -> Result<()> {
         let (name, tuning): (_, &[_]) = match self {
-            // The WAL is needed for the comparison with the peer, and the log for the cause of a failed start.
+            // Keep all WAL for the comparison with the peer, and log in English so that the driver can find the cause
+            // of a failed start.
             ServerRole::Detached => ("copy", &[(KEEP_SIZE, "1TB"), ("lc_messages", "C")]),
             ServerRole::Replica { .. } => ("follower", &[(RETRY_INTERVAL, "1s")]),
             // Keep the retry interval short, because a promotion can be delayed by one interval.
@@ -117,7 +120,8 @@ impl ServerRole {
         Ok(())
     }
 
-    /// Writes the role and reads it back from the server. Lines that keep it from taking effect are commented out.
+    /// Writes the role file, and waits until the server has applied it. Configuration lines that prevent this are
+    /// commented out.
     pub fn apply(&self, cluster: &PgCluster, session: &SqlSession) -> Result<()> {
         self.write(cluster)?;
         let (name, expected) = self.defining_setting();

@@ -23,13 +23,13 @@ const UNIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for a start or stop by another program. Interfering would make its `systemctl` call fail.
 const FOREIGN_JOB: Duration = Duration::from_secs(20);
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The number of start attempts. A start can collide with the unit's previous job, and replay can raise the required
-/// limits.
+/// The number of attempts to start the server. A start can collide with an earlier systemd job, and WAL replay can
+/// demand higher limits, such as `max_connections`.
 const ATTEMPTS: u32 = 4;
-/// The number of idle samples (about ten seconds) after which a standby is taken to lack the WAL that it needs to open.
-/// It would wait for ever.
+/// After this many polls without replay progress (about ten seconds), a starting standby is assumed to lack the WAL
+/// that it needs to accept connections. It would wait for ever.
 const STARVED_SAMPLES: u32 = 250;
-/// The runtime file that marks a server which was started only to report its position.
+/// The runtime file that marks a server which was started only to report its WAL position.
 const OPENED: &str = "opened";
 const REOPEN_INTERVAL: Duration = Duration::from_secs(2);
 const LAUNCH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,9 +40,11 @@ const TEMPORARY: &str = " # for one start by Systole";
 pub enum StartMode {
     /// Start with the configuration on disk, unchanged.
     Plain,
-    /// In recovery and open for queries, with limits as high as the WAL requires.
+    /// Start as a standby that accepts queries, with limits such as `max_connections` raised as far as the WAL
+    /// requires.
     HotStandby,
-    /// In recovery and closed to clients until its promotion. Only this mode accepts lowered limits.
+    /// Start as a standby that refuses clients until its promotion. Only this mode allows limits such as
+    /// `max_connections` to be below the old primary's.
     ClosedStandby,
 }
 
@@ -52,8 +54,8 @@ pub fn ensure_running(cluster: &PgCluster, mode: StartMode) -> Result<()> {
     result.and(set_temporary(cluster, &[]))
 }
 
-/// Starts a standby that cannot start at boot because a limit was lowered. The daemons wait for its position before they promote
-/// either node. This does not wait for the recovery.
+/// Starts a standby that could not start at boot because a limit such as `max_connections` was lowered. The daemons
+/// need its WAL position before they promote either node. Does not wait for recovery.
 pub fn open_for_comparison(cluster: &PgCluster, control: &ControlFile) -> Result<()> {
     if cluster.is_being_upgraded() || files::is_newer_than(&cluster.runtime_file(OPENED), REOPEN_INTERVAL) {
         return Ok(());
@@ -74,7 +76,7 @@ pub fn is_open_for_comparison(cluster: &PgCluster) -> bool {
     cluster.runtime_file(OPENED).exists()
 }
 
-/// Removes the comparison marker.
+/// Removes the marker file which says that the server was started only to report its WAL position.
 pub fn end_comparison(cluster: &PgCluster) -> Result<()> {
     Ok(as_root(|| files::remove(&cluster.runtime_file(OPENED)))?)
 }
@@ -99,7 +101,8 @@ fn wait_for_start(cluster: &PgCluster, mode: StartMode) -> Result<()> {
             }
             Some(PostmasterPhase::Starting) => {
                 if let Some(RecoveryProgress { segment, is_idle }) = RecoveryProgress::observe(cluster) {
-                    // A starved process wakes now and then to look for WAL, so one busy sample does not reset the count.
+                    // A startup process that lacks WAL wakes now and then to look for more, so one busy sample does not
+                    // reset the idle count.
                     idle_samples = if is_idle { idle_samples + 1 } else { idle_samples.saturating_sub(5) };
                     if idle_samples >= STARVED_SAMPLES {
                         return Err(Error::Starved(segment));
@@ -236,7 +239,8 @@ impl ServerLog<'_> {
         format!("{} (see {})", cause.unwrap_or("no cause was logged"), self.cluster.log_file().display())
     }
 
-    /// Distinguishes bad data, which a base backup replaces, from everything else, which it would not fix.
+    /// Builds the error for a failed start. It distinguishes bad data, which a base backup would fix, from all other
+    /// causes.
     pub fn start_failure(&self) -> Error {
         match self.cluster.value_at_start("port") {
             Err(error) => Error::StartFailed(error.to_string()),

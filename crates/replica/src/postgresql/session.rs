@@ -20,7 +20,8 @@ pub const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Keeps frequent checks and the role's password out of the log. Only a superuser may set these.
 const QUIET: &str = "-c log_statement=none -c log_min_duration_statement=-1 -c log_duration=off -c pgaudit.log=none";
 
-/// Overrides the defaults by which a site could change what our queries do.
+/// Returns the session options that shield the driver's queries from the user's defaults, such as `search_path` and
+/// timeouts.
 pub fn options(version: u32) -> String {
     let settings = [
         (13, "search_path=pg_catalog"),
@@ -46,7 +47,7 @@ pub fn conninfo(parameters: &[(&str, &str)]) -> String {
 
 enum SqlTransport {
     Library(Box<(Runtime, Client)>),
-    /// Runs `psql`, for what the client library lacks here: TLS, and connecting through a WAL sender's slot.
+    /// Runs queries through `psql`. Used when the server requires TLS, or has only a replication connection slot free.
     Psql {
         program: PathBuf,
         conninfo: String,

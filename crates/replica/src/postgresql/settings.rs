@@ -1,4 +1,5 @@
-//! `conf.d/systole.conf`, and the lines of the user's configuration that would defeat it.
+//! Writes Systole's PostgreSQL settings to `conf.d/systole.conf`, and finds the user's configuration lines that
+//! conflict with them.
 
 use super::cluster::PgCluster;
 use super::conf::{ConfEntry, ConfLocation, PgConfiguration, is_on, quote};
@@ -48,20 +49,21 @@ pub fn complete(cluster: &PgCluster) -> Result<()> {
         files::write(&file, template(cluster), 0o644)?;
     }
     let edited = files::edit_lines(&file, |lines| {
-        // Every process would log the missing file at every reload.
+        // Stop including the `.origin` marker file once it is gone, or every server process would log its absence at
+        // every reload.
         lines.retain(|line| !line.ends_with(b".origin'") || cluster.data.has(DataMarker::Origin));
         if !lines.iter().any(|line| line.starts_with(b"restore_command")) {
             lines.insert(1, NO_RESTORE.into());
         }
     });
-    // Neither edit is worth failing a promotion for.
+    // Only print the error: a failed update of the settings file must not fail a promotion.
     if let Err(error) = edited {
         crate::protocol::print(error);
     }
     Ok(())
 }
 
-/// Lists the user's lines that compete with the driver for the replication.
+/// Lists the user's configuration lines that conflict with the driver's replication settings.
 pub fn conflicts<'a>(cluster: &PgCluster, configuration: &'a PgConfiguration) -> Vec<&'a ConfEntry> {
     conflicts_with(
         &[cluster.settings_file(), cluster.role_file(), cluster.data.marker_path(DataMarker::Origin)],
@@ -97,7 +99,8 @@ fn conflicts_with<'a>(ours: &[PathBuf], configuration: &'a PgConfiguration) -> V
     configuration.entries.iter().filter(is_conflict).collect()
 }
 
-/// Comments the conflicting lines out. The alternative is a database that is down, frozen or silently unprotected.
+/// Comments out the user's lines that conflict with the driver's replication settings. They could leave the database
+/// down, frozen or silently unprotected.
 pub fn disable_conflicts(cluster: &PgCluster) -> Result<()> {
     Ok(conflicts(cluster, &cluster.configuration()).iter().try_for_each(|entry| entry.location.disable())?)
 }

@@ -24,7 +24,8 @@ pub fn setup(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     if request.secret.is_empty() {
         return Err(Error::NoSecret);
     }
-    // The settings alone prove nothing: they may have been copied from the peer.
+    // Systole's settings file does not prove that setup has run on this node, because it may have been copied from the
+    // peer.
     let is_managed = cluster.standby_signal().exists()
         || cluster.data.has(DataMarker::Incomplete)
         || ServerRole::read(cluster).is_some();
@@ -51,11 +52,12 @@ fn undone(cause: Error, undo: Result<()>) -> Error {
     }
 }
 
-/// Repairs the settings, the password, the access rule and the role, without a restart.
+/// Repairs an existing setup without a restart: the settings file, the password file, the `pg_hba.conf` rule and the
+/// `systole` database role.
 fn refresh(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     settings::complete(cluster)?;
     access::write_password(cluster, &request.secret)?;
-    // A rule that the user has narrowed stays as it is.
+    // Leave `pg_hba.conf` alone if it already admits the peer, because the user may have narrowed Systole's rule.
     let is_admitted = SqlSession::local(cluster, QUERY_TIMEOUT).and_then(|session| {
         let peer = ReplicationObservation::take(&session)?.peer_host().and_then(|host| host.parse().ok());
         Ok(peer.is_some() && access::admits_peer(&access::rules(&session)?, peer))
@@ -69,7 +71,7 @@ fn refresh(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     }
     match cluster.lock() {
         Ok(_lock) if cluster.has_complete_data() => server::ensure_running(cluster, StartMode::HotStandby),
-        // The daemon's rejoin starts the server.
+        // The data are locked or incomplete, so leave starting the server to the daemon's `rejoin` action.
         _ => Ok(()),
     }
 }
@@ -79,9 +81,9 @@ fn first_setup(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     let snapshot = FileSnapshot::take([cluster.settings_file(), origin, cluster.password_file(), cluster.hba_file()])?;
     access::write_password(cluster, &request.secret)?;
     let peer = match PeerServer::find(cluster, request) {
-        // The peer is this node's own replica.
+        // This node has the original data and the peer is its replica, so do not copy from the peer.
         Ok(peer) if cluster.data.has(DataMarker::Origin) && !peer.is_primary => None,
-        // This includes a home node whose disk was replaced.
+        // Copy the data from the peer, even on the home node, whose disk may have been replaced.
         Ok(peer) => Some(peer),
         Err(Error::PeerUnreachable { .. } | Error::PeerUnknown(_)) if request.is_home => None,
         Err(error) => {
@@ -122,7 +124,8 @@ fn set_up_replica(cluster: &PgCluster, peer: &PeerServer, snapshot: &FileSnapsho
     if peer.is_primary { rejoin::follow(cluster, peer) } else { server::ensure_running(cluster, StartMode::HotStandby) }
 }
 
-/// Leaves the user's server a writable primary, until the daemon starts the group.
+/// Sets up the node that has the user's original data. Its server stays a writable primary until the daemon starts the
+/// group.
 fn set_up_origin(cluster: &PgCluster, request: &VerbEnvironment, snapshot: &FileSnapshot) -> Result<()> {
     server::ensure_running(cluster, StartMode::Plain)?;
     let session = match SqlSession::local(cluster, QUERY_TIMEOUT) {
@@ -152,7 +155,7 @@ fn convert(cluster: &PgCluster, request: &VerbEnvironment, session: SqlSession) 
         DataMarker::RebuildRequested,
     ])?;
     if !cluster.value_at_start(STANDBY_NAMES)?.is_empty() {
-        // Settings that an earlier release left here would freeze all commits.
+        // Delete any existing Systole settings file: one left by an earlier release would block all commits.
         files::remove(&cluster.settings_file())?;
     }
     write_settings(cluster)?;
@@ -213,8 +216,8 @@ pub fn remove(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     Ok(())
 }
 
-/// Preserves the `listen_addresses` of the setup. Clients may depend on it, and would be locked out at the next
-/// restart.
+/// Keeps the `listen_addresses` value that setup added, although Systole's settings are removed. Otherwise clients
+/// could be locked out at the next restart.
 fn keep_listening(cluster: &PgCluster) -> Result<()> {
     let file = cluster.etc.join("conf.d/listen_addresses.conf");
     let configuration = cluster.configuration();

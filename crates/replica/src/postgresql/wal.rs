@@ -29,7 +29,7 @@ impl Lsn {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// Returns the last byte of a log that ends here.
+    /// Returns the position one byte earlier, which is the last byte of a WAL that ends at `self`.
     pub fn previous(self) -> Lsn {
         Lsn(self.0.saturating_sub(1))
     }
@@ -52,7 +52,7 @@ impl<'de> serde::Deserialize<'de> for Lsn {
 pub struct TimelineHistory(pub Vec<(u32, Lsn)>);
 
 impl TimelineHistory {
-    /// Joins the text of a timeline's history file and that timeline itself.
+    /// Builds the history from the ancestors listed in a `.history` file, followed by `timeline`, which ends at `end`.
     pub fn new(file: &str, timeline: u32, end: Lsn) -> TimelineHistory {
         let ancestors = file.lines().filter_map(|line| {
             let mut words = line.split_whitespace();
@@ -75,7 +75,7 @@ impl TimelineHistory {
         common
     }
 
-    /// Returns the last promotion before a position.
+    /// Returns the WAL position of the last timeline switch (promotion) before `position`.
     pub fn switch_before(&self, position: Lsn) -> Lsn {
         self.0.iter().map(|(_, end)| *end).rfind(|end| *end < position).unwrap_or_default()
     }

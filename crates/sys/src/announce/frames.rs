@@ -32,8 +32,8 @@ pub(crate) fn gratuitous_arp(mac: [u8; 6], ip: Ipv4Addr, operation: u8) -> Vec<u
 /// sender is about to take the address.
 pub(crate) const TAKEOVER_MARKER: [u8; 6] = *b"\x02SYSTO";
 
-/// Builds an ARP request for `ip`. A source of 0.0.0.0 signals the intent to take the address (RFC 5227, 2.1.1);
-/// `takes` signals it with any source.
+/// Builds an ARP request for `ip`. It signals that the sender is about to take `ip` if `from` is 0.0.0.0 (RFC 5227,
+/// 2.1.1) or `takes` is set.
 pub(crate) fn arp_request(mac: [u8; 6], from: Ipv4Addr, ip: Ipv4Addr, takes: bool) -> Vec<u8> {
     let mut frame = Vec::with_capacity(42);
     arp_head(&mut frame, mac, ARP_REQUEST);
@@ -104,7 +104,7 @@ fn ipv6(mac: [u8; 6], to_mac: [u8; 6], (from, to): (Ipv6Addr, Ipv6Addr), mut icm
     // Ethernet type; then version 6, no class, no flow.
     frame.extend([0x86, 0xdd, 0x60, 0, 0, 0]);
     frame.extend((icmp.len() as u16).to_be_bytes());
-    // Hop limit 255 proves that no router has passed it on.
+    // Neighbour discovery requires hop limit 255, which proves that no router has forwarded the packet.
     frame.extend([ICMPV6, 255]);
     frame.extend(from.octets());
     frame.extend(to.octets());

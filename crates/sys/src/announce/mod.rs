@@ -43,8 +43,8 @@ impl Announcer {
     /// Opens an announcer on an interface that has already been looked up.
     pub fn on(interface: &Interface) -> io::Result<Announcer> {
         let (socket, mac) = packet_socket(interface, "announce addresses")?;
-        // Exceeding the default limit needs CAP_NET_ADMIN. Without it part of a burst may be lost, which the caller's
-        // repeats make up for.
+        // Enlarging the send buffer beyond the default limit needs CAP_NET_ADMIN. If that fails, some announcements may
+        // be lost, but the caller repeats them.
         let _ = rustix::net::sockopt::set_socket_send_buffer_size_force(&socket, SEND_BUFFER);
         let router = is_router(&interface.name);
         let arp = link_address(interface.index, ETH_P_ARP)?;
@@ -90,7 +90,7 @@ pub(crate) fn packet_socket(interface: &Interface, purpose: &str) -> io::Result<
     Ok((socket, mac))
 }
 
-/// Does this machine forward IPv6 on that interface?
+/// Returns whether this host forwards IPv6 on the named interface.
 pub(crate) fn is_router(name: &str) -> bool {
     let forwards = std::fs::read_to_string(format!("/proc/sys/net/ipv6/conf/{name}/forwarding"));
     forwards.is_ok_and(|text| text.trim() == "1")

@@ -9,7 +9,8 @@ use std::ptr::{self, NonNull};
 const UNIT: usize = 16;
 const HEADER: usize = 4;
 const ALIGN: usize = 8;
-/// Cache blocks of up to 1 KiB, which covers 99 % of the 30 million allocations of a rehearsal.
+/// The number of size classes. They cover blocks of up to 1 KiB: 99 % of the 30 million allocations of `systole
+/// rehearse`.
 const CLASSES: usize = 64;
 /// The maximum number of bytes cached per thread.
 const BUDGET: usize = 256 << 10;
@@ -18,7 +19,8 @@ const BUDGET: usize = 256 << 10;
 static HEAP: Heap = Heap;
 
 thread_local! {
-    // The standard library promises that this does not call the global allocator.
+    // The standard library guarantees that using this thread-local does not call the global allocator, which would
+    // recurse.
     static CACHE: BlockCache = const { BlockCache { first: [const { Cell::new(None) }; CLASSES], bytes: Cell::new(0) } };
 }
 
@@ -38,7 +40,7 @@ impl SizeClass {
     }
 }
 
-/// A free block begins with the link to the next one of its class.
+/// The pointer at the start of a free block, to the next free block of the same size class.
 type FreeListLink = Option<NonNull<u8>>;
 
 struct BlockCache {
@@ -49,7 +51,7 @@ struct BlockCache {
 impl BlockCache {
     fn take(&self, class: SizeClass) -> Option<*mut u8> {
         let block = self.first[class.0].get()?;
-        // SAFETY: the cache owns the block, and `keep` wrote a link into it.
+        // SAFETY: the cache owns the block, and `keep` wrote a pointer to the next free block into it.
         self.first[class.0].set(unsafe { block.cast::<FreeListLink>().read() });
         self.bytes.set(self.bytes.get() - class.layout().size());
         Some(block.as_ptr())
@@ -65,7 +67,7 @@ impl BlockCache {
             return false;
         }
         self.bytes.set(bytes);
-        // SAFETY: the smallest class has the room and the alignment of a link.
+        // SAFETY: even a block of the smallest size class has the size and alignment for a `FreeListLink`.
         unsafe { block.cast::<FreeListLink>().write(self.first[class.0].replace(NonNull::new(block))) };
         true
     }
@@ -75,7 +77,8 @@ impl Drop for BlockCache {
     fn drop(&mut self) {
         for class in (0..CLASSES).map(SizeClass) {
             while let Some(block) = self.take(class) {
-                // SAFETY: by the contract of `keep`.
+                // SAFETY: the cache holds only unused blocks that `System` allocated with their size class's layout, as
+                // `keep` requires.
                 unsafe { System.dealloc(block, class.layout()) };
             }
         }
@@ -84,19 +87,19 @@ impl Drop for BlockCache {
 
 struct Heap;
 
-// SAFETY: every block comes from `System` and returns to it with the same layout: that of its class, which is at least as large and as
-// aligned as the one asked for, or else its own. A block leaves the cache before it is handed out.
+// SAFETY: every block is allocated and freed by `System` with the same layout: its size class's (at least as large and
+// aligned as requested), or the requested one if it has no class. A block leaves the cache before it is handed out.
 unsafe impl GlobalAlloc for Heap {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let class = SizeClass::of(layout);
         let cached = class.and_then(|class| CACHE.try_with(|cache| cache.take(class)).ok()?);
-        // SAFETY: neither layout is empty.
+        // SAFETY: both the caller's layout and a size class's layout have a non-zero size.
         cached.unwrap_or_else(|| unsafe { System.alloc(class.map_or(layout, SizeClass::layout)) })
     }
 
     /// Large blocks are not written to, so that their pages stay out of memory until they are used.
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: neither layout is empty.
+        // SAFETY: both the caller's layout and a size class's layout have a non-zero size.
         unsafe { System.alloc_zeroed(SizeClass::of(layout).map_or(layout, SizeClass::layout)) }
     }
 

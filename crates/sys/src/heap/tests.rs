@@ -25,7 +25,7 @@ impl Block {
 
     fn fill_from(&self, start: usize) {
         assert!(self.0.addr().is_multiple_of(self.1.align()));
-        // SAFETY: within the block.
+        // SAFETY: the write from `start` to the block's size stays within the block.
         unsafe { self.0.add(start).write_bytes(self.2, self.1.size() - start) };
     }
 }

@@ -75,7 +75,7 @@ pub(super) fn remove(address: &InterfaceAddress) -> NetlinkRequest {
     NetlinkRequest { kind: DELETE_ADDRESS, flags: 0, bytes: address_message(address, 0) }
 }
 
-/// struct ifaddrmsg and the address itself.
+/// Encodes a `struct ifaddrmsg` header, followed by the IP address.
 fn address_message(address: &InterfaceAddress, flags: u8) -> Vec<u8> {
     let family = if address.ip.is_ipv4() { AF_INET } else { AF_INET6 };
     let mut bytes = vec![family as u8, address.prefix, flags, 0];

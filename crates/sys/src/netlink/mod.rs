@@ -28,7 +28,7 @@ use socket::{NetlinkPayload, NetlinkRequest, NetlinkSocket};
 use std::collections::BTreeSet;
 use std::io;
 
-/// The acknowledgements of this many requests fit into the smallest usual receive buffer.
+/// The number of requests sent in one write. Their acknowledgements fit into the smallest usual receive buffer.
 const BATCH: usize = 100;
 
 /// A connection to the kernel's table of interfaces and addresses, in the network namespace of the opening thread.
@@ -94,7 +94,8 @@ impl Netlink {
     /// since a leftover address is worse than one that must be added again.
     pub fn remove_addresses(&mut self, addresses: &[InterfaceAddress]) -> Vec<io::Result<RemoveOutcome>> {
         self.keep_secondaries(addresses);
-        // Remove in reverse order, because each removal of a primary address triggers another promotion.
+        // Remove in reverse order: whenever a subnet's primary address is removed, the kernel has to promote a
+        // secondary one.
         let messages = addresses.iter().rev().map(encode::remove).collect();
         let results = self.change(messages);
         results.into_iter().rev().map(address::removed).collect()

@@ -69,7 +69,7 @@ pub(super) fn is_change(kind: u16, body: &[u8]) -> bool {
     matches!(kind, NEW_ROUTE | DELETE_ROUTE) && body.first() == Some(&AF_INET) && body.len() >= 12 && to_others
 }
 
-/// struct rtmsg and its attributes.
+/// Decodes the next hop from a route message: a `struct rtmsg` and its attributes.
 fn decode(body: &[u8]) -> Option<NextHop> {
     let (header, rest) = body.split_first_chunk::<12>()?;
     if header[0] != AF_INET {

@@ -17,8 +17,8 @@ const SCOPE_HOST: u8 = 254;
 /// The only scope that IPv6 routes have.
 const SCOPE_GLOBAL: u8 = 0;
 const TYPE_LOCAL: u8 = 2;
-/// The routing protocol numbers that identify Systole's routes. They are also the metrics, so that the kernel's own
-/// route takes priority and our two kinds do not collide.
+/// The routing protocol numbers of Systole's lasting and temporary local routes. They also serve as metrics, so that
+/// the kernel's own route takes priority and the two kinds do not collide.
 const PROTOCOL_SYSTOLE: u8 = 115;
 const PROTOCOL_TEMPORARY: u8 = 116;
 
@@ -89,7 +89,7 @@ fn head(ip: IpAddr, protocol: u8) -> [u8; 8] {
     }
 }
 
-/// struct rtmsg and its attributes.
+/// Encodes a local route for `ip` as a `struct rtmsg` and its attributes.
 fn local(ip: IpAddr, index: u32, protocol: u8) -> Vec<u8> {
     let mut bytes = head(ip, protocol).to_vec();
     bytes.extend([0; 4]);

@@ -90,8 +90,8 @@ impl NetlinkSocket {
         Ok(first)
     }
 
-    /// Sends one request between the begin and end messages of a transaction. Older kernels do not acknowledge those
-    /// two.
+    /// Sends one request between the begin and end messages of a transaction. Older kernels do not acknowledge `begin`
+    /// and `end`.
     pub fn transaction(
         &mut self,
         begin: &NetlinkRequest,

@@ -61,7 +61,7 @@ impl NftTables {
     }
 }
 
-/// struct nfgenmsg.
+/// Encodes `struct nfgenmsg`, the header of a netfilter message.
 fn header(family: u8, resource: u16) -> Vec<u8> {
     let [high, low] = resource.to_be_bytes();
     vec![family, 0, high, low]

@@ -65,7 +65,7 @@ fn each_request_of_many_has_its_own_result() {
         let _right = cable();
         let mut netlink = Netlink::open().unwrap();
         let index = netlink.interface("left").unwrap().index;
-        // More than one write, with a few that must fail in between.
+        // Add enough addresses to need several netlink batches, including a few that must fail.
         let mut many: Vec<InterfaceAddress> = vec![v4(index, 0); 350];
         for (n, address) in many.iter_mut().enumerate() {
             address.ip = IpAddr::from(Ipv4Addr::from(0x0a0a_0000 + n as u32 + 1));

@@ -72,7 +72,8 @@ impl NetlinkWatch {
     fn of(groups: u32) -> io::Result<NetlinkWatch> {
         let socket = NetlinkSocket::open(groups)?;
         rustix::io::ioctl_fionbio(&socket, true)?;
-        // Exceeding the default limit needs CAP_NET_ADMIN. Without it, overruns merely happen sooner.
+        // Enlarging the receive buffer beyond the default limit needs CAP_NET_ADMIN. A smaller buffer merely overflows
+        // sooner.
         if rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, RECEIVE_BUFFER).is_err() {
             rustix::net::sockopt::set_socket_recv_buffer_size(&socket, RECEIVE_BUFFER)?;
         }

@@ -49,7 +49,7 @@ impl SystemdNotifier {
             }
         };
         let socket = UnixDatagram::unbound()?;
-        // A manager that hangs must not make us hang.
+        // Never block on the socket, so that a hung systemd cannot hang this process.
         socket.set_nonblocking(true)?;
         Ok(SystemdNotifier { socket, to })
     }

@@ -5,7 +5,8 @@ use socket2::SockFilter;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// The kernel bounds the memory of a filter; with more addresses every claim passes.
+/// The most addresses that one filter compares, because the kernel limits its size. With more, frames about any address
+/// pass.
 const ADDRESSES_MAX: usize = 256;
 /// The capture length for accepted frames, large enough not to truncate any.
 const WHOLE: u32 = 0xffff;
@@ -18,7 +19,7 @@ const RETURN: u16 = 0x06;
 // Offsets from the start of the Ethernet header.
 const ARP_SENDER: u32 = 28;
 const IPV6_NEXT_HEADER: u32 = 20;
-/// The last four bytes of the source.
+/// The offset of the last four bytes of the IPv6 source address.
 const IPV6_SOURCE_END: u32 = 34;
 const ICMPV6_TYPE: u32 = 54;
 /// The last four bytes of the target address. User space compares the other twelve.

@@ -52,7 +52,8 @@ impl NeighbourSocket {
         Ok(NeighbourSocket { socket, mac, to, v6 })
     }
 
-    /// Receives only claims to these addresses, so that a busy network does not keep waking the listener.
+    /// Restricts the socket to frames whose sender says that it has one of `ips`, so that a busy network does not keep
+    /// waking the listener.
     ///
     /// Frames that are already queued still arrive, as do those for IPv6 addresses with the same last four bytes.
     ///
@@ -156,8 +157,8 @@ impl AsFd for NeighbourSocket {
     }
 }
 
-/// Parses an ARP frame. A sender address is a claim to that address. A request without one, or with Systole's marker,
-/// is a probe for its target.
+/// Parses an ARP frame. A sender address shows that the sender has that address. A request without one, or with
+/// `TAKEOVER_MARKER`, shows that the sender is about to take the target address.
 fn of_arp(frame: &[u8]) -> Option<ArpObservation> {
     let arp = frame.get(14..42)?;
     // Ethernet, IPv4, lengths 6 and 4, request or reply.
@@ -175,8 +176,8 @@ fn of_arp(frame: &[u8]) -> Option<ArpObservation> {
     Some(ArpObservation { ip: IpAddr::V4(if is_probe { target } else { sender }), mac, is_probe, wants })
 }
 
-/// Parses a neighbour discovery frame. An advertisement claims its target. A solicitation claims its source address or,
-/// without one, is a probe for its target.
+/// Parses a neighbour discovery frame. The sender has an advertisement's target address, or a solicitation's source
+/// address. A solicitation without a source is a probe for its target.
 fn of_icmp(frame: &[u8]) -> Option<ArpObservation> {
     let NdpMessage { mac, sender, target, is_solicitation: asks } = neighbour(frame)?;
     let wants = asks.then_some(target.into());
@@ -196,7 +197,7 @@ struct NdpMessage {
 fn neighbour(frame: &[u8]) -> Option<NdpMessage> {
     let mac = *frame.get(6..)?.first_chunk::<6>()?;
     let (header, icmp) = frame.get(14..)?.split_at_checked(40)?;
-    // A router would have lowered the hop limit.
+    // Accept only ICMPv6 with hop limit 255: a lower value means that a router has forwarded the packet.
     if header.get(6..8)? != [frames::ICMPV6, 255] {
         return None;
     }

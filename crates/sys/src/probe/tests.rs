@@ -94,7 +94,7 @@ fn who_has_an_address_answers_and_nobody_else_does() {
                 });
             }
         }
-        // A probe from the other host must be distinguishable from a claim.
+        // A host that only probes for an address must be distinguishable from a host that has it.
         let asked = right.run(|| {
             let interface = Netlink::open().unwrap().interface("right").unwrap();
             [("10.9.0.60", false), ("fd09::60", true)]
@@ -163,7 +163,7 @@ fn proxy_answers_for_removed_addresses() {
             }
             client.join().unwrap().unwrap();
         });
-        // Duplicate address detection gets an answer too, but a similar address does not.
+        // The proxy also answers duplicate address detection, but ignores a probe for a merely similar address.
         let nothing = std::os::unix::net::UnixStream::pair().unwrap().0;
         let prober =
             right.run(|| NeighbourSocket::on(&Netlink::open().unwrap().interface("right").unwrap(), true).unwrap());

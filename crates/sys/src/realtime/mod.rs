@@ -92,8 +92,8 @@ fn file_backed_code(line: &str) -> Option<std::ops::Range<usize>> {
 /// The task list of the root cgroup of the v1 CPU controller. A thread can move there without leaving its systemd unit.
 const ROOT_GROUP: &str = "/sys/fs/cgroup/cpu/tasks";
 
-/// Puts the calling thread into SCHED_FIFO at `priority` (1 to 99, [`FIFO_PRIORITY`] when `None`). Children begin in
-/// the ordinary class again (reset on fork), so that no agent ever competes with the beat.
+/// Puts the calling thread into SCHED_FIFO at `priority` (1 to 99, [`FIFO_PRIORITY`] when `None`). Child processes
+/// start with ordinary scheduling, so that no resource script can delay heartbeats.
 pub fn become_fifo(priority: Option<u8>) -> Result<(), RealtimeError> {
     fifo_or_nice(priority.unwrap_or(FIFO_PRIORITY), Path::new(ROOT_GROUP))
 }
@@ -106,8 +106,8 @@ fn fifo_or_nice(priority: u8, root_group: &Path) -> Result<(), RealtimeError> {
     if refused.kind() != io::ErrorKind::PermissionDenied || !allowed {
         return Err(RealtimeError::Fifo(refused, priority));
     }
-    // The process has the privilege, so its cgroup must lack a real-time budget. Try the root cgroup, without creating
-    // its file.
+    // Real-time scheduling was refused although the process has the privilege, so its cgroup must lack a real-time
+    // budget. Move to the root cgroup, if its `tasks` file exists, and retry.
     let left = std::fs::OpenOptions::new().write(true).open(root_group).and_then(|mut tasks| tasks.write_all(b"0"));
     if left.and_then(|()| schedule(libc::SCHED_FIFO, priority)).is_ok() {
         return Ok(());
@@ -131,7 +131,7 @@ fn schedule(class: libc::c_int, priority: u8) -> io::Result<()> {
 /// The priority of the calling thread, if it is in SCHED_FIFO.
 pub(crate) fn fifo_priority() -> Option<u8> {
     let mut param = ZERO_PARAM;
-    // SAFETY: takes a number and gives one; 0 means the calling thread.
+    // SAFETY: this system call takes no pointers; 0 means the calling thread.
     let policy = unsafe { libc::syscall(libc::SYS_sched_getscheduler, 0) };
     // SAFETY: `param` is a valid sched_param for the whole call.
     let done = unsafe { libc::syscall(libc::SYS_sched_getparam, 0, &raw mut param) };
@@ -144,8 +144,8 @@ pub(crate) fn fifo_priority() -> Option<u8> {
 // SAFETY: a plain C struct of integers, for which zero is a value.
 const ZERO_PARAM: libc::sched_param = unsafe { std::mem::zeroed() };
 
-/// Lets the calling thread's timers fire within a nanosecond of their time instead of the usual 50 microseconds.
-/// (A FIFO thread has no slack anyway; this helps where the class was refused.)
+/// Lets the calling thread's timers fire within a nanosecond of their time instead of the usual 50 microseconds. This
+/// matters only if SCHED_FIFO, which has no timer slack, was refused.
 pub fn timer_slack_1ns() -> Result<(), RealtimeError> {
     rustix::thread::set_current_timer_slack(NonZeroU64::new(1)).map_err(|e| RealtimeError::Slack(e.into()))
 }
@@ -155,8 +155,8 @@ pub fn undumpable() -> Result<(), RealtimeError> {
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable).map_err(|e| RealtimeError::Dumpable(e.into()))
 }
 
-/// Sets how readily the kernel ends this process when memory runs out: -1000 never, 0 ordinary, 1000 first.
-/// Children inherit it: a process that starts services sets 0 first (raising needs no right).
+/// Sets how readily the kernel kills this process when memory runs out: -1000 never, 0 ordinary, 1000 first. Children
+/// inherit the score, so set 0 before starting services; raising it needs no privilege.
 pub fn oom_score_adj(score: i16) -> Result<(), RealtimeError> {
     std::fs::write("/proc/self/oom_score_adj", score.to_string()).map_err(RealtimeError::OutOfMemory)
 }

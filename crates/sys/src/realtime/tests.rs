@@ -26,7 +26,8 @@ fn memory_is_locked_page_by_page() {
 #[test]
 fn fifo_holds_for_the_thread_and_is_reset_in_children() {
     let policy = |text: &str| -> i64 {
-        // Field 41 of /proc/../stat; the name in brackets may hold blanks, so count from its end.
+        // The scheduling policy is field 41 of /proc/PID/stat. The process name may contain spaces, so count from its
+        // closing bracket.
         text.rsplit_once(')').unwrap().1.split_whitespace().nth(38).unwrap().parse().unwrap()
     };
     assert_eq!(fifo_priority(), None);
@@ -46,7 +47,8 @@ fn fifo_holds_for_the_thread_and_is_reset_in_children() {
 #[test]
 fn a_group_without_a_budget_is_left_or_else_named_and_the_highest_nice_value_taken() {
     let root = Path::new("/sys/fs/cgroup/cpu");
-    // `SKIPPED` is the marker of `systole_lab::skip`, on which this crate cannot depend.
+    // A failure message with `SKIPPED` marks the test as skipped. This crate cannot depend on `systole_lab::skip`,
+    // which normally writes it.
     assert!(root.join("cpu.rt_runtime_us").exists(), "SKIPPED: this test needs cgroup v1 and CONFIG_RT_GROUP_SCHED");
     let group = root.join(format!("systole-test-{}", std::process::id()));
     std::fs::create_dir(&group).expect("this test needs root");
@@ -77,7 +79,7 @@ fn an_impossible_priority_is_an_error_that_names_the_limit() {
 fn slack_becomes_one_nanosecond() {
     std::thread::spawn(|| {
         timer_slack_1ns().unwrap();
-        // SAFETY: reads a number of the calling thread.
+        // SAFETY: this `prctl` takes no pointers, and only returns the calling thread's timer slack.
         assert_eq!(unsafe { libc::prctl(libc::PR_GET_TIMERSLACK) }, 1);
     })
     .join()

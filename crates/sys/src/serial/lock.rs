@@ -10,7 +10,7 @@ use std::time::Duration;
 /// The lock directories. The first writable one is used.
 pub(super) const DIRECTORIES: [&str; 2] = ["/run/lock", "/var/lock"];
 
-/// Stale locks removed before giving up.
+/// How many times a stale lock file is removed before locking the port fails.
 const TRIES: usize = 5;
 /// How long another program may take to open a port after locking it.
 const OPENS_WITHIN: Duration = Duration::from_secs(5);

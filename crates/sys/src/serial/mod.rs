@@ -29,7 +29,7 @@ pub struct SerialLink {
     incoming: SerialInput,
     path: PathBuf,
     baud: u32,
-    /// `None` where there is no lock directory to write to.
+    /// The port's lock file. `None` if no lock directory is writable.
     lock: Option<SerialLock>,
 }
 
@@ -124,7 +124,8 @@ impl SerialLink {
         Ok(tcflush(&self.fd, QueueSelector::OFlush)?)
     }
 
-    /// False when there was no directory for the lock file, so that another program may use the line too.
+    /// Whether the port has a lock file. If no lock directory was writable, it has none, and another program may use
+    /// the port too.
     pub fn locked(&self) -> bool {
         self.lock.is_some()
     }

@@ -30,7 +30,7 @@ fn bytes_cross_the_cable_unchanged_both_ways() {
     let ends = null_modem().unwrap();
     let mut a = line(&ends[0]);
     let mut b = line(&ends[1]);
-    // Every value: nothing is translated, stripped, echoed or taken as a control character.
+    // Send all 256 byte values: none may be translated, stripped, echoed or treated as a control character.
     let all: Vec<u8> = (0..=255).collect();
     assert_eq!(a.write(&all).unwrap(), all.len());
     carry(&ends[0], &ends[1]);
@@ -92,7 +92,7 @@ fn a_hang_up_is_an_error() {
     let pty = Pty::open().unwrap();
     let mut link = line(&pty);
     drop(pty);
-    // Another test may be starting a program, which holds a copy of the master until its exec.
+    // Wait for the hang-up: a child process of another test may hold a copy of the pty's master until it calls exec.
     let fd = link.as_fd().try_clone_to_owned().unwrap();
     let error = wait_for(&fd, || link.read(&mut [0; 10]).err());
     assert_eq!(error.kind(), io::ErrorKind::BrokenPipe);
@@ -182,7 +182,7 @@ fn the_lock_is_there_while_the_line_is_open() {
     let link = SerialLink::open_locking(&pty.path, 19200, &[missing.as_path(), dir.path()]).unwrap();
     assert!(link.locked());
     assert_eq!(fs::read_to_string(&file).unwrap(), format!("{:>10}\n", std::process::id()));
-    // A second name of the same line is the same lock.
+    // Opening the same port through a symbolic link must find the same lock.
     let alias = dir.path().join("modem");
     std::os::unix::fs::symlink(&pty.path, &alias).unwrap();
     let text = SerialLink::open_locking(&alias, 19200, &[dir.path()]).unwrap_err().to_string();
@@ -218,7 +218,7 @@ fn a_lock_counts_while_its_process_has_the_line() {
     // The lock's process ID has been reused by an unrelated program.
     old_lock(&file, other.id());
     drop(open().unwrap());
-    // A process that has just locked the line is about to open it.
+    // A fresh lock is respected even if its owner has not opened the port yet.
     fs::write(&file, format!("{:>10}\n", other.id())).unwrap();
     assert_eq!(open().unwrap_err().kind(), io::ErrorKind::ResourceBusy);
     // The lock's owner is a zombie.
@@ -232,7 +232,8 @@ fn a_lock_counts_while_its_process_has_the_line() {
     let held = fs::File::open(&file).unwrap();
     held.try_lock().unwrap();
     assert!(open().unwrap_err().to_string().contains("uses it"));
-    // Closing it is not enough while a process that another test is starting holds a copy.
+    // Unlock explicitly: closing the file does not release the flock while another test's child process has a copy of
+    // the descriptor.
     held.unlock().unwrap();
     drop(open().unwrap());
     other.wait().unwrap();

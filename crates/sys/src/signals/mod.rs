@@ -10,23 +10,23 @@ use std::sync::atomic::{AtomicI32, Ordering};
 /// The signals that Systole handles or sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Signal {
-    /// TERM
+    /// SIGTERM.
     Terminate,
-    /// INT
+    /// SIGINT.
     Interrupt,
-    /// HUP
+    /// SIGHUP.
     HangUp,
-    /// USR1
+    /// SIGUSR1.
     User1,
-    /// USR2
+    /// SIGUSR2.
     User2,
-    /// CHLD: a child ended; several ends may arrive as one signal.
+    /// SIGCHLD: a child process has exited. Several exits may arrive as one signal.
     Child,
-    /// KILL; can be sent, never received.
+    /// SIGKILL, which can be sent but never caught.
     Kill,
-    /// STOP; can be sent, never received.
+    /// SIGSTOP, which can be sent but never caught.
     Stop,
-    /// CONT
+    /// SIGCONT.
     Continue,
 }
 
@@ -43,7 +43,7 @@ const ALL: [(Signal, i32); 9] = [
 ];
 
 impl Signal {
-    /// The kernel's number.
+    /// Returns the kernel's number for this signal.
     pub fn number(self) -> i32 {
         ALL.iter().find(|(s, _)| *s == self).map_or(0, |(_, n)| *n)
     }
@@ -75,11 +75,11 @@ impl Signal {
 #[derive(Debug)]
 pub struct SignalPipe {
     reader: OwnedFd,
-    /// Kept open as long as the handler may write to it.
+    /// The pipe's write end, kept open as long as the signal handler may write to it.
     _writer: OwnedFd,
 }
 
-/// The descriptor that the handler writes to, or -1 if there is no reader.
+/// The pipe descriptor that the signal handler writes to, or -1 if no `SignalPipe` is open.
 static WRITER: AtomicI32 = AtomicI32::new(-1);
 
 impl SignalPipe {
@@ -92,7 +92,8 @@ impl SignalPipe {
             let text = "signals are already read elsewhere in this process";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
         }
-        // Build the value first, so that an error below drops it and detaches the handler.
+        // Build the `SignalPipe` first, so that an error below drops it, which detaches the signal handler from the
+        // pipe.
         let opened = SignalPipe { reader, _writer: writer };
         for signal in signals {
             catch(signal.number())?;
@@ -120,7 +121,7 @@ impl SignalPipe {
 }
 
 impl Drop for SignalPipe {
-    /// The signals stay caught, and are without effect.
+    /// Detaches the pipe. The signal handlers stay installed, so later signals are ignored.
     fn drop(&mut self) {
         WRITER.store(-1, Ordering::SeqCst);
     }

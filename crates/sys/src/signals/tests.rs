@@ -58,7 +58,8 @@ fn a_signal_the_parent_had_blocked_is_heard_all_the_same() {
 #[test]
 fn children_have_no_signal_blocked_ignored_or_caught() {
     let _turn = turn();
-    // Not CHLD: a signal stays caught, and the children of other tests would interrupt waits and fill the pipe of the next listener.
+    // Leave out SIGCHLD: its handler would stay installed, and other tests' child processes would then interrupt waits
+    // and fill the next test's signal pipe.
     let wanted = [Signal::Terminate, Signal::Interrupt, Signal::HangUp];
     let _signals = SignalPipe::open(&wanted).unwrap();
     let bits = wanted.iter().fold(0, |bits, s| bits | 1_u64 << (s.number() - 1));
@@ -83,7 +84,7 @@ fn only_one_listens_and_kill_cannot_be_caught() {
     assert_eq!(SignalPipe::open(&[Signal::User2]).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
     drop(first);
     assert!(SignalPipe::open(&[Signal::Kill]).is_err());
-    // The failed `open` has released the reader, and a signal that arrives without a reader is dropped.
+    // The failed `open` must not prevent a new `SignalPipe`, and a signal that arrives while none is open is dropped.
     send_to_this_thread(Signal::User2);
     assert_eq!(SignalPipe::open(&[Signal::User2]).unwrap().next(), None);
 }

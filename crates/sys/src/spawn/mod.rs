@@ -18,8 +18,8 @@ pub fn bridge_pair() -> io::Result<(UnixStream, OwnedFd)> {
     Ok((ours, theirs.into()))
 }
 
-/// Takes the bridge socket from standard input and puts `/dev/null` there, so that programs started later cannot write
-/// to it. Fails if standard input is not a Unix stream socket.
+/// Takes the socket to the parent process from standard input and puts `/dev/null` there, so that programs started
+/// later cannot write to the socket. Fails if standard input is not a Unix stream socket.
 pub fn bridge_from_stdin() -> io::Result<UnixStream> {
     take_over(rustix::stdio::stdin(), |null| Ok(rustix::stdio::dup2_stdin(null)?))
 }

@@ -1,4 +1,4 @@
-//! Tests of the bridge socket and of process groups.
+//! Tests of the socket pair between a parent and its child process, and of process groups.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;

@@ -44,7 +44,7 @@ impl DatagramBatch {
         let mut controls = [ControlBuffer([0; 64]); DATAGRAMS];
         let mut senders: [SockAddrStorage; DATAGRAMS] = std::array::from_fn(|_| SockAddrStorage::zeroed());
         let mut parts = [libc::iovec { iov_base: std::ptr::null_mut(), iov_len: ROOM }; DATAGRAMS];
-        // SAFETY: plain C structs of integers and pointers, for which zero is a value.
+        // SAFETY: `mmsghdr` is a plain C struct of integers and pointers, for which all-zero bytes are valid.
         let mut headers: [libc::mmsghdr; DATAGRAMS] = unsafe { std::mem::zeroed() };
         let rooms = self.bytes.chunks_exact_mut(ROOM).zip(&mut parts);
         for ((header, (room, part)), (sender, control)) in
@@ -60,12 +60,13 @@ impl DatagramBatch {
         }
         let fd = socket.as_raw_fd();
         let flags = libc::MSG_DONTWAIT as _;
-        // SAFETY: every pointer in the headers points to something that lives through the call and has the length beside it.
+        // SAFETY: every buffer that `headers` points to outlives the call, and has the length that the header states.
         let got = unsafe { libc::recvmmsg(fd, headers.as_mut_ptr(), DATAGRAMS as _, flags, std::ptr::null_mut()) };
         let count = usize::try_from(got).map_err(|_| io::Error::last_os_error())?;
         let received = headers.iter().zip(senders).zip(&controls).take(count);
         for (envelope, ((header, sender), control)) in self.envelopes.iter_mut().zip(received) {
-            // SAFETY: the kernel has written an address of that length, or none and the length 0 into zeroed storage.
+            // SAFETY: the kernel has written a sender address of `msg_namelen` bytes. Without one, the length is 0 and
+            // the storage is still zeroed.
             let from = unsafe { SockAddr::new(sender, header.msg_hdr.msg_namelen) }.as_socket();
             let stamp = control.0.get(..header.msg_hdr.msg_controllen as _).and_then(stamp);
             *envelope = DatagramMetadata { len: header.msg_len as usize, stamp, from };

@@ -31,7 +31,7 @@ pub struct DatagramInfo {
 /// holds.
 #[derive(Debug)]
 pub struct UdpLink {
-    /// `None` for a unicast link that shares another one's socket.
+    /// The receiving socket. `None` for a unicast link that receives through another link's socket.
     receiver: Option<receive::TimestampedSocket>,
     sender: socket2::Socket,
     to: SocketAddr,
@@ -53,7 +53,8 @@ impl UdpLink {
         Ok(UdpLink::new(receiver, sender, to))
     }
 
-    /// `mcast device group port ttl loop`. With `loopback` our own frames come back.
+    /// Opens an IPv4 multicast link, for the `mcast` directive. With `loopback`, this node also receives its own
+    /// frames.
     pub fn mcast(device: &str, group: Ipv4Addr, port: u16, ttl: u8, loopback: bool) -> io::Result<UdpLink> {
         let to = SocketAddr::from((group, port));
         let index = open::index(device)?;
@@ -64,7 +65,7 @@ impl UdpLink {
         Ok(UdpLink::new(receiver, sender, to))
     }
 
-    /// `mcast6 device group port hops loop`.
+    /// Opens an IPv6 multicast link, for the `mcast6` directive.
     pub fn mcast6(device: &str, group: Ipv6Addr, port: u16, ttl: u8, loopback: bool) -> io::Result<UdpLink> {
         let index = open::index(device)?;
         let to = SocketAddr::V6(SocketAddrV6::new(group, port, 0, index));
@@ -86,7 +87,7 @@ impl UdpLink {
         UdpLink::unicast(device, SocketAddr::V4(peer), any)
     }
 
-    /// `ucast6 device peer`. A link-local peer needs no scope: the device is known.
+    /// Opens an IPv6 unicast link, for the `ucast6` directive. A link-local `peer` gets its scope from `device`.
     pub fn ucast6(device: &str, peer: SocketAddrV6, port: u16) -> io::Result<UdpLink> {
         let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
         UdpLink::unicast(device, scoped(peer, open::index(device)?), any)
@@ -117,12 +118,12 @@ impl UdpLink {
         })
     }
 
-    /// The other side's address for a unicast link; the group's or the broadcast address for the others.
+    /// Returns the destination: the peer's address for a unicast link, otherwise the multicast or broadcast address.
     pub fn peer(&self) -> IpAddr {
         self.to.ip()
     }
 
-    /// False for a link made by [`UdpLink::sending_only`]: waiting for it is useless.
+    /// Whether the link has a receiving socket to poll. False for a link made by [`UdpLink::sending_only`].
     pub fn receives(&self) -> bool {
         self.receiver.is_some()
     }

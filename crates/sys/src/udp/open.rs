@@ -106,7 +106,7 @@ pub(super) fn join_v4(socket: &Socket, group: Ipv4Addr, index: u32) -> io::Resul
             ),
         )
     })?;
-    // Only this group, not whatever another program on this machine has joined.
+    // Receive only this multicast group, not the groups that other programs on this host have joined.
     socket.set_multicast_all_v4(false)
 }
 

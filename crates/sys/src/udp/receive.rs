@@ -7,7 +7,7 @@ use socket2::{SockFilter, Socket};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
-/// A step of the wall clock beyond this makes the kernel's stamps useless for the datagrams that were waiting.
+/// If the wall clock jumps by more than this, the kernel's arrival timestamps of queued datagrams are ignored.
 const STEP_NS: i128 = 1_000_000_000;
 /// PACKET_LOOPBACK of linux/if_packet.h.
 const LOOPED_BACK: u32 = 5;

@@ -81,13 +81,13 @@ fn the_moment_is_that_of_arrival_not_of_reading() {
         let ours = UdpLink::bcast("left", PORT, &[]).unwrap();
         let mut theirs = there(&right, || UdpLink::bcast("right", PORT, &[]));
         let fd = theirs.as_fd().try_clone_to_owned().unwrap();
-        // The kernel switches stamping on a moment after the first socket asked for it, and stamps what arrived before
-        // that when it is read; so the first datagrams may miss it, but not all of them.
+        // The kernel enables arrival timestamps shortly after the first socket requests them. Earlier datagrams get the
+        // time of reading instead, so send several.
         let stamped_on_arrival = (0..50).any(|_| {
             ours.send(b"early").unwrap();
             assert_eq!(crate::wait::poll(&mut [wait::PollFd::new(&fd, wait::PollFlags::IN)], None).unwrap(), 1);
             let arrived = monotonic_ns();
-            // Reading late: a later moment than `arrived` would be the moment of reading.
+            // Delay the read, so that a timestamp taken when reading would be later than `arrived`.
             std::thread::sleep(std::time::Duration::from_millis(30));
             next(&mut theirs).1.at_ns <= arrived
         });
@@ -106,7 +106,7 @@ fn a_stepped_wall_clock_makes_the_moment_now() {
     assert_eq!(receiver.clock(50 * second, 15 * second)(stamp(105)), 15 * second);
     assert_eq!(receiver.clock(51 * second, 16 * second)(stamp(50)), 15 * second);
     assert_eq!(receiver.clock(9000 * second, 17 * second)(stamp(51)), 17 * second);
-    // A stamp from the future and none at all.
+    // A timestamp in the future and a missing timestamp both become the current time.
     assert_eq!(receiver.clock(9001 * second, 18 * second)(stamp(9900)), 18 * second);
     assert_eq!(receiver.clock(9002 * second, 19 * second)(None), 19 * second);
 }
@@ -120,7 +120,7 @@ fn multicast_reaches_its_group_and_loops_back_when_asked() {
         let mut theirs = there(&right, move || UdpLink::mcast("right", group, PORT, 1, false));
         heard(&ours, &mut theirs, b"to all");
         assert_eq!(next(&mut ours).0, b"to all");
-        // Their loop is off: what they send reaches us, not them.
+        // The peer's link has multicast loopback off, so its datagram reaches us but not the peer itself.
         heard(&theirs, &mut ours, b"back");
         assert!(waiting(&mut theirs).is_empty());
     });
@@ -148,7 +148,7 @@ fn unicast_with_two_peers_shares_one_receiver() {
     in_private_network(|| {
         let right = cable();
         let peer = |n: u8| SocketAddrV4::new(Ipv4Addr::new(10, 9, 0, n), PORT);
-        // As in a file that is the same on both nodes: one line for each node, the own one included.
+        // Open a unicast link to each node, including this one, as with an ha.cf that is identical on both nodes.
         let mut first = UdpLink::ucast("left", peer(1), PORT).unwrap();
         let second = UdpLink::ucast("left", peer(2), PORT).unwrap().sending_only();
         let mut theirs = there(&right, move || UdpLink::ucast("right", peer(1), PORT));
@@ -236,7 +236,8 @@ fn a_machine_without_a_daemon_refuses_and_an_open_port_does_not() {
         let mut theirs = there(&right, || UdpLink::ucast("right", SocketAddrV4::new([10, 9, 0, 1].into(), PORT), PORT));
         until(|| !refuses());
         assert!(!refuses(), "the daemon is there");
-        // The socket that is bound to the device goes first, even if another one is older.
+        // The link's socket, which is bound to the interface, gets the datagrams even while `OpenPort` has the same
+        // port open.
         let held = there(&right, || OpenPort::hold(PORT, false));
         waiting(&mut theirs);
         heard(&ours, &mut theirs, b"beat");

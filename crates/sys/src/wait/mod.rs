@@ -36,7 +36,7 @@ fn nanoseconds(t: Timespec) -> u64 {
 }
 
 fn timespec(ns: u64) -> Timespec {
-    // Both quotients fit: u64::MAX nanoseconds are 584 years.
+    // The casts cannot overflow: `u64::MAX` nanoseconds are only 584 years.
     Timespec { tv_sec: (ns / NS_PER_S) as _, tv_nsec: (ns % NS_PER_S) as _ }
 }
 
@@ -91,7 +91,7 @@ pub fn writable(fd: &PollFd<'_>) -> bool {
     fd.revents().intersects(PollFlags::OUT | PollFlags::HUP | PollFlags::ERR)
 }
 
-/// The other side is gone or the descriptor is broken.
+/// Whether `poll` reported a hang-up, an error or an invalid descriptor.
 pub fn broken(fd: &PollFd<'_>) -> bool {
     fd.revents().intersects(PollFlags::HUP | PollFlags::ERR | PollFlags::NVAL)
 }

@@ -104,13 +104,13 @@ impl WatchdogDevice {
         if kind.is_fifo() {
             return Ok(WatchdogDevice { file, timeout });
         }
-        // SAFETY: the number belongs to this type, which is plain integers.
+        // SAFETY: the `GET_SUPPORT` ioctl writes one `WatchdogInfo`, which contains only integers.
         unsafe { ioctl(&file, Getter::<GET_SUPPORT, WatchdogInfo>::new()) }.map_err(|_| WatchdogProblem::Other)?;
         let mut seconds = i32::try_from(timeout.as_secs()).unwrap_or(i32::MAX);
-        // SAFETY: the number belongs to an int, which the driver reads and sets.
+        // SAFETY: the `SET_TIMEOUT` ioctl reads and writes one int.
         let set = unsafe { ioctl(&file, Updater::<SET_TIMEOUT, i32>::new(&mut seconds)) };
         if set.is_err() {
-            // SAFETY: the number belongs to an int, which the driver sets.
+            // SAFETY: the `GET_TIMEOUT` ioctl writes one int.
             seconds = unsafe { ioctl(&file, Getter::<GET_TIMEOUT, i32>::new()) }.unwrap_or(seconds);
         }
         Ok(WatchdogDevice { file, timeout: Duration::from_secs(u64::try_from(seconds).unwrap_or_default().max(1)) })

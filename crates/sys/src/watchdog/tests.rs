@@ -28,7 +28,8 @@ fn a_pipe_shows_what_a_device_would_get() {
     device.feed().unwrap();
     device.close().unwrap();
     let mut got = Vec::new();
-    // A process that another test is starting holds a copy of the writing end until its exec.
+    // Retry until end of file: another test's child process may hold a copy of the pipe's write end until it calls
+    // exec.
     crate::testing::until(|| reader.read_to_end(&mut got).is_ok());
     assert_eq!(got, b"\0\0V");
 }

@@ -1,4 +1,5 @@
-//! Typed reasons for starting and stopping a group. Programs use these; the sentence beside them may be reworded.
+//! Machine-readable reasons for starting and stopping a group. Programs should use these, because the human-readable
+//! messages may be reworded.
 
 use crate::names::NodeName;
 use serde::{Deserialize, Serialize};
@@ -35,7 +36,7 @@ pub enum StartCause {
     FailedOnPeer,
     /// A peer has shut down cleanly.
     PeerLeft,
-    /// A peer runs no group and reaches no other voter.
+    /// A peer reports that it runs no group, and that it hears neither the other nodes nor the witness.
     PeerIsolated,
     /// A peer sends no heartbeats on any link.
     PeerSilent,
@@ -84,7 +85,7 @@ pub enum StopCause {
     AddressesExpired,
     /// This node has lost quorum.
     NoQuorum,
-    /// The peer holds the write grant.
+    /// This node's data may be stale, because the peer has permission to commit writes alone (the write grant).
     StaleReplica,
     /// A peer runs the group too, and wins the conflict.
     SplitBrain,

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 /// The events that led to one start or stop, timed by the node's monotonic clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupDecision {
-    /// The time of the decision. The heartbeat and the job for the hands process go out at the same time.
+    /// The time of the decision to start or stop the group. The job and the heartbeat that announces it are sent at the
+    /// same time.
     pub at: Moment,
     /// The time at which an operator requested the move on this node.
     #[serde(default)]
@@ -16,7 +17,7 @@ pub struct GroupDecision {
     /// The peer whose failure, release or shutdown allowed the start.
     #[serde(default)]
     pub from: Option<NodeName>,
-    /// The time at which that peer first reported that it was stopping the group.
+    /// The time at which the peer in `from` first reported that it was stopping the group.
     #[serde(default)]
     pub letting_go: Option<Moment>,
     #[serde(default)]
@@ -35,7 +36,8 @@ pub struct SilenceTimeline {
     /// The time of the first liveness request that the peer did not answer.
     pub questioned: Option<Moment>,
     pub verdict: Moment,
-    /// Whether the peer was declared dead before deadtime, and if not, why. `None` if only an ARP reply delayed it.
+    /// Whether the peer was declared dead before deadtime, and if not, why. `None` if an ARP reply was the only reason
+    /// to wait.
     pub limit: Option<TimeoutReason>,
 }
 

@@ -33,17 +33,18 @@ pub enum Input {
     Power { link: LinkName, power: PowerSignal },
     /// The interfaces for a group's service addresses have changed. Until the first such input, the settings apply.
     Placed { group: GroupId, place: AddressPlacement },
-    /// The result of a group's leader check has changed. `said` is the response, for messages.
+    /// The check of whether this node is the application's leader (`follow=`) has a new result. `said` is the check's
+    /// response, for messages.
     #[serde(rename = "Followed")]
     LeaderChecked { group: GroupId, lead: LeaderState, said: String },
     /// A ping node, or a member of a `ping_group`, has answered.
     Pinged { node: NodeName },
-    /// The hands process has started and has inspected every group.
+    /// The hands process, which runs the resources, has started and has checked which groups are running.
     HandsUp { found: Vec<(GroupId, GroupCondition)> },
     /// The hands process has exited; the heart process restarts it.
     HandsDown,
-    /// The persisted statistics of a peer's heartbeat gaps over the last seven days, including this incarnation's
-    /// reports.
+    /// The persisted statistics of a peer's heartbeat gaps over the last seven days, including the gaps seen since this
+    /// daemon started.
     Gaps { node: NodeName, observed: ObservedGaps },
     /// The maintenance record that the previous daemon persisted.
     #[serde(rename = "Paused")]
@@ -62,7 +63,8 @@ pub enum Input {
     },
     /// A resource has failed; `why` names it. The hands process stops monitoring the group until it is started again.
     ///
-    /// On a standby, this means that a warm service has failed, or that a stray resource keeps reappearing.
+    /// On a standby, this means that a service which runs on all nodes (`warm=yes`) has failed, or that a resource
+    /// which should be stopped keeps reappearing.
     ResourceFailed { group: GroupId, why: String },
     /// A group has started here, but a port that worked on another node refuses connections. Repeated while that lasts.
     PortRefused { group: GroupId, why: String },
@@ -126,7 +128,8 @@ pub enum ClusterRequest {
     TakeoverNow,
     /// Like `TakeoverNow`, even if this node's replica may lack committed writes.
     AcceptLoss,
-    /// Request the write grant for the group with this key, whose primary has lost its replica.
+    /// Request permission to commit writes alone (the write grant) for the group with this key, whose primary has lost
+    /// its replica.
     Outdate { group: String },
     /// Move one group, named by its key, to a node.
     Move { group: String, node: NodeName },

@@ -31,11 +31,12 @@ pub enum JobKind {
     Start,
     /// Stop the resources from right to left, continuing after a failed stop. Idempotent.
     Stop,
-    /// Like `Stop`, but leave the warm services running. Idempotent.
+    /// Like `Stop`, but keep the services that run on all nodes (`warm=yes`). Idempotent.
     Yield,
-    /// Start only the warm services. After a failure, stop those that were started. Idempotent.
+    /// Start only the services that run on all nodes (`warm=yes`). After a failure, stop those that were started.
+    /// Idempotent.
     Warm,
-    /// Stop the warm services of a group that is otherwise stopped. Idempotent.
+    /// Stop the services that run on all nodes (`warm=yes`), in a group that is otherwise stopped. Idempotent.
     Cool,
     /// Check which resources are running, without changing anything.
     Inspect,
@@ -75,7 +76,7 @@ pub enum GroupCondition {
     LastsInPart { for_s: u32 },
 }
 
-/// The state of a group's warm services on a standby.
+/// The state, on a standby, of a group's warm services: those that run on all nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum WarmState {

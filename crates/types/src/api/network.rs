@@ -26,9 +26,10 @@ pub enum NetworkRequest {
     /// that the store accepts writes.
     #[serde(rename = "Folder")]
     Store { create: Option<NewStoreEntry> },
-    /// Write a challenge to the witness store, or verify the peer's.
+    /// Test that both nodes use the same witness store: write a random value to it, or read back the peer's value.
     Challenge { step: ChallengeStep },
-    /// Try to acquire term `number` of a write grant in the witness store, then read the latest term.
+    /// Ask the witness store for permission to commit writes alone, by creating term `number` of the write grant. Then
+    /// read the latest term.
     #[serde(rename = "Right")]
     Grant { copy: GroupId, number: u64 },
     /// Query whether the node is powered off. With `shoot`, fence it first.
@@ -64,7 +65,8 @@ pub enum NetworkResponse {
         node: NodeName,
         any: bool,
     },
-    /// A changed result of the ARP test, which the hands process runs without a request.
+    /// A new result of the test whether the network answers ARP requests from a cache. The hands process runs this test
+    /// unasked.
     ArpTested(ArpTest),
     /// The latest entry of the witness store, or an error message for the operator.
     #[serde(rename = "Folder")]
@@ -74,7 +76,7 @@ pub enum NetworkResponse {
     Challenged {
         result: ChallengeResult,
     },
-    /// The witness store's identity and latest term, or `None` if the request failed.
+    /// The witness store's identity and its latest record of which node may write alone. `None` if the request failed.
     #[serde(rename = "Right")]
     Grant {
         copy: GroupId,
@@ -102,9 +104,10 @@ pub struct ArpTest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChallengeStep {
-    /// Write a random value under the next name of this node, and read it back.
+    /// Write a random value to this node's next numbered entry in the witness store, and read it back.
     Post,
-    /// Try to create the name of the peer's challenge, and read its value.
+    /// Check the entry that the peer wrote to the witness store: try to create it again, which must fail, and read its
+    /// value.
     Verify(StoreChallenge),
 }
 
@@ -114,7 +117,7 @@ pub enum ChallengeStep {
 pub enum ChallengeResult {
     Posted(StoreChallenge),
     Verified,
-    /// The peer has written a newer challenge meanwhile.
+    /// The peer has meanwhile written a newer test value to the witness store.
     Superseded,
     /// The store has answered, and the answer shows that it cannot be a witness.
     Failed(StoreFault),

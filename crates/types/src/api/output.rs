@@ -131,7 +131,7 @@ pub enum Event {
     ConfigurationDiffers {
         node: NodeName,
     },
-    /// A frame from an earlier incarnation of a peer was rejected.
+    /// A frame from an earlier run of a peer's daemon was rejected.
     OldGeneration {
         node: NodeName,
         heard: Generation,
@@ -141,7 +141,8 @@ pub enum Event {
     UnknownNode {
         node: NodeName,
     },
-    /// This node has raised its generation, because a peer had seen a higher one (lost state or a wrong clock).
+    /// This node has raised its generation (its daemon start counter), because a peer had seen a higher one. The cause
+    /// is lost state or a wrong clock.
     GenerationRaised {
         generation: Generation,
     },
@@ -197,7 +198,8 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cause: Option<GroupCause>,
     },
-    /// A step of legacy Heartbeat's three-phase switchover. `hold` is relative to the node `from`.
+    /// A step of legacy Heartbeat's three-phase switchover. `hold` selects the groups that move, as seen from the node
+    /// `from`.
     Standby {
         from: NodeName,
         to: NodeName,
@@ -243,7 +245,8 @@ pub enum Event {
         interface: String,
         by: String,
     },
-    /// The guard has caught the core violating an assertion. An unsafe start or message was dropped.
+    /// The guard, which checks the core's outputs independently, has found a safety rule violated. An unsafe start or
+    /// message was dropped.
     AssertionFailed {
         rule: Assertion,
         what: String,
@@ -266,7 +269,7 @@ pub enum Event {
         left_ms: u64,
         groups: Vec<String>,
         why: String,
-        /// Another node sends the notification.
+        /// Whether another node notifies the administrator of this maintenance change.
         elsewhere: bool,
     },
     /// The quorum has come into force, or is no longer in force.
@@ -279,7 +282,8 @@ pub enum Event {
         from: u64,
         to: u64,
     },
-    /// A safeguard has failed or recovered. The observer reports this.
+    /// Something that a failover depends on, such as the witness or a fence device, has failed or recovered. `Observer`
+    /// reports this.
     Safeguard {
         check: SafeguardCheck,
     },
@@ -294,7 +298,8 @@ pub enum Event {
         key: String,
         over: bool,
     },
-    /// The replication of a group between this node and `node` has changed. `number` is the term of the write grant.
+    /// The replication of a group between this node and `node` has changed. `number` is the current term of the write
+    /// grant (the permission to commit alone).
     #[serde(rename = "copy")]
     Replication {
         group: GroupId,
@@ -332,7 +337,7 @@ pub enum GroupChange {
     Released,
     /// A running resource has failed, and is being restarted.
     Restarting,
-    /// The warm services are running, so this node can take the group.
+    /// The services that run on all nodes (`warm=yes`) are up on this standby, so it can take the group.
     Ready,
     /// This standby cannot take the group at present.
     Unfit,
@@ -358,7 +363,7 @@ pub enum ReplicationChange {
     Alone,
     /// The replica is in sync.
     Complete,
-    /// The peer has taken this node's write grant by force.
+    /// The peer has taken this node's permission to commit writes alone (the write grant) by force.
     Overridden,
 }
 
@@ -401,7 +406,7 @@ pub enum StandbyStep {
     NoReply,
 }
 
-/// The invariants that the guard enforces.
+/// The safety rules that the guard, an independent check of the core's outputs, enforces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Assertion {
     /// No group is started while a peer has claimed it within the last deadtime.

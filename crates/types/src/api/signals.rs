@@ -13,7 +13,7 @@ pub enum PowerSignal {
     Lost,
 }
 
-/// The result of the leader check, for a group that follows a leader.
+/// Whether this node is the leader of an application such as Patroni, according to a group's `follow=` check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LeaderState {

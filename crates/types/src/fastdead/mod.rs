@@ -48,7 +48,8 @@ const REFUSED: Duration = Duration::from_millis(100);
 /// The duration of a host check. A kernel answers within a millisecond even if its daemon hangs, but one probe in ten
 /// may be lost.
 pub const HOST_CHECK_TIME: Duration = Duration::from_millis(200);
-/// The number of heartbeats that a peer must miss if no neighbour confirms that our network works.
+/// The number of heartbeats that a peer must miss after its direct link loses carrier, if no neighbour confirms that
+/// our network works.
 const UNWITNESSED: u32 = 3;
 const PROBES_MIN: u32 = 3;
 const PROBES_MAX: u32 = 250;

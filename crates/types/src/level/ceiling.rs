@@ -2,7 +2,7 @@
 
 use super::{GroupSafeguards, LevelLimit, SafeguardEvidence, Safeguards, StorageKind};
 
-/// The limit of a cluster in which no single fault causes a split brain.
+/// Returns what limits the protection level of a cluster in which no single fault causes a split brain.
 pub fn ceiling(safeguards: &Safeguards, evidence: &SafeguardEvidence) -> LevelLimit {
     let quorum = safeguards.has_quorum(evidence);
     let fence = safeguards.has_fence(evidence);
@@ -17,7 +17,8 @@ pub fn ceiling(safeguards: &Safeguards, evidence: &SafeguardEvidence) -> LevelLi
     let unsafe_storage = |group: &GroupSafeguards| match group.storage {
         StorageKind::None => None,
         StorageKind::SharedDisk if !fence => Some(StorageKind::SharedDisk),
-        // A group can have a replica beside its shared disk.
+        // A group with a shared disk can also have a replica, so check for both kinds of storage whether a replica
+        // lacks a quorum.
         StorageKind::Replica | StorageKind::SharedDisk => {
             (group.needs_grant && !quorum).then_some(StorageKind::Replica)
         }

@@ -14,7 +14,7 @@ pub use ceiling::ceiling;
 /// Two nodes may have an address for this long during a failover. Longer is a split brain.
 pub const OVERLAP_MAX: Duration = Duration::from_millis(500);
 
-/// The parts of a configuration that decide its level.
+/// The parts of a configuration that decide its protection level (0 to 4).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Safeguards {
     pub nodes: usize,
@@ -32,7 +32,7 @@ pub struct Safeguards {
     pub groups: Vec<GroupSafeguards>,
 }
 
-/// The parts of one group that decide the level.
+/// The properties of one group that affect the cluster's protection level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupSafeguards {
     /// The group's display name.
@@ -41,9 +41,10 @@ pub struct GroupSafeguards {
     pub nodes: Vec<NodeName>,
     /// The interfaces of the group's service addresses.
     pub interfaces: Vec<LinkName>,
-    /// An answer to an ARP probe for one of its addresses vetoes a failover.
+    /// Whether a failover is vetoed while any host answers an ARP probe for one of the group's addresses.
     pub probed: bool,
-    /// Systole controls a replica in this group, so starting it needs a write grant.
+    /// Systole controls a replica in this group, so starting the group needs a write grant (permission to commit
+    /// without the peer).
     pub needs_grant: bool,
     pub storage: StorageKind,
 }
@@ -61,22 +62,23 @@ pub enum StorageKind {
     UnsafeSharedDisk,
     /// Replication that Systole does not control, such as `drbddisk` without `dopd`.
     UnmanagedReplica,
-    /// A synchronous replica that may run standalone without a write grant (`alone=yes`).
+    /// Synchronous replication with `alone=yes`: a node may commit without its peer, and without anyone's permission.
     UnsafeReplica,
-    /// A synchronous replica that needs a write grant to run standalone.
+    /// Synchronous replication in which a node needs permission (a write grant) to commit without its peer.
     Replica,
 }
 
-/// The known faults of the safeguards. The default is that all of them work.
+/// The known faults in what a failover depends on: links, address expiry, quorum, fence devices and replicas. The
+/// default is no faults.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SafeguardEvidence {
     /// Links on which no heartbeats pass.
     pub failed_links: Vec<LinkName>,
-    /// The kernel refused the lifetime of an address.
+    /// The kernel refused to set an expiry time on a service address.
     pub expiry_failed: bool,
     /// The configured quorum is not in force.
     pub quorum_inactive: bool,
-    /// A node has no fence that has passed its test and answers.
+    /// Some node lacks a fence device that has passed its test and currently responds.
     pub fence_untested: bool,
     /// A replica is out of sync, or its script reports a problem.
     pub replica_not_ready: bool,
@@ -86,19 +88,21 @@ pub struct SafeguardEvidence {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProtectionLevel {
     pub limit: LevelLimit,
-    /// The change that would raise level 0, if there is one. Always `None` for higher levels.
+    /// The change to ha.cf that would raise protection level 0, if there is one. Always `None` for higher levels.
     pub raise: Option<LevelUpgrade>,
 }
 
-/// The reason why a level is not higher. `group` is the display name of the first group concerned, `node` its home
-/// node.
+/// The reason why the protection level is not higher. `group` is the display name of the first group concerned, `node`
+/// its home node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LevelLimit {
     /// Losing the only link looks like the death of the peer.
     SingleLink { group: String, link: LinkName },
-    /// The address outlives a killed daemon, and only ARP probes on that link prevent a failover.
+    /// The service address stays up if the daemon is killed, and only ARP probes on `link` then keep the peer from
+    /// taking it too.
     NoExpiry { group: String, node: NodeName, link: LinkName },
-    /// The group outlives a killed daemon beyond deadtime, and no ARP probe prevents a failover. `link` is a network, if there is one.
+    /// If the daemon is killed, the group keeps running beyond deadtime, and no ARP probe keeps the peer from starting
+    /// it too. `link` is a network link, if there is one.
     OutlivesDaemon { group: String, node: NodeName, link: Option<LinkName> },
     /// When a firewall drops all heartbeats, no ARP probe prevents a failover.
     NoProbe { group: String, node: NodeName },
@@ -116,23 +120,23 @@ pub enum LevelLimit {
     ReplicaNotReady,
     /// No group has data to protect.
     NoData,
-    /// The level is the highest.
+    /// Nothing limits the protection level: it is 4, the highest.
     None,
 }
 
-/// The smallest change to ha.cf that raises a level.
+/// The smallest change to ha.cf that raises the protection level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LevelUpgrade {
-    /// A network to add.
+    /// The interface on which to add a heartbeat link.
     pub link: Option<LinkName>,
     /// Whether to add `#@ expire on`.
     pub expire: bool,
-    /// The level after the change.
+    /// The protection level after this change to ha.cf.
     pub level: u8,
 }
 
 impl LevelLimit {
-    /// The level, 0 to 4, that is left with this limit.
+    /// Returns the protection level, 0 to 4, of a cluster with this limitation.
     pub fn level(&self) -> u8 {
         match self {
             LevelLimit::SingleLink { .. }
@@ -158,7 +162,8 @@ impl Safeguards {
         self.quorum && !evidence.quorum_inactive
     }
 
-    /// Returns whether tested fence devices count towards the level. They do only if a group has a shared disk.
+    /// Returns whether tested fence devices count towards the protection level. They do only if a group has a shared
+    /// disk.
     pub fn relies_on_fences(&self) -> bool {
         let is_shared =
             |group: &GroupSafeguards| matches!(group.storage, StorageKind::SharedDisk | StorageKind::UnsafeSharedDisk);
@@ -192,7 +197,8 @@ pub fn spare_link(links: &[LinkName]) -> LinkName {
     names.find(|name| !links.contains(name)).unwrap_or_else(|| LinkName::from(String::new()))
 }
 
-/// A configuration with the two settings that a [`LevelUpgrade`] changes.
+/// A configuration whose protection level is being computed. Its links and `#@ expire` can be varied to try out a
+/// [`LevelUpgrade`].
 #[derive(Clone)]
 struct LevelCase<'a> {
     safeguards: &'a Safeguards,
@@ -212,8 +218,8 @@ impl LevelCase<'_> {
     fn fails_over_on_silence(&self, group: &GroupSafeguards) -> bool {
         let quorum = self.safeguards.has_quorum(self.evidence);
         let fence = self.safeguards.has_fence(self.evidence);
-        // A write grant from the quorum replaces fencing. Without a quorum, a safe replica waits for fencing or an
-        // operator.
+        // With a quorum, a replica fails over without fencing, because the witness decides which node may write.
+        // Without one, it waits for fencing or an operator, unless it has `alone=yes`.
         let unfenced = (group.needs_grant && quorum) || (!fence && group.storage != StorageKind::Replica);
         unfenced && group.nodes.len() > 1 && (quorum || self.safeguards.nodes == 2)
     }

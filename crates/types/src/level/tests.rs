@@ -38,7 +38,8 @@ fn number(safeguards: &Safeguards, evidence: &SafeguardEvidence) -> u8 {
 #[test]
 fn level_4_needs_a_safeguard_for_every_group_with_data() {
     use StorageKind::{Local, None, Replica, SharedDisk, UnmanagedReplica, UnsafeReplica};
-    // The levels with nothing, with fences, with a quorum, and with both.
+    // Each row has the expected protection levels: with neither fence devices nor quorum, with fence devices, with a
+    // quorum, and with both.
     let table: [(&[StorageKind], [u8; 4]); 10] = [
         (&[None], [2, 2, 3, 3]),
         (&[Local], [2, 2, 3, 3]),

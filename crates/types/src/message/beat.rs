@@ -1,4 +1,5 @@
-//! The payload that Systole adds to each heartbeat: acknowledgements of its peers, and its claim on every group.
+//! The payload that Systole adds to each heartbeat: acknowledgements of the sender's peers, and its state for every
+//! group (its "claims").
 //!
 //! Claims carry state, never events, so a lost heartbeat only causes a delay. See systole-wire for the encoding.
 
@@ -73,11 +74,12 @@ pub struct Beat {
     /// An acknowledgement for each peer whose heartbeats the sender receives.
     #[serde(rename = "hears")]
     pub acks: Vec<PeerAck>,
-    /// One claim per group of the sender's haresources.
+    /// The sender's state, such as idle or running, for each group in its haresources.
     pub claims: Vec<Claim>,
 }
 
-/// Above this many claims, use binary search: every group is looked up on every input.
+/// If a heartbeat has more groups than this, find a group's state by binary search: every group is looked up on every
+/// input.
 const LINEAR_SEARCH_MAX: usize = 16;
 
 impl Beat {
@@ -89,7 +91,7 @@ impl Beat {
         self
     }
 
-    /// Returns the sender's claim on a group, if the heartbeat has one.
+    /// Returns the sender's state for a group, if the heartbeat has one.
     pub fn claim(&self, group: GroupId) -> Option<&Claim> {
         if self.claims.len() > LINEAR_SEARCH_MAX
             && let Ok(place) = self.claims.binary_search_by_key(&group, |claim| claim.group)
@@ -101,8 +103,8 @@ impl Beat {
 
     /// Returns the groups that the sender crashed with, assuming that this was its last heartbeat.
     ///
-    /// These are the groups that it ran, or that its crash notice marks as `Failed`. A clean shutdown marks them as
-    /// `Unable`.
+    /// These are the groups that the sender ran, or that its final heartbeat after a crash marks as `Failed`. A clean
+    /// shutdown marks them as `Unable` instead.
     pub fn groups_at_crash(&self) -> impl Iterator<Item = GroupId> + '_ {
         let died = |c: &Claim| self.leaving && c.state == ClaimState::Idle && c.fitness == Fitness::Failed;
         self.claims.iter().filter(move |c| c.state.runs() || died(c)).map(|c| c.group)
@@ -120,8 +122,8 @@ pub struct PeerAck {
 /// The results of the sender's neighbour probes, used to find out which node clients can still reach.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NeighbourReport {
-    /// True if the sender itself misses the peer's heartbeats on that network; false if it probes because the peer
-    /// does.
+    /// True if the sender misses the peer's heartbeats on the service network. False if it probes its neighbours only
+    /// because the peer misses heartbeats there.
     pub misses: bool,
     pub seen: Vec<NeighbourResult>,
 }
@@ -150,7 +152,7 @@ pub struct MaintenanceRecord {
     pub number: u64,
     /// The time left, or 0 once maintenance has ended. It is relative, so that the nodes' clocks are never compared.
     pub left_ms: u32,
-    /// The time during which a node that missed this record may still follow the previous one.
+    /// How long a node that missed this maintenance record may still be applying the previous one, in milliseconds.
     pub echo_ms: u32,
     /// The groups under maintenance, at most [`MAINTENANCE_GROUPS_MAX`]. Empty means all groups.
     pub groups: Vec<GroupId>,

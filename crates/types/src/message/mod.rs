@@ -19,9 +19,11 @@ pub struct Message {
     pub to: Option<NodeName>,
     /// Addressee's identity (`destuuid`), when the sender knows it.
     pub to_uuid: Option<Uuid>,
-    /// The sender's generation (`hg`). Absent in the ping messages of legacy Heartbeat.
+    /// The sender's generation (`hg`), which grows with every start of its daemon. Absent in the ping messages of
+    /// legacy Heartbeat.
     pub generation: Option<Generation>,
-    /// The sequence number within that generation (`seq`). Absent in types that begin with `NS_`.
+    /// The sequence number (`seq`) within one run of the sender's daemon. Absent in message types that begin with
+    /// `NS_`.
     pub sequence: Option<Sequence>,
     /// The type and payload of the message.
     pub body: MessageBody,
@@ -36,7 +38,8 @@ pub enum MessageBody {
         state: NodeState,
         /// `dt`: the deadtime that peers should apply to the sender, in milliseconds.
         deadtime_ms: Option<u64>,
-        /// `protocol=1` present: flow control and `reqnodes` are expected.
+        /// Whether the message has `protocol=1`, by which a legacy Heartbeat expects flow control and `reqnodes`
+        /// messages.
         flow_control: bool,
         /// Systole's extension. A legacy peer sends none and ignores ours.
         beat: Option<Arc<Beat>>,

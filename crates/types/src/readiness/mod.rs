@@ -6,7 +6,7 @@ pub mod standby;
 use crate::names::NodeName;
 use serde::{Deserialize, Serialize};
 
-/// The newest evidence about one safeguard.
+/// The latest check of one safeguard: something that a failover depends on, such as the witness or a fence device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SafeguardCheck {
     pub safeguard: Safeguard,
@@ -19,20 +19,21 @@ pub struct SafeguardCheck {
     pub age_ms: Option<u64>,
 }
 
-/// The kinds of safeguard.
+/// The things that a failover depends on, and that are verified regularly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Safeguard {
     /// A witness, or a third node.
     Quorum,
     Fence,
-    /// A node is fenced at most once in ten minutes. There is a check only while that would block a failover.
+    /// The limit of fencing a node at most once in ten minutes. It is reported only while it would block a failover.
     FenceLimit,
     /// The synchronous replica of a group.
     Replica,
     /// The service addresses and their ports, as a standby reaches them.
     Service,
-    /// This node could start the groups that run elsewhere, and runs nothing of them.
+    /// This node's readiness as a standby: it could start the groups that run elsewhere, and runs none of their
+    /// resources.
     Standby,
 }
 
@@ -42,11 +43,12 @@ pub enum Safeguard {
 pub enum SafeguardHealth {
     Healthy,
     Failed,
-    /// There is no fresh evidence either way.
+    /// No recent check shows whether the safeguard works.
     Unknown,
 }
 
-/// The last result of `systole fence test` for one device. Only switching shows that a device controls the right machine.
+/// The last result of `systole fence test` for one device. Only actually switching the power shows that a device
+/// controls the right machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FenceTestResult {

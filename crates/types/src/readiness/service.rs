@@ -33,7 +33,7 @@ pub enum ServiceResponse {
 /// The confirmed result for each target, with the address first.
 pub type ServiceResults = Vec<(ServiceTarget, ServiceResponse)>;
 
-/// The probes since the group started on its active node.
+/// The results of a standby's probes of one service address and its ports, since the group started on its active node.
 #[derive(Debug, Clone, Default)]
 pub struct ProbeSeries(BTreeMap<ServiceTarget, MissStreak>);
 
@@ -69,7 +69,8 @@ impl ProbeSeries {
     }
 }
 
-/// The targets that have answered a peer, on any node. Only these count: a firewall may never let the peer in.
+/// The service address and ports that have ever answered a standby's probe. Only their failures count, because a
+/// firewall may always block the standby from the others.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProvenTargets(Vec<ProvenTarget>);
 

@@ -24,7 +24,8 @@ enum FaultState {
 pub struct StandbyEvidence(BTreeMap<(StandbyFault, String), FaultState>);
 
 impl StandbyEvidence {
-    /// Takes the result of one check. A problem is unknown the first time, and failed if the next check finds it too.
+    /// Records the result of one self-check. Returns `Unknown` when a problem is first seen, and `Failed` if the next
+    /// check finds it too.
     pub fn record(&mut self, fault: StandbyFault, subject: &str, problem: Option<&str>) -> SafeguardHealth {
         let key = (fault, subject.to_owned());
         let (suspicion, health) = match (problem, self.0.remove(&key)) {

@@ -28,17 +28,19 @@ pub struct ClusterSettings {
     /// Whether to probe neighbours while heartbeats fail on a service network (`#@ outside`).
     #[serde(default)]
     pub outside: bool,
-    /// Whether to send host probes to the active node. False in recordings of versions without them.
+    /// Whether a standby continuously pings the active node to detect its failure early. False when replaying
+    /// recordings from versions without this feature.
     #[serde(default)]
     #[serde(rename = "pulse")]
     pub host_probe: bool,
-    /// The rules that keep a group on the node that served it apply (decision 45). False in recordings of versions without them.
+    /// Whether to apply the rules that keep a group on the node that has been serving it (decision 45). False when
+    /// replaying recordings from versions without them.
     #[serde(default)]
     pub continuity: bool,
     /// The time without a reply after which a ping node is dead.
     pub deadping: Duration,
-    /// The third voter. `None` for a pair without a witness, for more than three nodes, and in recordings of versions
-    /// without quorum.
+    /// The witness or third node that provides the third vote. `None` for a pair without a witness, for more than three
+    /// nodes, and in recordings from versions without quorum.
     #[serde(default)]
     pub third: Option<QuorumSettings>,
     /// The nodes that have a fence device (`#@ fence`).
@@ -51,8 +53,8 @@ pub struct ClusterSettings {
     pub former: Option<FormerReading>,
 }
 
-/// Version 0.2 derives `warntime` and `initdead` from an explicit `deadtime`, where all others take them from the profile. Nodes
-/// need not agree on these two times, so both readings count as one configuration.
+/// The timing and configuration digest as Systole 0.2 computes them: it derives `warntime` and `initdead` from an
+/// explicit `deadtime`, not from the profile. Nodes need not agree on these two times, so either digest is accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerReading {
     pub timing: Timing,

@@ -122,8 +122,8 @@ impl Timing {
         lifetime.saturating_sub(ROUNDING).max(least)
     }
 
-    /// The lease age at which a node requests an immediate renewal. If the timing allows, regular heartbeats renew it
-    /// earlier.
+    /// The age at which the active node asks for an immediate renewal of its lease (its permission to run groups). If
+    /// the timing allows, regular heartbeats renew the lease earlier.
     pub fn renewal(&self) -> Duration {
         (self.keepalive() + self.suspicion_timeout()).clamp(self.lease() / 3, self.lease() * 6 / 10)
     }
@@ -133,8 +133,8 @@ impl Timing {
         self.lease() - self.renewal()
     }
 
-    /// How much later than the lease the kernel's address lifetime must start, so that it does not expire first with a
-    /// short deadtime.
+    /// The delay from the start of a lease to the start of the service addresses' lifetime. It keeps the addresses from
+    /// expiring before the lease when deadtime is short.
     pub fn lifetime_lag(&self) -> Duration {
         (self.lease() + ROUNDING).saturating_sub(Duration::from_secs(self.address_lifetime_s().unwrap_or(0).into()))
     }

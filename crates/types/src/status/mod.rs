@@ -39,7 +39,8 @@ pub struct ClusterStatus {
     #[serde(default)]
     #[serde(rename = "voices")]
     pub quorum: Option<QuorumStatus>,
-    /// The evidence for each safeguard. The observer adds the quorum, and the hands process adds the fence devices.
+    /// The latest checks of what a failover depends on. `Observer` adds the quorum check, and the hands process adds
+    /// those of the fence devices.
     #[serde(default)]
     pub safeguards: Vec<SafeguardCheck>,
 }
@@ -86,7 +87,7 @@ pub struct NodeStatus {
     /// The node's authentication keys. Older versions do not report them.
     #[serde(default)]
     pub keys: Option<KeyUse>,
-    /// The node has shut down cleanly. The observer adds this and the next field.
+    /// The node has shut down cleanly. `Observer` fills in this field and `seen_by`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped: bool,
     /// The witness or node that still sees this peer while it is unreachable from here.
@@ -149,7 +150,7 @@ pub struct HostProbeStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimeoutReason {
-    /// The evidence about the peer's heartbeats allows a shorter timeout.
+    /// The observed gaps between the peer's heartbeats allow a timeout shorter than deadtime.
     Early,
     /// A direct cable to the peer has lost its signal, and the peer answers no probe.
     Powerless,
@@ -158,7 +159,7 @@ pub enum TimeoutReason {
     HostProbeFailed,
     /// Fast failure detection is disabled (`#@ fastdead off`).
     Off,
-    /// The peer is gone, or no node may act on its silence.
+    /// A shorter timeout would be useless: the peer is already gone, or no node may fail over when its heartbeats stop.
     NoUse,
     /// The peer's frames are being rejected.
     Unread,
@@ -180,8 +181,8 @@ pub enum TimeoutReason {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkPartition {
     pub link: LinkName,
-    /// Whether this node, and whether the peer, reaches the router or else a neighbour. `None` if they know no common
-    /// host.
+    /// Whether this node (first) and the peer (second) reach the router, or else another neighbour. `None` if no such
+    /// host is known to both nodes.
     pub answered: Option<(bool, bool)>,
 }
 
@@ -223,7 +224,8 @@ pub struct LocalLinkStatus {
     /// The peer's power state, for a serial link.
     #[serde(default)]
     pub power: Option<PowerSignal>,
-    /// The power signal has dropped at least once, so it works. A port without that line always shows it as up.
+    /// The serial cable's power signal has dropped at least once, which proves that it works. A port without that
+    /// signal always shows it as up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub proven: bool,
 }
@@ -242,7 +244,7 @@ pub struct PingStatus {
 pub struct GroupStatus {
     pub group: GroupId,
     pub key: String,
-    /// The group's display name. The heart process adds this, and the observer adds the next two fields.
+    /// The group's display name, filled in by the heart process. `Observer` fills in `period` and `waits`.
     #[serde(default)]
     pub name: Option<String>,
     /// The current uptime or downtime. `None` while the group may be running where this node cannot observe it.
@@ -250,14 +252,14 @@ pub struct GroupStatus {
     pub period: Option<UptimePeriod>,
     #[serde(default)]
     pub waits: Option<StartDelay>,
-    /// The effect of the quorum on the group while a peer is unreachable. The observer adds this.
+    /// The effect of the quorum on the group while a peer is unreachable. Filled in by `Observer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<PartitionStatus>,
-    /// Failure detection and the state of the service addresses. The observer adds this.
+    /// The failure detection time and the state of the service addresses. Filled in by `Observer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<GroupNetwork>,
     pub home: NodeName,
-    /// The nodes that may run the group, if `#@ nodes=` excludes others. The observer adds this.
+    /// The nodes that may run the group, if `#@ nodes=` excludes others. Filled in by `Observer`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub only_on: Vec<NodeName>,
     /// The nodes on which the group is known to be active. More than one means a split brain.
@@ -275,10 +277,10 @@ pub struct GroupStatus {
     /// The peers on which the group failed to stop. They block every takeover.
     #[serde(default)]
     pub blocked_on: Vec<NodeName>,
-    /// The state of the group's warm services, if it has any.
+    /// The state of the group's services that run on all nodes (`warm=yes`), if it has any.
     #[serde(default)]
     pub warm: Option<WarmStatus>,
-    /// The result of the leader check, if the group follows a leader.
+    /// Whether this node is the application's leader, if the group has a `follow=` check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follows: Option<FollowStatus>,
     /// The replication state, if the group has a replica.
@@ -288,7 +290,7 @@ pub struct GroupStatus {
     /// A failure on this node that is not recovered because of maintenance.
     #[serde(default)]
     pub left_failed: Option<String>,
-    /// The error, while the group counts as failed on this node. The observer adds this.
+    /// The error message, while the group counts as failed on this node. Filled in by `Observer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
     /// The active nodes that do not serve yet: the group is starting there, or is in a crash loop.
@@ -339,11 +341,12 @@ pub enum StartDelay {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PartitionStatus {
-    /// This node would start the group, but cannot get a vote against `silent`. Waiting does not help.
+    /// This node would start the group, but cannot get a second vote to exclude the unreachable node `silent`. Waiting
+    /// does not help.
     NoQuorum { silent: NodeName },
     /// The unreachable `node` last reported running the group, and the voter `by` still sees that node.
     RunsOn { node: NodeName, by: String },
-    /// The third node still sees `silent`, so it would not vote for this node.
+    /// The third node still sees the node `silent`, so it would not vote for a failover to this node.
     NoVote { silent: NodeName },
 }
 
@@ -365,7 +368,7 @@ pub struct FollowStatus {
     pub said: String,
 }
 
-/// The state of a group's warm services on each node.
+/// The state on each node of a group's warm services: those that also run on the standbys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WarmStatus {
     pub here: WarmState,

@@ -18,7 +18,7 @@ pub struct GroupNetwork {
     pub suspended: bool,
     /// The group runs here, but neither the peer nor a neighbour answers this node.
     pub cut_off: bool,
-    /// The silent peer whose hardware address answers for the group.
+    /// The peer that sends no heartbeats, but whose MAC address still answers ARP for the group's service address.
     pub answering_node: Option<NodeName>,
 }
 
@@ -40,10 +40,10 @@ pub enum DetectionLimit {
     FastdeadOff,
     /// The group has a disk or a database.
     Data,
-    /// A group of the active node has no address that is probed.
+    /// The active node has a group for which no ARP probe can confirm that it has stopped.
     NoArpProbe,
     ArpSuppression,
-    /// A node does not answer the host probe, or is a Heartbeat.
+    /// A node does not answer the host probe (continuous pings), or runs legacy Heartbeat.
     Unanswered,
     /// No neighbour is known that could prove that the standby's own switch port works.
     NoNeighbour,
@@ -77,7 +77,7 @@ impl DetectionTime {
 }
 
 impl DetectionLimit {
-    /// Returns the limit that the configuration imposes regardless of where the group runs.
+    /// Returns why the configuration rules out fast failure detection for the group on any node, if it does.
     pub fn of(settings: &ClusterSettings, group: &GroupSettings) -> Option<DetectionLimit> {
         match settings.timing.fastdead().floor() {
             None => Some(DetectionLimit::FastdeadOff),

@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 /// The state of a group's primary and replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicationStatus {
-    /// The term of the write grant.
+    /// The current term number of the write grant (the permission to commit without the replica).
     pub number: u64,
-    /// The node that holds the write grant, and so may run standalone.
+    /// The node that may commit writes without its replica, if any.
     pub right: Option<NodeName>,
     pub arbiter: GrantArbiter,
-    /// The peer is reachable, and agrees on the term of the write grant.
+    /// The peer is reachable, and agrees on the current write grant: which node, if any, may commit alone.
     pub agreed: bool,
     /// The replica is in sync: both nodes have every committed write.
     pub complete: bool,
@@ -24,13 +24,13 @@ pub struct ReplicationStatus {
     pub outdated: Option<String>,
     /// The error of the replica script on this node.
     pub trouble: Option<String>,
-    /// The messages of both nodes' replica scripts. The observer adds this and the following fields.
+    /// The messages of both nodes' replica scripts. `Observer` fills in this and the following fields.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub details: Vec<NodeDetail>,
     /// The script on this node reports that data are being replicated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub connected: bool,
-    /// A switchover to this node would be refused because of one of the details.
+    /// A switchover to this node would be refused because of a problem listed in `details`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub blocked: bool,
 }
@@ -41,6 +41,6 @@ pub struct NodeDetail {
     pub node: NodeName,
     pub kind: DetailKind,
     pub text: String,
-    /// For a step on this node, the time since its last progress.
+    /// For work in progress on this node, such as a base backup, the time since it last advanced.
     pub unchanged_ms: Option<u64>,
 }

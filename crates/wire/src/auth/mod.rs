@@ -145,7 +145,8 @@ pub(crate) fn digest(secret: &PreparedSecret, data: &[u8]) -> DigestText {
         PreparedSecret::None => DigestText::of_number(crc(data)),
         PreparedSecret::Md5(mac) => DigestText::of_bytes(&mac.clone().chain_update(data).finalize().into_bytes()),
         PreparedSecret::Sha1(mac) => DigestText::of_bytes(&mac.clone().chain_update(data).finalize().into_bytes()),
-        // Never accepted as a signature. Used only in echo requests to ping nodes and for key fingerprints.
+        // A digest made with a `sealed` key is never accepted as a signature. It is used only in echo requests to ping
+        // nodes and for key fingerprints.
         PreparedSecret::Sealed(mac) => {
             DigestText::of_bytes(&mac.clone().chain_update(FOR_DIGEST).chain_update(data).finalize().into_bytes())
         }

@@ -38,11 +38,11 @@ use systole_types::{
     NodeName, PeerAck, RestartWait, Sequence,
 };
 
-/// The maximum number of `h=` items.
+/// The maximum number of acknowledgements (`h=` items) in a heartbeat.
 pub const ACKS_MAX: usize = 32;
-/// The maximum number of neighbours in `o=`.
+/// The maximum number of neighbours in a heartbeat's neighbour report (the `o=` item).
 pub const NEIGHBOURS_MAX: usize = 32;
-/// The maximum number of `g=` items.
+/// The maximum number of group states (`g=` items) in a heartbeat.
 pub const CLAIMS_MAX: usize = 1024;
 
 const STATES: [(ClaimState, &str); 6] = [
@@ -172,7 +172,7 @@ fn of_letter<T: Copy>(table: &[(T, &'static str)], text: &str) -> Option<T> {
     table.iter().find(|(_, letter)| *letter == text).map(|(value, _)| *value)
 }
 
-/// Decodes the `sy` field.
+/// Decodes the `sy` field, which is Systole's part of a heartbeat.
 pub(crate) fn decode(text: &str) -> Result<Beat, DecodeError> {
     parse(text).ok_or(DecodeError::BadBeat)
 }
@@ -346,14 +346,15 @@ fn parse_claim(value: &str, version: u16) -> Option<Claim> {
     let fitness = of_letter(&FITNESSES, parts.next()?)?;
     let to = match parts.next() {
         None => None,
-        // A later version that adds a part leaves this one empty when there is no addressee.
+        // A newer heartbeat version may append parts to a `g=` item. It then leaves the target node empty if there is
+        // none.
         Some("") if version > BEAT_VERSION => None,
         Some(name) => Some(node(name)?),
     };
     (version > BEAT_VERSION || parts.next().is_none()).then_some(Claim { group, state, epoch, fitness, to })
 }
 
-/// Stores a value that may come only once.
+/// Stores `value` in `slot`. Returns `None` if the slot was already filled, which means that an item was repeated.
 fn once<T>(slot: &mut Option<T>, value: T) -> Option<()> {
     slot.replace(value).is_none().then_some(())
 }

@@ -1,9 +1,9 @@
 //! The field `sy_data` of a heartbeat: one item for each replica, `COPY/FLAGS/IDENTITY/TIMELINE/OFFSET/DETAIL`.
 //!
-//! FLAGS has 1 for a primary, 2 once the script has answered, 4 for an origin, and 8 for a follower.
-//! DETAIL is a letter for its kind, then free text.
-//! Unknown values are empty. Earlier versions ignore this field, whereas a new word in `sy` would make them ask for an upgrade.
-//! For the same reason, further flags, kinds and parts are ignored here.
+//! FLAGS has 1 for a primary, 2 once the replica script has reported, 4 for the data that replication was set up from,
+//! and 8 if the log's end came from the peer. DETAIL is a letter for its kind, then free text. Unknown values are
+//! empty. Earlier versions ignore this field, whereas a new item in `sy` would make them ask for an upgrade. Unknown
+//! flags, kinds and parts are ignored, to allow later additions.
 
 use super::{
     CLAIMS_MAX, eight_digits, free_text_within, hex, letter, of_letter, push_digits, push_free_text, push_hex,

@@ -15,7 +15,7 @@ pub const NAME_MAX: usize = 32;
 /// The maximum encoded size of all fields. It leaves room for markers and signatures in a datagram of 65,507 bytes.
 const WEIGHT_MAX: usize = 65_000;
 
-/// Field that carries the inner signature; only the encoders write it.
+/// The name of the field that carries the signature over the frame's text form. Only the encoders write it.
 pub(crate) const AUTH: &str = "auth";
 /// How the text form writes a newline within a value.
 pub(crate) const NEWLINE_SUBSTITUTE: u8 = 0x13;
@@ -149,7 +149,7 @@ impl Frame {
         if name == AUTH {
             return Err(FieldError::Duplicate);
         }
-        // Reserve one field for the inner signature.
+        // Leave room for the `auth` signature field, which the encoders add.
         if self.places.len() >= FIELDS_MAX.saturating_sub(1) {
             return Err(FieldError::TooMany);
         }
@@ -252,13 +252,13 @@ impl Frame {
         FrameField { name: std::str::from_utf8(self.name(place)).unwrap_or_default(), value: self.value(place) }
     }
 
-    /// Upper bound for the bytes of all fields in either form, without markers and signatures.
+    /// An upper bound on the size of all fields in netstring or text format, without markers and signatures.
     pub(crate) fn weight(&self) -> usize {
         self.weight
     }
 }
 
-/// Length of a field in the longer of the two forms, at most a few bytes too high.
+/// Returns a field's encoded size in netstring or text format, whichever is longer. It may be a few bytes too high.
 fn weight(name: &[u8], value: FieldValue<'_>) -> usize {
     // Overhead per field: `12345:(0)`, `=` and `,` in a netstring, which exceeds that of a text line.
     const AROUND: usize = 11;

@@ -17,7 +17,7 @@ pub struct KeyRing {
     slots: [Option<RingKey>; SLOTS],
     /// The new key of a rotation in progress.
     next: Option<u8>,
-    /// Made by [`KeyRing::crc_only`]: any number may stand for crc.
+    /// Set by [`KeyRing::crc_only`]: a crc checksum is accepted under any key number.
     crc_only: bool,
 }
 
@@ -47,7 +47,7 @@ pub enum KeysError {
     NoNext(u8),
 }
 
-/// Longest signature: two digits, a blank, SHA-1.
+/// The length of the longest signature: a two-digit key number, a space, and a SHA-1 digest in hex.
 const SIGNATURE_MAX: usize = 43;
 
 /// A signature to be written: `INDEX " " HEXDIGEST`, on the stack.
@@ -77,8 +77,8 @@ impl KeyRing {
     /// Keys as (number, method, secret bytes as written in authkeys); `active` is the number that signs.
     /// A secret given with crc is ignored, as Heartbeat does. The secret bytes are wiped.
     ///
-    /// Frames signed with any of the keys are accepted, so that keys can be rotated one node at a time. The exception
-    /// is a key weaker than the signing key, since a forgotten line would defeat the stronger one.
+    /// Frames signed with any of the keys are accepted, so that keys can be rotated one node at a time. Keys weaker
+    /// than the signing key are not, because an attacker could use a weak key that was left in authkeys.
     ///
     /// # Errors
     /// [`KeysError`] for the first entry that cannot be used.
@@ -187,7 +187,7 @@ impl KeyRing {
     }
 }
 
-/// `INDEX " " HEXDIGEST`, the index in decimal without padding.
+/// Splits a signature, `INDEX " " HEXDIGEST`, into key number and digest. The number is in unpadded decimal.
 fn split_signature(text: &[u8]) -> Option<(u8, &[u8])> {
     let blank = text.iter().take(3).position(|b| *b == b' ')?;
     let (index, digest) = text.split_at_checked(blank)?;

@@ -52,7 +52,7 @@ fn weaker_crc_key_is_rejected_unless_explicitly_accepted() {
         // The signing key still works, and an undefined key cannot be accepted.
         assert!(open.check(FrameFormat::Net, open.sign(b"data").as_bytes(), b"data").is_ok());
         assert_eq!(keys.accept(3).unwrap_err(), KeysError::NoAccepted(3));
-        // While crc signs, a stronger key is already accepted.
+        // A node whose signing key is crc also accepts frames signed with a stronger key.
         let before = KeyRing::new(2, [active.clone(), crc.clone()]).unwrap();
         let signed = KeyRing::new(1, [active]).unwrap().sign(b"data").as_bytes().to_vec();
         assert!(before.check(FrameFormat::Net, &signed, b"data").is_ok());

@@ -43,7 +43,8 @@ pub fn decode(frame: Verified<Frame>) -> Result<Verified<(Message, MessageStamp)
     frame.try_map(|frame| read::read(&frame))
 }
 
-/// Writes a message in Heartbeat's order of fields; the frame can then be encoded in either form.
+/// Builds the frame for a message, with the fields in Heartbeat's order. The frame can then be encoded as netstrings or
+/// as text.
 ///
 /// # Errors
 /// [`EncodeError`] when a receiver would have to refuse the message.

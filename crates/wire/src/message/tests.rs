@@ -1,4 +1,4 @@
-//! Tests of messages that the captures lack: incomplete, invalid or specific to Systole.
+//! Tests of messages that the captured Heartbeat traffic lacks: incomplete, invalid or specific to Systole.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -140,7 +140,8 @@ fn our_beat(claims: u32) -> (Message, MessageStamp) {
 fn our_beat_with_two_groups_fits_a_serial_line() {
     let (message, stamp) = our_beat(2);
     let bytes = encode_text(&encode(&message, &stamp).unwrap(), &keys());
-    // 19200 baud is 1920 bytes a second, and the tutorial sends a heartbeat every two seconds.
+    // A heartbeat must fit easily on a serial link: 19200 baud carries 1920 bytes a second, and the Heartbeat tutorial
+    // sends one every two seconds.
     assert!(bytes.len() < 320, "{} bytes", bytes.len());
     assert!(bytes.is_ascii(), "serial lines strip the eighth bit");
 }

@@ -8,7 +8,7 @@ use crate::verified::{FrameFormat, Verified};
 
 pub(crate) const START: &[u8] = b"###\n";
 const END: &[u8] = b"%%%\n";
-/// Longest outer signature: "43:15 " and 40 digits and a comma.
+/// The maximum length of the signature netstring that ends a frame: `43:15 `, 40 hex digits and a comma.
 const TAIL_MAX: usize = 47;
 /// The space reserved for the markers and both signatures.
 const AROUND: usize = 120;

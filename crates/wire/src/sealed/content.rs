@@ -12,7 +12,7 @@ use crate::netstring::{parse_fields, put_fields};
 use crate::reject::DecodeError;
 use systole_types::Sequence;
 
-/// The template number of a message that no short heartbeat will refer to.
+/// The template number for a message that will never serve as the basis of an abbreviated heartbeat.
 pub(crate) const NO_TEMPLATE: u64 = 0;
 /// The maximum length of a LEB128 number, in bytes.
 const NUMBER_MAX: u32 = 10;
@@ -23,7 +23,7 @@ const NUMBER_MAX: u32 = 10;
 pub(crate) enum SealedContent {
     /// A full message. `echoes` has the session ID of each peer that the heartbeat acknowledges, in the same order.
     Whole { template_number: u64, echoes: Vec<u64>, frame: Frame },
-    /// A heartbeat that repeats a known template with new sequence numbers.
+    /// An abbreviated heartbeat: it repeats an earlier full heartbeat (its template) with new sequence numbers.
     Short { template_number: u64, sequence: Sequence, acknowledged: Vec<Sequence> },
 }
 
@@ -51,7 +51,7 @@ impl SealedContent {
         let second = take(&mut bytes)?;
         let template_number = first >> 1;
         if first & 1 == 0 {
-            // An excessive count is harmless: reading fails at the end of the input.
+            // The number of echoed session IDs needs no limit: reading fails at the end of the input.
             let echoes = (0..second).map(|_| take(&mut bytes)).collect::<Result<_, _>>()?;
             return Ok(SealedContent::Whole { template_number, echoes, frame: parse_fields(bytes)? });
         }

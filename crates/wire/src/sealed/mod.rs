@@ -113,7 +113,7 @@ pub(crate) fn seal_by(
     Some(bytes)
 }
 
-/// Checks the tag, and only then reads the content.
+/// Verifies a frame's authentication tag, and only then parses the decrypted content.
 pub(crate) fn open(
     ciphers: &mut CipherCache,
     bytes: &[u8],

@@ -24,7 +24,8 @@ fn sealed(header: SealedHeader) -> Vec<u8> {
     seal(header, &whole().bytes(), &keys("ours")).unwrap()
 }
 
-/// Python's `hmac` and `cryptography` give these bytes by the description in sealed/mod.rs.
+/// The expected bytes were computed independently with Python's `hmac` and `cryptography`, from the format description
+/// in sealed/mod.rs.
 #[test]
 fn the_bytes_are_those_of_the_format() {
     assert_eq!(sender(&NodeName::new("Alpha").unwrap()), HEADER_OF_ALPHA.sender);

@@ -121,8 +121,8 @@ impl TextStream {
         match self.body {
             Some(body) if ends => {
                 let result = self.finish_frame(body, start, decode);
-                // A lost newline can join an end marker with the next start marker. Skip this after a rewind, because
-                // the line will be scanned again.
+                // After a lost newline, one line can end a frame and start the next. Do not start that frame if the
+                // scan has just moved back, because this line will be scanned again.
                 if begins && self.seen > end {
                     self.begin();
                 }

@@ -60,7 +60,7 @@ pub struct WireSession {
     header: SealedHeader,
     sent: SentNumbers,
     template: Option<BeatTemplate>,
-    /// The number of the current heartbeat template.
+    /// The number of the current template: the full heartbeat that abbreviated heartbeats refer to.
     template_number: u64,
     peers: Vec<PeerSessions>,
 }
@@ -106,7 +106,7 @@ impl WireSession {
         self.keys.active().1 == DigestMethod::Sealed
     }
 
-    /// Replaces the keys. Frame numbers and templates carry over, so a rotation loses no frame.
+    /// Replaces the keys. The rest of the session's state is kept, so a key rotation loses no frame.
     pub fn use_keys(&mut self, keys: KeyRing) {
         self.keys = keys;
         self.ciphers = CipherCache::default();
@@ -146,8 +146,8 @@ impl WireSession {
         Ok(EncodedMessage { datagram, line, steady: matches!(content, SealedContent::Short { .. }) })
     }
 
-    /// Decodes a datagram. Returns `None` for an authentic frame that cannot be used: a short heartbeat with an unknown
-    /// template, or an unsequenced message that may be a replay.
+    /// Decodes a datagram. Returns `None` for an authentic frame that cannot be used: an abbreviated heartbeat whose
+    /// full form is unknown, or an unsequenced message that may be a replay.
     ///
     /// # Errors
     /// Returns the reason why the frame is rejected.

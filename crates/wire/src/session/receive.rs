@@ -1,6 +1,7 @@
 //! The receiving side of encrypted frames: each peer's sessions, their heartbeat templates, and their freshness.
 //!
-//! As with the plaintext formats, the core decides whether a message is new and which incarnation is current.
+//! As with the plaintext formats, the core decides whether a message is new, and whether it comes from the current run
+//! of the peer's daemon.
 
 use super::send::{acks_of, acks_of_mut, numbered};
 use super::{ReceivedMessage, WireSession, decode_received};
@@ -39,8 +40,8 @@ impl PeerSessions {
         PeerSessions { name: name.clone(), sessions: Vec::new(), confirmed: None }
     }
 
-    /// The ID of the session that sent the acknowledged message. The core picks that message, so a replay cannot make
-    /// us echo an old session.
+    /// Returns the ID of the peer's session that sent the message which `ack` acknowledges. The core chooses what to
+    /// acknowledge, so a replayed frame cannot make this node echo an old session ID.
     pub(super) fn session_of(&self, ack: &PeerAck) -> Option<u64> {
         if self.name != ack.node {
             return None;
@@ -62,7 +63,7 @@ impl PeerSessions {
         self.sessions.iter_mut().find(|session| session.id == session_id)
     }
 
-    /// Expands a short heartbeat from its template.
+    /// Rebuilds a full heartbeat from an abbreviated one and the earlier heartbeat (template) that it refers to.
     fn expand_short(
         &self,
         header: SealedHeader,
@@ -106,7 +107,8 @@ impl WireSession {
         Ok(self.filter_replays(header, heard, template_number, echoed))
     }
 
-    /// Records an authentic frame, and removes whatever in it is not proven to be fresh.
+    /// Records an authentic frame. If it may be a replay, voids its acknowledgement of this node, or drops it if it has
+    /// no sequence number.
     fn filter_replays(
         &mut self,
         header: SealedHeader,
@@ -128,7 +130,8 @@ impl WireSession {
         if echoed {
             session.fresh_from = Some(session.fresh_from.map_or(header.number, |from| from.min(header.number)));
         }
-        // While this node does not encrypt, peers have no session ID to echo.
+        // A frame counts as fresh once the peer has echoed our session ID. Skip this check while this node does not
+        // encrypt, because it then sends no session ID.
         let fresh = !seals || session.fresh_from.is_some_and(|from| header.number >= from);
         if message.sequence.is_none() {
             // The core cannot detect duplicates of unsequenced messages, so drop them here.
@@ -137,7 +140,8 @@ impl WireSession {
             return new.then_some(received);
         }
         if !fresh {
-            // The peer may have restarted and lost our template.
+            // Go back to sending full heartbeats: the peer may have restarted, and could then not expand abbreviated
+            // ones.
             peer.confirmed = None;
             let unproven = |ack: &&mut PeerAck| ack.node == self.me && self.sent.needs_echo(ack);
             acks_of_mut(message).iter_mut().filter(unproven).for_each(|ack| ack.sequence = Sequence(0));

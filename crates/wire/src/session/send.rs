@@ -1,4 +1,5 @@
-//! The sending side of encrypted frames: a short heartbeat if every peer has its template, otherwise the full message.
+//! Chooses the content of an encrypted frame: an abbreviated heartbeat if every peer already has its full form (the
+//! template), otherwise the full message.
 
 use super::WireSession;
 use crate::frame::Frame;
@@ -7,7 +8,8 @@ use crate::sealed::content::{NO_TEMPLATE, SealedContent};
 use std::sync::Arc;
 use systole_types::{Generation, Message, MessageBody, PeerAck, Sequence};
 
-/// Send full heartbeats after this many unacknowledged messages: the peer may have restarted and lost the template.
+/// Stop abbreviating heartbeats after this many unacknowledged messages: the peer may have restarted and lost the full
+/// heartbeat that they refer to.
 const UNCONFIRMED_MAX: u64 = 4;
 
 type SentNumber = (Generation, Sequence);
@@ -16,7 +18,8 @@ type SentNumber = (Generation, Sequence);
 #[derive(Debug, Default)]
 pub(super) struct SentNumbers {
     newest: Option<SentNumber>,
-    /// The latest message sent in plaintext. It carried no session ID, so its acknowledgement needs no echo.
+    /// The latest message sent in plaintext. It carried no session ID, so a peer can acknowledge it without echoing
+    /// one.
     newest_plaintext: Option<SentNumber>,
 }
 
@@ -28,7 +31,8 @@ impl SentNumbers {
         }
     }
 
-    /// Whether this acknowledges one of our encrypted messages, and so is valid only with an echo.
+    /// Whether `ack` acknowledges one of our encrypted messages, and so is valid only if the peer has echoed our
+    /// session ID.
     pub(super) fn needs_echo(&self, ack: &PeerAck) -> bool {
         let acks = Some((ack.generation, ack.sequence));
         self.newest.is_some_and(|(generation, _)| generation == ack.generation)
@@ -37,7 +41,7 @@ impl SentNumbers {
     }
 }
 
-/// The template of the current heartbeats, which short heartbeats refer to.
+/// The content of the last full heartbeat, which abbreviated heartbeats refer to instead of repeating it.
 #[derive(Debug)]
 pub(super) struct BeatTemplate {
     /// The first heartbeat with this content.

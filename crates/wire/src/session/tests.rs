@@ -128,7 +128,8 @@ fn restarted_or_silent_peer_gets_full_heartbeats() {
     let unheard: Vec<bool> = (0..6).map(|_| beta.hear(&alpha.beat()).is_some()).collect();
     assert_eq!(unheard, [false, false, false, false, true, true]);
     let (mut alpha, _) = pair();
-    // Bypass `hear`, like a core that has not yet accepted the new incarnation.
+    // Let alpha decode a heartbeat from the restarted beta without acknowledging it, as if alpha's core had not yet
+    // accepted the restart.
     alpha.session.read_datagram(&SessionNode::start("beta", 2, 0xb2).beat().datagram).unwrap();
     assert!(!alpha.beat().steady);
 }
@@ -145,7 +146,8 @@ fn replay_acknowledges_nothing_after_sequence_numbers_repeat() {
     assert!(named > Some(Sequence(1 << 29)) && named < again.last.sequence);
     assert_eq!(confirms(again.hear(&recording[0])), Some(Sequence(0)));
     assert_eq!(again.hear(&recording[1]), None);
-    // Contact with the live peer must not make the replayed frame count.
+    // The replayed frame's acknowledgement must stay void even after the restarted node has exchanged real heartbeats
+    // with alpha.
     talk(&mut again, &mut alpha, 2);
     assert_eq!(confirms(again.hear(&recording[0])), Some(Sequence(0)));
 }
@@ -217,8 +219,8 @@ fn a_key_that_was_replaced_under_its_number_neither_opens_nor_seals() {
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
 
-    /// Each turn picks the sender, whether its heartbeat changes, whether it arrives, and an earlier frame to deliver
-    /// late.
+    /// Each element of `turns` picks the sending node, whether its heartbeat changes, whether it arrives, and an
+    /// earlier frame to deliver late.
     #[test]
     fn under_loss_and_delay_every_newest_beat_that_arrives_is_read(turns: Vec<(bool, u8, bool, prop::sample::Index)>) {
         let mut nodes: [SessionNode; 2] = pair().into();

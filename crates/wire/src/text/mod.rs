@@ -36,7 +36,7 @@ pub(crate) fn decode_body(body: &[u8], keys: &KeyRing) -> Result<Verified<Frame>
     Ok(Verified::new(frame, proof))
 }
 
-/// All lines but the last with their newlines, and the last without.
+/// Splits off the last line. Returns the earlier lines with their newlines, and the last line without its newline.
 fn split_last_line(body: &[u8]) -> Option<(&[u8], &[u8])> {
     let body = body.strip_suffix(b"\n")?;
     let at = body.iter().rposition(|b| *b == b'\n').map_or(0, |place| place.saturating_add(1));

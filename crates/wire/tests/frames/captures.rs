@@ -1,5 +1,5 @@
-//! The captures of Heartbeat 3.0.6 in `vectors/`: every accepted frame decodes as the index says and is written again
-//! byte for byte, every edited copy is refused, and every digest of fixed data comes out.
+//! Tests with frames captured from Heartbeat 3.0.6, in `vectors/`. Valid frames must decode as the index file says and
+//! re-encode byte for byte, tampered copies must be rejected, and digests must match Heartbeat's.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value as Json;

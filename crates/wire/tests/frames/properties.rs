@@ -53,7 +53,7 @@ proptest! {
         prop_assert!(decode_text(&bytes, &keys).is_err());
         prop_assert!(decode_datagram(&bytes, &keys).is_err());
         prop_assert!(stream(&bytes, &keys).is_empty());
-        // Under crc random bytes may verify; they must not panic either.
+        // Random bytes may happen to pass a crc check, so test only that decoding does not panic.
         let _ = decode_datagram(&bytes, &KeyRing::crc_only());
         let _ = stream(&bytes, &KeyRing::crc_only());
     }
@@ -79,7 +79,7 @@ proptest! {
         ] {
             let (message_again, stamp_again) = message::decode(verified).unwrap().into_inner();
             prop_assert_eq!(&message_again, &message);
-            // Types that begin with NS_ carry no load.
+            // Compare the whole stamp only for sequenced messages: unsequenced (`NS_`) types omit the load average.
             if message.sequence.is_some() {
                 prop_assert_eq!(&stamp_again, &stamp);
             }

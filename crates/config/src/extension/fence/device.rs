@@ -39,7 +39,7 @@ pub enum FenceMethod {
         program: String,
         options: Vec<(String, SecretValue)>,
     },
-    /// A plugin of cluster-glue.
+    /// A fence plugin from the cluster-glue package, as used by Heartbeat's `stonith` directives.
     Stonith {
         kind: String,
         parameters: SecretValue,
@@ -151,8 +151,8 @@ impl FenceDevice {
         matches!(self.kind(), "null" | "fence_dummy")
     }
 
-    /// Returns the options that select the machine to fence, so the result survives a password change. It may still
-    /// contain secrets.
+    /// Returns a text that identifies the fenced machine. It contains only the options that select the machine, so a
+    /// new password does not change it, but it may still contain secrets.
     pub fn identity(&self) -> String {
         let text = |value: &SecretValue| value.text().map_or_else(|| format!("{value:?}"), str::to_owned);
         let parts: Vec<String> = match &self.method {

@@ -39,8 +39,8 @@ impl FenceOptions {
     }
 }
 
-/// Returns whether the value is used exactly as written. It may be a password, so only straight quotes around the whole
-/// value are removed.
+/// Returns whether an option's value keeps its quotes or trailing comma. The value may be a password, so only straight
+/// quotes around the whole value are removed.
 fn is_literal(token: &SettingToken) -> bool {
     token.quotes != Quotes::Plain || token.ends_in_comma() && !token.raw.contains([' ', '\t'])
 }

@@ -18,7 +18,7 @@ const BMC_AGENTS: [&str; 11] = [
     "external/drac5",
     "external/ibmrsa",
 ];
-/// Options whose names contain one of these do not select a machine.
+/// A fence agent option whose name contains one of these words has no effect on which machine is fenced.
 const INCIDENTAL: [&str; 8] = ["username", "login", "delay", "timeout", "wait", "ssl", "lanplus", "verbose"];
 
 impl FenceDevice {

@@ -49,7 +49,7 @@ pub struct Webhook {
     pub query: Vec<String>,
 }
 
-/// Omits the secret parts.
+/// Omits the login, path and query of the URL, which are secret.
 impl fmt::Debug for Webhook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Webhook({:?}, {self})", self.format)
@@ -105,7 +105,8 @@ impl Webhook {
         let under = |domains: &[&str]| domains.iter().any(|domain| host.ends_with(domain));
         let is_mattermost_id = |id: &str| id.len() == 26 && id.bytes().all(|byte| byte.is_ascii_alphanumeric());
         match self.path.as_str() {
-            // Slack's workflows and ntfy's templates pick their own fields out of any JSON.
+            // Slack workflows and ntfy templates get the generic JSON format, because they extract their own fields
+            // from it.
             path if under(&[".slack.com", ".slack-gov.com"]) && path.starts_with("/services/") => WebhookFormat::Slack,
             _ if host.starts_with(".ntfy.") && !self.has("template") && !self.has("tpl") => WebhookFormat::Ntfy,
             _ if under(&[".logic.azure.com", ".api.powerplatform.com"]) => WebhookFormat::Teams,

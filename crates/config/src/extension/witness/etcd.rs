@@ -7,7 +7,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 const PORT: u16 = 2379;
-/// The member list is limited, because all members must be tried within one request timeout.
+/// The maximum number of etcd members. There is a limit because all members must be tried within one request timeout.
 const MEMBERS_MAX: usize = 7;
 const FORM: &str = "expected etcd:https://HOST,HOST,HOST/PREFIX, without spaces; each host may have a port";
 

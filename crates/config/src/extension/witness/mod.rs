@@ -20,7 +20,8 @@ const STORE_EVERY: Duration = Duration::from_secs(2);
 /// The interval between checks of an S3 witness. It is long because each request is billed, but still reveals a failure
 /// within 30 s.
 const BUCKET_EVERY: Duration = Duration::from_secs(25);
-/// Test writes to etcd are rare: each stays in its history until compaction, and etcd is known to be atomic.
+/// The interval between writes that test etcd's atomicity. It is long because each write stays in etcd's history until
+/// compaction, and etcd is known to be atomic.
 const ETCD_CHALLENGE_EVERY: Duration = Duration::from_secs(600);
 
 /// The witness, which provides the third vote of a two-node cluster.

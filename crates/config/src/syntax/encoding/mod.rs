@@ -152,7 +152,7 @@ fn utf16(bytes: &[u8]) -> Option<fn([u8; 2]) -> u16> {
 /// The use of carriage returns that are not followed by a line feed.
 enum LoneCarriageReturns {
     None,
-    /// They are line endings.
+    /// The lone carriage returns are the file's line endings.
     Lines,
     /// Lines end in LF, and the comment on this line contains a CR.
     InComment(usize),

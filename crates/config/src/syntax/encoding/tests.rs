@@ -33,7 +33,7 @@ fn every_encoding_gives_the_same_text() {
     // Incomplete escape sequences and secrets are left unchanged.
     assert_eq!(read(b"a \x1b[ b\x1b", FileKind::HaCf).0, "a \x1b[ b\x1b");
     assert_eq!(read(b"\x1b[1m", FileKind::Authkeys), ("\x1b[1m".to_owned(), vec![]));
-    // Heartbeat accepts both line endings too, so there is no warning.
+    // Heartbeat also accepts CR LF and CR CR LF line endings, so there is no warning.
     assert_eq!(read(b"a\r\nb\r\r\n", FileKind::HaCf), ("a\r\nb \r\n".to_owned(), vec![]));
 }
 

@@ -90,7 +90,7 @@ pub(crate) fn blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t')
 }
 
-/// Splits bytes that begin at `start` of the file.
+/// Splits `bytes` into words. `start` is the offset of `bytes` in the file.
 pub(crate) fn words(bytes: &[u8], start: usize, separator: fn(u8) -> bool) -> Vec<SourceWord> {
     let mut found = Vec::new();
     let mut position = start;

@@ -11,7 +11,7 @@ use systole_types::{Failback, NodeName};
 /// The digest of `GOOD_HA_CF` and `GOOD_HARESOURCES`, as computed by versions without ping node support.
 const OLD_DIGEST: u32 = 2_853_437_154;
 
-/// The diagnostics of lines put in front of a good file.
+/// Returns the diagnostics for a valid ha.cf with `lines` added at the top.
 fn diagnostics_for(lines: &str) -> Vec<String> {
     let parsed = read(&with_ha_cf(&format!("{lines}\n{GOOD_HA_CF}")), &nico());
     let has_error = parsed.diagnostics.iter().any(|d| d.severity == Severity::Error);

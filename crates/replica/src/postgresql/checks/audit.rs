@@ -105,7 +105,8 @@ pub fn durability_in_files(configuration: &PgConfiguration) -> Vec<PgFinding> {
     .collect()
 }
 
-/// Checks the values in force, those that await a reload, and the defaults of roles and databases.
+/// Reports settings that can lose commits, such as `fsync = off`: those in force, those awaiting a reload, and the
+/// defaults of roles and databases.
 fn durability(session: &SqlSession, configuration: &PgConfiguration) -> Result<Vec<PgFinding>> {
     let in_force: Vec<ServerSetting> = session.rows(&format!(
         "SELECT name, setting AS value, coalesce(sourcefile || ':' || sourceline, source) AS origin FROM pg_settings
@@ -142,7 +143,7 @@ pub fn has_asynchronous_default(cluster: &PgCluster, session: &SqlSession) -> Re
     Ok(!values.iter().all(|value| is_durable(value)))
 }
 
-/// Reports the lines that are not in force, because they are invalid or need a restart.
+/// Reports the configuration lines that the running server has not applied, because they are invalid or need a restart.
 fn unapplied(session: &SqlSession, configuration: &PgConfiguration, control: &ControlFile) -> Result<Vec<PgFinding>> {
     // Reading pg_file_settings is what sets pending_restart in a session, so both happen in one query.
     let pending: Vec<String> = session.value(
@@ -155,7 +156,8 @@ fn unapplied(session: &SqlSession, configuration: &PgConfiguration, control: &Co
             findings.push(PgFinding::InvalidLine { place: line.place, error: line.error });
         }
     }
-    // Ignore hot_standby: it is off after a promotion from a closed standby, and has no effect on a primary.
+    // Ignore a pending change of `hot_standby`: the driver switches it off for some promotions, and it has no effect on
+    // a primary.
     for name in pending.into_iter().filter(|name| name != "hot_standby") {
         let limit = lowered.iter().find(|limit| **limit == name);
         findings.push(limit.map_or(PgFinding::PendingRestart(name), |limit| PgFinding::LimitLowered(limit)));
@@ -187,11 +189,11 @@ fn machine(cluster: &PgCluster, control: &ControlFile) -> Vec<PgFinding> {
 }
 
 fn postpone_comparison(cluster: &PgCluster) {
-    // Ignore errors: without the timestamp the nodes are merely compared more often.
+    // Ignore errors: without this timestamp, the check of the peer's server merely runs more often.
     let _ = cluster.stamp(COMPARED);
 }
 
-/// Makes the next audit compare the nodes.
+/// Deletes the timestamp of the last check of the peer's server, so that the next audit repeats that check.
 pub fn forget_peer(cluster: &PgCluster) -> Result<()> {
     Ok(as_root(|| files::remove(&cluster.runtime_file(COMPARED)))?)
 }
@@ -211,7 +213,8 @@ fn try_replica_port(cluster: &PgCluster, host: IpAddr) -> Result<Option<PgFindin
     }
 }
 
-/// Logs in to the primary as a rejoin would, and looks for configuration that clients would miss after a failover.
+/// Logs in to the primary with the replication account, and reports configuration that this replica lacks and clients
+/// would miss after a failover.
 fn compare_with_primary(
     cluster: &PgCluster,
     request: &VerbEnvironment,
@@ -230,7 +233,7 @@ fn compare_with_primary(
         Err(error @ (Error::Server { code: SqlState::INVALID_PASSWORD, .. } | Error::NoPassword(_))) => {
             Ok(vec![PgFinding::CannotReconnect(error.to_string())])
         }
-        // The primary reports its own failures.
+        // Ignore other errors: if the primary is failing, the driver on that node reports it.
         Err(_) => Ok(Vec::new()),
     }
 }
@@ -249,7 +252,8 @@ fn differences(
             Ok(found) => findings.extend(found),
             Err(error) if error.is_lasting_query_error() => findings.push(PgFinding::NotCompared(error.to_string())),
             Err(error) if findings.is_empty() => return Err(error),
-            // With a finding, the next check compares again anyway.
+            // Ignore a transient error if a problem was already found: the next check then compares the two servers
+            // again anyway.
             Err(_) => {}
         }
     }
@@ -269,7 +273,8 @@ fn configuration_differences(
             findings.push(PgFinding::Differs { name, local, primary });
         }
     }
-    // A role that an earlier release created lacks this privilege until setup runs again.
+    // If an earlier release created the `systole` database role, it cannot read `pg_hba_file_rules` until setup runs
+    // again.
     if primary.value("has_table_privilege('pg_hba_file_rules', 'SELECT')")? {
         let theirs = access::rules(primary)?;
         let ours = access::rules(local)?;

@@ -1,4 +1,5 @@
-//! The verbs that report: `status`, `fit` and `check`.
+//! The script actions that report on the server: `status` (is it the primary?), `fit` (replication state) and `check`
+//! (configuration).
 
 use super::{audit, preflight};
 use crate::postgresql::cluster::PgCluster;
@@ -18,13 +19,13 @@ use crate::wait;
 use std::time::{Duration, Instant};
 use tokio_postgres::error::SqlState;
 
-/// How long `fit` waits for a change while the pair is in sync.
+/// How long the `fit` action, which reports the replication state, waits for a change while the replica is in sync.
 const WATCH: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
 /// The polling interval when each query has to start a process.
 const SLOW_POLL: Duration = Duration::from_millis(500);
 
-/// Answers the `status` verb.
+/// Returns whether the local server runs as the primary. This is the answer to the `status` script action.
 pub fn is_primary(cluster: &PgCluster) -> Result<bool> {
     if primary::is_origin(cluster) || !primary::may_be_primary(cluster) {
         return Ok(false);
@@ -54,7 +55,7 @@ fn is_recovering(error: &Error) -> bool {
     matches!(error, Error::Server { code: SqlState::CANNOT_CONNECT_NOW, .. })
 }
 
-/// Fills in the report of the `fit` verb.
+/// Runs the `fit` script action: returns the replication state, and adds details and problems to `report`.
 pub fn fit(
     cluster: &PgCluster,
     request: &VerbEnvironment,
@@ -72,7 +73,7 @@ pub fn fit(
     if process::phase(cluster).is_none() && ServerRole::read(cluster).is_none() && cluster.standby_signal().exists() {
         server::open_for_comparison(cluster, &control)?;
     }
-    // One session can be terminated while the server is healthy.
+    // Retry once after most errors, because our SQL session may have been terminated although the server is healthy.
     let watched = watch(cluster, request.was_in_sync).or_else(|error| match error {
         Error::Silent(_) | Error::LoginBlocked => Err(error),
         _ => {
@@ -90,7 +91,8 @@ pub fn fit(
         match replica.final_position() {
             Some(_) if replay::verify(&control, replica).is_err() => {}
             Some(end) => report.position = Some((control.wal.segment_at(end.previous())?.timeline, end.0)),
-            // Earlier releases set no mark.
+            // Mark the data of a streaming server as a replica's, because earlier releases did not create this marker
+            // file.
             None if replica.receiver.is_some() => cluster.data.set(DataMarker::Replica)?,
             None if assessment.finding.is_none() => report.step = Some("replaying WAL"),
             None => {}
@@ -128,7 +130,7 @@ fn is_standalone(cluster: &PgCluster) -> bool {
         && !settings::conflicts(cluster, &cluster.configuration()).iter().any(|entry| entry.name == STANDBY_NAMES)
 }
 
-/// Observes once, or with `linger` until an in-sync pair changes.
+/// Queries the replication state. With `linger`, keeps polling for up to `WATCH` while the replica stays in sync.
 fn watch(cluster: &PgCluster, linger: bool) -> Result<(SqlSession, ReplicationObservation, Assessment)> {
     let started = Instant::now();
     let session = SqlSession::local(cluster, HEALTH_CHECK_TIMEOUT)?;
@@ -159,14 +161,15 @@ fn findings(
         Ok(audited) => findings.extend(audited),
         Err(error) => findings.push(PgFinding::CannotQuery(error.to_string())),
     }
-    // The paused replay is only a symptom, and resuming it would shut the server down.
+    // PostgreSQL pauses replay if a limit such as `max_connections` is too low. Report only the limit, because resuming
+    // replay would shut the server down.
     if findings.iter().any(|finding| matches!(finding, PgFinding::LimitTooLow { .. })) {
         findings.retain(|finding| *finding != PgFinding::ReplayPaused);
     }
     findings
 }
 
-/// Returns the findings of the `check` verb, which also works before setup.
+/// Returns the problems that the `check` script action reports. It also works before setup.
 pub fn check(cluster: &PgCluster, request: &VerbEnvironment) -> Result<Vec<PgFinding>> {
     if !cluster.is_set_up() {
         return Ok([vec![PgFinding::NotSetUp(cluster.id())], preflight::files(cluster, request.is_home)].concat());

@@ -15,7 +15,8 @@ use std::path::PathBuf;
 pub const OLDEST_VERSION: u32 = 13;
 const PROGRAMS: [&str; 6] = ["postgres", "pg_basebackup", "pg_controldata", "pg_rewind", "pg_waldump", "psql"];
 
-/// Checks the layout, and the configuration as it will be after the setup. `keeps_data`: no base backup replaces the data.
+/// Checks PostgreSQL's file layout, and its configuration as it will be after setup. `keeps_data` is true if no base
+/// backup will replace the local data.
 pub fn files(cluster: &PgCluster, keeps_data: bool) -> Vec<PgFinding> {
     if cluster.version < OLDEST_VERSION {
         return vec![PgFinding::TooOld(cluster.version)];
@@ -25,7 +26,8 @@ pub fn files(cluster: &PgCluster, keeps_data: bool) -> Vec<PgFinding> {
     roots.extend(keeps_data.then(|| cluster.auto_file()));
     let planned = PgConfiguration::read(&roots, Some((cluster.settings_file(), settings::template(cluster))));
     findings.extend(settings::review(cluster, &planned));
-    // Our setting would silently replace the user's synchronous replication to another standby.
+    // Systole's `synchronous_standby_names` would silently replace the user's synchronous replication to another
+    // standby.
     let earlier = planned.entries.iter().take_while(|entry| entry.location.file != cluster.settings_file());
     if let Some(entry) =
         earlier.filter(|entry| entry.name == STANDBY_NAMES).last().filter(|entry| !entry.value.is_empty())
@@ -47,7 +49,8 @@ pub fn files(cluster: &PgCluster, keeps_data: bool) -> Vec<PgFinding> {
     findings
 }
 
-/// Reports a configuration that the server cannot parse. Needs complete data.
+/// Reports a configuration that the server cannot parse. Reports nothing if the data directory is missing or
+/// incomplete.
 pub fn syntax(cluster: &PgCluster) -> Option<PgFinding> {
     let error = cluster.value_at_start("port").err()?;
     if !cluster.has_complete_data() {
@@ -78,7 +81,7 @@ fn layout(cluster: &PgCluster) -> Vec<PgFinding> {
     findings
 }
 
-/// Checks the running server whose data both nodes will have.
+/// Checks the running server whose data setup will replicate to the other node.
 pub fn server(cluster: &PgCluster, session: &SqlSession) -> Result<Vec<PgFinding>> {
     let mut findings = access::invalid_rules(cluster, &access::rules(session)?);
     if session.value("pg_is_in_recovery()")? || cluster.standby_signal().exists() {

@@ -12,14 +12,16 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio_postgres::error::SqlState;
 
-/// The time limit for checking databases. Each costs a connection, and `fit` has to answer in time.
+/// The time limit for checking databases. Each needs its own connection, and the daemon is waiting for the replication
+/// state meanwhile.
 const SCAN_TIME: Duration = Duration::from_secs(5);
 
 const EXTENSION_LIBRARIES: &str = "SELECT DISTINCT extname AS extension, probin AS name FROM pg_extension
     JOIN pg_depend ON refclassid = 'pg_extension'::regclass AND refobjid = pg_extension.oid AND deptype = 'e'
     JOIN pg_proc ON classid = 'pg_proc'::regclass AND objid = pg_proc.oid WHERE probin IS NOT NULL ORDER BY 1, 2";
 
-/// The providers on whose sort order an index depends. `datlocprovider` exists from version 15.
+/// SQL that lists the collation providers (such as libc or ICU) on whose sort order an index depends. `datlocprovider`
+/// exists from PostgreSQL 15.
 const INDEX_PROVIDERS: &str = "ARRAY(SELECT DISTINCT CASE collprovider WHEN 'd' THEN default_provider ELSE collprovider::text END
     FROM pg_collation, pg_database d, coalesce(to_jsonb(d) ->> 'datlocprovider', 'c') default_provider
     WHERE datname = current_database() AND pg_collation.oid IN (SELECT unnest(indcollation::oid[]) FROM pg_index)
@@ -57,7 +59,8 @@ pub fn differences(cluster: &PgCluster, local: &SqlSession, primary: &SqlSession
     Ok(findings)
 }
 
-/// Lists `shared_preload_libraries`. A role that an earlier release created sees none, until setup runs again.
+/// Lists `shared_preload_libraries`. If an earlier release created the `systole` database role, that role sees an empty
+/// list until setup runs again.
 fn preloaded(session: &SqlSession) -> Result<Vec<String>> {
     let list: Option<String> =
         session.value("SELECT setting FROM pg_settings WHERE name = 'shared_preload_libraries'")?;
@@ -86,7 +89,8 @@ fn collation_versions(cluster: &PgCluster, session: &SqlSession) -> Result<BTree
 }
 
 fn first_affected_database(cluster: &PgCluster, local: &SqlSession, primary: &SqlSession) -> Result<Option<PgFinding>> {
-    // A failover changes nothing about an extension that the primary lacks too.
+    // Check only the extensions that are available on the primary: any other is already broken, with or without a
+    // failover.
     let available: Vec<String> = primary.value("ARRAY(SELECT name FROM pg_available_extensions)")?;
     let path: LibraryPath = local.row(
         "SELECT setting AS libdir, current_setting('dynamic_library_path') AS search FROM pg_config WHERE name = 'PKGLIBDIR'",
@@ -119,7 +123,8 @@ fn first_affected_database(cluster: &PgCluster, local: &SqlSession, primary: &Sq
     let databases: Vec<String> =
         local.value("ARRAY(SELECT datname FROM pg_database WHERE datallowconn ORDER BY oid)")?;
     let started = Instant::now();
-    // Replay can drop a database or cancel a query at any moment. The next comparison tries again.
+    // Skip a database whose check fails, because WAL replay can drop it or cancel a query at any moment. The next scan
+    // checks it again.
     Ok(databases.into_iter().take_while(|_| started.elapsed() < SCAN_TIME).find_map(|name| examine(name).ok()?))
 }
 

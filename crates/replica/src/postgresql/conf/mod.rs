@@ -49,7 +49,7 @@ pub struct ConfEntry {
 pub struct PgConfiguration {
     pub entries: Vec<ConfEntry>,
     pub disabled: Vec<ConfLocation>,
-    /// A planned file, which is read from memory as if it were already on disk.
+    /// The path and text of a file that setup has yet to write. It is parsed as if it were already on disk.
     planned: Option<(PathBuf, String)>,
     /// The chain of files being read, to break a cycle of includes.
     open: Vec<PathBuf>,
@@ -63,7 +63,7 @@ impl PgConfiguration {
         configuration
     }
 
-    /// Returns the assignment that wins.
+    /// Returns the last assignment to the setting `name`, which is the one that PostgreSQL uses.
     pub fn entry(&self, name: &str) -> Option<&ConfEntry> {
         self.entries.iter().rfind(|entry| entry.name == name)
     }

@@ -16,7 +16,7 @@ use crate::postgresql::wal::Wal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The verb that archives the spool in the background.
+/// The name of the driver action that archives the spooled WAL files in the background.
 pub const JOB: &str = "archive";
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
@@ -45,7 +45,7 @@ pub fn gap(cluster: &PgCluster) -> Option<PgFinding> {
     spool(cluster).join(ERROR).exists().then(|| PgFinding::ArchiveGap(spool(cluster)))
 }
 
-/// Spools the unarchived files that belong to the primary's history.
+/// Copies unarchived WAL files to the spool directory for later archiving, if they belong to the new primary's history.
 pub fn save_backlog(cluster: &PgCluster, session: &SqlSession, wal: &Wal, comparison: &WalComparison) -> Result<()> {
     if session.setting("archive_mode")? != "on" {
         return Ok(());
@@ -67,13 +67,14 @@ fn mark_done(file: &Path) -> Result<()> {
     Ok(files::rename(&status_file(file, "ready"), &status_file(file, "done"))?)
 }
 
-/// Drops the requests that `pg_rewind` has copied from the primary, which archives those files itself.
+/// Clears the archive requests (`.ready` files) that `pg_rewind` has copied from the primary, which archives that WAL
+/// itself.
 pub fn forget_backlog(wal: &Wal) -> Result<()> {
     let mut waiting = files::list(&wal.directory).into_iter().filter(|file| status_file(file, "ready").exists());
     waiting.try_for_each(|file| mark_done(&file))
 }
 
-/// Starts the background job if there is work for it.
+/// Starts the background job that archives spooled WAL files, if there are any and it has not started recently.
 pub fn resume(cluster: &PgCluster) -> Result<()> {
     if spool(cluster).exists() && !files::is_newer_than(&cluster.runtime_file(JOB), RETRY_INTERVAL) {
         cluster.stamp(JOB)?;
@@ -95,8 +96,8 @@ pub fn drain(cluster: &PgCluster) -> Result<()> {
     let mut failure = None;
     for file in files::list(&spool).iter().filter(|file| file.extension().is_none_or(|kind| kind == "history")) {
         let script = format!("{environment}cd \"$PGDATA\" || exit\n{}\n", expand(&template, file));
-        // The variables may be secret, so keep them out of the arguments. The database controls them, so keep them out
-        // of root's environment.
+        // Pass the server's environment variables in a script file. They may be secret, so must not be arguments, and
+        // the database account controls them, so they must not enter root's environment.
         files::write(&spool.join(SCRIPT), script, 0o600)?;
         match ExternalProgram::unprivileged("sh").arg(spool.join(SCRIPT)).timeout(COMMAND_TIMEOUT).output() {
             Ok(_) => files::remove(file)?,
@@ -108,7 +109,8 @@ pub fn drain(cluster: &PgCluster) -> Result<()> {
         return report(failure);
     }
     files::remove(&spool.join(ERROR))?;
-    // This fails if a rejoin has added a file meanwhile. The next job archives it.
+    // Removing the spool directory fails if a rejoin has added a WAL file meanwhile. The next archive job handles that
+    // file.
     let _ = std::fs::remove_dir(&spool);
     Ok(())
 }
@@ -120,7 +122,7 @@ fn environment(cluster: &PgCluster) -> String {
     variables.map(|(name, value)| format!("export {name}='{}'\n", value.replace('\'', r"'\''"))).collect()
 }
 
-/// Fills in `%p` and `%f`.
+/// Replaces `%p` and `%f` in `archive_command` with the path and the name of the WAL file.
 fn expand(template: &str, file: &Path) -> String {
     let name = files::name(file);
     let path = file.to_string_lossy();

@@ -17,8 +17,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The timeout without output. It is long because the first checkpoint and the final fsync print nothing; TCP
-/// keepalives detect a dead peer much sooner.
+/// How long `pg_basebackup` or `pg_rewind` may print nothing. It is long because the first checkpoint and the final
+/// fsync are silent; TCP keepalives detect a dead peer much sooner.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1800);
 /// The directory inside each tablespace that receives the backup.
 const STAGING: &str = "systole.new";
@@ -96,7 +96,7 @@ impl<'a> Backup<'a> {
         self.cluster.data.sibling("new")
     }
 
-    /// Names the link that remembers where `pg_wal` belongs while the data directory is replaced.
+    /// Returns the path of a symbolic link that records the target of `pg_wal` while the data directory is replaced.
     fn wal_link(&self) -> PathBuf {
         self.cluster.data.sibling("wal-link")
     }
@@ -219,7 +219,8 @@ fn is_wal_file(name: &str) -> bool {
         || name.get(..8).is_some_and(|timeline| u32::from_str_radix(timeline, 16).is_ok())
 }
 
-/// Adds up a directory of databases. `pg_database_size` would need the privilege to connect to each of them.
+/// Returns the total size of the databases in a directory on the peer. `pg_database_size` would need the privilege to
+/// connect to each of them.
 fn size_on_peer(peer: &PeerServer, directory: &str) -> Result<u64> {
     let directory = postgres_protocol::escape::escape_literal(directory);
     peer.session.value(&format!(

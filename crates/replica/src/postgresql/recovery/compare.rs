@@ -21,7 +21,8 @@ pub struct WalComparison {
     pub history: TimelineHistory,
 }
 
-/// Hashes the WAL segment that contains `end`, up to there, once for each timeline that has it, oldest first.
+/// Hashes the WAL from the start of `end`'s segment up to `end`. Returns one hash for each timeline that has this
+/// segment, oldest first.
 pub fn digests(session: &SqlSession, wal: &Wal, end: Lsn) -> Result<Vec<String>> {
     let suffix = wal.segment_suffix(end.previous());
     let length = end.previous().0 % wal.segment_size + 1;
@@ -39,8 +40,8 @@ impl WalComparison {
             return Ok(WalComparison { relation: LogRelation::Unrelated, common: Lsn(0), end, history });
         }
         let mut common = history.common_end(&peer.history()?);
-        // Nodes that were promoted independently can use the same number for different timelines. Neither streaming nor
-        // pg_rewind would notice.
+        // Compare the WAL's content too: nodes that were promoted independently can use the same number for different
+        // timelines, which neither streaming nor `pg_rewind` would notice.
         let ours = digests(local, &control.wal, common)?.pop();
         let theirs = digests(&peer.session, &control.wal, common)?;
         let digests_match = if theirs.is_empty() { None } else { ours.map(|ours| theirs.contains(&ours)) };
@@ -57,8 +58,8 @@ impl WalComparison {
         Ok(WalComparison { relation, common, end, history })
     }
 
-    /// Returns whether the local tail has commits that did not wait for the replica. Each session can have at most one
-    /// waiting commit.
+    /// Returns whether the WAL that only this node has contains commits that did not wait for the replica. That is
+    /// certain if it has more commits than there were sessions.
     pub fn has_unwaited_commits(&self, cluster: &PgCluster, local: &SqlSession, wal: &Wal) -> Result<bool> {
         if !matches!(self.relation, LogRelation::Diverged { .. }) {
             return Ok(false);

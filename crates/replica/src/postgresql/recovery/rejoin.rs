@@ -23,15 +23,15 @@ use crate::wait::Deadline;
 use std::time::Duration;
 
 const STREAM_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long streaming must last to count. A WAL receiver reports streaming before the primary has accepted its
-/// position.
+/// How long streaming must last to count as established. A WAL receiver reports streaming before the primary has
+/// accepted its position.
 const STABLE: Duration = Duration::from_millis(200);
 /// The runtime file whose modification time records when unrecoverable data were last replaced.
 const REPLACED: &str = "replaced";
-/// The minimum interval between such replacements. If fresh data do not recover either, more base backups would only
-/// load the primary.
+/// The minimum interval between base backups that replace unrecoverable data. If fresh data do not recover either, more
+/// backups would only load the primary.
 const REPLACE_INTERVAL: Duration = Duration::from_secs(3600);
-/// The number of discarded WAL tails that are kept.
+/// How many copies of diverged WAL (records that the new primary lacked) are kept, one for each rejoin.
 const TAILS: usize = 3;
 
 /// Makes the next rejoin take a base backup. Refused on a primary.
@@ -65,7 +65,7 @@ pub fn rejoin(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
             follow(cluster, &peer)?;
         }
     }
-    // An earlier release leaves its report here if it is interrupted.
+    // Print and delete the report file that an interrupted rejoin of an earlier Systole release may have left.
     let note = cluster.data.sibling("note");
     if let Ok(line) = files::read_text(&note) {
         protocol::print(line.trim());
@@ -128,7 +128,8 @@ fn replace_unrecoverable(cluster: &PgCluster, peer: &PeerServer, error: Error) -
     }
     protocol::step(format_args!("falling back to a base backup: {error}"));
     let backup = Backup::take(cluster, peer, OldData::Preserve)?;
-    // The cause may have been fixed meanwhile: a full disk, or a missing tablespace directory.
+    // Try recovery once more before replacing the data: the cause, such as a full disk or a missing tablespace
+    // directory, may have been fixed meanwhile.
     if replay::finish(cluster).is_ok() {
         return Err(error);
     }
@@ -200,7 +201,7 @@ fn follow_rewound(cluster: &PgCluster, peer: &PeerServer) -> Result<Option<OldDa
 /// Starts replication from the peer.
 pub fn follow(cluster: &PgCluster, peer: &PeerServer) -> Result<()> {
     protocol::step(format_args!("connecting to {}", peer.name));
-    // A rewind or a base backup brings the primary's postgresql.auto.conf.
+    // Clean up the configuration again, because a rewind or base backup copies the primary's `postgresql.auto.conf`.
     replay::prepare(cluster)?;
     watermark::clear(cluster)?;
     server::end_comparison(cluster)?;

@@ -1,4 +1,5 @@
-//! Brings a standby to the end of its WAL, whatever holds it up. A promotion and a comparison with the peer both begin here.
+//! Makes a standby replay all its WAL, despite pauses, delays or conflicting queries. This precedes a promotion, and a
+//! comparison with the peer's WAL.
 
 use crate::postgresql::cluster::PgCluster;
 use crate::postgresql::control::ControlFile;
@@ -17,7 +18,7 @@ use std::time::Duration;
 const HUNG_AFTER: Duration = Duration::from_secs(10);
 const RESTARTS: u32 = 2;
 
-/// Removes from the files whatever would stop replay or redirect it.
+/// Disables any setting in the configuration files that would stop WAL replay or change its source.
 pub fn prepare(cluster: &PgCluster) -> Result<()> {
     server::set_temporary(cluster, &[])?;
     settings::complete(cluster)?;
@@ -33,7 +34,7 @@ pub fn finish(cluster: &PgCluster) -> Result<(SqlSession, ReplicaState)> {
         server::ensure_running(cluster, StartMode::HotStandby)?;
         match replay_all(cluster) {
             Ok(Some(finished)) => return Ok(finished),
-            // The catalog lock is replayed from the WAL, so a restart would not clear it.
+            // A catalog lock blocks our login. The lock is replayed from the WAL, so a restart would not clear it.
             Err(Error::LoginBlocked) => return Err(Error::LoginBlocked),
             _ if restarts < RESTARTS => restarts += 1,
             Ok(None) => return Err(Error::NotApplied("recovery_target")),
@@ -48,7 +49,7 @@ pub fn finish(cluster: &PgCluster) -> Result<(SqlSession, ReplicaState)> {
     }
 }
 
-/// Returns `None` if only a restart lets replay continue.
+/// Waits until the standby has replayed all its WAL. Returns `None` if replay can continue only after a server restart.
 fn replay_all(cluster: &PgCluster) -> Result<Option<(SqlSession, ReplicaState)>> {
     let mut session = SqlSession::local(cluster, HUNG_AFTER)?;
     session.timeout = QUERY_TIMEOUT;
@@ -63,7 +64,8 @@ fn replay_all(cluster: &PgCluster) -> Result<Option<(SqlSession, ReplicaState)>>
             return Ok(None);
         }
         if replica.paused {
-            // A server that has paused because its limits are too low exits here, and is restarted with higher ones.
+            // If replay paused because a limit such as `max_connections` is too low, resuming makes the server exit. It
+            // is then restarted with higher limits.
             session.execute("SELECT pg_wal_replay_resume()")?;
         } else if replica.final_position().is_some() {
             // The startup process can go to sleep when the WAL receiver exits, without reading the last records
@@ -93,7 +95,8 @@ fn replay_all(cluster: &PgCluster) -> Result<Option<(SqlSession, ReplicaState)>>
     }
 }
 
-/// Fails if replay has ended before a whole record that this node has acknowledged.
+/// Fails if replay has stopped short of a complete WAL record whose receipt this replica has acknowledged to the
+/// primary.
 pub fn verify(control: &ControlFile, replica: &ReplicaState) -> Result<()> {
     match replica.received {
         Some(received) if !control.wal.is_partial_record(replica.replayed, received) => {

@@ -1,7 +1,8 @@
-//! The identity and the position of this node as an in-sync primary, remembered until it follows the peer or reboots.
+//! Records the database's system identifier and highest WAL position while this node is an in-sync primary. The record
+//! lasts until the node becomes a replica or reboots.
 //!
-//! The daemon restarts a failed primary in place. If somebody has put a backup or a snapshot there meanwhile, only this shows it.
-//! After a reboot the daemon compares the positions of both nodes instead.
+//! The daemon restarts a failed primary in place, and only this record reveals that the data were replaced by a backup
+//! or snapshot meanwhile. After a reboot the daemon compares the WAL positions of both nodes instead.
 
 use crate::account::as_root;
 use crate::files;
@@ -26,12 +27,13 @@ pub fn raise(cluster: &PgCluster, flushed: Lsn) {
         let _ = as_root(|| files::write(&cluster.runtime_file(IDENTITY), control.identity, 0o644));
     }
     if read(cluster) < Some(flushed) {
-        // An older value is still true, so a full /run is no reason to fail a health check.
+        // Ignore write errors, such as a full /run: the older WAL position is still a valid lower bound, so the health
+        // check need not fail.
         let _ = as_root(|| files::write(&cluster.runtime_file(FILE), flushed.to_string(), 0o644));
     }
 }
 
-/// Forgets the position and the database that it belongs to.
+/// Deletes the recorded WAL position and database identifier.
 pub fn clear(cluster: &PgCluster) -> Result<()> {
     Ok(as_root(|| [FILE, IDENTITY].iter().try_for_each(|name| files::remove(&cluster.runtime_file(name))))?)
 }
@@ -46,7 +48,7 @@ pub fn verify_identity(cluster: &PgCluster) -> Result<()> {
     }
 }
 
-/// Fails if the local WAL ends before a whole record that this node had flushed.
+/// Fails if the local WAL lacks a complete record that this node had flushed earlier, as after restoring a snapshot.
 pub fn verify(cluster: &PgCluster, wal: &Wal, end: Lsn) -> Result<()> {
     match read(cluster) {
         Some(reached) if !wal.is_partial_record(end, reached) => Err(Error::WentBack { end, reached }),

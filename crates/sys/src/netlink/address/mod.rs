@@ -16,7 +16,7 @@ pub struct InterfaceAddress {
     pub prefix: u8,
     /// IPv4 only: the name old tools show, at most 15 bytes, usually `eth0:0`.
     pub label: Option<String>,
-    /// IPv4 only.
+    /// The broadcast address (IPv4 only).
     pub broadcast: Option<Ipv4Addr>,
 }
 
@@ -101,7 +101,7 @@ pub(super) const IFA_LOCAL: u16 = 2;
 pub(super) const IFA_LABEL: u16 = 3;
 pub(super) const IFA_BROADCAST: u16 = 4;
 pub(super) const IFA_CACHEINFO: u16 = 6;
-/// The attribute with all flags. The header has only the lowest eight.
+/// The netlink attribute with all flags of an address. The message header has only the lowest eight bits.
 const IFA_FLAGS: u16 = 8;
 /// Marks a secondary IPv4 address. For IPv6 the same bit means "temporary".
 const F_SECONDARY: u32 = 0x01;

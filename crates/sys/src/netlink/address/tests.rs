@@ -73,12 +73,14 @@ fn an_ipv6_service_address_is_no_source_of_what_leaves_this_machine() {
         };
         let service =
             |ip: &str| InterfaceAddress { ip: ip.parse().unwrap(), prefix: 64, label: None, broadcast: None, index };
-        // Among equally suitable source addresses, the kernel would pick the newest.
+        // A service address must not become the default source address, although the kernel normally picks the newest
+        // address.
         for (ip, lifetime_s) in [("fd09::50", None), ("fd09::51", Some(60))] {
             assert_eq!(netlink.add_addresses(&[service(ip)], lifetime_s).remove(0).unwrap(), AddOutcome::New);
             assert_eq!(source(), "fd09::1");
         }
-        // An address added by another program stops being a source once we refresh it.
+        // An address added by another program stops being the default source address once Systole refreshes its
+        // lifetime.
         ip("addr add fd09::52/64 dev left nodad valid_lft 60 preferred_lft 60");
         assert_eq!(source(), "fd09::52");
         netlink.refresh_addresses(&[service("fd09::52")], 60).remove(0).unwrap();

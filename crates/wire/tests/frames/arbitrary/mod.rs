@@ -18,7 +18,7 @@ pub const FIELD_NAMES: [&str; 26] = [
     "result",
 ];
 
-/// A mix of valid and invalid values for those fields.
+/// A mix of valid and invalid values for the fields in `FIELD_NAMES`.
 pub const FIELD_VALUES: [&str; 24] = [
     "status",
     "NS_ackmsg",
