@@ -8,7 +8,7 @@ use crate::diagnostics::render;
 use common::{GOOD_AUTHKEYS, GOOD_HA_CF, GOOD_HARESOURCES, nico, sources};
 use systole_config::{ConfigSources, Configuration, Diagnostic, FileKind, FixResult, ParseResult, Severity, fix, read};
 
-/// A marker secret that appears in no message text.
+/// A secret that no diagnostic contains by itself, so finding it in the output proves a leak.
 const SECRET: &str = "S3CR3T";
 /// The limit of 2,000 diagnostics per file, plus a margin for cross-file checks.
 const FINDINGS_MAX: usize = 3 * 2050;

@@ -1,5 +1,5 @@
-//! Fuzzes the JSON lines of the bridge and the control socket. Chunking must not affect the result, lines must respect
-//! the length limit, and values must round-trip.
+//! Fuzzes the JSON lines on the control socket and between the daemon's two processes. Splitting the input into chunks
+//! must not affect the result, lines must respect the length limit, and values must round-trip.
 
 use crate::{chunks, core, framing};
 use serde::Serialize;
@@ -11,7 +11,8 @@ use systole_protocol::bridge::{LINE_MAX, ToHands, take_lines};
 use systole_protocol::{ControlReply, ControlRequest, ControlResponse, REQUEST_MAX, RequestKind, parse_request};
 use tokio::io::BufReader;
 
-/// Fuzzes both directions of the bridge. The first byte seeds the chunking.
+/// Fuzzes the messages between the daemon's two processes, in both directions. The first byte decides how the input is
+/// split into chunks.
 pub fn bridge(data: &[u8]) {
     let Some((seed, bytes)) = data.split_first() else { return };
     to_heart(bytes, *seed);
@@ -77,7 +78,7 @@ pub fn control(data: &[u8]) {
         assert_round_trip::<ControlRequest>(&line);
         assert_round_trip::<ControlResponse>(&line);
         let reply = match parse_request(&line).map(|request| request.wanted) {
-            // The hands process answers these without the core.
+            // Skip the requests that the daemon answers without involving the core.
             Ok(RequestKind::Compare(_) | RequestKind::Explain(_) | RequestKind::Want(_)) => continue,
             Ok(RequestKind::Ask(request)) => match core::request(&mut node, request) {
                 Some(answer) => ControlReply { age_ms: 0, answer },

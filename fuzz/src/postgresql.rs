@@ -1,9 +1,9 @@
-//! The lines of PostgreSQL's configuration, as the database driver reads and writes them.
+//! Fuzzes the database driver's parsing and quoting of PostgreSQL configuration lines.
 
 #[path = "../../crates/replica/src/postgresql/conf/syntax.rs"]
 mod syntax;
 
-/// No line causes a panic, and any text stays one value when it is quoted.
+/// Checks that no configuration line makes the parser panic, and that any text parses as a single value once quoted.
 pub fn configuration(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     for (name, _) in text.lines().filter_map(syntax::assignment) {

@@ -8,7 +8,8 @@ use systole_wire::{
     DecodeError, DigestMethod, FRAME_MAX, FieldValue, Frame, KeyRing, TextStream, Verified, encode_text,
 };
 
-/// The captured streams use crc or unknown keys. With the key `SECRET_KEYS`, both are just noise.
+/// The keys that can decode the captured serial streams signed with crc. Other captures use unknown keys; with
+/// `SECRET_KEYS`, all of them are just noise.
 static CRC_KEYS: LazyLock<KeyRing> = LazyLock::new(|| keys(DigestMethod::Crc, b""));
 static SECRET_KEYS: LazyLock<KeyRing> = LazyLock::new(|| keys(DigestMethod::Sha1, b"nobody knows this one"));
 static GOOD: LazyLock<(Frame, Vec<u8>)> = LazyLock::new(|| {

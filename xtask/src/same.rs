@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// More nodes than any seed has.
+/// An upper bound on the number of nodes in a randomly generated cluster.
 const NODES_MAX: u64 = 8;
 
 /// Records and replays every seed, stopping at the first difference.

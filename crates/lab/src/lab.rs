@@ -53,7 +53,7 @@ impl Lab {
         self.resources.scratch.path()
     }
 
-    /// The handle that ends every wait in this lab.
+    /// Returns the cancellation handle that interrupts every wait in this lab.
     pub fn stop(&self) -> &StopSignal {
         &self.resources.stop
     }
@@ -79,7 +79,7 @@ impl Lab {
         LabNode::new(Arc::clone(&self.resources), machine)
     }
 
-    /// A client at `address` (with prefix length).
+    /// Adds an HTTP client host to the lab's switch, at `address` (with prefix length).
     ///
     /// # Errors
     /// The namespaces cannot be made.

@@ -14,7 +14,8 @@ pub struct Minio {
     network: String,
 }
 
-/// The directory into which that program from conda-forge was installed. Skips the calling test if it is missing.
+/// Returns the directory into which `program` was installed from conda-forge. Skips the calling test if the program is
+/// missing.
 #[track_caller]
 pub fn require_conda(program: &str) -> PathBuf {
     let prefix = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/conda").join(program);
@@ -35,7 +36,8 @@ impl Minio {
     pub fn start(network_of: u32) -> Result<Minio> {
         let network = format!("--net=/proc/{network_of}/ns/net");
         let (user, password) = Minio::KEYS.split_once(':').unwrap_or_default();
-        // Its data is in memory, where a busy disk does not slow it down, and is gone with the process.
+        // Keep MinIO's data on a tmpfs, so that a busy disk cannot slow the server and the data disappears when it
+        // exits.
         let script = "mount -t tmpfs minio /dev/shm && exec \"$0\" server /dev/shm/data";
         let mut command = Command::new("nsenter");
         command.args([&network, "unshare", "--mount", "setpriv", "--pdeathsig", "KILL", "sh", "-c", script]);

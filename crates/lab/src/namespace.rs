@@ -17,8 +17,8 @@ use std::time::Duration;
 /// The search path inside the namespaces. The last directory contains the program under test.
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/systole/bin";
 
-/// The prologue and epilogue wrap every setup script. The script prints its PID when ready, then waits for the end of
-/// its standard input. The lab holds that pipe, so the namespaces end however the lab exits. bash, as PID 1, also reaps
+/// Shell code around every namespace setup script: it prints the shell's PID when ready, then waits until standard
+/// input closes. The lab holds that pipe, so the namespaces end however the lab exits. bash, as PID 1, also reaps
 /// orphans.
 const PROLOGUE: &str = "set -eu; read -r pid _ </proc/self/stat\n";
 const EPILOGUE: &str = "\necho \"ready $pid\"; exec >&2; while read -r _; do :; done\n";
@@ -70,7 +70,7 @@ impl Namespace {
         Ok(Namespace { outer, first, pid, enter: kinds, stop: stop.clone() })
     }
 
-    /// Process id of the first process inside, as the host sees it.
+    /// Returns the host PID of the first process in the namespaces.
     pub fn pid(&self) -> u32 {
         self.pid
     }
@@ -87,7 +87,8 @@ impl Namespace {
     /// # Errors
     /// The program cannot be started, or times out. A non-zero exit status is not an error.
     pub fn run(&self, args: &[&str], limit: Duration) -> Result<LabOutput> {
-        // Apply the timeout inside too, because nsenter's child would outlive nsenter.
+        // Also run the program under `timeout` inside the namespaces, because killing nsenter would leave its child
+        // running.
         let seconds = format!("{}", limit.as_secs().max(1));
         let all: Vec<&str> = ["timeout", "-k1", &seconds].iter().chain(args).copied().collect();
         let output = finish(&self.stop, self.command(&all), limit + Duration::from_secs(5))?;
@@ -128,7 +129,7 @@ impl Namespace {
     /// Kills all processes inside at once, like a power failure, and waits for them to exit.
     pub fn kill(&mut self) {
         let _ = pidfd_send_signal(&self.first, Signal::KILL);
-        // This takes milliseconds; the timeout only prevents a hang.
+        // The killed processes exit within milliseconds; the timeout only prevents a hang.
         let never = StopSignal::new();
         if let Ok(never) = never {
             let _ = exited(&never, &self.outer, Duration::from_secs(10));
@@ -156,7 +157,7 @@ pub fn enter_network(network: &File) -> Result<()> {
         .context("cannot enter a network namespace")
 }
 
-/// Reads the ready line of the first process. Empty if it exited without printing one.
+/// Reads the `ready PID` line that the namespaces' setup script prints. Empty if the script exited without printing it.
 fn first_line(stop: &StopSignal, outer: &mut Child) -> Result<String> {
     let mut pipe = outer.stdout.take().context("no pipe from the new namespace")?;
     let mut line = String::new();

@@ -53,15 +53,15 @@ pub enum PairSide {
 }
 
 impl PairSide {
-    /// Both sides, alpha first.
+    /// Both machines of the pair, alpha first.
     pub const BOTH: [PairSide; 2] = [PairSide::Alpha, PairSide::Beta];
 
-    /// Returns the peer's side.
+    /// Returns the other machine of the pair.
     pub fn other(self) -> PairSide {
         self.of([PairSide::Beta, PairSide::Alpha])
     }
 
-    /// Its name in [`NAMES`].
+    /// Returns the machine's default host name from [`NAMES`].
     pub fn name(self) -> &'static str {
         self.of(NAMES)
     }
@@ -76,10 +76,10 @@ pub trait Logs {
     fn logs(&self) -> String;
 }
 
-/// Two machines with their network and instruments. `M` is a machine together with its software.
+/// Two lab machines with their network, HTTP prober and address monitor. `M` is a machine together with its software.
 #[derive(Debug)]
 pub struct LabPair<M = DaemonNode> {
-    // Dropped in this order: instruments, machines, the lab.
+    // Fields are dropped in this order: first the prober and address monitor, then the machines, then the lab.
     pub prober: HttpProber,
     pub holders: Arc<AddressMonitor>,
     pub alpha: M,
@@ -172,7 +172,7 @@ impl<M> LabPair<M> {
         self.lab.stop()
     }
 
-    /// Waits for a fixed time, for observations that have no terminating event.
+    /// Sleeps for `span`. For use where there is no event to wait for, as when checking that nothing happens.
     ///
     /// # Errors
     /// Interrupted.

@@ -21,7 +21,7 @@ pub struct TestPermit(Option<PermitKind>);
 enum PermitKind {
     /// The test may run alongside others.
     Shared,
-    /// No other test: it measures time or loads the machine.
+    /// The test must run alone, because it measures time or loads the machine.
     Alone,
 }
 
@@ -48,7 +48,8 @@ impl TestPermit {
         TestPermit::of(PermitKind::Shared)
     }
 
-    /// For a test that measures time or loads the machine. It waits until all others have ended.
+    /// Waits until no other test runs, and returns an exclusive permit. For tests that measure time or load the
+    /// machine.
     pub fn alone() -> TestPermit {
         TestPermit::of(PermitKind::Alone)
     }
@@ -113,7 +114,7 @@ fn busy_during(time: Duration) -> u64 {
     std::thread::sleep(time);
     let after = read_times();
     let all = after.0.saturating_sub(before.0);
-    // If no tick has passed, assume full load.
+    // If the CPU time counters have not advanced, assume full load.
     (after.1.saturating_sub(before.1) * 100).checked_div(all).unwrap_or(100)
 }
 

@@ -49,7 +49,8 @@ pub(crate) fn finish(stop: &StopSignal, mut command: Command, limit: Duration) -
     Ok(LabOutput { status, out: text(&mut out)?, err: text(&mut err)? })
 }
 
-/// Sends a signal to processes, by their ids on the host. False if it reached none; a child may have ended with its parent.
+/// Sends a signal to these host PIDs, and returns whether any received it. One is enough, because a child may have
+/// exited with its parent.
 pub fn signal(pids: &[u32], signal: Signal) -> bool {
     let pids = pids.iter().filter_map(|pid| Pid::from_raw(i32::try_from(*pid).ok()?));
     pids.filter(|pid| kill_process(*pid, signal).is_ok()).count() > 0

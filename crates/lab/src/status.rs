@@ -51,7 +51,7 @@ pub struct SilenceJson {
     pub host_probe: Option<HostProbeJson>,
 }
 
-/// The state of the host probe for a peer.
+/// The state of the host probe, which pings a peer's machine to detect its failure early.
 #[derive(Debug, Clone, Deserialize)]
 pub struct HostProbeJson {
     /// The protocol that the peer answers, if any.
@@ -96,7 +96,7 @@ pub enum ElsewhereJson {
     Unheard { nodes: Vec<String> },
 }
 
-/// The state of a group's warm services on each node.
+/// The state, on each node, of a group's warm services (those that also run on the standby).
 #[derive(Debug, Clone, Deserialize)]
 pub struct WarmJson {
     pub here: String,
@@ -118,8 +118,8 @@ impl StatusJson {
     /// # Errors
     /// The machine is off, or as [`StatusJson::read`].
     pub fn of(node: &LabNode) -> Result<StatusJson> {
-        // Hide the configuration: released versions would simulate the protection level, which loads the host under
-        // measurement.
+        // Point to a missing configuration directory. Otherwise older releases run a simulation to find the protection
+        // level, and its CPU load disturbs measurements.
         let output = node.run(&["systole", "--config-dir", "/nowhere", "status", "--json"])?;
         StatusJson::read(&serde_json::from_str(&output.out).unwrap_or_default())
     }
@@ -150,7 +150,7 @@ impl StatusJson {
         self.media.iter().find_map(|link| link.power.as_deref())
     }
 
-    /// All nodes are active on all links, no group is moving, and warm services are ready.
+    /// Returns whether all nodes and links are up, no group is moving, and services that run on all nodes are ready.
     pub fn is_settled(&self) -> bool {
         !self.groups.is_empty()
             && self.groups.iter().all(|group| group.is_still() && (group.warm.is_none() || group.is_warm()))
@@ -159,7 +159,7 @@ impl StatusJson {
 }
 
 impl PeerJson {
-    /// The link of that name, or one that is down.
+    /// Returns the link called `name`. An unknown link is reported as down.
     pub fn link(&self, name: &str) -> PeerLinkJson {
         self.links.iter().find(|link| link.link == name).cloned().unwrap_or_default()
     }
@@ -171,7 +171,7 @@ impl GroupJson {
         self.here == "running" || self.here == "idle"
     }
 
-    /// Returns whether the group's warm services are ready on this node.
+    /// Returns whether the group's warm services (those that also run on the standby) are ready on this node.
     pub fn is_warm(&self) -> bool {
         self.warm.as_ref().is_some_and(|warm| warm.here == "warm")
     }

@@ -101,8 +101,8 @@ impl StopSignal {
         }
     }
 
-    /// Polls `condition` until it returns a value, for at most `limit`. A poll may start programs, so the pause is four
-    /// times its duration (within bounds), which leaves CPU time for the awaited work.
+    /// Polls `condition` until it returns a value, for at most `limit`. Polls can be expensive, so each pause is four
+    /// times as long as the last poll (within bounds), which leaves CPU time for the awaited work.
     ///
     /// # Errors
     /// [`Interrupted`], or the error from `condition`.

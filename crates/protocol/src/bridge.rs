@@ -40,7 +40,8 @@ pub enum ToHands {
         /// Addresses of the cluster's own nodes.
         nodes: Vec<IpAddr>,
     },
-    /// Run the host probe on these addresses until the next such message. Each change yields a `NetworkResponse::HostProbe`.
+    /// Keep probing whether the peer's machine answers at these addresses, until the next `HostProbe` message. Each
+    /// change yields a `NetworkResponse::HostProbe`.
     #[serde(rename = "pulse")]
     HostProbe {
         node: NodeName,
@@ -52,11 +53,13 @@ pub enum ToHands {
     WitnessLease {
         create: Option<NewStoreEntry>,
     },
-    /// Write a challenge to the witness store, or verify one. The response is `NetworkResponse::Challenged`.
+    /// Write a test value (a challenge) to the witness store, or verify one. The response is
+    /// `NetworkResponse::Challenged`.
     Challenge {
         step: ChallengeStep,
     },
-    /// Request a write grant from the witness store. The response is `NetworkResponse::Grant`.
+    /// Ask the witness store for a write grant: the permission to commit without the replica. The response is
+    /// `NetworkResponse::Grant`.
     #[serde(rename = "right")]
     WriteGrant {
         #[serde(rename = "copy")]
@@ -85,19 +88,20 @@ pub enum ToHands {
         level: LogLevel,
         text: String,
     },
-    /// A finding, which lasts until it is resolved or the heart process exits.
+    /// Reports an ongoing problem, which stays open until it is resolved or the heart process exits.
     Found(Finding),
-    /// The finding with this key is resolved.
+    /// The problem that `Found` reported under this key is resolved.
     Resolved {
         about: FindingKey,
     },
-    /// The configuration digest in our heartbeats; sent before `Lines` if there are two to choose from.
+    /// The configuration digest that this node's heartbeats carry. Sent before `Lines` if the configuration has two
+    /// possible digests.
     Digest(u32),
     Answer {
         id: RequestId,
         answer: ClusterResponse,
     },
-    /// Persist the generation.
+    /// Save this node's generation, the number that grows with every start of the daemon.
     #[serde(rename = "remember")]
     PersistGeneration {
         generation: u64,
@@ -126,14 +130,15 @@ pub enum ToHands {
     /// Persist the quorum rule (state file `rule`). The response is [`Input::RuleWritten`].
     #[serde(rename = "remember_rule")]
     PersistRule(QuorumRecord),
-    /// Persist the write grants (state file `rights`). The response is [`Input::GrantsWritten`].
+    /// Save the write grants (permissions to commit without a replica) in the state file `rights`. The response is
+    /// [`Input::GrantsWritten`].
     #[serde(rename = "remember_rights")]
     PersistGrants(Vec<(GroupId, GrantRecord)>),
     /// Save the groups' uptimes and downtimes for the next daemon (`periods` in the run directory).
     #[serde(rename = "remember_periods")]
     PersistPeriods(SavedPeriods),
-    /// The goodbye to send to the peers if the heart process crashes, once all resources are stopped. Replaces the
-    /// previous one, and may be empty.
+    /// The shutdown messages that the hands process sends to the peers if the heart process crashes, once all resources
+    /// are stopped. Replaces the previous list, and may be empty.
     #[serde(rename = "last_words")]
     CrashGoodbye {
         messages: Vec<Message>,
@@ -147,7 +152,7 @@ pub enum ToHands {
         from: NodeName,
         body: MessageBody,
     },
-    /// The response to `ReadKeys`: the new protection of heartbeats, or why the old keys stay in use.
+    /// The response to `ReadKeys`: a summary of the reloaded authentication keys, or why the old keys stay in use.
     Keys {
         read: Result<Option<KeySummary>, String>,
     },
@@ -225,17 +230,17 @@ pub struct StartupMessage {
     /// True if a copy of the running configuration was saved in the state directory.
     #[serde(default)]
     pub accepted: bool,
-    /// The open findings of the heart process.
+    /// The unresolved problems that the heart process has reported.
     #[serde(default)]
     #[serde(rename = "found")]
     pub findings: Vec<Finding>,
 }
 
-/// The prefix of a recording entry, which a closing brace ends. Entries bypass [`ToHands`], so that the hands process
-/// can write them to the file without parsing them.
+/// The start of a line that carries an entry of the replay recording; a closing brace ends it. Such lines bypass
+/// [`ToHands`], so that the hands process can write them to the file without parsing them.
 const RECORD: &[u8] = b"{\"record\":";
 
-/// Encodes a recording entry for the bridge, including the newline.
+/// Encodes a recording entry as a line for the socket between the daemon's two processes, including the newline.
 ///
 /// # Errors
 /// Fails if the result exceeds [`LINE_MAX`].
@@ -250,7 +255,7 @@ pub fn record_line(entry: &RecordingEntry) -> std::io::Result<Vec<u8>> {
     }
 }
 
-/// Extracts the recording entry from a bridge line, if it contains one.
+/// Extracts the recording entry from a line sent by the heart process, if the line contains one.
 pub fn recorded(line: &[u8]) -> Option<&[u8]> {
     line.strip_prefix(RECORD)?.strip_suffix(b"}")
 }
@@ -271,7 +276,8 @@ pub enum ToHeart {
     Placed { group: GroupId, interfaces: Vec<String>, lacks: Option<String> },
     /// The node's own addresses on this interface have changed.
     Readdressed { interface: String },
-    /// A response to `End`: the hands process stays with the groups under maintenance, so do not wait for it to exit.
+    /// A response to `End`: the hands process keeps running for the groups under maintenance, so the heart process must
+    /// not wait for it to exit.
     #[serde(rename = "stays")]
     Detached,
     /// Relay `AskLines` or `Lines` to a peer's hands process.

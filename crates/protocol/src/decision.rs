@@ -37,7 +37,7 @@ pub struct DecisionRecord {
     pub why: String,
     /// The node that failed, released the group or shut down.
     pub from: Option<NodeName>,
-    /// Whether that node was declared dead before `deadtime` and, if not, why.
+    /// Whether the node in `from` was declared dead before `deadtime` and, if not, why.
     pub limit: Option<TimeoutReason>,
     /// `None` while the operation is in progress.
     pub outcome: Option<DecisionOutcome>,
@@ -147,7 +147,7 @@ impl DecisionRecord {
         self.what != DecisionKind::Released
     }
 
-    /// Inserts the stages known to the heart process before those that the job has already recorded.
+    /// Adds the timed stages that led to `decision`, ahead of the stages already recorded while carrying it out.
     pub fn learn(&mut self, decision: &GroupDecision) {
         self.from.clone_from(&decision.from);
         self.limit = decision.silence.and_then(|silence| silence.limit);

@@ -1,4 +1,4 @@
-//! Findings that have structured fields in JSON, and their messages.
+//! Ongoing problems (findings) that have structured fields in the JSON status, and their messages.
 
 use crate::finding_key::{FindingKey, FindingKind};
 use crate::time::span;
@@ -7,7 +7,7 @@ use std::fmt;
 use std::net::IpAddr;
 use systole_types::GroupId;
 
-/// The structured data of a finding.
+/// The structured data of an ongoing problem, for the JSON status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FindingDetail {
     AddressConflict(AddressConflict),
@@ -26,7 +26,8 @@ pub struct AddressConflict {
     /// Milliseconds since the machine was first seen. `last_ms` is the time since it was last seen.
     pub for_ms: u64,
     pub last_ms: u64,
-    /// True if the machine claims no address, but replies to this node's own address and not to the service address.
+    /// True if the other machine does not use the service address, but ignores requests from it while answering those
+    /// from this node's own address.
     #[serde(default)]
     pub unanswered: bool,
 }
@@ -63,7 +64,7 @@ pub struct ServiceFinding {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServiceState {
-    /// `unasked` is true if the daemon did not request the change.
+    /// The service has been starting for `for_ms`. `unasked` is true if the daemon did not request the start.
     Starting {
         for_ms: u64,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -81,7 +82,7 @@ pub enum ServiceState {
 }
 
 impl FindingDetail {
-    /// Returns the finding's key, whether it is only a remark, and its message.
+    /// Returns the problem's key, whether it is merely informational, and its message.
     pub(super) fn describe(&self) -> (FindingKey, bool, String) {
         match self {
             FindingDetail::AddressConflict(conflicting) => {
@@ -128,7 +129,8 @@ impl AddressConflict {
 }
 
 impl ServiceState {
-    /// Returns whether the state is only a remark, and its message. A slow or unmonitored service may be intended.
+    /// Returns whether the service's state is merely informational, and its message. A slow or unmonitored service may
+    /// be intended.
     fn describe(&self, name: &str) -> (bool, String) {
         let under_way = |how: &str, for_ms: u64, unasked: bool| {
             let more = if unasked { ", but Systole did not request that; check the service's log" } else { "" };

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use systole_types::NodeName;
 
-/// The maximum age of a device check that still counts as evidence.
+/// How long a successful check of a fence device counts as evidence that the device works.
 const DAY_MS: u64 = 24 * 3_600_000;
 
 /// The status of one fence device.
@@ -11,7 +11,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 pub struct FenceDeviceStatus {
     /// The node that the device powers off.
     pub node: NodeName,
-    /// The position among that node's devices, starting at 1.
+    /// The position of this device among the fence devices for `node`, starting at 1.
     pub number: usize,
     pub device: String,
     /// The age of the last successful check, or null if none has succeeded since the daemon started.

@@ -17,7 +17,7 @@ pub struct Finding {
     /// True if the finding is informational and does not degrade the status.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remark: bool,
-    /// This node is not ready to take over that group, or any group if none is named.
+    /// True if the problem keeps this node from taking over `group`, or any group if `group` is `None`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub not_ready: bool,
     /// Structured data for the JSON output.
@@ -49,7 +49,7 @@ impl From<FindingDetail> for Finding {
     }
 }
 
-/// All findings of a node.
+/// All ongoing problems of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "FindingsByKind", into = "FindingsByKind")]
 pub struct NodeFindings {
@@ -63,7 +63,7 @@ impl NodeFindings {
     }
 }
 
-/// Findings split into one list per kind, which is their released format on the control socket.
+/// A node's ongoing problems in one list per kind, the format that released versions use on the control socket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindingsByKind {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -1,4 +1,4 @@
-//! The identity of a finding. A later finding with the same key replaces the earlier one.
+//! The key that identifies a finding (an ongoing problem). A later finding with the same key replaces the earlier one.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -95,7 +95,7 @@ pub struct FindingKey {
 }
 
 impl FindingKey {
-    /// Returns the spelling that programs see.
+    /// Returns the key's stable identifier, as used in JSON and in metric labels.
     pub fn identifier(&self) -> String {
         self.kind.identifier().replace("{}", &self.subject)
     }
@@ -114,7 +114,8 @@ impl From<FindingKind> for FindingKey {
 }
 
 impl From<String> for FindingKey {
-    /// A hook is identified by its bare path, so that kind also preserves unknown identifiers from other versions.
+    /// Parses an identifier. One that matches no kind, perhaps from another version, is preserved as a `Hook` key,
+    /// because a hook's identifier is just its path.
     fn from(identifier: String) -> FindingKey {
         let known = FindingKind::ALL.iter().find_map(|kind| kind.parse(&identifier));
         known.unwrap_or_else(|| FindingKind::Hook.of(identifier))

@@ -18,7 +18,7 @@ pub struct ProtectionLevel {
     pub number: u8,
     /// A description of the level and of what the next level requires.
     pub text: String,
-    /// Absent in responses from older daemons.
+    /// The protection level as structured data. Absent in responses from older daemons.
     pub detail: Option<LevelDetail>,
 }
 
@@ -51,13 +51,13 @@ pub struct CurrentLevel {
 pub struct LevelFaults {
     /// Links that are closed here, or that have failed while the peer was reachable on another link.
     pub without: Vec<LinkName>,
-    /// Addresses whose lifetime the kernel refused.
+    /// Service addresses that never expire, because the kernel refused to set a lifetime on them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fixed: Vec<IpAddr>,
     /// A quorum is configured but does not work.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unwitnessed: bool,
-    /// A node has no fence that has passed its test and answers.
+    /// True if some node lacks a fence device that has passed its test and still responds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fence_untested: bool,
     /// A replica is out of sync, or its script reports a problem.
@@ -66,10 +66,12 @@ pub struct LevelFaults {
 }
 
 impl ProtectionLevel {
-    /// The level that the configuration allows, and what the faults leave of it. `None` for a configuration without links.
+    /// Computes the configured protection level, and the level that remains under `faults`. `None` for a configuration
+    /// without links.
     pub fn of(safeguards: &Safeguards, faults: LevelFaults) -> Option<ProtectionLevel> {
         let configured = level(safeguards, &SafeguardEvidence::default())?;
-        // If all links have failed there is no level, and `status` already reports the links.
+        // If all links have failed, the current protection level is undefined. `systole status` reports those links
+        // anyway.
         let current = if faults == LevelFaults::default() { None } else { level(safeguards, &faults.evidence()) };
         let same_limit = current.as_ref().is_none_or(|current| current.limit == configured.limit);
         let now = current.map(|now| CurrentLevel {
@@ -99,7 +101,7 @@ fn would_help(LevelUpgrade { link, expire, level }: &LevelUpgrade) -> String {
     format!("; {} in ha.cf on all nodes gives level {level}", both.join(" and "))
 }
 
-/// Describes the level, starting with the current one. `same_limit` is true if the faults add no new risk.
+/// Describes the current protection level, then the configured one. `same_limit` is true if the faults add no new risk.
 fn describe(derived: &LevelDetail, same_limit: bool) -> String {
     let LevelDetail { level, means, missing, now } = derived;
     let headline = derived.headline();
@@ -114,7 +116,7 @@ fn describe(derived: &LevelDetail, same_limit: bool) -> String {
             let fixed = format!("\n  once that is fixed: level {level}, {means} {more}");
             text + &why_not_higher(now.level, &now.missing) + &fixed
         }
-        // Another safeguard keeps the level from dropping.
+        // There are faults, but another safeguard keeps the protection level from dropping.
         Some(now) => {
             let worse = if same_limit { "" } else { &format!(", but {}", clean(&now.missing, 1000)) };
             let text = format!("{headline}\n  still level {level} although {}", now.faults.because());

@@ -66,7 +66,7 @@ pub struct ControlRequest {
     pub level: bool,
 }
 
-/// A request that the hands process handles itself.
+/// A control request that the hands process, which serves the control socket, answers itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HandsRequest {
@@ -77,7 +77,7 @@ pub enum HandsRequest {
     TestNotification,
     /// Reload authkeys.
     Keys,
-    /// The state of the service probe.
+    /// Fetch the state of the service probe, the standby's test that the service is reachable.
     Probes,
 }
 
@@ -124,20 +124,21 @@ pub struct ControlResponse {
     pub notified: Option<Vec<DeliveryReport>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probes: Option<Vec<ProbedAddress>>,
-    /// Present if requested. Older daemons omit it until they have simulated it.
+    /// The protection level, if requested. Older daemons omit it until their simulation has determined it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<ProtectionLevel>,
-    /// From earlier daemons: why their simulation found no level.
+    /// Sent only by older daemons: why their simulation could not determine the protection level.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_level: Option<String>,
-    /// Sent with the decisions: maps each name, address or service that identifies a group to the group's key.
+    /// Maps each name, address or service that identifies a group to the group's key. Sent in response to `Explain`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[serde(rename = "called")]
     pub group_aliases: BTreeMap<String, String>,
-    /// Sent with the decisions: the configured name of each group, by key.
+    /// The configured name of each group, by key. Sent in response to `Explain`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub names: BTreeMap<String, String>,
-    /// Sent with a status: the services of each group, by key. Renamed because `found` uses the JSON key `services`.
+    /// The services of each group, by key; sent with a status. Its JSON name differs, because the field `found` already
+    /// uses `services`.
     #[serde(default, rename = "group_services", skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, Vec<String>>,
     /// The daemon's version. The earliest releases do not report it.
@@ -146,7 +147,7 @@ pub struct ControlResponse {
     /// Sent with a status: the fence devices for the peers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fences: Vec<FenceDeviceStatus>,
-    /// Sent by a witness machine, together with a refusal.
+    /// The clusters that a witness machine serves. A witness refuses the request itself, and adds this list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witnessing: Option<Vec<WitnessedPairStatus>>,
 }
@@ -230,7 +231,7 @@ pub fn parse_request(line: &[u8]) -> Result<ControlRequest, ControlReply> {
     serde_json::from_slice(line).map_err(|error| refused(format!("{NOT_UNDERSTOOD}: {error}")))
 }
 
-/// Creates a refusal that does not come from the heart process.
+/// Creates a reply that refuses a control request for the reason `why`, without involving the heart process.
 pub fn refused(why: String) -> ControlReply {
     ControlReply { age_ms: 0, answer: ClusterResponse::Refused { why } }
 }

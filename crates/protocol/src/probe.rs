@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use systole_types::NodeName;
 use systole_types::readiness::service::ServiceResults;
 
-/// One service address that has answered a peer before.
+/// The probe result for one service address. Only addresses that have answered a peer's probe before are reported.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProbedAddress {
     /// The key of its group.
@@ -22,19 +22,20 @@ pub struct ProbedAddress {
 pub enum ProbeOutcome {
     Reachable,
     Pending,
-    /// A port refuses, and the service's start timeout has not passed.
+    /// A port refuses connections, but the service's start timeout has not passed yet.
     NotOpenYet(String),
     Unreachable(String),
 }
 
-/// A message between the hands processes of two nodes.
-/// `run` is a random number for one start of the group, so that a late or replayed result cannot fail another start.
+/// A message between two nodes about probing a service address. `run` is a random ID of one start of the group, so that
+/// a late or replayed result cannot mark another start as failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProbeMessage {
     /// From the active node: the ports to probe.
     Ports { ip: IpAddr, run: u64, ports: BTreeSet<u16> },
-    /// From a standby. `neighbour` is a host that answers it while the address does not.
+    /// A standby's probe results. `neighbour` is a host that the standby can reach while the service address does not
+    /// answer.
     Results { ip: IpAddr, run: u64, results: ServiceResults, neighbour: Option<IpAddr> },
 }
 

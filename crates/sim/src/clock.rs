@@ -9,7 +9,7 @@ pub const MS: u64 = 1_000_000;
 pub const SECOND: u64 = 1000 * MS;
 const BILLION: u64 = 1_000_000_000;
 
-/// The mapping from world time to a node's clock.
+/// The mapping from the simulation's true time (world time) to a node's clock.
 #[derive(Debug, Clone, Copy)]
 pub struct DriftingClock {
     /// The reading at world time zero, in nanoseconds.
@@ -21,7 +21,7 @@ pub struct DriftingClock {
 }
 
 impl DriftingClock {
-    /// Returns the reading at a world time.
+    /// Returns what this clock shows at the simulation time `world`.
     pub fn shows(&self, world: u64) -> Moment {
         // Split off whole seconds so that the products fit 64 bits: this is a hot path.
         let seconds = (world / BILLION) as i64;
@@ -42,7 +42,7 @@ impl DriftingClock {
         if self.error == 0 {
             return span;
         }
-        // In two parts, so that no product needs more than 64 bits.
+        // Scale the quotient and the remainder separately, so that no product needs more than 64 bits.
         let rate = BILLION.saturating_add_signed(self.error);
         let guess = span / rate * BILLION + span % rate * BILLION / rate;
         (guess.saturating_sub(2)..guess.saturating_add(4)).find(|at| self.shows(*at) >= moment).unwrap_or(guess)

@@ -79,7 +79,7 @@ pub enum SimFaultKind {
     StateOld,
     /// The wall clock steps.
     WallClock,
-    /// A start fakes its success.
+    /// An agent reports a successful start without starting its service.
     StartLies,
     /// A service's state differs from what its agent reports.
     StatusLies,
@@ -95,7 +95,7 @@ pub enum SimFaultKind {
     ReplayNewborn,
     /// Undelivered frames are replayed.
     ReplayUnheard,
-    /// Frames are forged with the key.
+    /// An attacker who has the cluster's key forges messages.
     Forged,
     /// A node is short of memory.
     OutOfMemory,
@@ -115,7 +115,7 @@ pub enum SimFaultKind {
     WrongKey,
     /// A group is stopped behind the daemon's back.
     ByHand,
-    /// Frames are forged without the key.
+    /// An attacker who lacks the cluster's key forges messages.
     Keyless,
     /// Malformed frames.
     Malformed,
@@ -137,7 +137,7 @@ pub enum SimFaultKind {
     Led,
     /// An application has no leader.
     Leaderless,
-    /// A leader check gets no response.
+    /// An application does not answer when asked whether it is the leader.
     Mute,
     /// A witness or a fence is broken.
     Witness,

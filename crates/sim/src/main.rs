@@ -22,7 +22,7 @@ const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless|--h
 const LAST_LINES: usize = 40;
 
 type Run = fn(u64, bool) -> systole_sim::RunReport;
-/// The options that select a specialised generator.
+/// The command-line options that select a special kind of random simulation, and the function that runs each.
 const KINDS: [(&str, Run); 5] = [
     ("--harmless", systole_sim::run_harmless),
     ("--host-probe", systole_sim::run_host_probe),
@@ -114,7 +114,7 @@ fn figure() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Explores all situations, several at a time.
+/// Runs the exhaustive search of every `ScopeSituation`, on `jobs` threads.
 fn scopes(stride: usize, jobs: usize) -> ExitCode {
     let situations = ScopeSituation::all();
     let next = AtomicUsize::new(0);

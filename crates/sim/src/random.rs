@@ -15,8 +15,8 @@ impl SeededRandom {
         SeededRandom { state: seed ^ 0x5359_5354_4f4c_4531, steady: false }
     }
 
-    /// Makes `span` return the middle of its range, rounded down to whole tenths of a second if it is longer than one.
-    /// A scenario's timeline then does not change when other code draws more numbers.
+    /// Makes `span` return the middle of its range, rounded down to a multiple of 100 ms if it is longer than that. A
+    /// scenario's timeline then does not change when other code draws more random numbers.
     pub fn steady(&mut self) {
         self.steady = true;
     }

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use systole_sim::scenario::SimScenario;
 
-/// Guards against scenarios going missing unnoticed.
+/// The minimum number of scenarios, so that the test fails if many go missing.
 const AT_LEAST: usize = 250;
 
 #[test]

@@ -37,7 +37,7 @@ pub fn uuid(node: usize) -> Uuid {
     if node == 0 { OWN_UUID } else { Uuid([node as u8; 16]) }
 }
 
-/// The node of one run, and its keepalive in milliseconds.
+/// Builds the node under test from fuzz bytes. Returns its core and its `keepalive` in milliseconds.
 pub fn node(bytes: &mut Unstructured<'_>) -> Result<(Cluster, u64)> {
     let count = *bytes.choose(&[2, 2, 2, 3, 4])?;
     let nodes: Vec<NodeName> = NAMES.iter().take(count).map(|n| name(n)).collect();

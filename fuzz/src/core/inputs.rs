@@ -328,7 +328,8 @@ fn vote(bytes: Bytes<'_, '_>) -> Result<Vote> {
         store: if bytes.arbitrary()? { Some(store_head(bytes)?) } else { None },
         ..Vote::default()
     };
-    // As in the frame format, the extension flags use the bits of unused voters.
+    // Take the vote's flags from the high bits of `misses`, which belong to no voter. The frame format stores them
+    // there too.
     let has = |bit: u8| vote.misses & bit != 0;
     Ok(Vote {
         extended: has(0x80),

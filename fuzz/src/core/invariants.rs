@@ -35,7 +35,7 @@ impl OutputChecker {
     pub fn record_input(&mut self, input: &Input) {
         match input {
             Input::HandsUp { .. } | Input::HandsDown => {
-                // The jobs of the previous hands process ended with it.
+                // Jobs in progress are lost when the hands process, which runs them, exits or restarts.
                 self.jobs.clear();
                 self.hands = matches!(input, Input::HandsUp { .. });
             }

@@ -18,15 +18,15 @@ const STEPS_MAX: usize = 400;
 const OUTPUTS_MAX: usize = 2000;
 /// The maximum wakeups without time advancing. More would make the heart process spin.
 const IMMEDIATE_WAKEUPS_MAX: u32 = 8;
-/// The limit on the `Debug` size of a node's state, which is mostly its last 500 messages and frames from unverified
-/// incarnations.
+/// The limit on the `Debug` size of a node's state. That state is mostly its last 500 messages, and frames from
+/// restarted peers that it does not trust yet.
 const DEBUG_LEN_MAX: usize = 4 << 20;
 /// The maximum heartbeats in one time step, enough to exceed any deadtime.
 const BEATS_MAX: u64 = 40;
 /// A time longer than any request may stay unanswered.
 const REQUEST_TIMEOUT_MS: u64 = 181_000;
 
-/// Runs one incarnation of a node.
+/// Fuzzes the core of one node through one run of its daemon.
 pub fn core(data: &[u8]) {
     // Exhausted input reads as zeros, so this always terminates.
     let _ = run_incarnation(&mut Unstructured::new(data));
@@ -106,8 +106,8 @@ impl CoreDriver {
     fn finish(mut self, keepalive_ms: u64) {
         assert!(crate::debug_len(&self.cluster) <= DEBUG_LEN_MAX, "the node's state exceeds its size limit");
         if !self.checker.pending_requests.is_empty() && !self.checker.ended {
-            // A request waits for starts and stops in progress. Local ones end with the hands process, and a peer's
-            // when it is declared dead.
+            // End all starts and stops that an operator's request could be waiting for: local ones by ending the hands
+            // process, and a peer's by waiting until the peer is declared dead.
             self.handle(Input::HandsDown);
             self.run(BEATS_MAX * keepalive_ms);
             self.sleep(REQUEST_TIMEOUT_MS);

@@ -18,7 +18,7 @@ fn term(bytes: &mut Unstructured<'_>, numbers: &[u64]) -> Result<GrantTerm> {
     Ok(GrantTerm { number: *bytes.choose(numbers)?, grant })
 }
 
-/// Generates a persisted write grant record.
+/// Generates a saved record of a write grant (the permission to commit without a replica).
 pub fn record(bytes: &mut Unstructured<'_>) -> Result<GrantRecord> {
     let asks = *bytes.choose(&[
         GrantRequest::Nobody,

@@ -56,7 +56,7 @@ pub fn make(root: &Path, copy: &Path, mutants: &[Mutant]) -> Result<()> {
     for stale in existing.difference(&wanted) {
         let stale = copy.join(stale);
         fs::remove_file(&stale).with_context(|| format!("cannot remove {}", stale.display()))?;
-        // An empty directory would be taken for a scenario. One that is not empty stays.
+        // Remove the stale file's directory if it is now empty, because it would be mistaken for a scenario.
         let _ = stale.parent().map(fs::remove_dir);
     }
     Ok(())

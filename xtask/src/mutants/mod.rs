@@ -14,14 +14,14 @@ use std::time::Instant;
 
 /// The directory of the catalogue.
 pub const DIRECTORY: &str = "xtask/mutants";
-/// The name prefix of mutants that disable the core's guard. They are enabled only together with another mutant, to
-/// check that the simulator detects it without the guard.
+/// The name prefix of mutants that disable the guard, which vetoes unsafe outputs of the core. They are combined with
+/// another mutant, to check that the simulator detects that mutant by itself.
 const SILENT_GUARD: &str = "silent-guard";
 const ALL_SCENARIOS: MutantCheck = MutantCheck::Scenarios(String::new());
 const ALL_TESTS: MutantCheck = MutantCheck::Tests(String::new());
 const USAGE: &str = "usage: cargo xtask mutants [--rules] [--seeds N] [--seconds S] [--jobs J] [NAME...]";
 
-/// Tries the mutants of those names, or all.
+/// Checks that the tests detect the mutants named in `arguments`, or all mutants if none is named.
 ///
 /// # Errors
 /// The catalogue does not match the code, or a check cannot run. A surviving mutant gives a non-zero exit status
@@ -64,7 +64,7 @@ pub fn main(root: &Path, arguments: &[String]) -> Result<ExitCode> {
     Ok(if survived.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Runs the mutant's own check, then all others, cheapest first.
+/// Runs the check named in the mutant's catalogue entry, then all others, cheapest first.
 fn detect_by_any_check(runner: &MutantRunner, mutant: &Mutant, number: usize) -> Result<Option<String>> {
     if let Some(failure) = first_failure(runner, mutant.judge.as_slice(), number)? {
         return Ok(Some(failure));
@@ -75,7 +75,8 @@ fn detect_by_any_check(runner: &MutantRunner, mutant: &Mutant, number: usize) ->
     }))
 }
 
-/// Runs simulator seeds. If the core's guard detects the mutant, they run again with the guard disabled.
+/// Tries to detect the mutant with random simulations. If the core's built-in safety check (the guard) fires first,
+/// they run again with the guard disabled.
 fn detect_by_invariants(runner: &MutantRunner, number: usize, guard_disablers: &[usize]) -> Result<Option<String>> {
     let seeds = MutantCheck::Seeds(0..runner.budget.seeds);
     let mut found = runner.run(&seeds, &[number])?;
@@ -114,7 +115,7 @@ fn options(arguments: &[String]) -> Result<(MutantBudget, Vec<String>)> {
     Ok((budget, names))
 }
 
-/// The whole catalogue, in the order of its files.
+/// Reads all mutants from the catalogue, in the order of its files.
 fn read(root: &Path) -> Result<Vec<Mutant>> {
     let directory = root.join(DIRECTORY);
     let entries = std::fs::read_dir(&directory).with_context(|| format!("cannot list {DIRECTORY}"))?;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 /// A check that exceeds its time budget by this much is assumed to be in an endless loop.
 const GRACE: Duration = Duration::from_secs(300);
-/// The suffix of a result that the core's guard detected first.
+/// The suffix of a failure message if the core's built-in safety check (the guard) detected the mutant first.
 pub const GUARD: &str = ", by the guard)";
 
 /// The limits of a simulator run.

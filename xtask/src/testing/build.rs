@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 /// The tests with real daemons take longest and mostly wait, so they are built first and run while the others compile.
 /// Building the test `executable` builds the `systoled` that they run.
 const DAEMON_TESTS: &[&str] = &["--test", "daemons", "--test", "executable"];
-/// Building this test builds the executable of the database drivers, which the daemon tests of the full tier run.
+/// Building this test also builds the database drivers' executable, which the daemon tests in `make test-full` need.
 const DRIVER_TESTS: &[&str] = &["--test", "driver"];
 
 /// Builds all test programs.
@@ -43,14 +43,16 @@ pub fn each(root: &Path, tier: Tier, mut ready: impl FnMut(TestProgram)) -> Resu
 }
 
 fn build(root: &Path, targets: &[&str], mut ready: impl FnMut(TestProgram)) -> Result<()> {
-    // Build at low priority, so that the lab does not count the compiler's load when it admits tests.
+    // Build at low priority: tests wait for spare CPU capacity before they start, and ignore the load of niced
+    // processes.
     let mut command = Command::new("nice");
     command.args(["-n", "10"]).arg(root.join("scripts/rust.sh"));
     // Always the whole workspace: for a part of it cargo would build the libraries again, with fewer features.
     command.args(["test", "--locked", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]);
     command.args(targets).current_dir(root).stdout(Stdio::piped());
     let mut cargo = command.spawn().context("cannot start cargo")?;
-    // These start executables that cargo may still be linking.
+    // Hold back test programs that start other executables until the build ends, because cargo may still be linking
+    // those.
     let mut with_processes = Vec::new();
     for line in BufReader::new(cargo.stdout.take().context("no output")?).lines() {
         match test_program(root, &line?) {
@@ -67,7 +69,8 @@ fn build(root: &Path, targets: &[&str], mut ready: impl FnMut(TestProgram)) -> R
 /// The test program that a line of cargo's JSON messages announces, if it does.
 fn test_program(root: &Path, line: &str) -> Option<TestProgram> {
     let after = |key: &str| Some(line.split_once(key)?.1.split_once('"')?.0);
-    // The target has a field "test" too, which only says that it has tests.
+    // Read "test" from the "profile" object. The field of the same name under "target" only says that the target has
+    // tests.
     let (_, profile) = line.split_once("\"profile\":{")?;
     if !profile.split_once('}')?.0.contains("\"test\":true") {
         return None;

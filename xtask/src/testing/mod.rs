@@ -63,7 +63,8 @@ fn run_tier(root: &Path, launcher: &Launcher, tier: Tier) -> Result<(TestResults
     Ok((outcome, programs))
 }
 
-/// The released versions are built while the other tests run, and paired with today's afterwards.
+/// Runs `make test-full`. Released versions are built while the other tests run, and then tested against the current
+/// version.
 fn run_full_tier(root: &Path, launcher: Launcher) -> Result<TestResults> {
     let launcher = launcher.with(("EVERY_SEED", "1".to_owned()));
     let (tested, released) = std::thread::scope(|scope| {

@@ -5,7 +5,7 @@ use std::process::ExitStatus;
 
 /// Begins the panic message of `systole_lab::skip`.
 const SKIP_MARK: &str = "SKIPPED: ";
-/// Lines of a failure that the summary repeats, and characters of each line.
+/// How many lines of a failed test's output the summary repeats, and how many characters of each line.
 const SUMMARY_LINES: usize = 12;
 const SUMMARY_WIDTH: usize = 300;
 
@@ -20,7 +20,8 @@ pub struct TestResults {
 }
 
 impl TestResults {
-    /// Reads the output of a program that was asked to run `expected` tests. Unless each is accounted for, the program has failed.
+    /// Parses the output of a test program that was asked to run `expected` tests. A missing result counts as a failure
+    /// of the program.
     pub fn of_harness(program: &str, expected: usize, status: ExitStatus, output: &str) -> TestResults {
         let mut outcome = TestResults { passed: passed_count(output).unwrap_or(0), ..TestResults::default() };
         let (sections, list) = output.rsplit_once("\nfailures:\n").unwrap_or_default();
@@ -50,7 +51,8 @@ impl TestResults {
         outcome
     }
 
-    /// Only the first panic counts: a skip does not hide a failure that came before it.
+    /// Records a test that panicked as skipped or failed. Only its first panic counts, so that a later skip cannot hide
+    /// a failure.
     fn not_passed(&mut self, name: String, output: &str) {
         match from_first_panic(output).nth(1).and_then(|message| message.strip_prefix(SKIP_MARK)) {
             Some(reason) => self.skipped.push((name, reason.to_owned())),
@@ -82,7 +84,7 @@ impl TestResults {
         format!("{failures}==> {program}: {}\n", self.counts())
     }
 
-    /// The last lines of a run. `.ci/run` repeats them, and fails on a line that begins with `SKIPPED`.
+    /// Returns the summary that ends a test run. `.ci/run` repeats it, and fails if a line begins with `SKIPPED`.
     pub fn summary(&self, target: &str) -> String {
         let mut text = String::new();
         for (name, output) in &self.failed {
@@ -121,7 +123,8 @@ fn section<'a>(sections: &'a str, name: &str) -> &'a str {
     rest.get(..length).unwrap_or(rest).trim()
 }
 
-/// The line `thread 'NAME' panicked at PLACE:` and all that follows; the message is next.
+/// Returns the output from the first `thread 'NAME' panicked at PLACE:` line onwards. The second line is the panic
+/// message.
 fn from_first_panic(output: &str) -> impl Iterator<Item = &str> {
     output.lines().skip_while(|line| !(line.contains("thread '") && line.contains(" panicked at ")))
 }

@@ -18,7 +18,8 @@ const STARTS_PROCESSES: [&str; 8] = [
     "crates/lab ",
     "crates/replica ",
 ];
-/// The number of test threads in those crates. Most of them wait, because the lab limits how many tests run at once.
+/// The number of test threads for the crates in `STARTS_PROCESSES`. Most threads just wait, because the lab limits how
+/// many tests run at once.
 const THREADS: &str = "32";
 /// Marks the end of a program in its output. No test prints this line.
 const END_MARK: &str = "\0ended";
@@ -26,7 +27,7 @@ const END_MARK: &str = "\0ended";
 /// A test program that cargo has built.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TestProgram {
-    /// The directory of its crate and its target, as `crates/systole daemons` or `crates/core lib`.
+    /// The test program's crate directory and cargo target, such as `crates/systole daemons` or `crates/core lib`.
     pub name: String,
     pub path: PathBuf,
     /// The directory of its crate.
@@ -70,7 +71,7 @@ impl TestProgram {
         if ignored.is_empty() {
             return Ok(ignored);
         }
-        // The harness prints the reason only when it is asked to run the test, and declines.
+        // Ask the harness to run the ignored tests. It skips them, but only then prints each test's `#[ignore]` reason.
         let declined = run(Command::new(&self.path).args(["--color", "never", "--exact"]).args(ignored))?;
         let marked = declined.lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... ignored, make "));
         Ok(marked.filter(|(_, target)| targets.contains(target)).map(|(name, _)| name.to_owned()).collect())
@@ -135,7 +136,7 @@ impl Launcher {
         let mut command = Command::new(first);
         command.args(rest).args(["--color", "never", "--include-ignored", "--exact"]).args(names);
         command.current_dir(&program.directory).env("CARGO_MANIFEST_DIR", &program.directory);
-        // The results are read from the sections in which the harness shows the captured output.
+        // Keep output capturing on, because results are parsed from the harness's sections of captured output.
         command.env_remove("RUST_TEST_NOCAPTURE").envs(self.environment.iter().cloned());
         Ok(command)
     }
@@ -143,7 +144,8 @@ impl Launcher {
 
 /// Runs a command to its end, prints the lines for which `is_shown` holds, and returns all that it wrote.
 ///
-/// A process that a failed test has left behind may keep the pipe open for ever, so the end of the command is marked in it.
+/// Reading stops at a marker that is written when the command exits, because a process left behind by a failed test may
+/// keep the pipe open forever.
 fn capture(mut command: Command, is_shown: impl Fn(&str) -> bool) -> Result<(ExitStatus, String)> {
     let (reader, mut writer) = std::io::pipe()?;
     let mut child = command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer.try_clone()?).spawn()?;
@@ -174,7 +176,7 @@ mod tests {
     #[test]
     fn a_process_that_is_left_behind_does_not_block_the_runner() -> Result<()> {
         let mut command = Command::new("sh");
-        // The loop ends when nobody reads any more.
+        // The background loop keeps the pipe open after the shell exits, and ends when the pipe's reader closes it.
         command.args(["-c", "while sleep 1; do echo; done & echo out; echo err >&2; exit 1"]);
         let (status, output) = capture(command, |_| false)?;
         assert_eq!((status.code(), output.split_whitespace().collect()), (Some(1), vec!["out", "err"]));

@@ -13,11 +13,11 @@ pub enum Tier {
     Full,
 }
 
-/// One line of the table.
+/// One line of xtask/tiers.txt, which assigns tests to `make test` or `make test-full`.
 #[derive(Debug)]
 struct TierRule<'a> {
     program: &'a str,
-    /// The beginning of the names of its tests; empty for all tests of the program.
+    /// The name prefix of the tests that this rule covers; empty for all tests of the program.
     prefix: &'a str,
     tiers: &'static [Tier],
 }
@@ -33,7 +33,8 @@ impl Tier {
 
     fn select_by(self, rules: &[TierRule<'_>], program: &str, mut tests: Vec<String>) -> Result<Vec<String>> {
         let rules: Vec<&TierRule<'_>> = rules.iter().filter(|rule| rule.program == program).collect();
-        // Otherwise a renamed test would silently change its tier.
+        // Every rule must match a test. Otherwise a renamed test would silently move between `make test` and `make
+        // test-full`.
         for TierRule { prefix, .. } in &rules {
             ensure!(tests.iter().any(|test| test.starts_with(prefix)), "xtask/tiers.txt: no test begins with {prefix}");
         }
@@ -46,7 +47,7 @@ impl Tier {
     }
 }
 
-/// Checks that every program in the table exists.
+/// Checks that every test program named in xtask/tiers.txt exists.
 ///
 /// # Errors
 /// The table names a test program that is not among `programs`.

@@ -1,4 +1,5 @@
-//! For the tests of the rules: a tree in a temporary directory, read as the real one is.
+//! Test helpers for the tidy rules: they build a source tree in a temporary directory, and read it like the real
+//! workspace.
 #![allow(clippy::unwrap_used)]
 
 use super::finding::TidyViolation;
@@ -22,7 +23,7 @@ pub fn tree(files: &[(&str, &str)]) -> SourceTree {
     tree
 }
 
-/// The places found, as `path:line`.
+/// Returns the location of each violation, as `path:line`.
 pub fn places(findings: &[TidyViolation]) -> Vec<String> {
     findings.iter().map(|f| format!("{}:{}", f.path, f.line)).collect()
 }

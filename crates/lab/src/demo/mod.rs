@@ -18,7 +18,7 @@ use report::DemoReport;
 
 /// The deadtime in the tutorial's ha.cf.
 const DEADTIME: Duration = Duration::from_secs(10);
-/// The timeout of a wait. It covers initdead, a cold boot and a slow host.
+/// The timeout of the demo's waits. It is long enough for `initdead`, a cold boot and a slow host.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The command-line options of the demo.
@@ -127,7 +127,8 @@ fn run_on_new_cluster(
     run_steps(cluster, &mut pair, report)
 }
 
-/// Starts an additional cluster silently. The tutorial's cluster reports the same steps.
+/// Starts a cluster other than the tutorial's without printing results, because the tutorial's cluster already reports
+/// the start-up steps.
 fn prepare_cluster(cluster: DemoCluster, pair: &mut LabPair, report: &DemoReport) -> Result<()> {
     if cluster == DemoCluster::Tutorial || pair.alpha.daemon.is_some() {
         return Ok(());

@@ -45,7 +45,7 @@ impl LabPair {
         report.wait(self.stop(), &what, DEADTIME, || Ok((self.holders.now()? == [who]).then_some(())))
     }
 
-    /// Outage of the move to `who` that began after `from`.
+    /// Returns how long the client got no response while the service moved to node `who` after the time `from`.
     pub(super) fn move_outage(&self, from: Instant, who: &str) -> Result<Duration> {
         self.prober.query(|timeline| timeline.moved(from, who)).with_context(|| format!("{who} never answered"))
     }

@@ -39,7 +39,7 @@ impl DemoReport {
         DemoReport { rows: Vec::new(), output: Arc::clone(&self.output), ..*self }
     }
 
-    /// A silent report, for preparations that another step reports.
+    /// Creates a report that prints only progress lines, for set-up work whose results another demo step already shows.
     pub fn silent(&self) -> DemoReport {
         DemoReport { prints: false, ..self.parallel() }
     }

@@ -14,8 +14,8 @@ const SWITCHOVER_LIMIT: Duration = Duration::from_millis(500);
 pub(super) const NO_OUTAGE_LIMIT: Duration = Duration::from_millis(250);
 /// The outage limit when heartbeats stop: deadtime plus the failover.
 pub(super) const DEADTIME_LIMIT: Duration = DEADTIME.saturating_add(Duration::from_millis(300));
-/// The outage limit for a power failure that the serial link or host probe detects: up to 0.7 s of probes, plus
-/// Apache's start.
+/// The longest acceptable outage after a power failure that is detected early, by the serial link or by unanswered
+/// pings: up to 0.7 s of probes, plus Apache's start.
 const POWER_FAILURE_LIMIT: Duration = Duration::from_secs(1);
 /// The limit for the first start, measured from when both nodes have received a heartbeat.
 const STARTUP_LIMIT: Duration = Duration::from_secs(2);
@@ -138,7 +138,8 @@ pub fn power(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     report_failback(pair, report, on, "failback after the reboot")
 }
 
-/// Cuts the active node's power, which only the host probe can detect early.
+/// Cuts the active node's power with the serial cable unplugged, so that only unanswered pings can reveal the failure
+/// before `deadtime`.
 pub fn power_without_serial(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     pair.wait_until_home_serves(report)?;
     pair.cable.cut();

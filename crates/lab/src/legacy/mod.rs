@@ -13,7 +13,8 @@ const DAEMON: &str = "/usr/libexec/heartbeat/heartbeat";
 const INIT: &str = "/etc/init.d/heartbeat";
 const LOG: &str = "/var/log/ha-log";
 
-/// Packages that own what a machine needs below /etc and /var; their programs are shared with the host anyway.
+/// The Debian packages whose files under /etc and /var a lab machine needs to run Heartbeat. Their programs need no
+/// copy, because the machine shares them with the host.
 const PACKAGES: &[&str] = &["heartbeat", "resource-agents", "cluster-glue"];
 const OWNED: &[&str] = &["/etc/ha.d", "/etc/heartbeat", "/etc/init.d/heartbeat", "/var/lib/heartbeat"];
 
@@ -28,13 +29,13 @@ const ROUTINE_WARNINGS: &[&str] = &[
     // Caused by load on the host: any event source may be dispatched late or slowly (Gmain_timeout_dispatch,
     // G_CH_dispatch_int, G_SIG_dispatch...).
     ": Dispatch function for",
-    // For `auto_failback legacy`.
+    // Heartbeat logs these warnings if ha.cf contains `auto_failback legacy`.
     "Deprecated 'legacy' auto_failback option selected",
     "Please convert to 'auto_failback on'",
     "See documentation for conversion details",
 ];
 
-/// Heartbeat on one machine. It lives in the machine's namespaces and dies with them.
+/// A handle to Linux-HA Heartbeat on one lab machine. Its daemon runs in the machine's namespaces and ends with them.
 #[derive(Debug, Clone, Copy)]
 pub struct LegacyHeartbeat<'a> {
     node: &'a LabNode,
@@ -61,7 +62,7 @@ impl<'a> LegacyHeartbeat<'a> {
         // daemon drops as an empty message.
         let path = node.disk("/etc/ha.d/shellfuncs");
         let functions = std::fs::read_to_string(&path)?.replace("| cat - >>", "| dd obs=4096 status=none >>");
-        // Removed first, in case it is a link to a file of the host.
+        // Remove the file before writing it: it may be a link to a file of the host, which must not change.
         std::fs::remove_file(&path)?;
         std::fs::write(&path, functions)?;
         Ok(LegacyHeartbeat { node })
@@ -92,7 +93,7 @@ impl<'a> LegacyHeartbeat<'a> {
         self.node.run(&[INIT, "stop"])?.ok("stopping Heartbeat").map(drop)
     }
 
-    /// Process ids, as the host sees them, of all its processes.
+    /// Returns the host PIDs of all Heartbeat processes on the machine.
     ///
     /// # Errors
     /// The machine is off.
@@ -143,7 +144,7 @@ pub fn unpack(node: &LabNode, packages: &[&str], owned: &[&str]) -> Result<()> {
     let listed = Command::new("dpkg-query").arg("--listfiles").args(packages).output()?;
     let text = String::from_utf8(listed.stdout)?;
     let below = |path: &&str| owned.iter().any(|top| Path::new(path).starts_with(top));
-    // Relative, because an archive is unpacked below the disk.
+    // Make the paths relative, because tar unpacks them inside the machine's disk directory.
     let wanted: Vec<&str> = text.lines().filter(below).map(|path| path.trim_start_matches('/')).collect();
     if wanted.is_empty() {
         bail!("the packages {} are not installed", packages.join(", "));

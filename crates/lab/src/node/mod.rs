@@ -27,7 +27,7 @@ pub struct MachineSpec {
     pub name: String,
     /// Address of eth0 with prefix length.
     pub address: String,
-    /// The program under test; inside it is `systole` and `systoled` on the PATH.
+    /// The program under test. On the lab machine, it is on the PATH as `systole` and `systoled`.
     pub program: Option<PathBuf>,
     /// The cable end that appears as /dev/ttyS0.
     pub serial: Option<SerialEnd>,
@@ -173,8 +173,9 @@ impl LabNode {
     /// The machine is already off, or its ports cannot be reconfigured.
     pub fn power_cut(&mut self) -> Result<Instant> {
         let mut running = self.running.take().with_context(|| format!("{} is off already", self.machine.name))?;
-        // The order matters: traffic on direct cables, then the switch port, then the cables' carrier signals, then the
-        // processes. The peer must not see the machine react to the failure, or get a reply after the first sign of it.
+        // The peer must not see this machine react to the power cut, or get a reply once it has noticed the cut. So
+        // stop traffic on direct cables first, then the switch port, then the cables' carrier signals, and the
+        // processes last.
         let at = Instant::now();
         if let Some(serial) = &self.machine.serial {
             serial.set_power(false);

@@ -18,13 +18,13 @@ pub struct LabProcessInfo {
 }
 
 impl LabProcessInfo {
-    /// Returns whether this is an Apache server process. Excludes the preflight check `apache2 -t`, whose command line
-    /// is briefly empty as it starts and exits.
+    /// Returns whether this is an Apache server process. Excludes the configuration test `apache2 -t`, whose command
+    /// line is briefly empty as it starts and exits.
     pub fn is_apache(&self) -> bool {
         self.name == "apache2" && !self.command_line.is_empty() && !self.command_line.ends_with(" -t")
     }
 
-    /// Returns whether this is the hands process.
+    /// Returns whether this is the daemon's hands process, which starts and stops resources.
     pub fn is_hands(&self) -> bool {
         self.command_line.ends_with(" hands")
     }

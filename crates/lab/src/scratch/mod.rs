@@ -29,7 +29,7 @@ impl LabDirectory {
         if path.exists() {
             std::fs::remove_dir_all(&path).with_context(|| format!("cannot remove the old {}", path.display()))?;
         }
-        // create (not create_all) fails on anything that somebody put there meanwhile, a symbolic link included.
+        // A non-recursive `create` fails if anything, even a symbolic link, has been put at this path in the meantime.
         DirBuilder::new().mode(0o700).create(&path).with_context(|| {
             format!("cannot create directory {} (set TMPDIR to a writable location)", path.display())
         })?;

@@ -75,7 +75,7 @@ fn a_port_that_monitors_carrier_hangs_up_on_peer_power_loss_and_reopens() {
     end.set_power(true);
     far.write(b"again").unwrap();
     assert_receives(&mut near, b"again");
-    // The reopened port does not trust its carrier yet, so unplugging hangs up only the far end.
+    // The reopened port `near` does not monitor its carrier signal yet, so unplugging the cable hangs up only `far`.
     cable.cut();
     hung_up(far);
     assert_eq!(near.read(&mut [0; 9]).unwrap(), None);
@@ -107,7 +107,7 @@ fn a_stalled_line_takes_nothing_and_loses_nothing() {
     let [mut a, mut b] = cable.ends().each_ref().map(open);
     cable.stall(true);
     a.write_all(b"patience").unwrap();
-    // Time for a cable that ignores the stall to take the bytes.
+    // Wait long enough that the cable would have read the bytes if stalling it had no effect.
     std::thread::sleep(Duration::from_millis(100));
     assert_eq!(cable.taken(), 0);
     cable.stall(false);

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// A process that holds a lab, and what it made.
+/// A child process that runs a lab, with the processes, namespaces and directory that it created.
 struct RunningLab {
     child: Child,
     processes: Vec<String>,
     namespaces: BTreeSet<String>,
-    /// Open handles of the namespaces. The kernel would give the number of one that is gone to another test's lab.
+    /// Keeps the lab's namespaces open, so that the kernel cannot reuse their IDs for another test's lab.
     _pinned: Vec<File>,
     directory: PathBuf,
 }
@@ -73,7 +73,7 @@ impl RunningLab {
     }
 }
 
-/// Interfaces of the host and names kept by `ip netns`.
+/// Returns the number of lab switch ports among the host's interfaces, and the output of `ip netns list`.
 fn host() -> (usize, String) {
     let ours = text("ip", &["-o", "link"]).lines().filter(|line| line.contains(": port")).count();
     (ours, text("ip", &["netns", "list"]))

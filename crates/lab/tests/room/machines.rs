@@ -148,8 +148,8 @@ fn the_client_measures_an_outage_of_known_length() {
     steady(&pair, &prober, "nico.test.local", 20);
     assert_eq!(pair.holders.now().unwrap(), ["nico.test.local"]);
 
-    // Traffic is dropped from before `begin` until after `end`, which bounds the gap. A response in flight may be
-    // recorded after the drop has started, so `begin` is taken after the first failures.
+    // Traffic is dropped from before `begin` until after `end`, so the outage lasts at least that long. `begin` is
+    // taken after the first failed requests, because a response in flight may still be recorded before them.
     let before = Instant::now();
     first.silence(true).unwrap();
     failing(&pair, &prober, 2);
@@ -163,7 +163,7 @@ fn the_client_measures_an_outage_of_known_length() {
     assert!(gap.length >= end - begin && gap.length <= after - serving, "{gap:?}");
     assert_eq!((gap.before.as_deref(), gap.after.as_deref()), (Some("nico.test.local"), Some("nico.test.local")));
 
-    // Move the address manually, with an overlap.
+    // Move the service address by hand, so that both machines briefly have it.
     let from = Instant::now();
     take(second);
     wait(&pair, "the address on both nodes", || pair.holders.now().unwrap().len() == 2);
@@ -219,7 +219,7 @@ fn a_rogue_host_exchanges_datagrams_with_every_machine() {
     let captures = pair.both().map(|node| node.capture().unwrap());
     let payloads =
         |capture: &systole_lab::PacketCapture| capture.received(from).into_iter().map(|d| d.bytes).collect::<Vec<_>>();
-    // One after the other: two datagrams that are under way together may overtake each other.
+    // Wait for the first datagram before sending the second, because they could otherwise arrive out of order.
     rogue.broadcast(b"to all").unwrap();
     wait(&pair, "the broadcast", || captures.iter().all(|capture| payloads(capture) == [b"to all"]));
     rogue.send_to(Ipv4Addr::new(192, 168, 1, 2), b"to one").unwrap();

@@ -6,7 +6,7 @@ use systole_types::{ClaimState, ClusterStatus, Fitness, NodeName, NodeState, Unk
 
 /// The reason why one node does not run a group.
 enum NodeObstacle<'a> {
-    /// The group failed on this node. Two of these are merged into one clause.
+    /// The group failed on this node. Failures on two nodes are merged into one clause of the message.
     Failed(&'a NodeName),
     /// Any other reason, as a finished clause.
     Other(String),

@@ -16,16 +16,17 @@ use systole_types::{ClusterStatus, Fitness, LeaderState, NodeName, NodeState};
 pub enum FailoverReadiness<'a> {
     /// Every group has a standby, and no check reports a problem.
     Ready {
-        /// The peers that are standbys. The results of their own preflight checks are not known on this node.
+        /// The peers that are standbys. This node does not know the results of their own tests of whether they could
+        /// start the services.
         remote_standbys: Vec<&'a NodeName>,
         /// The longest time to detect a power failure, if it is known for every group.
         within_ms: Option<u64>,
     },
     /// The group with this label cannot fail over.
     Blocked(&'a str, FailoverBlocker),
-    /// The check of this safeguard has failed.
+    /// The named safeguard, such as the witness or a fence device, has failed its check.
     SafeguardFailed(String),
-    /// There is no recent evidence for this safeguard.
+    /// The named safeguard, such as the witness or a fence device, has not been verified recently.
     SafeguardUnverified(String),
     /// Some other problem degrades the status, and may affect a failover.
     Degraded,
@@ -105,7 +106,8 @@ fn can_take_over(node: &NodeStatus, group: &GroupStatus, findings: &[Finding]) -
     if !is_allowed || node.state != NodeState::Active || group.owners.contains(&node.name) {
         return false;
     }
-    // For a group that follows a leader, a healthy standby reports that it is unable until it becomes the leader.
+    // A group with `#@ follow=` runs only where an application is the leader, so even a healthy standby reports
+    // `Unable` until the leader moves to it.
     if node.me {
         let is_follower = group.follows.as_ref().is_some_and(|follows| follows.lead == LeaderState::NotHere);
         let is_fit = group.fitness == Fitness::Fit || is_follower && group.fitness == Fitness::Unable;

@@ -1,4 +1,4 @@
-//! Merges the findings of the hands process with the problems in the status of the heart process.
+//! Merges the problems reported by the daemon's two processes, heart and hands, into one list.
 
 use super::StatusProblem;
 use crate::exit;

@@ -72,7 +72,7 @@ pub fn waiting(wait: &StartDelay, now_ms: u64) -> String {
     }
 }
 
-/// Returns advice on how to skip the wait.
+/// Returns advice on how to start a group at once, if its start is waiting for a silent node.
 pub fn shortcut(wait: &StartDelay) -> Option<String> {
     let StartDelay::Unheard { node, .. } = wait else { return None };
     Some(format!("if you know that {node} is off, run: systole takeover --now"))
@@ -153,8 +153,8 @@ impl ReportedGroup<'_> {
         all
     }
 
-    /// Returns a remark if `#@ nodes=` prevents any failover or may explain an outage. It is deliberate, so it does not
-    /// degrade the status.
+    /// Returns an informational note if `#@ nodes=` prevents any failover or may explain an outage. The restriction is
+    /// deliberate, so it does not degrade the status.
     fn restriction(&self) -> Option<StatusProblem> {
         let ReportedGroup { group, name, .. } = self;
         let matters = group.only_on.len() == 1 || !group.only_on.is_empty() && group.owners.is_empty();

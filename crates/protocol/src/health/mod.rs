@@ -67,7 +67,7 @@ pub fn problems(status: &ClusterStatus, age_ms: u64) -> Vec<StatusProblem> {
     for link in status.media.iter().filter(|link| !link.open) {
         all.push(degraded!("link {} is not open: {}", link.link, link.detail));
     }
-    // Groups keep running, but a failed switch can no longer be distinguished from a dead peer.
+    // While a ping node is silent, groups keep running, but a failed switch cannot be distinguished from a dead peer.
     for ping in status.pings.iter().filter(|ping| !ping.alive) {
         all.push(degraded!("ping node {} does not answer", ping.name));
     }

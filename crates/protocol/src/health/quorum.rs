@@ -61,7 +61,7 @@ fn is_available(voter: &VoterStatus, status: &ClusterStatus) -> bool {
     is_reachable && voter.trouble.is_none() && voter.out.as_ref() != Some(&status.node)
 }
 
-/// Describes the state of the quorum under a rule.
+/// Describes a quorum mode, such as inactive or being activated, for the status output.
 pub fn rule(rule: QuorumRule) -> &'static str {
     match rule {
         QuorumRule::Pair => "inactive, so a partition can cause a split brain",

@@ -1,4 +1,5 @@
-//! Problems with safeguards. See `systole_types::readiness` for the underlying checks.
+//! Problems with what a failover depends on, such as the witness or a fence device. See `systole_types::readiness` for
+//! the underlying checks.
 
 use super::quorum::quorum_problems;
 use super::{StatusProblem, degraded};
@@ -9,17 +10,18 @@ use systole_types::status::GroupStatus;
 use systole_types::{ClaimState, ClusterStatus, Fitness};
 
 pub(super) fn problems(status: &ClusterStatus) -> Vec<StatusProblem> {
-    // Prefer the quorum's own problems to its safeguard check: they name the voter at fault, and older daemons report
-    // nothing else.
+    // Report the general quorum check only if `quorum_problems` finds nothing. Its messages name the voter at fault,
+    // and also work for older daemons, which lack that check.
     let of_voters = status.quorum.as_ref().map(quorum_problems).unwrap_or_default();
     let is_unreported = |check: &&SafeguardCheck| match check.safeguard {
         Safeguard::Quorum => of_voters.is_empty(),
-        // The hands process reports a failed or untested device as a finding.
+        // A failed or untested fence device is already reported by the hands process, so only an unknown result is
+        // left.
         Safeguard::Fence => check.result == SafeguardHealth::Unknown,
         Safeguard::FenceLimit => true,
         // Replica problems are listed with their group.
         Safeguard::Replica => false,
-        // The hands process reports each of their problems as a finding.
+        // Failed service and standby checks are already reported by the hands process.
         Safeguard::Service | Safeguard::Standby => false,
     };
     let of_checks = status.safeguards.iter().filter(is_unreported).filter_map(problem).collect();
@@ -35,14 +37,15 @@ fn problem(SafeguardCheck { subject, result, reason, .. }: &SafeguardCheck) -> O
     })
 }
 
-/// Returns true if the core considers this node a working standby for the group, but a finding contradicts that.
+/// Returns true if the group's status shows this node as a working standby, but a problem in `findings` keeps it from
+/// taking over.
 pub fn is_unready_standby(group: &GroupStatus, findings: &[Finding]) -> bool {
     let seems_ready = group.here == ClaimState::Idle && group.fitness == Fitness::Fit;
     seems_ready && findings.iter().any(|finding| finding.makes_unready(&group.key))
 }
 
-/// Returns the subject of a check for display. A replica's subject is a stable metric label that ends in its group's
-/// key, which is replaced with the group's name.
+/// Returns the display name of what a check tests. For a replica, `subject` is a stable metric label that ends in the
+/// group's key, so the group's name is shown in place of that key.
 pub fn title(check: &SafeguardCheck, status: &ClusterStatus) -> String {
     if check.safeguard == Safeguard::Replica
         && let Some(group) = status.groups.iter().find(|group| check.subject.ends_with(&format!(" {}", group.key)))
@@ -52,7 +55,7 @@ pub fn title(check: &SafeguardCheck, status: &ClusterStatus) -> String {
     check.subject.clone()
 }
 
-/// The age of a check's evidence.
+/// Describes how long ago the checked component last answered.
 pub fn age(check: &SafeguardCheck) -> String {
     check.age_ms.map_or_else(|| "no answer yet".to_owned(), |age| format!("last answer {} ago", span(age)))
 }

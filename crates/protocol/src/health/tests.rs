@@ -73,7 +73,8 @@ fn troubleshooting_page_covers_every_problem_and_quotes_only_real_messages() {
     let messages = all("down!(").chain(all("degraded!(")).chain(details.filter(|text| text.split(' ').count() > 7));
     let mut faults: Vec<String> =
         messages.filter(|text| section(text).is_none()).map(|text| format!("no row: {text}")).collect();
-    // Other findings are assembled from parts, so require one documented string in each file that creates them.
+    // Messages passed to `Finding::new` are assembled from parts, so only require that each file which calls it has one
+    // string in the troubleshooting guide.
     for (path, code) in sources.iter().filter(|(_, code)| code.contains("Finding::new(")) {
         if !strings(code).any(|text| section(text).is_some()) {
             faults.push(format!("no row for the finding of {}", path.display()));

@@ -27,7 +27,8 @@ pub(crate) enum LifetimeReason {
 }
 
 impl SimWorld {
-    /// Stalls the heart process. The hands process keeps running.
+    /// Pauses the node's heart process (heartbeats and decisions) for `span`. Its hands process (resources) keeps
+    /// running.
     pub fn stall(&mut self, index: usize, span: u64) {
         let until = self.now + span;
         let node = &mut self.nodes[index];
@@ -53,8 +54,8 @@ impl SimWorld {
         }
     }
 
-    /// Schedules the expiry of the addresses when renewal stops. An address left by an earlier incarnation keeps its
-    /// lifetime until the node has adopted it.
+    /// Schedules the expiry of a node's service addresses when it stops renewing them. An address left by an earlier
+    /// run of the daemon keeps its lifetime until the new run adopts it.
     pub(crate) fn stop_renewing(&mut self, index: usize) {
         let Some(seconds) = self.plan.lifetime_s() else { return };
         let node = &self.nodes[index];
@@ -79,7 +80,7 @@ impl SimWorld {
         self.start_again(index, 5000);
     }
 
-    /// Gives the renewed addresses this lifetime, extended to the end of any maintenance.
+    /// Sets `lifetime` on the addresses that the node has been renewing, extended to the end of any maintenance.
     fn set_lifetime(&mut self, index: usize, lifetime: SimAddressLifetime) {
         let node = &mut self.nodes[index];
         let (maintained, stays) = node.core.as_ref().and_then(NodeLogic::maintenance_addresses).unwrap_or_default();
@@ -102,7 +103,7 @@ impl SimWorld {
         if let (Some((since, _)), Some(runs)) = (node.frozen, node.paused_until) {
             return self.push(runs + self.now.saturating_sub(since), ScheduledEvent::Expires { node: index, until });
         }
-        // A freeze that has already ended delays the expiry too.
+        // An earlier freeze of the node stopped its clock, so the addresses may expire later than scheduled.
         let due = node.clock.reaches(Moment(until)) + KERNEL_LATE;
         if due > self.now {
             return self.push(due, ScheduledEvent::Expires { node: index, until });
@@ -123,7 +124,7 @@ impl SimWorld {
         self.resume_renewing(index).iter().any(|lifetime| lifetime.until <= now)
     }
 
-    /// Resumes the renewal of addresses, and returns the lifetimes that this cancels.
+    /// Resumes renewing the node's addresses, and returns their pending expiries, which are now cancelled.
     fn resume_renewing(&mut self, index: usize) -> Vec<SimAddressLifetime> {
         let node = &mut self.nodes[index];
         // Fast path: this runs for every heartbeat, and there is rarely anything to do.
@@ -133,11 +134,13 @@ impl SimWorld {
         node.renewed().filter_map(|(_, resource)| resource.lifetime.take()).collect()
     }
 
-    /// Checks S1 during a daemon restart: no peer starts a group that was left running before its addresses expire.
+    /// Checks invariant S1 (no split brain) during a daemon restart: node `index` must not start a group that `other`
+    /// left running until the group's addresses have expired there.
     pub(crate) fn check_left(&mut self, index: usize, other: usize, group: usize) {
         let me = &self.nodes[index];
         let there = &self.nodes[other];
-        // A freeze prolongs the addresses, which no message can prevent.
+        // Frozen nodes are exempt: a freeze stops the clock and so delays the addresses' expiry, which no message can
+        // prevent.
         let was_frozen = there.frozen.is_some() || there.clock.frozen_ns > 0 || me.clock.frozen_ns > 0;
         let left = |lifetime: SimAddressLifetime| lifetime.reason == LifetimeReason::Restart;
         if there.resources[group].holds && there.resources[group].lifetime.is_some_and(left) && !was_frozen {

@@ -20,7 +20,8 @@ impl SimWorld {
     /// Replays recorded frames on their original links. None of them may cause an action.
     pub(crate) fn replay(&mut self, to: usize, unheard: bool) {
         self.trace(|w| format!("{}: receives replayed frames", w.nodes[to].name));
-        // Even replay protection cannot tell a frame that was never delivered from a new one.
+        // Count the replay as a forgery: even replay protection cannot tell a frame that was never delivered from a new
+        // one.
         self.oracle.forged_at[to] = Some(self.now);
         // Run due timers first, so that their effects are not blamed on the replay.
         self.input(to, Input::Tick);

@@ -14,7 +14,8 @@ impl SimWorld {
         let node = &self.nodes[index];
         let late = node.pending_writes > 0 || node.generation_unsaved || !node.hands_up;
         if late && node.generation_in_force().is_some_and(|g| g > node.disk.generation) {
-            // The current generation was never persisted.
+            // The daemon ends before saving its generation (start counter), so tell the invariant checker that the node
+            // lost state.
             self.oracle.forgets(index, self.now);
         }
         self.reset_replicas(index, true);

@@ -82,8 +82,8 @@ impl SimWorld {
         }
     }
 
-    /// Chooses the generation at start-up as the daemon does: above the last one, and not below the wall clock. Returns
-    /// the state that the node starts with, even if it could not be persisted.
+    /// Chooses a starting node's generation (start counter) as the daemon does: above the last one, and not below the
+    /// wall clock. Returns the state that the node starts with, even if it could not be saved.
     pub(crate) fn next_incarnation(&mut self, index: usize) -> SimDisk {
         let wall = self.wall_s(index);
         let node = &mut self.nodes[index];
@@ -91,11 +91,12 @@ impl SimWorld {
         let fails = faults.full > 0 || faults.unreadable > 0;
         let mut known = node.disk.clone();
         if faults.unreadable > 0 {
-            // A node that can read nothing of its disk is a new node.
+            // A node that cannot read its disk starts with empty state and a new identity.
             known = SimDisk { identity: known.identity.wrapping_add(16), ..SimDisk::default() };
         }
         known.generation = known.generation.saturating_add(1).max(wall);
-        // A generation that was never persisted may be reused.
+        // If the last generation (start counter) was not saved or cannot be read, the node may use the same number
+        // again.
         let forgets = faults.unwritten || faults.unreadable > 0;
         faults.unwritten = fails;
         if !fails {

@@ -47,7 +47,8 @@ impl SimWorld {
             && !self.fence_faults.contains(&(victim, SimFenceFault::Down))
     }
 
-    /// The evidence for the fences of that node's peers, which the hands process adds to a status.
+    /// Returns the check results of the fence devices for the peers of `node`, as the real daemon adds them to its
+    /// status.
     pub(crate) fn fence_checks(&self, node: usize) -> Vec<SafeguardCheck> {
         let is_fenced = |victim: &usize| self.nodes[node].settings.fenced.contains(&self.nodes[*victim].name);
         let check = |victim: usize| {
@@ -97,7 +98,7 @@ impl SimWorld {
         self.input(node, Input::Reply(NetworkResponse::Fenced { node: victim, off }));
     }
 
-    /// Checks D2: a group without a replica is not started while it runs on a node that has a fence device.
+    /// Checks invariant D2: a node must not start an unreplicated group that still runs on a peer which it could fence.
     pub(crate) fn check_fenced(&mut self, index: usize, group: usize) {
         let fenced = |other: &usize| self.nodes[index].settings.fenced.contains(&self.nodes[*other].name);
         let runs = |other: &usize| self.nodes[*other].resources[group].found == GroupCondition::Running;

@@ -74,7 +74,7 @@ impl SimWorld {
         node.frozen = None;
         node.clock.frozen_ns += node.clock.length_of(span);
         node.wake += span;
-        // The lifetimes of its addresses were frozen too.
+        // Address lifetimes did not run down while the node was frozen, so move their last renewal forward.
         node.renewed_at += span;
         node.releasing_until = node.releasing_until.map(|until| until.max(now.min(until + span)));
         self.leaders_change();

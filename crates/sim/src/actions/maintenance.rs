@@ -31,7 +31,7 @@ impl SimWorld {
         end.map_or(0, |end| (end + dead + 3 * SECOND).saturating_sub(self.now))
     }
 
-    /// Persists the maintenance record at once. Slow disks are simulated for the other state files.
+    /// Saves the maintenance record to the simulated disk at once. Only the other state files simulate slow writes.
     pub(crate) fn persist_maintenance(&mut self, index: usize, record: MaintenanceRecord) {
         let wall = self.wall_s(index);
         self.nodes[index].disk.maintenance =

@@ -1,4 +1,5 @@
-//! Applies the actions of a script to the world. See script/mod.rs for the list of actions.
+//! Applies a script's actions, such as faults and operator commands, to the simulated cluster. See script/mod.rs for
+//! the list of actions.
 
 mod address_expiry;
 mod attack;

@@ -9,7 +9,7 @@ use crate::world::{ScheduledEvent, SimWorld};
 pub(crate) struct PeriodicFault {
     pub(crate) id: u64,
     fault: LastingFault,
-    /// The fault is in its harmful phase.
+    /// True while the periodic fault is in effect, and false in the pauses between.
     on: bool,
 }
 
@@ -67,7 +67,7 @@ impl SimWorld {
                 }
                 span
             }
-            // These pauses are too short for the heart process to report a stall.
+            // A traffic flood is simulated as repeated pauses of the daemon, each too short for it to report a stall.
             LastingFault::Flood { node } => {
                 let span = if on { self.random.span(20, 90) } else { self.random.span(1, 20) };
                 if on {

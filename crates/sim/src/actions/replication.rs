@@ -1,5 +1,5 @@
-//! Simulated replication: a primary that commits writes continuously, a replica, and the verbs of their scripts. Each
-//! commit checks D1, that no committed write is lost.
+//! Simulated replication: a primary that commits writes continuously, a replica, and script actions such as promote.
+//! Each commit checks invariant D1, that no committed write is lost.
 
 use crate::clock::{MS, SECOND};
 use crate::network::SimLinkKind;
@@ -15,12 +15,12 @@ pub(crate) struct ReplicatedData {
     /// The number of the newest committed write.
     pub(crate) committed: u64,
     replicas: [SimReplica; 2],
-    /// Data loss is not the core's fault: an operator forced a takeover, an old state directory was restored, or each
-    /// node had its own witness store.
+    /// True if data loss is tolerated because Systole cannot prevent it: an operator forced a takeover, an old state
+    /// directory was restored, or each node had its own witness store.
     pub(crate) excused: bool,
     /// The nodes that have lost their state directory. Data loss is excused only if both have.
     pub(crate) forgot: [bool; 2],
-    /// A primary lacked a committed write, whether excused or not.
+    /// True if a primary has ever lacked a committed write, even where `excused` tolerates that.
     pub(crate) lost: bool,
 }
 
@@ -34,13 +34,13 @@ impl ReplicatedData {
 struct SimReplica {
     /// The newest write up to which this node has the complete history.
     position: u64,
-    /// This node has committed writes that the peer continued without.
+    /// True if this node has committed writes that the peer lacked when it carried on as primary.
     orphans: bool,
     standalone: bool,
     follows: bool,
     /// This node has received writes since its last promotion.
     has_followed: bool,
-    /// The core's latest instruction, and whether its verb has run.
+    /// The core's latest instruction for this replica, and whether the script action that carries it out has run.
     instruction: Option<(ReplicaInstruction, bool)>,
     reported: Option<ReplicaObservation>,
 }
@@ -57,7 +57,8 @@ impl SimWorld {
         whole && (0..2).any(|node| self.writes(node, group) && !replicas[node].standalone && replicas[1 - node].follows)
     }
 
-    /// Checks L2 for replicas: each is in sync. Allows time for a failback in progress.
+    /// Checks invariant L2 (recovery after faults) for replicas: each must be in sync. Allows time for a failback in
+    /// progress.
     pub(crate) fn demand_in_sync(&mut self) -> Result<(), InvariantViolation> {
         for group in self.replicated_groups() {
             if !self.is_in_sync(group) {
@@ -85,8 +86,8 @@ impl SimWorld {
         }
     }
 
-    /// Does the node stay primary after a failed start, so that the peer can catch up? The hands process allows that
-    /// for a minute at most.
+    /// Returns whether the node stays primary after its group failed to start, so that the peer's replica can catch up.
+    /// This lasts a minute at most, as in the real daemon.
     pub(crate) fn keeps_primary(&self, node: usize, group: usize) -> bool {
         let resource = &self.nodes[node].resources[group];
         let instruction = self.data[group].replicas.get(node).and_then(|replica| replica.instruction);
@@ -122,7 +123,7 @@ impl SimWorld {
         }
     }
 
-    /// Resets what the hands process knew about replicas. Without power, replication stops too.
+    /// Clears the daemon's in-memory state of the node's replicas. If `power` is false, replication stops too.
     pub(crate) fn reset_replicas(&mut self, node: usize, power: bool) {
         for group in self.replicated_groups() {
             let replica = &mut self.data[group].replicas[node];
@@ -166,7 +167,8 @@ impl SimWorld {
             return;
         }
         let Some((instruction, done)) = data.replicas[node].instruction else { return };
-        // Rejoining discards commits if the primary lacks them and has committed nothing since.
+        // A node that rejoins as a replica loses committed writes if the primary lacks them and has committed nothing
+        // since.
         let drops =
             data.replicas[node].position == data.committed && data.replicas[1 - node].position != data.committed;
         let drops = (drops || data.replicas[node].orphans) && !data.is_misled();
@@ -177,7 +179,7 @@ impl SimWorld {
             }
             ReplicaRole::Rejoin { aside } if !writes && !replica.follows && source => {
                 replica.follows = true;
-                // From here on there is one history.
+                // After the rejoin, the two nodes' data no longer diverges.
                 data.replicas.iter_mut().for_each(|replica| replica.orphans = false);
                 if drops && !aside {
                     let what = format!(

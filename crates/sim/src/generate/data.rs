@@ -1,11 +1,11 @@
-//! Generates pairs with replicas or fence devices, under the faults of ordinary seeds.
+//! Generates random simulations of pairs with replicas or fence devices, using the same faults as `generate_script`.
 
 use super::generate_script;
 use crate::random::SeededRandom;
 use crate::script::{LastingFault, ScriptEnding, SimAction, SimScript};
 
-/// Generates a pair with a replicated first group, fence devices, or both. Three seeds in four damage no state
-/// directory, so that nothing excuses a lost write.
+/// Generates a pair with a replicated first group, fence devices, or both. Three seeds in four leave the state
+/// directories intact, because damage to them can make a lost write acceptable.
 pub fn generate_data(seed: u64) -> SimScript {
     let mut random = SeededRandom::new(seed ^ 0x6461_7461);
     let mut script = generate_script(random.number());
@@ -25,7 +25,8 @@ pub fn generate_data(seed: u64) -> SimScript {
         plan.add_database(0);
     }
     let keeps = |action: &SimAction| match action {
-        // An attacker with the key could claim that a replica is in sync.
+        // Leave out forged messages and cloned nodes: with the cluster's key, they could falsely claim that a replica
+        // is in sync.
         SimAction::Forge { .. } | SimAction::Fault { fault: LastingFault::Clone { .. }, .. } => false,
         SimAction::Harm { .. }
         | SimAction::Revert { .. }

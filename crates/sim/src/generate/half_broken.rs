@@ -21,7 +21,8 @@ const STORE_FAULTS: [SimWitnessFault; 6] = [
 const SERVICE_FAULTS: [SimAgentFault; 4] =
     [SimAgentFault::PortRefuses, SimAgentFault::Unreachable, SimAgentFault::StartFails, SimAgentFault::Stray];
 
-/// The boot of a cluster, and then one script for each fault. Each ends at a random moment, at which faults may still be active.
+/// Generates a script that boots a cluster, and one further script for each fault. Each fault's script ends at a random
+/// moment, when faults may still be active.
 pub fn generate_half_broken(seed: u64) -> (SimScript, Vec<SimScript>) {
     let mut random = SeededRandom::new(seed);
     let plan = cluster(&mut random);
@@ -36,7 +37,7 @@ pub fn generate_half_broken(seed: u64) -> (SimScript, Vec<SimScript>) {
             let ms = random.chance(700).then(|| 200 + random.below(39_800));
             (fault(&mut random, &boot.plan).into_iter().map(|fault| SimAction::Fault { fault, ms }).collect(), 0)
         };
-        // A check right after the fault shows whether the nodes notice it in time.
+        // One phase in five ends as early as possible, to check that the nodes notice the fault in time.
         let ms = least_ms + if random.chance(200) { 0 } else { random.below(40_000) };
         let actions = actions.into_iter().map(|action| TimedAction { at_ms, action }).collect();
         phases.push(SimScript { actions, ending: ScriptEnding::After { ms }, ..boot.clone() });
@@ -47,7 +48,7 @@ pub fn generate_half_broken(seed: u64) -> (SimScript, Vec<SimScript>) {
     (boot, phases)
 }
 
-/// A fault that no heartbeat shows.
+/// Picks a random service fault, of a kind that heartbeats do not reveal.
 fn service_fault(random: &mut SeededRandom, plan: &ClusterPlan) -> SimAction {
     let agent_fault = SERVICE_FAULTS[random.index(SERVICE_FAULTS.len())];
     let fault = LastingFault::Agent {
@@ -58,7 +59,8 @@ fn service_fault(random: &mut SeededRandom, plan: &ClusterPlan) -> SimAction {
     SimAction::Fault { fault, ms: random.chance(300).then(|| 200 + random.below(19_800)) }
 }
 
-/// Three nodes, or a pair with a witness, fences or both. Some pairs have a replica, or a network that misleads their probes.
+/// Generates a cluster of three nodes, or a pair with a witness, fence devices or both. Some pairs have a replica, or a
+/// network on which probes give misleading results.
 fn cluster(random: &mut SeededRandom) -> ClusterPlan {
     if random.chance(150) {
         return three_nodes(random);
@@ -89,7 +91,7 @@ fn three_nodes(random: &mut SeededRandom) -> ClusterPlan {
     }
 }
 
-/// The parts of one fault.
+/// Picks a random failure, and returns the lasting faults that together simulate it.
 fn fault(random: &mut SeededRandom, plan: &ClusterPlan) -> Vec<LastingFault> {
     let node = random.index(plan.count());
     let cut_from_witness = LastingFault::Witness(SimWitnessFault::CutFrom { node });

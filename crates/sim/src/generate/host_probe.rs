@@ -1,5 +1,5 @@
-//! Generates faults that could mislead the host probe: failed daemons on live hosts, packet loss, and freezes of any
-//! length. There are no partitions, which the probe cannot tell from a power failure.
+//! Generates faults that could mislead the host probe (pings of the peer's machine): failed daemons on live hosts,
+//! packet loss, and freezes of any length. There are no partitions, which the probe cannot tell from a power failure.
 
 use super::witness::{lasting, plain_pair};
 use crate::random::SeededRandom;

@@ -7,9 +7,9 @@ use crate::random::SeededRandom;
 use crate::script::{LastingFault, ScriptEnding, SimAction, SimScript, TimedAction};
 use systole_types::{ArpProbeMode, Failback};
 
-/// The pair has started its services by then, and its witness counts.
+/// The time after boot by which the pair has started its services and the witness's vote is in use.
 const SETTLED_MS: u64 = 45_000;
-/// Enough for the longest interruption, and for a failback after it.
+/// How long the simulation continues after the interruption begins: enough for the longest one and a failback.
 const WATCHED_MS: u64 = 90_000;
 
 /// Generates the script of one interruption.
@@ -25,8 +25,8 @@ pub fn generate_interruption(seed: u64) -> SimScript {
     let events = match random.below(8) {
         0..3 => vec![SimAction::Freeze { node, ms, noticed: random.chance(500) }],
         3 => vec![SimAction::Pause { node, ms }],
-        // Only with a single link: over a second one the node reports its lost carrier, so the peer needs no failure
-        // detection.
+        // Add a carrier loss only if there is a single link. Over a second link the node would report the loss, so the
+        // peer's failure detection would not be tested.
         4 if plan.links.len() == 1 => {
             vec![blocked, lasting(LastingFault::Carrier { node, link: 0 }, 1 + random.below(ms))]
         }
@@ -38,7 +38,8 @@ pub fn generate_interruption(seed: u64) -> SimScript {
             Vec::new()
         }
     };
-    // A node that is gone for deadtime has failed, and the failback that follows is the administrator's choice.
+    // An interruption of about `deadtime` or more is a real failure. Turn failback off, because the outage of moving
+    // back is the administrator's choice and must not count.
     if u128::from(ms) >= (plan.timing().deadtime() - plan.timing().keepalive()).as_millis() {
         plan.settings.iter_mut().for_each(|settings| settings.failback = Failback::Off);
     }
@@ -48,7 +49,7 @@ pub fn generate_interruption(seed: u64) -> SimScript {
     SimScript { seed: random.number(), plan, actions, ending: ScriptEnding::After { ms: WATCHED_MS } }
 }
 
-/// A pair in which fast failure detection has all that it needs.
+/// Generates a pair that meets all conditions for declaring a node dead before `deadtime`.
 fn pair(random: &mut SeededRandom) -> ClusterPlan {
     let mut plan = plain_pair(random);
     let links = if random.chance(600) { 1 } else { plan.links.len() };

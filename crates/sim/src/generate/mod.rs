@@ -26,7 +26,7 @@ use systole_types::{ClusterRequest, GroupSelection};
 const SELECTIONS: [GroupSelection; 4] =
     [GroupSelection::All, GroupSelection::Local, GroupSelection::Foreign, GroupSelection::Failback];
 
-/// Generates the script of a seed, which lasts about 15 simulated minutes.
+/// Generates a random cluster and its timed faults from `seed`. The script lasts about 15 simulated minutes.
 pub fn generate_script(seed: u64) -> SimScript {
     let mut random = SeededRandom::new(seed);
     let plan = ClusterPlan::random(&mut random);
@@ -44,7 +44,7 @@ pub fn generate_script(seed: u64) -> SimScript {
     for _ in 0..40 + random.below(70) {
         let index = random.index(allowed.len());
         if let Some(action) = allowed.get(index).and_then(|fault| random_fault(&mut random, &plan, *fault)) {
-            // Damaged state takes effect only at a start, so a reboot follows.
+            // A node reads its damaged state files only at start-up, so follow the damage with a reboot.
             let follows = match action {
                 SimAction::Harm { node, .. } => {
                     Some(SimAction::PowerCut { node, back_ms: Some(1000 + random.below(20_000)) })
@@ -128,8 +128,8 @@ fn add_repeated_failures(seed: u64, plan: &ClusterPlan, actions: &mut Vec<TimedA
     actions.sort_by_key(|step| step.at_ms);
 }
 
-/// Reverts an isolated node in a fifth of all runs. This mostly happens early, when the recorded responses show the
-/// peers holding the fewest groups.
+/// In a fifth of all runs, isolates a node, rolls back its disk and clock, and replays old heartbeats to it. This
+/// mostly happens early, when those heartbeats show the peers running the fewest groups.
 fn add_revert(seed: u64, plan: &ClusterPlan, actions: &mut Vec<TimedAction>) {
     let mut random = SeededRandom::new(seed.rotate_left(32) ^ 0x616e_6577);
     if !random.chance(200) {
@@ -195,8 +195,8 @@ fn add_maintenance(seed: u64, plan: &ClusterPlan, actions: &mut Vec<TimedAction>
     actions.sort_by_key(|step| step.at_ms);
 }
 
-/// Makes a group follow an application's leader in an eighth of all clusters. The leader moves or is missing, or its
-/// check does not respond.
+/// In an eighth of all clusters, makes a group run wherever an application's leader is. Adds faults in which the leader
+/// moves, is missing, or cannot be queried.
 fn with_leaders(seed: u64, mut plan: ClusterPlan, actions: &mut Vec<TimedAction>) -> ClusterPlan {
     let mut random = SeededRandom::new(seed.rotate_left(32) ^ 0x6c65_6164);
     if !random.chance(125) {
@@ -230,8 +230,8 @@ const SEPARATELY_GENERATED: [SimFaultKind; 8] = [
     SimFaultKind::Mute,
     SimFaultKind::Witness,
 ];
-/// The faults that `random_fault` skips: they are generated elsewhere or belong to the plan. The first two are skipped
-/// only on serial links.
+/// The fault kinds that `random_fault` skips, because they are generated elsewhere or are a fixed property of the
+/// cluster. `Carrier` and `Flapping` are skipped only on serial links.
 const ELSEWHERE: [SimFaultKind; 13] = [
     SimFaultKind::Carrier,
     SimFaultKind::Flapping,
@@ -254,7 +254,7 @@ fn random_fault(random: &mut SeededRandom, plan: &ClusterPlan, fault: SimFaultKi
     let other = (node + 1 + random.index(plan.count() - 1)) % plan.count();
     let group = random.index(plan.groups().len());
     let link = random.index(plan.links.len());
-    // Heavy loss on a single link is indistinguishable from a dead node.
+    // Keep the fault rate low if there is only one link, where heavy loss is indistinguishable from a dead node.
     let strength = 1 + random.below(if plan.links.len() > 1 { 300 } else { 20 });
     let agent = |agent_fault| LastingFault::Agent { misdeed: agent_fault, node, group };
     let trouble = match fault {
@@ -326,8 +326,8 @@ fn one_off_fault(
         SimFaultKind::Pause => SimAction::Pause { node, ms: 50 + random.below(30_000) },
         SimFaultKind::PauseAll => SimAction::PauseAll { ms: 50 + random.below(30_000) },
         SimFaultKind::Freeze | SimFaultKind::Suspend => {
-            // Half of all freezes are spread over every order of magnitude, down to those that the host probe barely
-            // detects.
+            // Half of all freezes get durations spread over every order of magnitude, down to freezes so short that the
+            // peer's pings barely detect them.
             let drawn = random.below(60_000);
             SimAction::Freeze {
                 node,

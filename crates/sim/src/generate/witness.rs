@@ -6,7 +6,7 @@ use crate::script::{LastingFault, ScriptEnding, SimAction, SimScript, SimWitness
 use std::time::Duration;
 use systole_types::{NodeName, ThirdVoter};
 
-/// Gives two pairs in five a witness, and adds faults of it.
+/// Adds a witness, and random witness faults, to 40% of the two-node clusters.
 pub(super) fn with_witness(seed: u64, plan: ClusterPlan, actions: &mut Vec<TimedAction>) -> ClusterPlan {
     let mut random = SeededRandom::new(seed.rotate_left(32) ^ 0x766f_7465);
     if plan.count() != 2 || !random.chance(400) {

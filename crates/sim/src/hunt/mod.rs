@@ -1,4 +1,4 @@
-//! Runs many seeds on several threads, until one fails or all have passed.
+//! Runs many random simulations, one per seed, on several threads until one fails or all have passed.
 
 use crate::clock::SECOND;
 use crate::fault::{InjectedCounts, SimFaultKind};
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-/// The accumulated results of a search.
+/// The accumulated results of a search for seeds whose simulation fails.
 #[derive(Debug, Default)]
 pub struct HuntResults {
     /// The number of seeds.
@@ -25,7 +25,7 @@ pub struct HuntResults {
     pub failed: BTreeMap<u64, InvariantViolation>,
 }
 
-/// The parameters of a search.
+/// The parameters of a search for seeds whose simulation fails.
 #[derive(Debug, Clone, Copy)]
 pub struct HuntOptions {
     /// The function that runs one seed.
@@ -42,7 +42,7 @@ pub struct HuntOptions {
     pub all: bool,
 }
 
-/// A report during a search.
+/// An update that the search for failing seeds passes to its callback.
 #[derive(Debug)]
 pub enum HuntUpdate<'a> {
     /// The results and the elapsed time, reported every few seconds and at the end.

@@ -17,7 +17,7 @@ pub(super) struct ModelSequences {
     /// The peer's generation and newest sequence number.
     known: Option<(Generation, u64)>,
     missing: BTreeSet<u64>,
-    /// The number to acknowledge once no earlier message is missing.
+    /// The peer's sequence number that this node will acknowledge once no earlier message is missing.
     owed: Option<u64>,
 }
 
@@ -40,7 +40,7 @@ impl ModelSequences {
         }
     }
 
-    /// Is this a new message of the known generation?
+    /// Returns whether the message continues the peer's known sequence: the same generation, and a higher number.
     pub(super) fn goes_on(&self, message: &Message) -> bool {
         let number = message.generation.zip(message.sequence);
         self.known.is_some_and(|(generation, last)| number.is_some_and(|(g, s)| g == generation && s.0 > last))
@@ -59,7 +59,7 @@ impl ModelSequences {
         match self.known {
             Some((known, _)) if generation < known => false,
             Some((known, last)) if generation == known => self.count(last, number, generation),
-            // A new generation is accepted only with a status message.
+            // Only a status message can introduce a new generation (a new run of the peer's daemon).
             _ if status => {
                 self.known = Some((generation, number));
                 self.missing.clear();
@@ -83,7 +83,7 @@ impl ModelSequences {
         self.missing.remove(&number)
     }
 
-    /// The number to acknowledge now.
+    /// Returns the sequence number to acknowledge after receiving `message`, if one is due.
     pub(super) fn acknowledges(&mut self, message: &Message) -> Option<Sequence> {
         let number = message.sequence?.0;
         if number % 10 == ACKNOWLEDGED {

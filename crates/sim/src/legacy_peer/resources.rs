@@ -1,4 +1,5 @@
-//! Resource management in the Heartbeat model: two ownership bits, and a handover in three phases.
+//! Resource management in the model of Linux-HA Heartbeat. A node tracks only whether it runs its own groups and the
+//! peer's, and hands groups over in three phases.
 
 use super::HeartbeatModel;
 use std::collections::{BTreeMap, VecDeque};
@@ -9,7 +10,7 @@ use systole_types::{
     ClusterSettings, Event, GroupId, GroupSelection, Job, JobId, JobKind, MessageBody, Moment, NodeState, Output,
 };
 
-/// The wait before unclaimed resources are taken, and the timeout for the response to `me`.
+/// How long a node waits before it takes unclaimed resources, and for the response to its handover offer (`me`).
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A selection of groups: the local ones, whose home is this node, and the foreign ones.
@@ -42,7 +43,7 @@ impl OwnershipBits {
         }
     }
 
-    /// Converts from the peer's point of view.
+    /// Converts a group selection that the peer sent: the peer's local groups are foreign on this node, and vice versa.
     fn of_theirs(hold: LegacyGroupSet) -> OwnershipBits {
         match hold {
             LegacyGroupSet::None => OwnershipBits::NONE,
@@ -77,16 +78,16 @@ enum ModelPhase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ModelStandby {
     Not,
-    /// The node has sent `me`, offering these groups.
+    /// The node has offered these groups to the peer, with Heartbeat's `me` message.
     Asked {
         bits: OwnershipBits,
         at: Moment,
     },
-    /// The node has sent `done`, or will when its scripts have finished.
+    /// The node is releasing these groups, and sends Heartbeat's `done` message once its stop scripts have finished.
     Giving {
         bits: OwnershipBits,
     },
-    /// The node has sent `other`, accepting these groups.
+    /// The node has accepted the peer's offer of these groups, with Heartbeat's `other` message.
     Taking {
         bits: OwnershipBits,
     },
@@ -186,7 +187,8 @@ impl HeartbeatModel {
                 }
             }
             MessageBody::AskResources { hold, info } => self.hand_over(*hold, info),
-            // A takeover by the peer is a standby of this node, with local and foreign swapped.
+            // When the peer requests a takeover, offer it those groups. The peer's local groups are foreign on this
+            // node.
             MessageBody::Takeover { hold } => self.give(OwnershipBits::of_theirs(*hold)),
             MessageBody::ShutDone => {
                 self.out.push_back(Output::Report(Event::PeerLeft { node: self.other.clone() }));

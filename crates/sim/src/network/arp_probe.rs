@@ -90,8 +90,8 @@ impl SimWorld {
         self.input(round.node, Input::Reply(NetworkResponse::Probed { group, wire: result }));
     }
 
-    /// Would `other` answer a probe from this node? If both probe at once, the lower index stands for the lower MAC
-    /// address, and wins.
+    /// Returns whether node `other` would answer an ARP probe from node `index`. If both probe at once, the node with
+    /// the lower index wins, as the lower MAC address does on a real network.
     fn answers(&mut self, index: usize, other: usize, group: usize) -> bool {
         let now = self.now;
         let node = &self.nodes[other];
@@ -100,7 +100,8 @@ impl SimWorld {
         awake && (node.resources[group].holds || is_probing) && self.segment_passes(index, other, group)
     }
 
-    /// Does the switch answer in the name of that machine, which announced the address last?
+    /// Returns whether a switch with ARP suppression answers for the group's address on behalf of `node`, because
+    /// `node` announced the address last.
     fn is_cached(&self, node: usize, group: usize) -> bool {
         let since = self.nodes[node].resources[group].held_since;
         self.plan.arp_suppression
@@ -108,7 +109,8 @@ impl SimWorld {
             && self.nodes.iter().all(|other| other.resources[group].held_since <= since)
     }
 
-    /// Reports the result of the ARP suppression test that the hands process runs after its start.
+    /// Tells the node's core that the switch answers ARP requests itself (ARP suppression), as the real daemon's
+    /// start-up test would find.
     pub(crate) fn report_arp_suppression(&mut self, index: usize) {
         if self.plan.arp_suppression {
             let node = self.nodes[(index + 1) % self.nodes.len()].name.clone();
@@ -134,12 +136,13 @@ impl SimWorld {
         key.trim_start_matches("IPaddr2::").trim_start_matches("IPaddr::").split('/').next().unwrap_or(key).to_owned()
     }
 
-    /// Checks S1 for a takeover from a silent node: the address must not answer on a network that was healthy
-    /// throughout the probe.
+    /// Checks invariant S1 (no split brain) for a takeover from a silent node: that node must not still answer for the
+    /// service address, if the network was healthy throughout the ARP probe.
     pub(crate) fn check_arp_probe(&mut self, index: usize, other: usize, group: usize) {
         let probe_enabled =
             self.nodes[index].settings.groups[group].probe == ArpProbeMode::On && !self.plan.arp_suppression;
-        // Two of three nodes hand a group over without probing for an address that the silent third has kept.
+        // With three nodes, one may hand a group to another without an ARP probe, even though the silent third node
+        // still has the address.
         let passed_on = self.nodes.len() > 2 && self.oracle.handed_over.contains_key(&group);
         if !probe_enabled || passed_on || !self.plan.has_automatic_failover() {
             return;
@@ -147,14 +150,14 @@ impl SimWorld {
         let since = self.now.saturating_sub(RACE_NS);
         let lossy =
             self.lossy_at.is_some_and(|at| at >= since) || self.conditions.loss > 0 || self.conditions.delay_ms > 20;
-        // Earlier answers may have been lost, or have come after their round.
+        // If network conditions changed recently, ARP replies may have been lost or have arrived too late to count.
         let lossy = lossy || self.conditions_changed_at >= since && since > 0;
         let calm = |at: Option<u64>| at.is_none_or(|at| at < since);
         let wires = (0..self.links.len())
             .all(|link| calm(self.wire(index, other, link).broken_at) && calm(self.wire(other, index, link).broken_at));
         let here = &self.nodes[index];
         let there = &self.nodes[other];
-        // A node whose clock was frozen mistakes an old result for a new one.
+        // A node whose clock was frozen may mistake an old ARP probe result for a recent one, so it is exempt too.
         let lossy = lossy || here.clock.frozen_ns > 0 && here.away_at.is_some_and(|at| at >= since);
         let settled = there.away_at.is_none_or(|at| at < since) && there.resources[group].held_since < since;
         if !lossy && wires && settled && self.answers(index, other, group) {

@@ -13,15 +13,15 @@ const KNOWN_MAX: usize = 16;
 /// A decoded message, or the reason for its rejection if that concerns the sender.
 pub(crate) type DecodedDatagram = Result<Message, Option<RejectReason>>;
 
-/// The results for recent datagrams. Each one reaches several nodes on several links, and its result depends only on
-/// its bytes and the keys.
+/// Caches the decoding of recent datagrams. A datagram reaches several nodes on several links, and the result depends
+/// only on its bytes and the keys.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DecodeCache {
     known: VecDeque<(Arc<[u8]>, bool, DecodedDatagram)>,
 }
 
 impl DecodeCache {
-    /// Decodes a datagram. `wrong` tells which of the two sets of keys `keys` is.
+    /// Decodes a datagram. `wrong` is true if `keys` are those of a misconfigured node rather than the cluster's.
     pub(crate) fn read(&mut self, frame: &InFlightFrame, keys: &KeyRing, wrong: bool) -> DecodedDatagram {
         if let Some(decoded) = frame.intact_message(wrong) {
             return Ok(decoded.clone());

@@ -20,21 +20,22 @@ const HOST_PROBES: u64 = 10;
 pub(crate) struct NodeEnvironment {
     /// The machine has power.
     pub(crate) powered: bool,
-    /// For each link that signals power, the peer's last reported state.
+    /// For each direct cable, whether its signal showed the peer as powered when last reported to the core.
     pub(crate) live: Vec<Option<bool>>,
     /// For each link, the number of active faults that silence its switch port.
     pub(crate) blocked_ports: Vec<u32>,
-    /// The interfaces on which neighbours are probed, and the number of that request.
+    /// The interfaces on which the node probes its neighbours, and an ID that grows with each request to probe.
     pub(crate) neighbour_probes: (Vec<String>, u64),
-    /// The result of the last round, unless packet loss made it random.
+    /// The result of the last round of neighbour probes, unless packet loss made it random.
     pub(crate) reported: Option<Reachable>,
     /// With an ICMP rate limit, the time at which the token bucket is full again.
     pub(crate) icmp_refilled: u64,
-    /// The host probe of each peer.
+    /// For each peer, the state of this node's pings of the peer's machine.
     pub(crate) host_probes: Vec<Option<crate::network::host_probe::SimHostProbe>>,
 }
 
-/// Everything that decides the answers of neighbours on a network in good condition.
+/// Whether the router and each link work. Without packet loss or delay, this alone decides which neighbours answer
+/// probes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Reachable {
     router: bool,
@@ -96,7 +97,8 @@ impl SimWorld {
             && node.environment.blocked_ports[link] == 0
     }
 
-    /// Could a healthy node that clients reach start the group? None may after a failed stop.
+    /// Returns whether some healthy node that clients can reach could start the group. False if the group has failed to
+    /// stop on any node.
     pub(crate) fn could_be_served(&self, group: usize) -> bool {
         let Some(settings) = self.plan.groups().get(group) else { return false };
         if (0..self.nodes.len()).any(|node| self.is_stuck(node, group)) {
@@ -110,7 +112,8 @@ impl SimWorld {
         })
     }
 
-    /// Draws whether any of `times` evenly spaced probes is answered within `span`.
+    /// Decides at random, from the network's loss and delay, whether any of `times` evenly spaced probes is answered
+    /// within `span`.
     fn answered_within(&mut self, span: u64, times: u64) -> bool {
         (0..times).any(|turn| {
             let late = 2 * self.random.below(self.conditions.delay_ms * MS + MS);
@@ -119,7 +122,7 @@ impl SimWorld {
         })
     }
 
-    /// Draws whether a neighbour promptly answers two consecutive probes out of four.
+    /// Decides at random whether a neighbouring host promptly answers two consecutive probes out of four.
     fn neighbour_responds(&mut self) -> bool {
         (1..4).any(|_| self.answered_within(50 * MS, 1) && self.answered_within(50 * MS, 1))
     }

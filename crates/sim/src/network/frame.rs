@@ -8,7 +8,8 @@ use std::sync::{Arc, OnceLock};
 use systole_types::{Message, MessageBody};
 use systole_wire::{Frame, KeyRing, MessageStamp, encode_net, encode_text, message, text_weight};
 
-/// Every n-th message goes through the encoder and decoder anyway, as does each one without a sequence number.
+/// To save time, most simulated messages skip the real encoder and decoder. One in this many still goes through them,
+/// as does each message without a sequence number.
 const ENCODED_EVERY: u64 = 32;
 
 #[derive(Debug, Clone)]
@@ -73,8 +74,8 @@ impl InFlightFrame {
 
 impl LazyFrame {
     fn encode(&self, encoding: SimEncoding) -> Arc<[u8]> {
-        // This cannot fail: the message was already encoded to compute its length (in a rehearsal, one of the same
-        // shape was).
+        // Encoding cannot fail here: this message, or in a rehearsal one with the same structure, was already encoded
+        // to compute its length.
         let frame = message::encode(&self.message, &self.stamp).unwrap_or_default();
         encode_frame(&frame, &self.keys, encoding)
     }
@@ -98,7 +99,7 @@ impl From<Vec<u8>> for InFlightFrame {
 pub(crate) struct MessageShape {
     body: Discriminant<MessageBody>,
     to_one: bool,
-    /// The numbers of acknowledged peers, claims and waits in a heartbeat.
+    /// The lengths of a heartbeat's three lists: acknowledged peers, group states (claims) and waits.
     counts: (usize, usize, usize),
 }
 
@@ -138,7 +139,8 @@ impl SimWorld {
         Ok((InFlightFrame::Lazy(lazy.clone(), SimEncoding::Net), InFlightFrame::Lazy(lazy, SimEncoding::Text)))
     }
 
-    /// Estimates a frame's length from the first message of its shape, which is exact enough for a rehearsal.
+    /// Estimates a frame's length from the first message with the same structure, which is exact enough for `systole
+    /// rehearse`.
     fn length_of_shape(&mut self, message: &Message, stamp: &MessageStamp) -> Result<usize, message::EncodeError> {
         let shape = MessageShape::of(message);
         if let Some((_, length)) = self.lengths.iter().find(|(known, _)| *known == shape) {

@@ -1,5 +1,5 @@
-//! The simulated host probe, and the check of failovers that rely on it. A kernel replies while its host is powered and
-//! not frozen, regardless of the daemon.
+//! Simulates the host probe (pings of a peer's machine), and checks failovers that rely on it. A kernel replies while
+//! its host is powered and not frozen, regardless of the daemon.
 
 use crate::actions::pairs;
 use crate::clock::{MS, SECOND};
@@ -14,11 +14,12 @@ use systole_types::{
     NodeName,
 };
 
-/// A host that thaws this shortly before it is declared dead is not probed again.
+/// A frozen host that resumes within this time before it is declared dead gets no further probe, so it cannot be
+/// noticed.
 const UNASKED_NS: u64 = 100 * MS;
-/// The default burst of nftables and iptables.
+/// The number of ICMP packets that a rate limit lets through at once; the default of nftables and iptables.
 const ICMP_BURST: u64 = 5;
-/// More unanswered probes than it takes to report a machine as missing.
+/// A number of unanswered probes that is more than enough for a machine to be reported as missing.
 const MISSES_TO_REPORT: u32 = 8;
 
 /// The state of one node's probes of one peer.
@@ -27,9 +28,9 @@ pub(crate) struct SimHostProbe {
     schedule: HostProbeSchedule,
     links: Vec<usize>,
     hands_incarnation: u64,
-    /// A separate generator, so that probes do not shift the world's random sequence.
+    /// A separate random generator, so that probes do not change the random numbers of the rest of the simulation.
     random: SeededRandom,
-    /// The moment of its next step.
+    /// The simulation time of the probe's next step.
     next: u64,
     step: SimProbeStep,
     /// Answers on their way, and when each arrives.
@@ -43,7 +44,7 @@ pub(crate) struct SimHostProbe {
 enum SimProbeStep {
     Ask,
     Listen,
-    /// Every round would be answered at once, so none is played until the world changes.
+    /// Every probe would be answered at once, so the simulator skips them until a node or the network changes.
     Rest,
 }
 
@@ -68,7 +69,8 @@ impl SimWorld {
         self.conditions.loss == 0 && self.conditions.delay_ms == 0
     }
 
-    /// Resumes each resting probe, in its original phase, if its next request may go unanswered.
+    /// Resumes each host probe that was suspended to save time, on its original schedule, if its next ping may go
+    /// unanswered.
     pub(crate) fn resume_host_probes(&mut self) {
         for (index, other) in pairs(self.nodes.len()) {
             let Some(mut host_probe) = self.nodes[index].environment.host_probes[other]
@@ -87,7 +89,8 @@ impl SimWorld {
         }
     }
 
-    /// The period of a host probe that has nothing to report until the world changes; `None` if it may report something.
+    /// Returns the interval at which node `index` pings `other`, if the result cannot change until a node or the
+    /// network does. Returns `None` otherwise.
     pub(crate) fn idle_host_probe_period(&mut self, index: usize, other: usize) -> Option<u64> {
         let host_probe = self.nodes[index].environment.host_probes[other].as_ref();
         let Some(host_probe) = host_probe.filter(|host_probe| host_probe.step != SimProbeStep::Rest) else {
@@ -172,7 +175,8 @@ impl SimWorld {
         }
     }
 
-    /// Checks S5 when a node starts a group at the moment at which the host probe declares the peer dead.
+    /// Checks invariant S5 (no peer is declared dead too early) when a node starts a group because its pings of the
+    /// peer's machine went unanswered.
     pub(crate) fn check_host_probe(&mut self, index: usize, group: GroupId) {
         let node = &self.nodes[index];
         let watch = &self.oracle.observations[index];
@@ -188,7 +192,7 @@ impl SimWorld {
         let waking = self.nodes[other].thawed_at.is_some_and(|at| self.now < at + UNASKED_NS);
         self.totals.probe_failovers_reachable += u64::from(self.is_reached(other, 0) && !waking);
         self.totals.probe_failovers_thawing += u64::from(self.is_reached(other, 0) && waking);
-        // After a stall, the heart process may not have read the latest results yet.
+        // A daemon that has just resumed from a stall may not have read the latest ping results yet.
         if node.away_at == Some(self.now) {
             return;
         }

@@ -33,7 +33,7 @@ pub enum SimLinkKind {
 /// One direction between two nodes on one link.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LinkDirection {
-    /// The number of active faults that cut it.
+    /// The number of active faults that block all traffic in this direction.
     pub(crate) cut: u32,
     /// The number of active faults that drop only heartbeats.
     pub(crate) filtered: u32,
@@ -73,7 +73,7 @@ impl NetworkConditions {
     }
 }
 
-/// The fate of a message to one node, which is the same on all links.
+/// What happens to a message on its way to one node, such as a delay. The same happens on all links.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum FrameFate {
     #[default]
@@ -247,12 +247,13 @@ impl SimWorld {
         wire.busy_until - now
     }
 
-    /// Returns the fate of the next message for each receiver. Empty outside an exhaustive search.
+    /// Returns, for each receiver, whether the next message arrives, is lost, is late or is duplicated. Empty unless an
+    /// exhaustive search dictates these outcomes.
     fn fates_of_next(&mut self, from: usize) -> Vec<FrameFate> {
         if self.fates.is_empty() {
             return Vec::new();
         }
-        // Any node may mistake these losses for a dead peer.
+        // Mark the network as lossy, because any node may mistake the messages dropped here for a dead peer.
         self.lossy_at = Some(self.now);
         let reached = |to: usize| to != from && self.nodes[to].core.is_some();
         let reached: Vec<bool> = (0..self.nodes.len()).map(reached).collect();

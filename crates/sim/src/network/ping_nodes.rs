@@ -8,7 +8,7 @@ use systole_types::Input;
 /// The faults of one ping node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SimPingNode {
-    /// The number of active faults that keep it from answering anybody.
+    /// The number of active faults that keep this ping node from answering any cluster node.
     down: u32,
     /// For each node, the number of active faults that keep the host from answering it.
     cut: Vec<u32>,

@@ -17,7 +17,7 @@ pub(crate) struct SimSerialQueue {
 
 #[derive(Debug, Clone)]
 struct WaitingBeat {
-    /// A newer heartbeat can replace this one until then.
+    /// The time until which a newer heartbeat can replace this one in the queue.
     until: u64,
     arrives: u64,
     newer: Option<InFlightFrame>,
@@ -29,7 +29,8 @@ impl SimSerialQueue {
         let begins = self.busy_until.max(now);
         let arrives = begins + frame.len() as u64 * 10 * SECOND / baud;
         match body {
-            // The traffic on a busy link already makes this node known.
+            // Drop a request for the node list if the link is busy: the queued traffic already tells the peer about
+            // this node.
             MessageBody::ReqNodes if begins > now => return None,
             MessageBody::Status { .. } => {
                 if let Some(older) = self.waited.last_mut().filter(|older| older.until > now) {

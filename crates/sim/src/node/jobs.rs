@@ -19,7 +19,8 @@ impl SimWorld {
             let resource = &mut self.nodes[index].resources[group];
             resource.lose_address();
             if resource.newest == newest {
-                // The stop that is under way goes on, and one that has just ended is not repeated.
+                // Ignore the repeated stop job: a stop in progress continues, and one that has just ended is not run
+                // again.
                 return;
             }
         }
@@ -78,7 +79,7 @@ impl SimWorld {
 
     fn cancelled(&mut self, index: usize, group: usize, id: JobId) {
         let group = self.nodes[index].settings.groups[group].id;
-        // The core is being polled, so it receives this afterwards, as it would over the bridge.
+        // The core's outputs are still being read, so deliver the cancellation afterwards, as the real daemon would.
         let incarnation = self.nodes[index].hands_incarnation;
         self.deferred_inputs.push((index, incarnation, Input::JobDone { id, group, outcome: JobOutcome::Cancelled }));
     }
@@ -132,7 +133,8 @@ impl SimWorld {
         self.input(index, Input::JobDone { id, group: id_of, outcome });
     }
 
-    /// Starts the hands process. It inspects all groups once its predecessor has finished.
+    /// Starts the node's hands process, which manages resources. It inspects all groups once the previous hands process
+    /// has exited.
     pub(crate) fn hands_begin(&mut self, index: usize) {
         let inspection = self.duration(10, 300);
         let node = &self.nodes[index];
@@ -147,11 +149,13 @@ impl SimWorld {
         if node.core.is_none() || (node.incarnation, node.hands_incarnation) != (incarnation, hands_incarnation) {
             return;
         }
-        // After a freeze, the old process's release and the new one's start may be due in either order.
+        // First let the previous hands process finish stopping its groups. After a freeze, that event may be scheduled
+        // later than this start.
         self.released(index, hands_incarnation);
         let node = &mut self.nodes[index];
         node.hands_up = true;
-        // The new process does not know of addresses that its predecessor withheld.
+        // Addresses that the previous hands process removed temporarily stay removed, because the new process does not
+        // know of them.
         node.resources.iter_mut().filter(|resource| resource.withheld).for_each(SimResource::lose_address);
         let clock_now = node.clock.shows(self.now).0;
         // The remaining lifetime of an address, in whole seconds as the kernel reports it.
@@ -168,7 +172,7 @@ impl SimWorld {
         };
         watch.leftovers = found.iter().filter_map(|(id, condition)| Some((*id, until(condition)?))).collect();
         self.trace_line(true, |w| format!("{}: hands is up, finds {found:?}", w.nodes[index].name));
-        // Retry a write of the generation that failed at start-up.
+        // If the generation (start counter) could not be saved at start-up, write it again.
         if let Some(generation) =
             self.nodes[index].generation_in_force().filter(|g| *g > self.nodes[index].disk.generation)
         {
@@ -202,8 +206,8 @@ impl SimWorld {
         self.hands_begin(index);
     }
 
-    /// Releases everything after the heart process has died: first the services, each within its timeout, then the
-    /// addresses, unless they have expired by then.
+    /// Stops all of a node's groups after its heart process has died: first the services, each within its timeout, then
+    /// any addresses that have not expired.
     pub(crate) fn hands_release(&mut self, index: usize) {
         let mut longest = 0;
         for group in 0..self.nodes[index].resources.len() {
@@ -257,7 +261,8 @@ impl SimWorld {
             self.send(index, message);
         }
         if forgot {
-            // A new message from the old incarnation does not restore the lost state for the next one.
+            // Keep the node marked as having lost its state. The ended daemon's shutdown messages do not restore that
+            // state for the next run.
             self.oracle.forgets(index, self.now);
         }
     }
@@ -282,7 +287,8 @@ fn inspect(resource: &SimResource) -> GroupCondition {
 
 fn end_start(resource: &mut SimResource) -> JobOutcome {
     if resource.faults.start_fails == 0 && resource.faults.hangs == 0 {
-        // The address is up in any case. The agent's report about the service is believed.
+        // A start always adds the address. If the agent falsely reports success, the daemon believes it although the
+        // service is not running.
         resource.lied = resource.faults.start_lies > 0;
         resource.down = None;
         resource.warm = !resource.lied;

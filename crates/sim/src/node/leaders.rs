@@ -28,7 +28,7 @@ impl SimWorld {
         self.plan.groups().get(group).is_some_and(|group| group.follows)
     }
 
-    /// Groups that follow a leader.
+    /// Returns the groups that must run wherever an application's leader is (`follow=`).
     pub(crate) fn following(&self) -> Vec<usize> {
         (0..self.plan.groups().len()).filter(|group| self.follows(*group)).collect()
     }
@@ -38,7 +38,7 @@ impl SimWorld {
         self.leaders[group].node == Some(index)
     }
 
-    /// The extra time for which a group may stay unserved after its leader has died.
+    /// Returns the extra downtime allowed for a `follow=` group while its application elects a new leader.
     pub(crate) fn election_delay(&self) -> u64 {
         if self.following().is_empty() { 0 } else { self.election() + PERIOD }
     }
@@ -58,7 +58,8 @@ impl SimWorld {
         }
     }
 
-    /// A leader that is cut from the network of its clients cannot renew its lease, so the application chooses another.
+    /// Returns whether the node can be the application's leader. A leader that is cut off from its clients' network
+    /// cannot renew its lease, so the application elects another.
     fn may_lead(&self, index: usize, group: usize) -> bool {
         let interfaces = &self.plan.groups()[group].interfaces;
         let needed = |link: &usize| interfaces.iter().any(|name| **name == *self.links[*link].0.0);
@@ -125,7 +126,7 @@ impl SimWorld {
         self.leaders_change();
     }
 
-    /// Starts the periodic leader checks of a new hands process.
+    /// Starts the node's periodic checks of whether it is an application's leader, after its hands process has started.
     pub(crate) fn start_leader_checks(&mut self, index: usize) {
         self.nodes[index].reported_leaders.fill(None);
         if !self.following().is_empty() && !self.nodes[index].legacy {

@@ -16,7 +16,8 @@ pub enum NodeLogic {
 }
 
 impl NodeLogic {
-    /// Starts a new incarnation: the Heartbeat model if `old`, otherwise the core.
+    /// Creates the decision logic for a starting daemon: the model of Linux-HA Heartbeat if `old`, otherwise Systole's
+    /// core.
     pub(crate) fn new(old: bool, settings: ClusterSettings, identity: NodeIdentity, now: Moment) -> NodeLogic {
         if old {
             NodeLogic::Old(Box::new(HeartbeatModel::new(settings, identity, now)))
@@ -55,7 +56,7 @@ impl NodeLogic {
         }
     }
 
-    /// Returns the current generation, or `None` for a legacy node.
+    /// Returns the daemon's generation (start counter), or `None` for a node that runs Linux-HA Heartbeat.
     pub(crate) fn generation(&self) -> Option<Generation> {
         match self {
             NodeLogic::Systole(core) => Some(core.generation()),

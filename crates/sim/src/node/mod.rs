@@ -25,15 +25,15 @@ use systole_wire::TextStream;
 pub struct SimDisk {
     /// The byte that is repeated to form the node's UUID.
     pub identity: u8,
-    /// The last persisted generation.
+    /// The last saved generation, a number that grows with every start of the daemon.
     pub generation: u64,
-    /// The newest number and the failed stops of each peer.
+    /// For each peer, the generation and sequence number of its newest message, and the groups that it failed to stop.
     pub peers: BTreeMap<NodeName, (Generation, Sequence, BTreeSet<GroupId>)>,
     /// The maintenance record, and the wall-clock second at which it was written.
     pub maintenance: Option<(MaintenanceRecord, u64)>,
     /// The persisted quorum rule.
     pub quorum_record: Option<QuorumRecord>,
-    /// The persisted write grants.
+    /// The saved write grants (permissions to commit without a replica).
     pub grants: GrantRecords,
 }
 
@@ -73,7 +73,7 @@ pub struct SimNode {
     pub next_settings: Option<ClusterSettings>,
     /// The heart process. `None` while the node is off or the process is dead.
     pub core: Option<NodeLogic>,
-    /// The node runs Heartbeat, and the oracle does not check it.
+    /// True if the node runs Linux-HA Heartbeat, for which no invariants are checked.
     pub legacy: bool,
     /// The state directory.
     pub disk: SimDisk,
@@ -89,13 +89,15 @@ pub struct SimNode {
     pub(crate) incarnation: u64,
     pub(crate) hands_up: bool,
     pub(crate) hands_incarnation: u64,
-    /// The previous hands process is stopping services until then, and the next one waits for it.
+    /// The time until which the previous hands process is still stopping services. The next hands process waits for it.
     pub(crate) releasing_until: Option<u64>,
-    /// The messages to send once everything is released, and the time until which they are useful.
+    /// The shutdown messages to send after a crash once all groups have stopped, and the time until which they are
+    /// useful.
     pub(crate) final_messages: (Vec<Message>, u64),
     /// When the core wants to be woken, in the world's time.
     pub(crate) wake: u64,
-    /// Caches the last wake-up conversion: the core's moment, the clock's frozen time, and the resulting world time.
+    /// Caches the last conversion of a wake-up time: the time on the node's clock, how long that clock has been frozen,
+    /// and the resulting simulation time.
     pub(crate) wake_cache: (Moment, u64, u64),
     /// The end of the current stall or freeze.
     pub(crate) paused_until: Option<u64>,
@@ -110,7 +112,7 @@ pub struct SimNode {
     /// A new generation is waiting for the next hands process to persist it.
     pub(crate) generation_unsaved: bool,
     pub(crate) disk_faults: DiskFaultCounts,
-    /// The number of active faults that give it a key which no other node has.
+    /// The number of active faults that give this node an authentication key which no other node has.
     pub(crate) wrong_key: u32,
     /// When the addresses were last renewed.
     pub(crate) renewed_at: u64,
@@ -119,7 +121,7 @@ pub struct SimNode {
     pub(crate) waiting: Vec<QueuedInput>,
     /// The serial receive buffer of each link.
     pub(crate) streams: Vec<TextStream>,
-    /// The senders from which this incarnation has accepted frames.
+    /// The senders from which the daemon has accepted frames since it started.
     pub(crate) known_sources: KnownSources,
     /// For each link, the number of active faults that unplug it.
     pub(crate) pulled: Vec<u32>,
@@ -131,7 +133,7 @@ pub struct SimNode {
     pub(crate) reported_leaders: Vec<Option<LeaderState>>,
     /// The last moment at which the heart process was not running.
     pub(crate) away_at: Option<u64>,
-    /// The total stall time of this incarnation.
+    /// The total time for which the daemon has been stalled since it started.
     pub(crate) paused_ns: u64,
     pub(crate) booted_at: u64,
 }
@@ -154,7 +156,8 @@ impl SimNode {
         all.filter(move |(group, _)| entitled.contains(group))
     }
 
-    /// Returns the node's own running time at a world time: its clock minus its stalls.
+    /// Returns how long the node has been running at simulation time `now`: its clock reading minus the time spent
+    /// stalled.
     pub(crate) fn own_time(&self, now: u64) -> u64 {
         self.clock.shows(now).0.saturating_sub(self.paused_ns)
     }

@@ -1,5 +1,5 @@
-//! Checks heartbeats: a running node sends them on time (L9), a node does not repeat outdated claims after a stall
-//! (S6), and no message is received that was never sent (S13).
+//! Checks three invariants of heartbeats: a running node sends them on time (L9), a node does not repeat outdated group
+//! states after a stall (S6), and no message is received that was never sent (S13).
 
 use super::{FAR, Invariant, MISSED_MAX};
 use crate::clock::MS;
@@ -35,7 +35,8 @@ impl SimWorld {
             }
             let node = &self.nodes[index];
             if node.resources[group].withheld {
-                // The node knows that the address is gone, and says so by its fitness.
+                // The heartbeat reports that the node cannot run the group, so the node has noticed that the address
+                // expired.
                 self.oracle.observations[index].lapsed.remove(&group);
             }
             let lapsed = self.oracle.observations[index].lapsed.contains(&group) && !node.resources[group].holds;
@@ -48,8 +49,8 @@ impl SimWorld {
         self.check_announcements(index, beat);
     }
 
-    /// Checks L9: whatever its agents do, a running node sends a heartbeat every keepalive, at most a quarter of it
-    /// late.
+    /// Checks invariant L9: whatever its resource agents do, a running node sends a heartbeat every `keepalive`, at
+    /// most a quarter of that interval late.
     fn check_beat_interval(&mut self, index: usize, before: Option<u64>, own_time: u64) {
         let node = &self.nodes[index];
         let keepalive = nanos(node.settings.timing.keepalive());
@@ -60,7 +61,7 @@ impl SimWorld {
         }
     }
 
-    /// Records a received message for its link, and checks S13.
+    /// Records a message received on a link, and checks that the sender really sent it (invariant S13).
     pub(crate) fn check_received(&mut self, to: usize, from: usize, link: usize, message: &Message, arrived: u64) {
         let own_time = self.nodes[to].own_time(self.now);
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
@@ -71,11 +72,11 @@ impl SimWorld {
                 self.oracle.observations[to].peer_unfit_at.insert((from, claim.group), self.now);
             }
         }
-        // A new incarnation is not trusted at its first message, nor at its second while the previous one's still
-        // arrive.
+        // A node does not trust the first message from a restarted peer, nor the second while messages from before the
+        // restart still arrive.
         let trust_delay = 2 * nanos(self.plan.timing().keepalive());
         let observed = &self.oracle.observations[to];
-        // Requests do not establish an incarnation.
+        // A request alone does not make the receiver recognise a new run of the sender's daemon.
         let established = self.oracle.heard[to][from].as_ref().is_some_and(|heard| heard.number.0 == generation);
         let heard_for = if established { self.oracle.incarnation_heard_for(to, from) } else { None };
         let is_heartbeat = matches!(message.body, MessageBody::Status { .. });
@@ -85,22 +86,23 @@ impl SimWorld {
         // Replays and messages of clones do not prove that the peer is alive.
         let fresh = self.oracle.is_fresh(from, number, arrived);
         let genuine = fresh && !self.oracle.doubtful(from);
-        // Messages of an ended incarnation on a slow link do not prove it either.
+        // A message from before the peer's restart, delayed on a slow link, does not prove that the peer is alive.
         let superseded =
             observed.newest.get(&from).is_some_and(|(newest_generation, _)| generation < *newest_generation);
         let new = newest < number && !superseded;
         let proves_alive = followed && genuine && number > self.oracle.doubted[to][from] && new;
         let observed = &mut self.oracle.observations[to];
-        // A forged number far ahead must not make the genuine ones after it look old.
+        // Count any recently sent message as delivered, even if a forged sequence number far ahead makes it look old.
         if new || fresh && !superseded {
             observed.delivered_at.insert((from, link), own_time);
         }
         observed.links.insert((from, link), (newest.max(number), if proves_alive { own_time } else { last }));
-        // A message that waits for a heartbeat does not make its successors trusted.
+        // Record the sequence number only for a heartbeat, or if it closely follows a known one. Other messages are not
+        // trusted until a heartbeat arrives, so they cannot vouch for later ones.
         if is_heartbeat || near {
             observed.number(from, number);
         }
-        // An attacker with the key, or a clone, can send any number.
+        // An attacker with the key, or a clone of the sender, can use sequence numbers that the real sender never sent.
         let forged = number <= self.oracle.doubted[to][from] || self.oracle.doubtful(from);
         if !forged && self.oracle.never_sent(from, number) {
             let what =

@@ -1,5 +1,5 @@
-//! Compares the claims and events of nodes with the actual state: an idle node holds nothing, a group claimed as
-//! running does run, and epochs order the holders.
+//! Compares what nodes report about their groups (claims) with the actual state: an idle node has no address, a group
+//! reported as running does run, and a later start has a higher epoch (start counter).
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
@@ -11,27 +11,27 @@ use systole_types::{
     NodeName, Sequence, StopCause,
 };
 
-/// The longest time for which a group may be claimed as starting or stopping without a job.
+/// The longest time for which a node may report a group as starting or stopping while no job is working on it.
 const WITHOUT_JOB_MAX_NS: u64 = 3 * SECOND;
 
-/// The claims that a node has sent and received since it booted.
+/// The claims (group states in heartbeats) that a node has sent and received since it booted.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClaimHistory {
     sent: BTreeMap<GroupId, Claim>,
-    /// The last claim received from each peer.
+    /// The state that each peer last reported for each group.
     heard: BTreeMap<(usize, GroupId), Claim>,
-    /// The numbers of the heartbeats that carried those claims.
+    /// For each peer, the generation and sequence number of the heartbeat that `heard` was taken from.
     numbers: BTreeMap<usize, (Generation, Sequence)>,
     /// The peers that last reported that they are shutting down.
     leaving: BTreeSet<usize>,
-    /// The running claim with the highest epoch from each peer. This includes replays, because a frame that was never
-    /// delivered looks new.
+    /// For each peer and group, the report of running it that had the highest epoch (start counter). Replayed
+    /// heartbeats count, because one that was never delivered looks new.
     held: BTreeMap<(usize, GroupId), Claim>,
     /// The configuration digests in all heartbeats received, including replays.
     digests: BTreeSet<(usize, u32)>,
-    /// Its own running time at the end of its last long stall.
+    /// When the node's last long stall ended, in its running time (its clock minus stalls).
     woke_own: Option<u64>,
-    /// Since when each group has been claimed as starting or stopping without a job.
+    /// Since when the node has reported each group as starting or stopping while no job was working on it.
     without_job_since: BTreeMap<GroupId, u64>,
 }
 
@@ -47,25 +47,25 @@ impl ClaimHistory {
         }
     }
 
-    /// Forgets the claims of a peer that the node need not trust.
+    /// Forgets the group states reported by peer `from`, because the node may rightly distrust that peer's messages.
     pub(super) fn doubt(&mut self, from: usize) {
         self.heard.retain(|(who, _), _| *who != from);
     }
 
-    /// Records a replayed message. If the node has not seen it before, it replaces the current claims with outdated
-    /// ones.
+    /// Records a replayed message. If the node has not seen it before, it may adopt the message's outdated group
+    /// states, so the states recorded for that peer are dropped.
     pub(super) fn note_replayed(&mut self, from: usize, number: (Generation, Sequence)) {
         if self.numbers.get(&from) < Some(&number) {
             self.doubt(from);
         }
     }
 
-    /// Returns the node's own last claim.
+    /// Returns the state that the node last reported for the group in a heartbeat.
     pub(super) fn own_claim(&self, group: GroupId) -> Option<&Claim> {
         self.sent.get(&group)
     }
 
-    /// Returns the last claim received from a peer.
+    /// Returns the group's state in the last heartbeat received from peer `from`.
     pub(super) fn peer_claim(&self, from: usize, group: GroupId) -> Option<&Claim> {
         self.heard.get(&(from, group))
     }
@@ -85,7 +85,8 @@ impl ClaimHistory {
         self.leaving.contains(&node)
     }
 
-    /// Records a fresh heartbeat. Only a newer heartbeat supersedes it, not a request that has overtaken it.
+    /// Records the group states in a recently sent heartbeat, unless a newer heartbeat has arrived. A newer message of
+    /// another kind does not make it outdated.
     pub(super) fn heard(&mut self, from: usize, number: (Generation, Sequence), beat: &Beat) {
         if self.numbers.get(&from) >= Some(&number) {
             return;
@@ -103,7 +104,7 @@ impl ClaimHistory {
 }
 
 impl SimWorld {
-    /// Checks the claims of a heartbeat that a node sends.
+    /// Checks the group states in a node's outgoing heartbeat against the actual state.
     pub(crate) fn check_claims(&mut self, index: usize, message: &Message) {
         self.check_beat(index, message);
         let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
@@ -124,7 +125,8 @@ impl SimWorld {
         }
     }
 
-    /// Is the node completing a group that its previous incarnation left running? Such a start keeps the old epoch.
+    /// Returns whether the node is starting the rest of a group that was left running across a daemon restart. Such a
+    /// start does not raise the group's epoch (start counter).
     fn completes(&self, index: usize, before: Option<&Claim>) -> bool {
         let leftovers = &self.oracle.observations[index].leftovers;
         before.is_some_and(|before| before.state == ClaimState::Stopping && leftovers.contains_key(&before.group))
@@ -140,7 +142,8 @@ impl SimWorld {
             ClaimState::Idle | ClaimState::Want if resource.holds => {
                 Some((Invariant::S7, format!("{name} claims not to hold {key}, but does")))
             }
-            // The node must believe an agent that reports a false success, and detects a dead service only later (L11).
+            // Wrongly reporting a group as running is excused if its agent faked the start, or if its service died: the
+            // node detects that only later (invariant L11).
             ClaimState::Running
                 if resource.found != GroupCondition::Running
                     && !resource.lied
@@ -168,7 +171,8 @@ impl SimWorld {
     fn check_work(&mut self, index: usize, group: usize, claim: &Claim) {
         let node = &self.nodes[index];
         let under_way = matches!(claim.state, ClaimState::Starting | ClaimState::Stopping);
-        // A group left by the previous daemon waits for the peers' responses until its addresses expire.
+        // A group left running by the previous daemon is reported as stopping, without a job, while the node waits for
+        // its peers. That is allowed until the group's addresses expire.
         let awaits_peers = claim.state == ClaimState::Stopping && {
             let until = self.oracle.observations[index].leftovers.get(&claim.group);
             until.is_some_and(|until| node.clock.shows(self.now).0 < *until)
@@ -210,8 +214,8 @@ impl SimWorld {
         }
     }
 
-    /// Checks S5: a peer is declared dead only after deadtime, or the shorter time of early.rs. That time is the node's
-    /// own running time since the last message and since the last long stall.
+    /// Checks invariant S5: a peer is declared dead only after `deadtime`, or the shorter timeout computed in early.rs.
+    /// Only time in which the node was running counts, since the peer's last message and the node's last long stall.
     fn check_death(&mut self, index: usize, peer: &NodeName) {
         let Some(other) = self.nodes.iter().position(|n| n.name == *peer) else { return };
         self.note_death(other, index);
@@ -219,7 +223,8 @@ impl SimWorld {
         self.oracle.observations[index].peer_held_at.extend(held.into_iter().map(|group| (group, self.now)));
         let node = &self.nodes[index];
         let own = node.own_time(self.now);
-        // If a peer's numbers have gone backwards, the oracle ignores its messages, and so cannot measure its silence.
+        // This checker ignores messages from a peer whose sequence numbers have gone backwards, so it cannot measure
+        // that peer's silence.
         let unheard = self.oracle.is_forgetful(other) && self.oracle.last_heard(index, other).is_none();
         if unheard || self.oracle.is_cloned(other, self.now) {
             return;
@@ -281,7 +286,8 @@ impl SimWorld {
         let Some(home) = self.plan.groups()[group].home().cloned() else { return };
         let Some(home) = self.nodes.iter().position(|n| n.name == home) else { return };
         let settings = &self.nodes[index].settings;
-        // A node that was stalled during the peer's absence cannot know of it, if the peer reuses its generation.
+        // A node that was stalled while the home node was down cannot notice that outage if the home node returns with
+        // the same generation (start counter).
         let was_stalled = |cut: u64| self.nodes[index].away_at.is_some_and(|at| at >= cut);
         if self.answers[home].lost_at.is_some_and(was_stalled) {
             return;
@@ -302,18 +308,21 @@ impl SimWorld {
         self.oracle.violate(Invariant::S10, self.now, what);
     }
 
-    /// Checks S3: the winner of a split brain has the higher epoch, or the same epoch and the better rank.
+    /// Checks invariant S3: a split brain is won by the node with the higher epoch (the group's start counter) or, in a
+    /// tie, by the group's preferred node.
     fn check_conflict(&mut self, index: usize, id: GroupId) {
         let history = &self.oracle.claims[index];
         let Some(ours) = history.sent.get(&id).map(|claim| claim.epoch) else { return };
         let files = &self.nodes[index].settings;
         let settings = files.groups.iter().find(|g| g.id == id);
-        // Nodes with different configurations share no order of preference, so their digests decide.
+        // A tie goes to the preferred node. Nodes with different configurations may disagree on that, so their
+        // configuration digests are compared first.
         let rank = |name: &NodeName| settings.and_then(|g| g.rank(name)).unwrap_or(usize::MAX);
-        // A changed configuration takes effect at the next start.
+        // Use the configuration digest from the node's last heartbeat, because a changed configuration takes effect
+        // only at the next start.
         let digest = self.oracle.observations[index].beat.as_ref().map_or(files.digest, |beat| beat.configuration);
         let me = (digest, rank(&self.nodes[index].name));
-        // Consider the peer's current digest and those in replayed heartbeats.
+        // The node may have seen the peer's current configuration digest, or an older one in a replayed heartbeat.
         let digests =
             |node: usize| history.digests.iter().filter(move |(who, _)| *who == node).map(|(_, digest)| *digest);
         let first = |node: usize| {
@@ -322,8 +331,8 @@ impl SimWorld {
             digests(node).chain([now]).any(|digest| (digest, rank) < me)
         };
         let better = |other: usize| {
-            // Consider received claims, replayed ones, and the peer's current one, which a late frame may have
-            // delivered.
+            // Consider every state of the group that the node may have seen from the peer: received, replayed, or the
+            // current one, which a late frame may have delivered.
             let of = (other, id);
             let claims = [history.heard.get(&of), history.held.get(&of), self.oracle.claims[other].sent.get(&id)];
             let mut claims = claims.into_iter().flatten().filter(|claim| claim.state.runs());

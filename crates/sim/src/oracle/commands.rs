@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use systole_types::{ClusterRequest, ClusterResponse, GroupId, GroupSelection, Input, RequestId};
 
 impl SimWorld {
-    /// The first id of the oracle's own requests, far above those of operators.
+    /// The first request ID that the invariant checker uses, far above the IDs of simulated operators' commands.
     pub(crate) const FIRST_ORACLE_REQUEST: u64 = 1 << 40;
 
     /// Requests the status of a running node, which must respond at once (L10).
@@ -77,8 +77,8 @@ impl SimWorld {
         }
     }
 
-    /// Has an operator requested the group on this node despite a failed stop on `other`? The operator then vouches
-    /// that nothing of it runs there.
+    /// Returns whether an operator has requested the group on node `index` although it failed to stop on `other`. Such
+    /// a request confirms that no part of the group still runs on `other`.
     pub(crate) fn is_vouched_for(&mut self, index: usize, other: usize, group: usize) -> bool {
         let id = self.plan.groups()[group].id;
         let asked = self.oracle.observations[index].asked.values().any(|groups| groups.contains(&group));

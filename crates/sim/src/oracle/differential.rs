@@ -8,7 +8,8 @@ use crate::world::SimWorld;
 use std::time::Duration;
 use systole_types::{Claim, Event, Generation, Input, Message, MessageBody, Moment, Output, Sequence};
 
-/// The most attacks that are compared in one run.
+/// The maximum number of replay attacks per run for which the core's decisions are compared with and without the
+/// replay.
 const COMPARED_MAX: u32 = 2;
 /// The number of frames that are replayed at once.
 const REPEATED: usize = 20;
@@ -39,11 +40,13 @@ impl SimWorld {
         let span = self.plan.timing().deadtime() + 2 * self.plan.timing().keepalive();
         let without = self.decisions(to, &[], span);
         let with = self.decisions(to, frames, span);
-        // A node rightly raises its generation on any report of a higher one, however old.
+        // Skip the comparison if the node raised its generation (start counter). That is the correct reaction to any
+        // message, however old, that reports a higher one.
         if with.raised {
             return;
         }
-        // Compare claims and work separately, because an early heartbeat may change their relative order.
+        // Compare reported group states separately from jobs and events, because a heartbeat sent early may change the
+        // order between the two.
         let differs =
             [(with.claim_changes, without.claim_changes), (with.work, without.work)].into_iter().find(|(a, b)| a != b);
         if let Some((with, without)) = differs {
@@ -55,7 +58,7 @@ impl SimWorld {
         }
     }
 
-    /// Returns recorded datagrams that the node's current incarnation has received, the newest last.
+    /// Returns the recorded datagrams that node `to` has received since its daemon started, the newest last.
     fn heard_frames(&mut self, to: usize) -> Vec<(usize, Message)> {
         let mut frames = Vec::new();
         for recorded in self.recorded.clone() {
@@ -65,8 +68,8 @@ impl SimWorld {
             let Ok(message) = self.reader.read(&recorded.frame, &self.keys, false) else { continue };
             let Some(number) = message.generation.zip(message.sequence) else { continue };
             let observed = &self.oracle.observations[to];
-            // If the node knows an incarnation only from replays, it may have distrusted each frame, and differently on
-            // each link.
+            // Require a genuine message on this link from the sender's current run. If the node has seen only replays
+            // from that run, it may have rejected any of them, and differently on each link.
             let confirmed_at = observed.links.get(&(recorded.from, recorded.link)).map(|(_, own)| *own);
             let is_current = |heard: &super::LastReceived| {
                 heard.number.0 == number.0 && confirmed_at >= Some(heard.incarnation_since)
@@ -75,13 +78,14 @@ impl SimWorld {
                 continue;
             }
             let heard = observed.numbers.get(&recorded.from);
-            // Skip frames of earlier incarnations, which get a response in case the sender has lost its number. Also
-            // skip frames that this link has not delivered yet, which may show that it works.
+            // Skip frames that may rightly have an effect. One from before the sender's restart gets a response, in
+            // case the sender has lost its generation; one that is new on this link shows that the link works.
             let newest = observed.links.get(&(recorded.from, recorded.link)).map(|(newest, _)| *newest);
-            // A frame that was distrusted on arrival is still new. The node's own heartbeats acknowledge those that it
-            // trusted.
+            // Replay only frames that the node has acknowledged in its heartbeats. A frame that it distrusted on
+            // arrival would count as new.
             let acknowledged = observed.acknowledged.get(&recorded.from).copied();
-            // A frame is also still new if only a forged or reused number has overtaken it on the link.
+            // Ignore the link's newest sequence number if it was forged or reused: frames below such a number are still
+            // new to the node.
             let near =
                 |newest: (Generation, Sequence)| acknowledged.is_some_and(|b| newest.1.0 <= b.1.0.saturating_add(FAR));
             let newest = newest.filter(|newest| *newest > self.oracle.doubted[to][recorded.from] && near(*newest));
@@ -102,7 +106,8 @@ impl SimWorld {
         let Some(mut core) = node.core.clone() else { return ObservedDecisions::default() };
         let mut now = node.clock.shows(self.now);
         let end = now + span;
-        // Claims that were already sent are not new decisions.
+        // Start from the group states in the node's last heartbeat, so that repeating them does not count as a
+        // decision.
         let last_beat = self.oracle.observations[to].beat.as_ref();
         let mut decided = ObservedDecisions {
             claims: last_beat.map_or_else(Vec::new, |beat| beat.claims.clone()),
@@ -120,15 +125,16 @@ impl SimWorld {
     }
 }
 
-/// A core's outputs as text, without the permitted reactions to old frames.
+/// A core's outputs as text, for comparison. Harmless reactions to replayed frames, such as extra messages, are left
+/// out.
 #[derive(Default)]
 struct ObservedDecisions {
-    /// Each change of the claims.
+    /// Each change of the group states that the core reports in its heartbeats.
     claim_changes: Vec<String>,
     /// Jobs, events and responses, with their times.
     work: Vec<String>,
     claims: Vec<Claim>,
-    /// The core has raised its generation.
+    /// True if the core has raised its generation, the number that identifies this run of the daemon.
     raised: bool,
 }
 
@@ -138,7 +144,7 @@ impl ObservedDecisions {
         loop {
             match core.poll() {
                 Output::SleepUntil(at) => return at,
-                // Messages may be sent earlier or more often, but their claims must be the same.
+                // A replay may cause earlier or extra heartbeats, so record only changes of the group states in them.
                 Output::Send(Message { body: MessageBody::Status { beat: Some(beat), .. }, .. })
                     if beat.claims != self.claims =>
                 {

@@ -1,5 +1,5 @@
-//! Checks S5 for fast failure detection. The shortest silence after which a peer may be declared dead is computed
-//! independently of the core, from the actual state.
+//! Checks that fast failure detection declares no peer dead too early (invariant S5). The shortest permitted silence is
+//! computed from the actual state, independently of the core.
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
@@ -8,12 +8,13 @@ use crate::run::nanos;
 use crate::world::SimWorld;
 use systole_types::{FastDead, HostCheckResult, Input, ObservedGaps};
 
-/// The lower bound of `fastdead auto`. No generated keepalive is short enough for the core's smaller bound.
+/// The shortest failure timeout that `fastdead auto` can choose in a simulation. The core allows less, but only with a
+/// `keepalive` shorter than any that is generated.
 const FLOOR_NS: u64 = 800 * MS;
-/// The timeout for the response to the first request.
+/// How long a silent peer has to answer the first request for a response.
 const ANSWER_NS: u64 = 500 * MS;
-/// How long a machine is probed after its cable went dead. Its last message may come 5 ms after
-/// that.
+/// The time for which a peer's machine is probed after its direct cable loses its signal, less the 5 ms by which the
+/// peer's last message may follow that loss.
 const HOST_PROBE_NS: u64 = 195 * MS;
 const DAY_S: u64 = 24 * 3600;
 
@@ -51,7 +52,8 @@ impl SimWorld {
         let by_machine = probes.filter_map(|host_probe| match host_probe {
             HostCheckResult::None { witnessed: true } | HostCheckResult::ArpOnly => Some(HOST_PROBE_NS),
             HostCheckResult::None { witnessed: false } => Some(3 * keepalive),
-            // The host is up, so its addresses must have expired first.
+            // The peer's machine still answers, so the peer may be declared dead only once its service addresses have
+            // expired.
             HostCheckResult::Beats => timing.address_lifetime_s().map(|seconds| u64::from(seconds) * SECOND),
             HostCheckResult::Unknown => None,
         });
@@ -63,7 +65,8 @@ impl SimWorld {
         [by_machine, by_port].into_iter().flatten().fold(self.least_silence_by_history(index, other), u64::min)
     }
 
-    /// Returns the shortest silence that the past week's gaps allow, or deadtime without such a history.
+    /// Returns the shortest silence after which `other` may be declared dead, given the past week's gaps between
+    /// heartbeats. Without that history, returns `deadtime`.
     fn least_silence_by_history(&self, index: usize, other: usize) -> u64 {
         let timing = self.nodes[index].settings.timing;
         let keepalive = nanos(timing.keepalive());
@@ -75,7 +78,8 @@ impl SimWorld {
         let request_timeout = keepalive + keepalive / 4 + 5 * MS + ANSWER_NS;
         let twice = keepalive + 2 * (worst * MS).saturating_sub(keepalive);
         let least = FLOOR_NS.max(request_timeout).max(twice).min(deadtime);
-        // Two networks may share one switch, so a ping node must have answered too.
+        // Two networks may fail together through a shared switch, so their silence allows an early timeout only if a
+        // ping node still answers.
         let witnessed = self.pinged_within(index, deadtime) && self.had_two_links(index, other);
         if self.had_lan_and_serial(index, other) || witnessed { least } else { deadtime }
     }

@@ -11,7 +11,7 @@ use crate::script::LastingFault;
 use crate::world::SimWorld;
 use systole_types::{ClusterRequest, Failback, GroupSettings};
 
-/// The longest duration of a healthy agent.
+/// The longest time that a healthy resource agent takes to start or stop a group.
 const AGENT_NS: u64 = 400 * MS;
 const SLACK_NS: u64 = 100 * MS;
 /// The longest round of ARP probes.
@@ -51,7 +51,7 @@ pub(super) fn leave(world: &mut SimWorld, node: usize) -> Result<(), InvariantVi
         );
     }
     for _ in 0..400 {
-        // The counter rises once for the shutdown and once for the boot.
+        // `incarnation` rises once at the shutdown and once at the boot, so a rise of two means that the node is back.
         if world.nodes[node].incarnation > incarnation + 1 {
             return come_back(world, node);
         }
@@ -62,7 +62,8 @@ pub(super) fn leave(world: &mut SimWorld, node: usize) -> Result<(), InvariantVi
     world.check_invariants()
 }
 
-/// Moves the applications' leaders off the node, because a group that follows one could not run elsewhere.
+/// Moves each application's leader off the node, because a group that must run with the leader could not otherwise be
+/// handed over.
 fn step_down(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation> {
     let led: Vec<usize> = world.following().into_iter().filter(|group| world.leads(node, *group)).collect();
     for group in &led {
@@ -82,12 +83,14 @@ fn come_back(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation
     world.run(deadtime / 50 * 51 + 3 * keepalive + 2 * AGENT_NS + SECOND)?;
     let settings = &world.nodes[node].settings;
     let same_configuration = world.nodes.iter().all(|n| n.settings.digest == settings.digest);
-    // After a move because of connectivity, failback has a growing delay, which the core's tests measure.
+    // Skip the failback check if a group has moved for lack of connectivity. Failback then has a growing delay, which
+    // the core's own tests cover.
     if !same_configuration || world.ping_moves + world.cut_off > 0 {
         return world.check_invariants();
     }
     let on = settings.failback != Failback::Off;
-    // A group does not fail back if it follows a leader, or if its warm service needs the address to start.
+    // A group does not fail back if it follows an application's leader, or if its service must already run on the
+    // standby but cannot start without the address.
     let ready = |group: &GroupSettings| !(group.follows || world.plan.bound && group.warm);
     let home = |group: &usize| settings.groups[*group].home() == Some(&settings.me) && ready(&settings.groups[*group]);
     let owed: Vec<usize> = (0..world.plan.groups().len()).filter(|group| on && home(group)).collect();
@@ -106,8 +109,8 @@ fn come_back(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation
     check_served(world, Invariant::S10)
 }
 
-/// Checks L1: one of two or three nodes loses power for good, and the rest run all groups in time, even if its frames
-/// are replayed.
+/// Checks invariant L1: when one of two or three nodes loses power for good, the others run all groups in time, even if
+/// the dead node's messages are replayed.
 pub(crate) fn lose_one(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     let node = world.random.index(world.nodes.len());
     let keepalive = nanos(world.plan.timing().keepalive());

@@ -1,4 +1,4 @@
-//! The invariants that the oracle checks, and the record of a violation.
+//! The invariants that the simulator checks, and the record of a violation.
 
 use std::fmt;
 
@@ -9,17 +9,18 @@ pub enum Invariant {
     S1,
     /// A split brain ends as soon as the nodes receive each other's heartbeats.
     S2,
-    /// The node with the higher epoch wins a split brain, and all nodes agree on that.
+    /// The node with the higher epoch (the group's start counter) wins a split brain, and all nodes agree on the
+    /// winner.
     S3,
     /// No group is taken from a live peer whose heartbeats arrive.
     S4,
-    /// No peer is declared dead before its timeout has passed in the observer's own running time.
+    /// A node declares a peer dead only after the full timeout, not counting time in which the node itself was stalled.
     S5,
-    /// Planned moves stop before they start.
+    /// In a planned move, the group stops on the old node before it starts on the new one.
     S7,
     /// No node takes over a group that failed to stop on a peer.
     S9,
-    /// After a stall, a node repeats no earlier claim until it has inspected the group again.
+    /// After a stall, a node does not report a group's earlier state until it has inspected the group again.
     S6,
     /// A failed start is not retried too soon, and a group is not started after a failed stop.
     S8,
@@ -37,12 +38,12 @@ pub enum Invariant {
     L1,
     /// Without further faults every group runs exactly once.
     L2,
-    /// The remaining nodes agree, whatever has become of the others.
+    /// After some nodes are lost, the remaining nodes agree on the cluster's membership.
     L3,
     /// A returning node rejoins at once.
     L4,
-    /// A node announces only addresses that it holds. It announces again what it took from a peer
-    /// that was only stalled.
+    /// A node sends ARP announcements only for addresses that it has. It repeats them for an address taken from a peer
+    /// that turns out to have only stalled.
     L5,
     /// A node that shuts down cleanly hands over at once.
     L7,
@@ -56,30 +57,33 @@ pub enum Invariant {
     L11,
     /// A group is handed over only to a node that can run it.
     L12,
-    /// A group that a live node could run is not down for long, whatever failed there before.
+    /// A group that a live node could run is not down for long, even if it has failed on that node before.
     L13,
     /// A dead service is reported as healthy for no longer than detection takes.
     L14,
     /// Fast failure detection makes the outage of a pause, a blocked port or a rate limit at most half a second longer.
     L15,
-    /// Silence justifies a takeover only under the two-node rule, or after the active node's lease has ended.
+    /// A node takes over from a silent peer only if no quorum is in use, or after the peer's lease has ended.
     V1,
-    /// No node uses the two-node rule while another uses the majority rule, and a working third voter is eventually
-    /// counted.
+    /// No node runs without a quorum while another relies on one, and the vote of a working witness or third node is
+    /// eventually used.
     V2,
     /// An active node that can reach another voter keeps its lease.
     V3,
-    /// A pair whose nodes have reported a healthy quorum for the lifetime of its evidence survives the loss of either node.
+    /// A pair survives the loss of either node if both have reported a healthy quorum for as long as a check result
+    /// stays valid.
     V4,
-    /// A node whose warm service is dead takes no group from a peer, and a clean shutdown stops all warm services.
+    /// A node takes no group from a peer while its own warm service (one that runs on all nodes) is dead. A clean
+    /// shutdown stops all warm services.
     W1,
-    /// A group moves because of ping nodes only if its target reaches one that the active node does not.
+    /// Ping results move a group only to a node that reaches a ping node which the active node cannot reach.
     W2,
-    /// Neighbour probes move no group off a node that clients reach, and no group stays on a node that they do not.
+    /// Failed probes of neighbouring hosts never move a group off a node that clients can reach, and no group stays on
+    /// a node that clients cannot reach.
     W3,
     /// A group that follows a leader starts on the leader's node, and moves with it.
     W4,
-    /// A primary that commits has all earlier committed writes. Writes that an operator has overridden are kept in a
+    /// A primary that commits has all earlier committed writes. Writes that an operator chose to give up are kept in a
     /// backup.
     D1,
     /// No group is started while it runs on a node that has a fence device.
@@ -87,7 +91,8 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    /// Does the invariant demand a placement without allowing for a wait for a write grant or a fence?
+    /// Returns whether the invariant is skipped in clusters with replicas or fencing, because it does not allow for a
+    /// start that waits for a write grant or a fence.
     pub(super) fn ignores_data(self) -> bool {
         use Invariant::{L1, L7, L12, L13, S8, S10, W2, W3, W4};
         matches!(self, L1 | L7 | L12 | L13 | S8 | S10 | W2 | W3 | W4)

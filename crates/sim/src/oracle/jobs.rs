@@ -9,9 +9,10 @@ use systole_types::{
     Beat, ClaimState, ClusterRequest, Fitness, GroupCondition, GroupId, Input, Job, JobKind, JobOutcome,
 };
 
-/// A failed stop is visible within this time.
+/// A node must report a failed stop in its heartbeats within this time.
 const SHOWN_NS: u64 = SECOND;
-/// The shortest retry delay while a peer runs the group or could, with a margin for fast clocks.
+/// The shortest delay before a node retries a failed group that a peer runs or could run, less a margin for fast
+/// clocks.
 const RETRY_DELAY_NS: u64 = 10 * SECOND / 100 * 97;
 
 impl SimWorld {
@@ -43,8 +44,8 @@ impl SimWorld {
             _ => None,
         };
         if matches!(job.kind, JobKind::Start | JobKind::Warm) && !too_soon {
-            // The retry was allowed because no peer could run the group. A peer that recovers later does not change
-            // that.
+            // Forget the failed start: retrying it was allowed because no peer could run the group, and stays allowed
+            // if a peer recovers later.
             observed.failed.remove(&group);
         }
         match job.kind {
@@ -68,7 +69,8 @@ impl SimWorld {
         }
     }
 
-    /// Checks the decision to retry a failed group. Messages between the decision and the start do not count.
+    /// Checks that a node does not retry a failed group too soon. This is judged when the node decides, so messages
+    /// that arrive before the actual start do not count.
     pub(super) fn check_retry(&mut self, index: usize, id: GroupId) {
         let Some(group) = self.plan.groups().iter().position(|g| g.id == id) else { return };
         if self.is_retry_too_soon(index, group) {
@@ -86,15 +88,18 @@ impl SimWorld {
         failed_at.is_some_and(|at| self.now - at < RETRY_DELAY_NS && self.is_another_better(index, group, at))
     }
 
-    /// Has another node served a group, or could it have, ever since it failed on this one?
+    /// Returns whether another node has been running the group, or able to run it, ever since it failed on node
+    /// `index`.
     fn is_another_better(&mut self, index: usize, group: usize, since: u64) -> bool {
         let id = self.plan.groups()[group].id;
-        // A peer that could have started the group all this time, but did not, has a reason unknown to this node.
+        // If no peer has started the group for the whole retry delay, this node may assume that something prevents
+        // them.
         let had = self.oracle.observations[index].peer_held_at.get(&id).copied().unwrap_or(self.nodes[index].booted_at);
         let hesitates = self.now.saturating_sub(had) >= RETRY_DELAY_NS;
         (0..self.nodes.len()).filter(|other| *other != index).any(|other| {
             let node = &self.nodes[other];
-            // Ignore claims from before the peer restarted or was declared dead, and those older than deadtime.
+            // Ignore the peer's heartbeats if they predate its restart or its being declared dead, or are older than
+            // `deadtime`.
             let window_start = node.booted_at.max(self.now.saturating_sub(nanos(node.settings.timing.deadtime())));
             let dead = self.oracle.observations[index].deaths.get(&other).copied();
             let heard = self.oracle.last_heard(index, other).is_some_and(|at| at >= window_start && Some(at) > dead);

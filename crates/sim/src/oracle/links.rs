@@ -10,7 +10,7 @@ use crate::world::SimWorld;
 use systole_types::{Fitness, LinkName, NodeName};
 
 impl SimWorld {
-    /// Checks S5 when a node declares a link dead.
+    /// Checks that a node does not declare a link dead before `deadtime` (invariant S5).
     pub(super) fn check_link(&mut self, index: usize, peer: &NodeName, link: &LinkName) {
         let other = self.nodes.iter().position(|n| n.name == *peer);
         let link = self.links.iter().position(|(name, _)| name == link);
@@ -18,7 +18,8 @@ impl SimWorld {
         let node = &self.nodes[index];
         let Some((_, last)) = self.oracle.observations[index].links.get(&(other, link)) else { return };
         let silent = node.own_time(self.now).saturating_sub(*last);
-        // Replayed messages of an earlier incarnation that were never delivered delay trust in the current one.
+        // Skip the check after a replay: unseen messages from before a peer's restart make the node distrust the peer's
+        // current messages for a while.
         let deadtime = nanos(node.settings.timing.deadtime());
         if self.oracle.forged_at[index].is_some_and(|at| self.now.saturating_sub(at) <= deadtime) {
             return;
@@ -83,8 +84,8 @@ impl SimWorld {
         out && node.resources[group].holds && node.hands_up && !node.legacy && !stuck
     }
 
-    /// Could `other` take over? It must be healthy, claim that it can run the group, and exchange heartbeats with the
-    /// holder.
+    /// Returns whether `other` could take the group over. It must be healthy, report that it can run the group, and
+    /// exchange heartbeats with the active node `holder`.
     pub(super) fn could_take_over(&self, other: usize, holder: usize, group: usize) -> bool {
         let node = &self.nodes[other];
         let id = node.settings.groups[group].id;
@@ -99,7 +100,7 @@ impl SimWorld {
         network_healthy && healthy && fit && hears(other, holder) && hears(holder, other)
     }
 
-    /// Checks that each of these nodes reports that it receives the current incarnation of all the others.
+    /// Checks that each of `nodes` acknowledges heartbeats from the currently running daemon of each of the others.
     pub(crate) fn check_membership_agrees(&mut self, nodes: &[usize], rule: Invariant) {
         for (one, other) in nodes.iter().flat_map(|one| nodes.iter().map(move |other| (*one, *other))) {
             let name = &self.nodes[one].name;

@@ -33,22 +33,23 @@ use systole_types::{
 
 /// A frame that was sent longer ago than this is a replay.
 const FRESH_NS: u64 = 3_000_000_000;
-/// The largest gap for which a node requests retransmission.
+/// The largest gap in sequence numbers for which a node requests retransmission.
 const MISSED_MAX: u64 = 250;
-/// A frame this far ahead of the newest one may be forged, and is not trusted until the current sequence falls silent.
+/// A message whose sequence number jumps this far ahead may be forged. It is not trusted until messages with the
+/// expected numbers stop arriving.
 const FAR: u64 = 500;
 
 type MessageNumber = (Generation, Sequence);
 
-/// The newest fresh frame of one node that was delivered to another.
+/// The newest message from one node that was delivered to another, not counting replays.
 #[derive(Debug, Clone, Default)]
 struct LastReceived {
     number: (Generation, Sequence),
     at: u64,
-    /// The receiver's own running time.
+    /// When the message arrived, in the receiver's running time (its clock minus stalls).
     own_time: u64,
     claims: Vec<(GroupId, ClaimState)>,
-    /// The receiver's own running time at the first message of this incarnation.
+    /// When the first message from this run of the sender's daemon arrived, in the receiver's running time.
     incarnation_since: u64,
 }
 
@@ -71,12 +72,14 @@ pub struct InvariantOracle {
     sent_at: Vec<SequenceMap<u64>>,
     newest: Vec<(Generation, Sequence)>,
     doubled: Vec<Option<ObservedSplitBrain>>,
-    /// The nodes whose disk or wall clock was damaged. They may reuse lower numbers until a peer corrects them.
+    /// The nodes whose disk or wall clock was damaged. They may reuse old generation and sequence numbers until a peer
+    /// corrects them.
     forgetful: Vec<bool>,
-    /// When each node was damaged. A message sent in that very moment still belongs to the old incarnation.
+    /// When each node lost its saved state. A message sent at exactly that time still comes from the daemon's previous
+    /// run.
     forgot_at: Vec<u64>,
-    /// By receiver and sender, the highest number that was forged, reused, or received before the receiver restarted.
-    /// The receiver need not trust the sender until it has passed that number.
+    /// By receiver and sender, the highest message number that was forged, reused, or received before the receiver
+    /// restarted. The receiver may ignore the sender's messages up to that number.
     doubted: Vec<Vec<(Generation, Sequence)>>,
     /// The newest heartbeat, by receiver and sender.
     latest: Vec<Vec<LatestBeat>>,
@@ -92,10 +95,10 @@ pub struct InvariantOracle {
     pub(crate) handed_over: BTreeMap<usize, bool>,
     pub(crate) claims: Vec<claims::ClaimHistory>,
     pub(crate) observations: Vec<observations::NodeObservations>,
-    /// The number of status requests that the oracle has made.
+    /// The number of status requests that this invariant checker has sent to nodes.
     statuses: u64,
     answered: u64,
-    /// The number of replay attacks that were compared with an undisturbed core.
+    /// The number of replay attacks for which the core's decisions were compared with and without the replay.
     compared: u32,
     /// The cluster has a replica or a fence device.
     guards_data: bool,
@@ -150,9 +153,11 @@ impl InvariantOracle {
         }
     }
 
-    /// Records a failed assertion of a core's guard, which is a violation whatever the actual state is.
+    /// Records that a node's guard (the check that vetoes unsafe outputs of the core) has fired. That is a violation
+    /// even if no harm resulted.
     pub(crate) fn asserted(&mut self, rule: Assertion, now: u64, (index, node): (usize, &NodeName), what: &str) {
-        // The guard cannot recognise a forged claim, so it may rightly block a start for one deadtime.
+        // A forged heartbeat can make the node's safety guard believe that a peer runs the group. The guard may then
+        // rightly veto a start, for one `deadtime`.
         let dead = crate::run::nanos(self.timing.deadtime()) / 100 * 102;
         if matches!(rule, Assertion::S4 | Assertion::S7)
             && self.forged_at[index].is_some_and(|at| now.saturating_sub(at) <= dead)
@@ -181,7 +186,8 @@ impl InvariantOracle {
         );
     }
 
-    /// Records that a node has lost track of its generations, so its numbers may go backwards at its next start.
+    /// Records that a node has lost its saved generation (start counter), so its message numbers may go backwards at
+    /// its next start.
     pub(crate) fn forgets(&mut self, node: usize, now: u64) {
         self.forgetful[node] = true;
         self.forgot_at[node] = now;
@@ -204,7 +210,8 @@ impl InvariantOracle {
             self.violate(Invariant::S11, now, what);
         }
         for (other, heard) in self.heard[node].iter_mut().enumerate() {
-            // The node may have persisted this number, and then rejects lower ones that are still in flight.
+            // The restarted node may have saved the peer's last message number, and then rejects older messages that
+            // are still in flight.
             let number = heard.take().map_or_else(Default::default, |heard| heard.number);
             self.doubted[node][other] = self.doubted[node][other].max(number);
         }
@@ -213,12 +220,14 @@ impl InvariantOracle {
         self.observations[node] = observations::NodeObservations::default();
     }
 
-    /// Records a sent message, and checks S11. `newest` is the number of the node's newest heartbeat.
+    /// Records a sent message, and checks that message numbers only grow (invariant S11). `newest` is the sequence
+    /// number of the node's newest heartbeat.
     pub(crate) fn note_sent(&mut self, node: usize, message: &Message, newest: Option<Sequence>, now: u64) {
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
         let before = self.newest[node];
         if self.forgetful[node] {
-            // Once the node has passed its old numbers, they must only grow again.
+            // A node that lost its state may reuse message numbers, but only until it exceeds the highest that it sent
+            // before.
             self.forgetful[node] = (generation, sequence) <= before || now == self.forgot_at[node];
             self.newest[node] = before.max((generation, sequence));
             self.sent_at[node].overwrite((generation, sequence), now);
@@ -233,21 +242,23 @@ impl InvariantOracle {
         self.sent_at[node].note((generation, sequence), now);
     }
 
-    /// Does `node` acknowledge the current incarnation of `other`? It does not trust a new one at once, especially
-    /// while an older one is being replayed.
+    /// Returns whether `node` acknowledges messages from the current run of `other`'s daemon. A restarted peer is not
+    /// trusted at once, especially while its older messages are being replayed.
     fn trusts_incarnation(&self, node: usize, other: usize) -> bool {
         let acknowledged =
             self.observations[node].acknowledged.get(&other).map(|(known_generation, _)| *known_generation);
         self.heard[node][other].as_ref().is_some_and(|heard| Some(heard.number.0) == acknowledged)
     }
 
-    /// Is it certain that the node never sent this number? Numbers older than the history may have been sent.
+    /// Returns whether the node certainly never sent a message with this number. False for numbers older than the
+    /// recorded history.
     fn never_sent(&self, node: usize, number: (Generation, Sequence)) -> bool {
         let sent = &self.sent_at[node];
         sent.get(number).is_none() && sent.first().is_none_or(|first| first < number)
     }
 
-    /// Has the node been cloned, or have its numbers gone backwards?
+    /// Returns whether the node's messages are unreliable, because it was cloned or its message numbers have gone
+    /// backwards.
     fn doubtful(&self, node: usize) -> bool {
         self.cloned_at[node].is_some() || self.forgetful[node]
     }
@@ -275,13 +286,14 @@ impl InvariantOracle {
             self.note_latest(to, from, number, beat);
         }
         if self.forgetful[from] {
-            // The sender is about to raise its generation, after which late frames of this one are rejected.
+            // The sender is about to raise its generation (start counter), after which delayed messages with the
+            // current generation are rejected.
             self.doubted[to][from] = self.doubted[to][from].max(number);
         }
         if number <= self.doubted[to][from] {
             self.claims[to].doubt(from);
             self.observations[to].establish_incarnation(from, message);
-            // This message supersedes the sender's earlier claims, unless it is even older.
+            // Forget the group states that the sender reported earlier, unless this message is older than that report.
             self.heard[to][from].take_if(|known| known.number < number);
             return;
         }
@@ -299,11 +311,13 @@ impl InvariantOracle {
             _ => {}
         }
         let known = &mut self.heard[to][from];
-        // An incarnation that is known only from disk has not been received yet.
+        // Count the sender's generation (start counter) as known only if a heartbeat carried it, not if it was merely
+        // read from disk.
         let latest = &self.latest[to][from];
         let before = latest.beat.as_ref().map_or(Generation::default(), |_| latest.number.0);
         let known_generation = known.as_ref().map_or(before, |known| known.number.0);
-        // A shutdown message after too large a gap counts only once a heartbeat has arrived.
+        // A shutdown message that follows a restart or too many missed messages takes effect only once a heartbeat has
+        // arrived.
         let missed = known.as_ref().map_or(0, |known| sequence.0.saturating_sub(known.number.1.0));
         let alone = message.body == MessageBody::ShutDone && (known_generation != generation || missed > MISSED_MAX);
         if !fresh || !self.observations[to].accept_if_newest(from, number, alone) {
@@ -314,7 +328,7 @@ impl InvariantOracle {
             MessageBody::ShutDone => Vec::new(),
             _ => return,
         };
-        // A number far ahead is treated like a new incarnation, which is not trusted at once.
+        // A large jump in the sequence number is treated like a restart of the sender, which is not trusted at once.
         let near = |known: &LastReceived| sequence.0.saturating_sub(known.number.1.0) <= FAR;
         let same = known.as_ref().filter(|known| known.number.0 == generation && near(known));
         let incarnation_since = same.map_or(own_time, |known| known.incarnation_since);

@@ -1,4 +1,4 @@
-//! The oracle's record of each node since its boot: heartbeats, jobs, links and operators' commands.
+//! What the invariant checker records about each node since its boot: heartbeats, jobs, links and operators' commands.
 
 use super::numbers::SequenceMap;
 use super::placement::announcements::SilentHolder;
@@ -7,14 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use systole_types::{Beat, Generation, GroupId, HostCheckResult, JobId, LeaderState, Message, MessageBody, Sequence};
 
-/// The oracle's observations of one incarnation of a node. Keys are indexes of groups, peers and links.
+/// What the invariant checker has observed of a node since its daemon started. Keys are indexes of groups, peers and
+/// links.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NodeObservations {
-    /// The newest number delivered from each peer, in any message. Older messages do not prove that the peer is alive.
+    /// The highest message number received from each peer. A message with a lower number does not prove that the peer
+    /// is alive.
     pub(super) newest: BTreeMap<usize, (Generation, Sequence)>,
-    /// The newest shutdown message of each peer from whose incarnation nothing else has arrived.
+    /// For each peer, the number of a shutdown message that is deferred because no other message from that run of the
+    /// peer's daemon has arrived yet.
     shutdown_messages: BTreeMap<usize, (Generation, Sequence)>,
-    /// The node's running time at its newest heartbeat.
+    /// When the node sent its newest heartbeat, in its running time (its clock minus stalls).
     pub(super) beat_own: Option<u64>,
     /// The node's newest heartbeat.
     pub(crate) beat: Option<Arc<Beat>>,
@@ -26,9 +29,10 @@ pub(crate) struct NodeObservations {
     pub(super) peer_unfit_at: BTreeMap<(usize, GroupId), u64>,
     /// When any part of each group last failed.
     pub(super) failures: BTreeMap<usize, u64>,
-    /// When a peer last claimed each group, or was declared dead while holding it.
+    /// When a peer last reported having each group, or was declared dead while it had the group.
     pub(super) peer_held_at: BTreeMap<GroupId, u64>,
-    /// For groups claimed as healthy whose service is dead: since when, and the time of the last status request.
+    /// For each group that is reported as healthy although its service is dead: when that began, and when the status
+    /// was last requested.
     pub(super) dead: BTreeMap<usize, (u64, u64)>,
     /// Since when the node could have started each group that is down.
     pub(super) idle: BTreeMap<usize, u64>,
@@ -40,16 +44,17 @@ pub(crate) struct NodeObservations {
     pub(super) releasing: BTreeSet<GroupId>,
     /// Groups that could not be stopped, and since when.
     pub(super) stuck: BTreeMap<usize, u64>,
-    /// The jobs that affect only warm services. If such a stop fails, it goes into `warm_stuck` and blocks no peer.
+    /// The jobs that affect only warm services (those that run on all nodes). A failed stop among them is recorded in
+    /// `warm_stuck`, and does not keep peers from starting the group.
     pub(super) warm_jobs: BTreeSet<JobId>,
     pub(super) warm_stuck: BTreeSet<usize>,
     /// Jobs under way.
     pub(super) jobs: BTreeMap<JobId, usize>,
-    /// The newest number from each peer on each link, and the node's running time at its arrival.
+    /// The highest message number from each peer on each link, and the node's running time when it arrived.
     pub(super) links: BTreeMap<(usize, usize), ((Generation, Sequence), u64)>,
     /// The groups that were taken over from a silent peer.
     pub(super) taken_from_silent: BTreeMap<usize, SilentHolder>,
-    /// Since when a group is served without carrier, although another node could take it.
+    /// Since when each group has run on this node without a network carrier, although another node could take it over.
     pub(super) no_carrier_since: BTreeMap<usize, u64>,
     /// The groups that each pending command requests on this node.
     pub(super) asked: BTreeMap<u64, BTreeSet<usize>>,
@@ -63,13 +68,14 @@ pub(crate) struct NodeObservations {
     pub(super) delivered_at: BTreeMap<(usize, usize), u64>,
     /// The longest heartbeat gap of the past week that the core knows of.
     pub(super) known_gap_ms: Option<u64>,
-    /// The longest gap in the host probe that the core has persisted.
+    /// The longest gap between a peer's ping replies that the core has saved.
     pub(crate) probe_gap_ms: u64,
     /// The groups whose last ARP probe got no reply.
     pub(crate) unanswered_arp: BTreeSet<usize>,
     /// The node's running time when each peer's host last rejected its heartbeats.
     pub(crate) unreachable: BTreeMap<usize, u64>,
-    /// When a frame in each peer's name was last rejected. Its sender is alive, and may still hold groups.
+    /// When a frame in each peer's name was last rejected. Such a frame shows that its sender is alive and may still
+    /// run groups.
     pub(crate) rejected_at: BTreeMap<usize, u64>,
     /// The results of probing each peer's host since its last message or reply, with the node's running time.
     host_probes: BTreeMap<usize, Vec<(u64, HostCheckResult)>>,
@@ -77,16 +83,17 @@ pub(crate) struct NodeObservations {
     pub(super) unreached: BTreeMap<usize, u64>,
     /// The groups that an operator moved here although clients do not reach the node.
     pub(super) moved_while_unreachable: BTreeSet<usize>,
-    /// The last leader check of each group. `unled` records since when a group has stayed although a peer leads.
+    /// For each group, the last result of checking where its application's leader is. `on_follower_since` records since
+    /// when a group has stayed here although a peer is the leader.
     pub(super) leader_checks: BTreeMap<GroupId, LeaderState>,
     pub(super) on_follower_since: BTreeMap<usize, u64>,
     /// The node's running time at the last reply from each ping node.
     pub(super) pinged: BTreeMap<usize, u64>,
-    /// The number of each peer that the node's heartbeats last acknowledged.
+    /// For each peer, the message number that this node last acknowledged in a heartbeat.
     pub(crate) acknowledged: BTreeMap<usize, (Generation, Sequence)>,
     /// Since when the node has been shutting down with no job left.
     pub(super) leaves_since: Option<u64>,
-    /// The numbers received from each peer.
+    /// The generation and sequence numbers of the messages received from each peer.
     pub(crate) numbers: BTreeMap<usize, SequenceMap<()>>,
 }
 
@@ -114,8 +121,8 @@ impl NodeObservations {
         since.filter(move |(at, _)| heard_own.is_none_or(|heard| *at > heard)).map(|(_, host_probe)| *host_probe)
     }
 
-    /// Records a number, and returns whether it is the peer's newest. A shutdown message that arrives `alone`, before
-    /// anything else of its incarnation, takes effect only once that incarnation is established.
+    /// Records a message number, and returns whether it is the peer's newest. `alone` marks a shutdown message that
+    /// arrived before anything else from that run of the peer's daemon; it is deferred until that run is recognised.
     pub(super) fn accept_if_newest(&mut self, from: usize, number: (Generation, Sequence), alone: bool) -> bool {
         if self.newest.get(&from) >= Some(&number) {
             return false;
@@ -131,14 +138,15 @@ impl NodeObservations {
         true
     }
 
-    /// Establishes an incarnation if the message is a heartbeat, of any age.
+    /// If the message is a heartbeat, however old, applies any deferred shutdown message from the same run of the
+    /// peer's daemon.
     pub(super) fn establish_incarnation(&mut self, from: usize, message: &Message) {
         if let (MessageBody::Status { .. }, Some(generation)) = (&message.body, message.generation) {
             self.apply_deferred_shutdown(from, generation);
         }
     }
 
-    /// Applies a deferred shutdown message of this incarnation.
+    /// Applies the peer's deferred shutdown message, if it was sent by the daemon run numbered `generation`.
     fn apply_deferred_shutdown(&mut self, from: usize, generation: Generation) {
         if let Some(shutdown) = self.shutdown_messages.get(&from).copied().filter(|shutdown| shutdown.0 == generation) {
             self.shutdown_messages.remove(&from);
@@ -157,7 +165,8 @@ impl NodeObservations {
         self.numbers.entry(from).or_default().note(number, ());
     }
 
-    /// Has an earlier message of this incarnation arrived, at most `far` numbers before this one?
+    /// Returns whether an earlier message from the same run of the peer's daemon has arrived, at most `far` sequence
+    /// numbers before `number`.
     pub(super) fn heard_before(&self, from: usize, number: (Generation, Sequence), far: u64) -> bool {
         self.numbers
             .get(&from)

@@ -1,4 +1,5 @@
-//! Fast failure detection is on by default, so it must not leave a site worse off than deadtime alone (L15).
+//! Checks invariant L15: fast failure detection, which is on by default, must not cause noticeably longer outages than
+//! waiting for `deadtime`.
 
 use super::{Invariant, InvariantViolation};
 use crate::clock::MS;

@@ -1,5 +1,6 @@
-//! Checks the quorum: a silent node is taken over only after it has released its groups (V1), the nodes' quorum rules
-//! stay at most one step apart (V2), and an active node that can reach another voter keeps its lease (V3).
+//! Checks the quorum's invariants: a silent node's groups are taken over only after it has released them (V1), nodes
+//! stay within one step of each other while the quorum is switched on or off (V2), and an active node that can reach
+//! another voter keeps its lease (V3).
 
 use super::{Invariant, InvariantViolation};
 use crate::clock::{MS, SECOND};
@@ -10,7 +11,7 @@ use crate::world::SimWorld;
 use systole_types::{QuorumRule, ThirdVoter};
 
 impl SimWorld {
-    /// The rule that a node follows, or would at its next start.
+    /// Returns the quorum mode that a node uses, or would use at its next start.
     fn rule_of(&self, index: usize) -> QuorumRule {
         let node = &self.nodes[index];
         let persisted = if node.settings.third.is_some() { node.disk.quorum_record } else { None };
@@ -19,13 +20,14 @@ impl SimWorld {
             .map_or_else(|| persisted.map_or(QuorumRule::Pair, |agreed| QuorumRule::of(agreed.number)), NodeLogic::rule)
     }
 
-    /// Has lost state or a forged message made the nodes' view of their agreement wrong?
+    /// Returns whether lost state, a forged message or a clone may have misled the nodes about the quorum mode that
+    /// they agreed on.
     fn is_misled(&self) -> bool {
         let oracle = &self.oracle;
         self.witness.misled || oracle.forged_at.iter().chain(&oracle.cloned_at).any(Option::is_some)
     }
 
-    /// Checks V1 when a node starts a group that `other` actually holds.
+    /// Checks that a node under a quorum does not start a group that is still active on `other` (invariant V1).
     pub(crate) fn check_vote(&mut self, index: usize, other: usize, group: usize) {
         let as_a_pair = self.nodes.len() == 2 && self.rule_of(index) == QuorumRule::Pair;
         let excused = self.plan.third().is_some() && (self.is_misled() || self.could_not_release(index, other, group));
@@ -38,9 +40,9 @@ impl SimWorld {
         self.oracle.violate(Invariant::V1, self.now, what);
     }
 
-    /// Was the holder unable to release the group in time? A lease does not end on a frozen node. Without a daemon only
-    /// address expiry ends it, which is too late after fast failure detection, or if the timing leaves no whole second
-    /// of margin.
+    /// Returns whether `other` could not have released the group in time. A frozen node does not notice its lease
+    /// ending. A node without a daemon relies on address expiry, which comes too late after fast failure detection, or
+    /// if the timing leaves less than a second of margin.
     fn could_not_release(&self, index: usize, other: usize, group: usize) -> bool {
         let holder = &self.nodes[other];
         let timing = self.plan.timing();
@@ -58,7 +60,8 @@ impl SimWorld {
             || self.is_stuck(other, group)
     }
 
-    /// Checks the part of V2 that must hold at every moment.
+    /// Checks that the nodes' quorum modes are at most one step apart (invariant V2), which must be true at every
+    /// moment.
     pub(crate) fn check_rules(&mut self) {
         if self.plan.third().is_none() || self.is_misled() {
             return;
@@ -88,7 +91,7 @@ impl SimWorld {
         self.check_invariants()
     }
 
-    /// Checks V3 when a node stops a group for lack of quorum.
+    /// Checks that a node which stops a group for lack of quorum really could not reach another voter (invariant V3).
     pub(super) fn check_lease(&mut self, index: usize) {
         let since = self.now.saturating_sub(nanos(self.plan.timing().deadtime()) + 500 * MS);
         if !self.is_undisturbed(index, since) {
@@ -97,7 +100,8 @@ impl SimWorld {
         let mut others = (0..self.nodes.len()).filter(|other| *other != index);
         let reachable = |world: &mut SimWorld, other: usize| {
             let both_ways = !world.impaired_since(index, other, since) && !world.impaired_since(other, index, since);
-            // A peer does not vote for a node that it has voted dead, or whose incarnation it does not trust yet.
+            // Count only on an undisturbed peer in a pair: a peer does not vote for a node that it has voted dead, or
+            // whose restart it has not accepted yet.
             both_ways && world.nodes.len() == 2 && world.is_undisturbed(other, since)
         };
         let by_node = others.any(|other| reachable(self, other));
@@ -110,7 +114,7 @@ impl SimWorld {
         }
     }
 
-    /// Has the node run since then without a stall, an impostor or a degraded network?
+    /// Returns whether the node has run from `since` until now without a stall, an impostor or a degraded network.
     fn is_undisturbed(&self, index: usize, since: u64) -> bool {
         let node = &self.nodes[index];
         let awake = node.runs() && node.hands_up && node.away_at.is_none_or(|at| at < since);
@@ -118,7 +122,7 @@ impl SimWorld {
         awake && network_healthy && !self.is_misled() && !self.oracle.doubtful(index)
     }
 
-    /// Has the witness been healthy and reachable from this node since then?
+    /// Returns whether the witness has been healthy and reachable from this node from `since` until now.
     fn has_witness_since(&self, index: usize, since: u64) -> bool {
         let rewired = self.wires.iter().any(|wire| wire.broken_at.is_some_and(|at| at >= since));
         let node = &self.nodes[index];
@@ -137,10 +141,11 @@ impl SimWorld {
             QuorumRule::Pair => self.nodes.len() == 2,
             QuorumRule::Majority if long_dead && self.is_undisturbed(index, since) => {
                 let mut third = (0..self.nodes.len()).filter(|third| ![index, dead].contains(third));
-                // An emptied store counts as a different witness.
+                // The witness must never have had a fault, because nodes treat an emptied witness store as a different
+                // witness.
                 let witness = self.witness.fault_changed_at.is_none() && self.has_witness_since(index, since);
-                // A node that has just started waits for all peers. A node that has left a peer to run alone does not
-                // vote it dead.
+                // A node does not vote a peer dead during `initdead` after its own start, nor if it has agreed to let
+                // that peer run alone.
                 let initdead = nanos(self.plan.timing().initdead());
                 let free =
                     |node: usize| self.nodes[node].disk.quorum_record.is_some_and(|agreed| agreed.spares.is_none());

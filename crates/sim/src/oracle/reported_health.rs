@@ -70,8 +70,8 @@ impl SimWorld {
         let node = &self.nodes[index];
         let resource = &self.nodes[index].resources[group];
         let is_monitoring = node.runs() && node.hands_up && node.frozen.is_none() && !node.legacy;
-        // Two cases are exempt: after a faked start the service is reported as unmonitored, and the simulated daemon
-        // does not detect a manual stop.
+        // A dead service is not counted after a faked start, because it is then reported as unmonitored, nor after a
+        // manual stop, which the simulated daemon does not detect.
         let dead = match own_claim.state {
             ClaimState::Running => resource.found != GroupCondition::Running || resource.down.is_some(),
             ClaimState::Idle | ClaimState::Want => {

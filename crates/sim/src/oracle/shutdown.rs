@@ -4,12 +4,12 @@ use super::Invariant;
 use crate::clock::SECOND;
 use crate::world::SimWorld;
 
-/// The longest idle time in a shutdown. It includes up to four seconds of repeating the shutdown message to a legacy
-/// peer.
+/// The longest time for which a daemon that is shutting down may stay up with nothing left to stop. It includes up to
+/// four seconds of repeating the shutdown message to a Linux-HA Heartbeat peer.
 const LONGEST_NS: u64 = 10 * SECOND;
 
 impl SimWorld {
-    /// Checks every node that has announced its shutdown.
+    /// Checks that every node which has announced its shutdown exits soon after its last job.
     pub(crate) fn check_leaving(&mut self) {
         for index in 0..self.nodes.len() {
             let node = &self.nodes[index];

@@ -3,14 +3,14 @@
 use super::{Invariant, InvariantOracle};
 use crate::run::nanos;
 
-/// The time within which one of two connected holders must begin to stop.
+/// Once two nodes in a split brain can communicate, one of them must begin to stop the group within this time.
 const RESOLUTION_NS: u64 = 500_000_000;
 
-/// A node that actually holds a group.
+/// A node that really has a group's address, whatever its daemon believes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ActualHolder {
     pub(crate) node: usize,
-    /// The node is releasing the group, or is currently unable to.
+    /// True if the node is already stopping the group, or cannot stop it at the moment.
     pub(crate) excused: bool,
 }
 
@@ -22,7 +22,8 @@ pub(super) struct ObservedSplitBrain {
 }
 
 impl InvariantOracle {
-    /// Was a clone of the node active recently? Peers can then trust neither of the two.
+    /// Returns whether another host has recently sent heartbeats in this node's name. Peers can then trust neither
+    /// sender.
     pub(super) fn is_cloned(&self, node: usize, now: u64) -> bool {
         let dead = nanos(self.timing.deadtime());
         self.cloned_at[node].is_some_and(|at| now - at <= 2 * dead)
@@ -37,7 +38,8 @@ impl InvariantOracle {
         if apart || one.excused || other.excused || cloned(nodes.0) || cloned(nodes.1) {
             split_brain = fresh;
         }
-        // A new incarnation is trusted only after the previous one has been silent for two keepalives.
+        // A restarted peer is trusted only once no message from before its restart has arrived for two heartbeat
+        // intervals.
         let trust_delay = 2 * nanos(self.timing.keepalive());
         let trusted =
             |to: usize, from: usize| self.incarnation_heard_for(to, from).is_some_and(|span| span > trust_delay);

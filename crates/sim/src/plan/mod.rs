@@ -33,7 +33,8 @@ pub struct ClusterPlan {
     pub null_modem: bool,
     /// The second network is a direct cable between the two nodes.
     pub direct: bool,
-    /// Warm services listen only on the service address, and cannot start without it.
+    /// True if warm services (those meant to run on all nodes) listen only on the service address, and cannot start
+    /// without it.
     pub bound: bool,
     /// The first network has neighbours other than the router.
     pub neighbours: bool,
@@ -47,7 +48,8 @@ pub struct ClusterPlan {
     pub start_ms: Option<u64>,
     /// A fence device loses power together with its node.
     pub fences_share_power: bool,
-    /// The limit of the protection level if no rehearsed fault lowers it. It depends on resources, which are not simulated.
+    /// The highest protection level that the cluster can have if no simulated fault lowers it. It depends on the
+    /// resources, which are not simulated.
     pub ceiling: LevelLimit,
     /// Rate error of each clock, in parts per billion.
     pub clock_errors: Vec<i64>,
@@ -132,15 +134,15 @@ impl ClusterPlan {
         plan.clock_errors = (0..count)
             .map(|_| if clocks { random.below(20_000_000) as i64 - 10_000_000 } else { random.below(100_000) as i64 })
             .collect();
-        // The following choices derive from one number, so that adding a choice does not shift the random sequence.
-        // Half of all clusters have a history of heartbeat gaps.
+        // The remaining random properties all derive from `chance`, so that adding one does not shift the random
+        // sequence. First, half of all clusters get a history of gaps between heartbeats.
         let chance = plan.clock_errors.first().map_or(0, |error| error.unsigned_abs());
         plan.worst_gap_ms = chance.is_multiple_of(2).then_some(timing[0] + 10 + chance / 2 % 400);
-        // In a third of all clusters, the first group has warm services.
+        // In a third of all clusters, the first group's services run on all nodes, so that only its address moves.
         if chance % 3 == 1 {
             plan.settings.iter_mut().filter_map(|s| s.groups.first_mut()).for_each(|group| group.warm = true);
         }
-        // Switch some safeguards off, to show that the others hold without them.
+        // Sometimes disable the ARP probe or address expiry, to show that the other safeguards work without them.
         let probe = [ArpProbeMode::Off, ArpProbeMode::Warn, ArpProbeMode::On, ArpProbeMode::On, ArpProbeMode::On]
             [(chance / 6 % 5) as usize];
         plan.settings.iter_mut().flat_map(|s| &mut s.groups).for_each(|group| group.probe = probe);
@@ -196,7 +198,7 @@ impl ClusterPlan {
         }
     }
 
-    /// Gives the group a replica like that of PostgreSQL, whose script speaks protocol 2.
+    /// Gives the group a PostgreSQL-like replica, whose script uses version 2 of the replica script protocol.
     pub(crate) fn add_database(&mut self, group: usize) {
         self.add_replica(group, false);
         for settings in &mut self.settings {
@@ -219,7 +221,8 @@ impl ClusterPlan {
         fences || self.groups().iter().any(|group| group.replica.is_some())
     }
 
-    /// Is a silent node ever taken over?
+    /// Returns whether the cluster can take over a silent node's groups automatically: it must be a pair or have a
+    /// third voter.
     pub(crate) fn has_automatic_failover(&self) -> bool {
         self.count() == 2 || self.third().is_some()
     }

@@ -29,7 +29,8 @@ pub enum IncidentKind {
     Other,
     /// An operator's action.
     Planned,
-    /// A partition on all links at once. Rehearsed only if there is a quorum, because nothing else can help.
+    /// A partition on all links at once. It is simulated only for clusters with a quorum, because nothing else prevents
+    /// a split brain then.
     Split,
 }
 
@@ -40,7 +41,7 @@ pub struct RehearsedIncident {
     pub name: String,
     /// The description: `the cable of eth0 is unplugged on alpha`.
     pub what: String,
-    /// The class for the protection level.
+    /// The kind of incident, which decides how its outcome affects the protection level.
     pub kind: IncidentKind,
     /// The actions, timed from the start of the incident.
     pub actions: Vec<TimedAction>,
@@ -49,7 +50,8 @@ pub struct RehearsedIncident {
 }
 
 impl RehearsedIncident {
-    /// Is it a fault of an agent, which shows only when the group is started or stopped on that node?
+    /// Returns whether the incident is a resource agent's fault, which shows only when the group is started or stopped
+    /// on the affected node.
     pub fn is_latent(&self) -> bool {
         self.actions
             .iter()

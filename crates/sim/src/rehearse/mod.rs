@@ -39,7 +39,7 @@ pub struct RehearsalCluster {
     groups: representatives::GroupRepresentatives,
 }
 
-/// One run of a situation.
+/// The events and outcomes of one simulated run of a sequence of actions.
 #[derive(Debug)]
 pub struct RehearsalTimeline {
     /// Seconds since the first action, the source, and the event. The source is a node, `*` for an action, or `=` for

@@ -10,9 +10,9 @@ use crate::script::TimedAction;
 /// Two incidents, and their worst result in any order.
 #[derive(Debug, Clone)]
 pub struct FaultPair {
-    /// The catalogue index of the incident that came first in the worst run.
+    /// The incident that came first in the worst run, as an index into the list of simulated incidents.
     pub first: usize,
-    /// The catalogue index of the other incident.
+    /// The incident that came second in the worst run, as an index into the list of simulated incidents.
     pub second: usize,
     /// The milliseconds between the first fault and the second.
     pub gap_ms: u64,
@@ -24,7 +24,7 @@ pub struct FaultPair {
     pub expected: bool,
 }
 
-/// Counts of pairs by result.
+/// The numbers of simulated fault pairs, by result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct PairSummary {
     /// The number of pairs simulated.
@@ -35,7 +35,7 @@ pub struct PairSummary {
     pub only_together: usize,
     /// Pairs without a split brain that leave a group down while both faults last.
     pub down: usize,
-    /// Pairs that leave a group down although a node could have run it.
+    /// The number of fault pairs that leave a group down although a node could have run it.
     pub needlessly: usize,
 }
 

@@ -19,7 +19,7 @@ pub(super) struct GroupRepresentatives {
 }
 
 impl GroupRepresentatives {
-    /// Lets every group represent itself.
+    /// Creates the mapping in which every configured group is simulated individually.
     pub(super) fn whole(plan: &ClusterPlan) -> GroupRepresentatives {
         let keys: Vec<String> = plan.groups().iter().map(|group| group.key.clone()).collect();
         let labels = plan.groups().iter().map(|group| (group.key.clone(), group.label().to_owned())).collect();

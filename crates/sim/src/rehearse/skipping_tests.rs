@@ -16,7 +16,7 @@ fn start_cluster(layout: &str, keepalive_ms: u64, deadtime_ms: u64) -> Rehearsal
     RehearsalCluster::start(ClusterPlan::from_files(&ha_cf, "alpha IPaddr2::192.0.2.36/24/eth0\n").unwrap()).unwrap()
 }
 
-/// The catalogue without random frame loss, which is not idle time.
+/// Returns all incidents except random packet loss, during which the simulator cannot skip time.
 fn lossless(cluster: &RehearsalCluster) -> Vec<RehearsedIncident> {
     cluster.catalogue().into_iter().filter(|incident| !incident.name.starts_with("loss")).collect()
 }
@@ -36,7 +36,7 @@ fn run(
     (outcomes, world.idle.inputs)
 }
 
-/// Are the verdicts equal, and the figures within `slack_ms` of each other?
+/// Returns whether two outcomes are equal, allowing their durations to differ by up to `slack_ms`.
 fn agree(one: &GroupOutcome, other: &GroupOutcome, slack_ms: u64) -> bool {
     let verdicts = |c: &GroupOutcome| GroupOutcome { outage_ms: 0, doubled_ms: 0, back_ms: 0, ..c.clone() };
     let figures = |c: &GroupOutcome| [c.outage_ms, c.doubled_ms, c.back_ms];
@@ -72,10 +72,11 @@ fn frame_loss_is_limited_to_the_heartbeats_around_the_last_fault() {
     assert_eq!(limited(words, 10), expected(3500, "loss 20% for 3"));
 }
 
-/// Plays acts with and without skipping, compares the results, and returns the two costs.
+/// Simulates the actions with and without skipping idle time, and asserts that the outcomes agree. Returns the number
+/// of core inputs in each run.
 fn compare(cluster: &RehearsalCluster, name: &str, actions: &[TimedAction], lasts_ms: Option<u64>) -> [u64; 2] {
     let [(short, short_cost), (full, full_cost)] = [true, false].map(|skips| run(cluster, actions, lasts_ms, 1, skips));
-    // After a jump a repeated probe may be at another point of its round.
+    // Allow some slack, because skipping idle time may shift the timing of repeated probes.
     let slack_ms = 1000.min(cluster.world.keepalive_ns() / MS * 25);
     assert!(agree(&short[0], &full[0], slack_ms), "{name}: skipped {short:?}, played in full {full:?}");
     [short_cost, full_cost]
@@ -97,7 +98,8 @@ fn single_faults_end_alike_with_and_without_skipping() {
     }
 }
 
-/// A node that thaws distrusts a peer whose sequence numbers are far ahead. Each restart draws another first number.
+/// Skipping idle time must preserve gaps in sequence numbers, because a node that resumes from a freeze distrusts a
+/// peer whose numbers are far ahead. Each restart picks a new first number.
 #[test]
 fn a_frozen_node_finds_the_same_gap_in_sequence_numbers_with_and_without_skipping() {
     let cluster = start_cluster(SERIAL, 2000, 10_000);
@@ -114,15 +116,15 @@ fn a_frozen_node_finds_the_same_gap_in_sequence_numbers_with_and_without_skippin
 fn slow_timers_expire_on_time_while_idle_time_is_skipped() {
     let cluster = start_cluster(PAIR, 50, 250);
     for words in [
-        // initdead
+        // Exercises the `initdead` wait for an absent peer.
         "power-cut beta and kill-heart alpha",
-        // The pauses between retries
+        // Exercises the pauses between retries of a failed start.
         "start-fails beta 192.0.2.36 and power-cut alpha",
-        // The timeout of an agent
+        // Exercises the timeout of a hung resource agent.
         "hangs alpha 192.0.2.36 and standby alpha",
-        // The lifetime of an address, and repeated ARP probes
+        // Exercises address expiry and repeated ARP probes.
         "kill-both alpha",
-        // A gap in the sequence numbers, and failback
+        // Exercises a gap in the sequence numbers, and failback.
         "freeze alpha for 40 and after 45 kill-hands beta",
     ] {
         let words = words.replace("192.0.2.36", &cluster.plan().groups()[0].key);

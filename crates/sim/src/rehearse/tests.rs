@@ -73,7 +73,8 @@ fn single_link_is_level_0_and_a_second_network_is_proposed() {
     }
 }
 
-/// An address usually names no interface. A link failure must have the same effect as if it did.
+/// A service address in haresources usually names no interface. A link failure must have the same effect as if the
+/// interface were named.
 #[test]
 fn an_address_without_an_interface_is_where_the_clients_are() {
     let ha_cf = HA_CF.replace("serial /dev/ttyS0\n", "");

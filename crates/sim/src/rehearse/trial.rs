@@ -17,12 +17,14 @@ use systole_types::ClusterRequest;
 pub(crate) const RUNS_PER_INCIDENT: u64 = 5;
 /// The time from detecting a failure until every move is over: the usual durations of the agents, plus a margin.
 const MOVED_NS: u64 = 8 * SECOND;
-/// Replaces `MOVED_NS` if the cluster must wait for an agent's timeout, a retry delay, or a clean restart of a daemon.
+/// The time allowed for moves, instead of `MOVED_NS`, if the cluster must wait for an agent's timeout, a retry delay,
+/// or a daemon's restart.
 const SLOW_NS: u64 = 30 * SECOND;
-/// Random frame loss cannot be skipped like idle time, so it lasts for at most this many heartbeats: a minute at
-/// `#@ profile fast`.
+/// The longest period of random packet loss, in heartbeats: a minute at `#@ profile fast`. It is limited because the
+/// simulator cannot skip time during packet loss.
 pub(super) const LOSSY_BEATS_ALONE: u32 = 6000;
-/// The limit in a pair of faults, of which there are many more: a minute at the default profile.
+/// The longest period of random packet loss when combined with a second fault, in heartbeats: a minute at the default
+/// profile. It is short because there are many such combinations.
 pub(super) const LOSSY_BEATS_IN_PAIR: u32 = 300;
 
 /// Where a group runs.
@@ -130,7 +132,7 @@ impl GroupOutcome {
     }
 }
 
-/// Shortens each period of frame loss to `beats` heartbeats, keeping the part around the last act.
+/// Shortens each period of packet loss to `beats` heartbeats, keeping the part around the last action.
 pub(super) fn limit_loss(actions: &[TimedAction], keepalive: Duration, beats: u32) -> Vec<TimedAction> {
     let longest = nanos(keepalive.saturating_mul(beats)) / MS;
     let last = actions.iter().map(|step| step.at_ms).max().unwrap_or(0);
@@ -166,14 +168,15 @@ pub(super) fn play_on(
     let timing = world.plan.timing();
     let beats = u64::try_from(2 * timing.keepalive().as_millis()).unwrap_or(u64::MAX);
     let moment = world.random.span(0, beats);
-    // What an object store's failure does depends on the time since its last check.
+    // Vary the start within the witness store's check interval, because the effect of a store failure depends on the
+    // time since the last check.
     let unchecked = world.plan.slow_check_period().map_or(0, nanos);
     world.run_unchecked(moment + unchecked * (seed % RUNS_PER_INCIDENT) / RUNS_PER_INCIDENT);
     let before = inject(world, actions, lasts_ms);
     repair(world, actions, &before)
 }
 
-/// Plays the acts and waits until the cluster has reacted. Returns where each group ran before.
+/// Applies the actions and waits until the cluster has reacted. Returns where each group ran before.
 fn inject(world: &mut SimWorld, actions: &[TimedAction], lasts_ms: Option<u64>) -> Vec<GroupLocation> {
     let before = (0..world.plan.groups().len()).map(|group| location(world, group)).collect();
     let timing = world.plan.timing();
@@ -234,11 +237,11 @@ fn repair(world: &mut SimWorld, actions: &[TimedAction], before: &[GroupLocation
     (0..groups).map(outcome).collect()
 }
 
-/// One run that begins at once, in which agents take their usual times.
+/// Simulates the actions once and records all events. The run has no random start delay, and agents take fixed times.
 pub(super) fn watch(healthy: &SimWorld, actions: &[TimedAction]) -> RecordedRun {
     let mut world = healthy.clone();
     world.random.steady();
-    // One run is cheap, and its timeline has to show every log line at its exact time.
+    // Do not skip idle time: a single run is cheap, and its timeline must show every log line at its exact time.
     world.idle.enabled = false;
     let before = inject(&mut world, actions, None);
     let run_log = world.run_log.clone().unwrap_or_default();

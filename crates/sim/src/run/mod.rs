@@ -42,12 +42,12 @@ pub struct RunReport {
     pub trace: Vec<TraceLine>,
 }
 
-/// Runs the script of a seed. `traced` enables the trace.
+/// Runs the random simulation generated from `seed`. `traced` enables the trace.
 pub fn run(seed: u64, traced: bool) -> RunReport {
     RunReport { seed, ..play(&generate_script(seed), traced) }
 }
 
-/// Runs a seed of harmless faults, which must move no group.
+/// Runs a random simulation with only harmless faults, which must not move any group.
 pub fn run_harmless(seed: u64, traced: bool) -> RunReport {
     let (boot, rest) = generate_harmless(seed);
     let story = |world: &mut SimWorld| {
@@ -67,7 +67,8 @@ pub fn run_harmless(seed: u64, traced: bool) -> RunReport {
     RunReport { seed, ..play_in(SimWorld::new(boot.plan.clone(), boot.seed, traced), story).0 }
 }
 
-/// Runs a seed of half-broken parts. After each fault, a cluster that reports no problem must survive the loss of a node.
+/// Runs a random simulation with partly broken components, such as the witness. After each fault, a cluster that
+/// reports no problem must survive the loss of a node.
 pub fn run_ready(seed: u64, traced: bool) -> RunReport {
     let (boot, phases) = generate_half_broken(seed);
     let story = |world: &mut SimWorld| {
@@ -80,7 +81,8 @@ pub fn run_ready(seed: u64, traced: bool) -> RunReport {
     RunReport { seed, ..play_in(SimWorld::new(boot.plan.clone(), boot.seed, traced), story).0 }
 }
 
-/// Runs a seed in which the host probe must not cause a failover from a node that clients reach.
+/// Runs a random simulation in which unanswered pings of a peer's machine must not cause a failover from a node that
+/// clients can reach.
 pub fn run_host_probe(seed: u64, traced: bool) -> RunReport {
     let script = generate_host_probe(seed);
     let story = |world: &mut SimWorld| {
@@ -94,15 +96,16 @@ pub fn run_host_probe(seed: u64, traced: bool) -> RunReport {
     RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.seed, traced), story).0 }
 }
 
-/// Runs a seed of one interruption twice, with and without fast failure detection.
+/// Simulates one random interruption, such as a freeze, with and without fast failure detection, and compares the
+/// outages.
 pub fn run_interruption(seed: u64, traced: bool) -> RunReport {
     let script = generate_interruption(seed);
     let story = |world: &mut SimWorld| outage::compare_with_deadtime(world, &script);
     RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.seed, traced), story).0 }
 }
 
-/// Runs a seed of a pair with replicas or fence devices. After the repair, every group must run and every replica be in
-/// sync.
+/// Runs a random simulation of a pair with replicas or fence devices. Once all faults are repaired, every group must
+/// run and every replica be in sync.
 pub fn run_data(seed: u64, traced: bool) -> RunReport {
     let script = generate_data(seed);
     let story = |world: &mut SimWorld| {
@@ -110,7 +113,7 @@ pub fn run_data(seed: u64, traced: bool) -> RunReport {
         world.repair_all();
         world.run(LEFTOVERS + 40 * SECOND)?;
         await_end_of_maintenance(world)?;
-        // The node with the write grant may have lost its record of it.
+        // The node that was allowed to write alone may have lost its record of that, so its group may stay down.
         if world.data.iter().any(|data| data.excused || data.forgot != [false; 2]) {
             world.run(3 * nanos(world.plan.timing().deadtime()) + 30 * SECOND)?;
             if world
@@ -133,7 +136,7 @@ pub fn play(script: &SimScript, traced: bool) -> RunReport {
     play_in(SimWorld::new(script.plan.clone(), script.seed, traced), |world| apply_script(world, script)).0
 }
 
-/// Runs a script and records one node. Returns one recording for each of its incarnations.
+/// Runs a script and records one node. Returns one recording for each run of that node's daemon.
 pub fn play_recorded(script: &SimScript, node: usize) -> (RunReport, Vec<Vec<RecordingEntry>>) {
     let mut world = SimWorld::new(script.plan.clone(), script.seed, false);
     world.recorder = Some(NodeRecorder::new(node));
@@ -178,7 +181,7 @@ fn trace_statuses(world: &mut SimWorld) {
     }
 }
 
-/// Applies the actions at their times, then the ending.
+/// Applies the script's actions at their times, then finishes the run as `script.ending` specifies.
 pub(crate) fn apply_script(world: &mut SimWorld, script: &SimScript) -> Result<(), InvariantViolation> {
     if script.plan.clock_errors.iter().any(|error| error.abs() > CLOCK_ERROR) {
         world.injected.count(SimFaultKind::ClockRate);
@@ -251,7 +254,7 @@ pub(crate) fn converge(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     world.check_invariants()
 }
 
-/// May a failback still be pending? After a move because of ping nodes or neighbours, its delay grows with each move.
+/// Returns whether a failback may still be pending. Its delay grows each time a group moves for lack of connectivity.
 fn may_fail_back_late(world: &SimWorld) -> bool {
     !world.hosts.is_empty() || world.cut_off > 0
 }

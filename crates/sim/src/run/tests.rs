@@ -4,7 +4,7 @@
 use super::{run, run_interruption, run_ready};
 use crate::fault::{InjectedCounts, SimFaultKind};
 
-/// Seeds of one `cargo test`; `make sim` runs many more.
+/// The number of random simulations that `cargo test` runs; `make sim` runs many more.
 const SEEDS: u64 = 24;
 
 #[test]

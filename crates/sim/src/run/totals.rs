@@ -5,7 +5,7 @@ use crate::world::SimWorld;
 use std::fmt;
 use systole_types::GroupCondition;
 
-/// A longer overlap counts as a split brain, and a shorter one as a handover.
+/// If two nodes have a group's address for longer than this, that counts as a split brain rather than a handover.
 const SPLIT_BRAIN_NS: u64 = 500 * MS;
 
 /// Statistics of one or more runs. Times are summed over groups: two groups for one second count as two seconds.
@@ -19,13 +19,14 @@ pub struct RunTotals {
     pub outage_ns: u64,
     /// The runs in which a group was in split brain for more than half a second in total.
     pub runs_with_split_brain: u64,
-    /// The failovers caused by the host probe.
+    /// The number of failovers triggered by the host probe (unanswered pings of the peer's machine).
     pub probe_failovers: u64,
-    /// The host-probe failovers from a node that clients reached.
+    /// The number of failovers triggered by unanswered pings although clients could reach the node.
     pub probe_failovers_reachable: u64,
-    /// The host-probe failovers from a node that thawed just after the last probe.
+    /// The number of failovers triggered by unanswered pings of a frozen node that resumed just after the last ping.
     pub probe_failovers_thawing: u64,
-    /// Nodes that were lost on purpose while no node reported a problem (V4).
+    /// How often a node was failed on purpose, to check that a cluster which reports no problem survives (invariant
+    /// V4).
     pub readiness_trials: u64,
 }
 
@@ -38,7 +39,7 @@ pub(crate) struct GroupTally {
 }
 
 impl SimWorld {
-    /// Counts `span` towards the state that was seen last.
+    /// Adds `span` to each group's total, outage and split-brain times, according to the group's last recorded state.
     pub(crate) fn count_time(&mut self, span: u64) {
         for group in &mut self.tallies {
             self.totals.groups_ns += span;

@@ -1,4 +1,4 @@
-//! Optional timeline lines, which a story requests with `show TOPIC` or `ask NODE status`.
+//! Optional lines in a scenario's timeline, which its story.txt requests with `show TOPIC` or `ask NODE status`.
 
 use crate::world::run_log::RunEvent;
 use systole_types::status::{GroupStatus, NodeStatus};
@@ -66,7 +66,7 @@ fn group(group: &GroupStatus) -> String {
 fn peer(peer: &NodeStatus) -> String {
     let mut parts = vec![format!("{} is {:?}", peer.name, peer.state)];
     parts.extend((peer.hears_us == Some(false)).then(|| "does not receive our heartbeats".to_owned()));
-    // Omit the fields, whose ages depend on timing.
+    // Print only the name of each problem, because its fields contain ages that depend on timing.
     parts
         .extend(peer.problems.iter().filter_map(|problem| format!("{problem:?}").split(' ').next().map(str::to_owned)));
     parts.extend(peer.silence.iter().map(|it| format!("dead after {} ms ({:?})", it.verdict_ms, it.verdict)));

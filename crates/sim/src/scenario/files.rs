@@ -16,7 +16,8 @@ pub fn files(dir: &Path) -> Result<(String, String), ScenarioError> {
     Ok((changed(&nearest("ha.cf")?, &lines_for("ha.cf ")), haresources))
 }
 
-/// A change replaces the lines of its directive, and `no DIRECTIVE` removes them.
+/// Applies `changes` to the text of ha.cf. Each replaces the lines with the same directive, and `no DIRECTIVE` removes
+/// them.
 fn changed(ha_cf: &str, changes: &[&str]) -> String {
     let kept = ha_cf.lines().filter(|line| changes.iter().all(|change| directive(change) != directive(line)));
     let added = changes.iter().copied().filter(|change| !change.starts_with("no "));

@@ -117,8 +117,8 @@ fn text(dir: &Path, file: &str) -> Result<String, ScenarioError> {
     fs::read_to_string(dir.join(file)).map_err(unreadable)
 }
 
-/// Gives one node its settings from `other`. Fails if the nodes, groups or links differ, since the world has one list
-/// of each.
+/// Gives node `index` its settings from `other`. Fails if the lists of nodes, groups or links differ, since all
+/// simulated nodes must share them.
 fn adopt(plan: &mut ClusterPlan, index: usize, other: &ClusterPlan) -> Option<()> {
     let settings = other.settings.get(index)?.clone();
     let ours = plan.settings.get_mut(index)?;

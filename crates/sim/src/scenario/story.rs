@@ -23,7 +23,7 @@ pub struct ScenarioStory {
     pub actions: Vec<TimedAction>,
     /// The source text of each action.
     pub lines: Vec<StoryLine>,
-    /// `end +30` after the last act, or `end repaired`.
+    /// How the scenario ends: `end +30` is 30 s after the last action, and `end repaired` repairs all faults first.
     pub ending: ScriptEnding,
     /// `breaks S2`: an invariant that this story is known to violate.
     pub breaks: Option<String>,

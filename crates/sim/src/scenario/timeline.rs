@@ -40,8 +40,8 @@ pub(crate) fn lines(plan: &ClusterPlan, story: &[StoryLine], run_log: &RunLog, e
     TimelineWriter::new(plan).lines(story, run_log, end)
 }
 
-/// Formats seconds with one decimal. In scenarios, agents take whole tenths, and everything else takes far less or far
-/// more.
+/// Formats nanoseconds as seconds with one decimal. The rounding is stable, because agents in scenarios take whole
+/// tenths of a second, and everything else takes far less or far more.
 fn tenths(ns: u64) -> String {
     let tenths = (ns + 50 * MS) / (100 * MS);
     format!("{}.{}", tenths / 10, tenths % 10)
@@ -69,7 +69,7 @@ pub(crate) type TimelineEntry = (u64, String, String);
 
 impl<'a> TimelineWriter<'a> {
     fn new(plan: &'a ClusterPlan) -> TimelineWriter<'a> {
-        // A group without a name or an address of its own goes by the last argument of its key.
+        // Shorten a group's key to its last argument, for groups that have no name or address of their own.
         let short = |key: &str| {
             let argument = key.rsplit("::").next().unwrap_or(key);
             argument.split('/').next().unwrap_or(argument).to_owned()
@@ -268,8 +268,9 @@ struct GroupTracker {
 }
 
 impl GroupTracker {
-    /// Updates the state, and returns the suffix for its line: the length of any outage or split brain that has just
-    /// ended. Returns `None` if nothing has changed or a start has merely begun, which the node logs itself.
+    /// Updates the group's state, and returns a suffix for its timeline line: the length of any outage or split brain
+    /// that has just ended. Returns `None` if nothing has changed or a start has merely begun, which the node logs
+    /// itself.
     fn becomes(&mut self, at: u64, now: &ActualPlacement) -> Option<String> {
         let before = std::mem::replace(&mut self.now, now.clone());
         let begins = before.holders.is_empty() && now.holders.len() == 1 && now.servers.is_empty();
@@ -305,7 +306,7 @@ fn verb(change: GroupChange) -> Option<&'static str> {
         GroupChange::Failed => "could not start",
         GroupChange::Blocked => "could not stop",
         GroupChange::Refused => "must not start",
-        // The lines for the actual state show these.
+        // Omit completed starts and stops, because the timeline already shows where each group actually runs.
         GroupChange::Acquired | GroupChange::Released => return None,
     })
 }

@@ -1,5 +1,5 @@
-//! Exhaustive search in small scopes: every fate of the first frames of a situation, and a fault after each of its
-//! events. This finds races that random seeds would find late or never.
+//! Exhaustively tests short transitions, such as a switchover: every combination of lost, late or duplicated messages
+//! at their start, and a fault after each event. This finds races that random simulations would find late or never.
 
 mod situation;
 
@@ -18,15 +18,15 @@ pub use situation::ScopeSituation;
 pub const FRAMES: u32 = 12;
 /// The number of frames that are delivered, lost, late or doubled, in all combinations.
 pub const TURNED_FRAMES: u32 = 6;
-/// The number of events after which a fault is injected.
+/// The number of events at the start of a transition after each of which a fault is tried.
 pub const EVENTS: u32 = 200;
 
-/// One variation of a situation.
+/// One case of the exhaustive search: a pattern of disturbed messages, or a fault at a given event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ScopeCase {
     /// Bit n tells whether frame n is lost.
     Losses(u32),
-    /// Each two bits select the fate of one frame.
+    /// Each pair of bits selects whether one frame is delivered, lost, late or duplicated.
     Turns(u32),
     /// `breakage` hits `node` after `event` events.
     Breaks { event: u32, breakage: ScopeFault, node: usize },
@@ -68,7 +68,7 @@ impl fmt::Display for ScopeCase {
     }
 }
 
-/// A case that broke a rule.
+/// A case of the exhaustive search that violated an invariant.
 #[derive(Debug)]
 pub struct FailedCase {
     /// The variation that failed.
@@ -167,7 +167,8 @@ fn fates_of_turns(code: u32) -> Vec<FrameFate> {
     (0..TURNED_FRAMES).filter_map(|n| TURNS.get((code >> (2 * n) & 3) as usize).copied()).collect()
 }
 
-/// Continues without further faults, checking safety throughout, and then L2 and L8.
+/// Continues without further faults, checking safety throughout. Then checks that every group runs exactly once
+/// (invariant L2) and that nothing moves (L8).
 fn run_to_end(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     let timing = world.plan.timing();
     let dead = nanos(timing.deadtime());

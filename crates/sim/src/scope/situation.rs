@@ -1,4 +1,5 @@
-//! The situations whose first frames are critical, such as a join, a failback, a switchover, or the end of a partition.
+//! The situations for the exhaustive search, in which the first few messages are critical: a join, a failback, a
+//! switchover, the end of a partition and others.
 
 use crate::clock::{MS, SECOND};
 use crate::network::SimLinkKind;
@@ -22,7 +23,7 @@ pub struct ScopeSituation {
     pub groups: usize,
 }
 
-/// The transition that is explored.
+/// A change in the cluster, such as a node joining, that the exhaustive search tests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ScopeTransition {
     /// All nodes start at once.
@@ -110,7 +111,8 @@ impl ScopeSituation {
                 world.act(&SimAction::PowerCut { node: 0, back_ms: None });
                 world.run(2 * deadtime + SECOND)?;
                 if self.nodes > 2 {
-                    // Without a lease, silence does not free a group here, so hand it over first.
+                    // This cluster has no leases and so never takes over from a silent node. Hand the groups over by
+                    // command first.
                     world.boot(0);
                     world.run(3 * deadtime)?;
                     world.act(&SimAction::Ask { node: 0, ask: ClusterRequest::Standby { which: GroupSelection::All } });

@@ -1,4 +1,4 @@
-//! Checks the set-up of situations, and a sample of their cases. `make sim` runs more.
+//! Tests the set-up of the exhaustive search's situations, and a sample of their cases. `make sim` runs more.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::situation::ScopeTransition;

@@ -55,11 +55,11 @@ pub enum LastingFault {
     Unanswered { host: usize, by: Option<usize> },
     /// The application of a group has no leader.
     Leaderless { group: usize },
-    /// The leader check gets no response on this node.
+    /// On this node, the group's application does not answer when asked whether it is the leader.
     Mute { node: usize, group: usize },
     /// The hands process cannot fork.
     ForkFails { node: usize },
-    /// Nothing can be written.
+    /// The node's disk is full, so all writes fail.
     DiskFull { node: usize },
     /// Nothing can be read or written.
     DiskUnreadable { node: usize },
@@ -67,7 +67,7 @@ pub enum LastingFault {
     DiskHangs { node: usize },
     /// The witness is faulty.
     Witness(SimWitnessFault),
-    /// The fence of that node is broken.
+    /// The fence device that powers off `node` is broken.
     Fence { node: usize, fault: SimFenceFault },
     /// The node's key differs from that of its peers.
     WrongKey { node: usize },
@@ -78,9 +78,9 @@ pub enum LastingFault {
 pub enum SimWitnessFault {
     /// No node reaches the witness.
     Down,
-    /// One node does not reach it.
+    /// One node cannot reach the witness.
     CutFrom { node: usize },
-    /// Each way takes up to this long.
+    /// Messages to and from the witness are each delayed by up to `ms`.
     Slow { ms: u64 },
     /// Half of the responses are lost, although their requests took effect.
     Mute,
@@ -103,7 +103,7 @@ pub enum SimWitnessFault {
 pub enum SimFenceFault {
     /// The device does not answer.
     Down,
-    /// The device switches a machine outside the cluster, and has failed `systole fence test` for that.
+    /// The fence device powers off a machine outside the cluster, and has therefore failed `systole fence test`.
     WrongPlug,
 }
 

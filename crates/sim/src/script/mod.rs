@@ -1,5 +1,5 @@
-//! Scripts: a cluster and the timed actions applied to it. Seeds, stories and rehearsals all produce actions as plain
-//! values, so that they can be printed and shrunk. See actions/mod.rs for their effects.
+//! Scripts: a cluster and the timed actions applied to it. Random simulations, scenarios and rehearsals all express
+//! actions as plain values, which can be printed and minimised. See actions/mod.rs for their effects.
 
 mod error;
 mod faults;
@@ -27,7 +27,7 @@ pub struct SimScript {
     pub ending: ScriptEnding,
 }
 
-/// An act and its time.
+/// An action and the time at which it is applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TimedAction {
     /// Milliseconds since the beginning.
@@ -39,7 +39,7 @@ pub struct TimedAction {
 /// How a run ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ScriptEnding {
-    /// `ms` milliseconds after the last act.
+    /// The run ends `ms` milliseconds after the last action.
     After { ms: u64 },
     /// All faults are repaired. The cluster must then run every group, stay stable, and survive the loss of one node.
     Repaired,
@@ -72,10 +72,10 @@ pub enum SimAction {
     Forge {
         from: usize,
         to: usize,
-        /// Raises the generation instead of the sequence number.
+        /// If true, the forged message has a higher generation (start counter) instead of a higher sequence number.
         generation: bool,
     },
-    /// An attacker without the key forges shutdown messages, claims and legacy standby requests.
+    /// An attacker without the key forges shutdown messages, group states and Linux-HA Heartbeat's standby requests.
     Keyless { from: usize, to: usize },
     /// Delivers truncated, concatenated or corrupted frames.
     Malformed { to: usize },
@@ -85,13 +85,13 @@ pub enum SimAction {
     SyncFails { node: usize },
     /// Stalls the heart process on all nodes.
     PauseAll { ms: u64 },
-    /// Freezes the whole node, including its clock and its addresses. With `told` the node notices afterwards, as after
-    /// a suspend; a paused VM does not.
+    /// Freezes the whole node, including its clock and address lifetimes. If `noticed`, the node detects the freeze
+    /// afterwards, as after a suspend; a paused VM does not.
     Freeze { node: usize, ms: u64, noticed: bool },
     /// Damages persistent state, which the daemon notices at its next start.
     Harm { node: usize, damage: StateDamage },
-    /// Cuts the power and reverts disk and clock, as on a read-only image, so that the next incarnation reuses the
-    /// generation number. An attacker then replays the responses that the previous incarnation received.
+    /// Cuts the power and rolls back disk and clock, as on a read-only image, so that the daemon reuses its generation
+    /// (start counter). An attacker then replays the heartbeats that the node received before.
     Revert { node: usize, back_ms: u64 },
     /// The wall clock steps.
     StepClock { node: usize, seconds: i64 },
@@ -112,7 +112,8 @@ pub enum SimAction {
 /// Damage to the persistent state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StateDamage {
-    /// Its replicas lose their newest commits, as with a write cache at a power cut. The state directory is intact.
+    /// The node's replicas lose their newest commits, as with a write cache at a power cut. The state directory is
+    /// intact.
     LogTail,
     /// All state files are lost.
     Lost,
@@ -162,7 +163,7 @@ impl SimAction {
 }
 
 impl SimAction {
-    /// Returns the duration, if the action has one that can be shrunk.
+    /// Returns the action's duration, if it has one that can be shortened to minimise a failing script.
     pub(crate) fn length_ms(&self) -> Option<u64> {
         self.clone().length_mut().copied()
     }

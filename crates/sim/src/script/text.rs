@@ -186,7 +186,7 @@ fn format_command(ask: &ClusterRequest) -> String {
         ClusterRequest::Cleanup { group: None } => "cleanup".into(),
         ClusterRequest::Restart { within_ms: None } => "restart".into(),
         ClusterRequest::Restart { within_ms: Some(ms) } => format!("restart {}", seconds(*ms)),
-        // The reason is omitted, because no script needs one.
+        // The operator's reason for the maintenance is not printed, because no script needs one.
         ClusterRequest::Maintain { groups, for_ms, .. } => {
             let span = for_ms.map_or_else(|| "on".into(), seconds);
             ["maintenance", &span].into_iter().chain(groups.iter().map(String::as_str)).collect::<Vec<_>>().join(" ")
@@ -376,7 +376,7 @@ fn read_command(words: &[&str]) -> Result<ClusterRequest, ScriptError> {
     })
 }
 
-/// Keeps sums of times far from an overflow of the clock, which counts nanoseconds.
+/// The limit for times in a script. It keeps their sums far from overflowing the nanosecond clock.
 const SECONDS_MAX: u64 = 1_000_000;
 
 /// Parses seconds with at most three decimals.

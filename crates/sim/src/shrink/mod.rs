@@ -8,7 +8,8 @@ use crate::script::{ScriptEnding, SimAction, SimScript, TimedAction};
 
 pub use files::paste;
 
-/// The limit on simulations for one script. The result is short enough to read by then.
+/// The maximum number of simulations spent on minimising one failing script. The result is short enough to read by
+/// then.
 const PLAYS_MAX: usize = 3000;
 
 /// The result of shrinking a script.
@@ -16,7 +17,7 @@ const PLAYS_MAX: usize = 3000;
 pub struct ShrunkScript {
     /// The shortest script found.
     pub script: SimScript,
-    /// The violation that it causes.
+    /// The invariant violation that the shortened script causes.
     pub violation: InvariantViolation,
     /// The number of actions in the original script.
     pub actions_before: usize,
@@ -66,7 +67,7 @@ struct Shrinker<'a> {
 }
 
 impl Shrinker<'_> {
-    /// Keeps a script if it still breaks the same rule.
+    /// Adopts `script` as the best so far if it still violates the same invariant, and returns whether it did.
     fn offer(&mut self, script: SimScript) -> bool {
         if self.plays >= PLAYS_MAX {
             return false;
@@ -93,7 +94,8 @@ impl Shrinker<'_> {
         self.offer(script);
     }
 
-    /// Delta debugging: halves, quarters, and so on down to single acts.
+    /// Tries to remove actions from the failing script: first halves, then quarters, and so on down to single actions
+    /// (delta debugging).
     fn remove(&mut self) {
         let mut size = self.best.actions.len().div_ceil(2).max(1);
         loop {
@@ -113,7 +115,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Tries exact clocks, shorter faults, rounder times and shorter waits.
+    /// Tries to simplify the failing script with drift-free clocks, shorter faults, rounder times and shorter waits.
     fn simplify(&mut self) {
         if self.best.plan.clock_errors.iter().any(|error| *error != 0) {
             let mut script = self.best.clone();

@@ -7,7 +7,8 @@ use crate::run::apply_script;
 use crate::script::read;
 use crate::world::SimWorld;
 
-/// Runs a script in which every stop fakes its success, which no action can cause.
+/// Runs a script with agents that report a successful stop without stopping anything. No script action can inject that
+/// fault.
 fn play_dishonestly(script: &SimScript) -> Option<InvariantViolation> {
     let mut world = SimWorld::new(script.plan.clone(), script.seed, false);
     for node in &mut world.nodes {
@@ -56,7 +57,7 @@ fn the_files_of_a_shrunk_script_are_those_of_its_cluster() {
             crate::scenario::ScenarioStory::read(story, &mut plan).unwrap_or_else(|why| panic!("{why}\n{story}"));
         assert_eq!(story.seed, script.seed);
         assert_eq!(story.actions.len(), script.actions.len());
-        // Keys are as the file has them.
+        // Printing and parsing the actions must round-trip with the group keys from the generated haresources.
         assert_eq!(read(&crate::script::format_actions(&story.actions, &plan), &plan).unwrap(), story.actions);
     }
 }

@@ -83,7 +83,7 @@ pub(crate) enum ScheduledEvent {
         to: Option<usize>,
         choice: u64,
     },
-    /// A node runs its leader checks.
+    /// A node checks whether it is the leader of each application that a group follows.
     LeaderCheck {
         node: usize,
         hands_life: u64,

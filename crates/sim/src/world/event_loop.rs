@@ -1,4 +1,4 @@
-//! The event loop: advances time from one event to the next, and runs the oracle after each.
+//! The simulator's event loop: advances time from one event to the next, and checks the invariants after each.
 
 use crate::actions::fence::SimFenceRequest;
 use crate::clock::{MS, SECOND};
@@ -41,7 +41,7 @@ impl SimWorld {
         Ok(())
     }
 
-    /// Lets `span` nanoseconds pass in a rehearsal, without the oracle.
+    /// Lets `span` nanoseconds pass without checking invariants, as rehearsals do.
     pub(crate) fn run_unchecked(&mut self, span: u64) {
         let end = self.now + span;
         let mut at_once = 0;
@@ -95,7 +95,8 @@ impl SimWorld {
         self.check_clients();
         self.check_led();
         self.check_rules();
-        // The durations of split brains and unplugged cables are limited, so they need a check after every event.
+        // While a split brain or an unplugged cable lasts, check after every event, because the cluster must react to
+        // them within a deadline.
         self.quiet = self.run_log.is_none() && self.nodes.iter().all(|n| n.pulled.iter().all(|causes| *causes == 0));
         self.check_leaving();
         for group in 0..self.plan.groups().len() {
@@ -124,7 +125,8 @@ impl SimWorld {
         self.oracle.verdict()
     }
 
-    /// Could the node be reading, after a stall, the queued messages of a clone of `other`?
+    /// Returns whether the node recently resumed from a stall, and so may be reading queued messages from a host that
+    /// impersonates `other`.
     fn hears_a_clone(&self, index: usize, other: usize) -> bool {
         let window_start = self.now.saturating_sub(2 * nanos(self.plan.timing().deadtime()));
         self.oracle.cloned_at[other].is_some() && self.nodes[index].away_at.is_some_and(|at| at >= window_start)
@@ -223,8 +225,8 @@ impl SimWorld {
         }
     }
 
-    /// Returns when to retry an event of a frozen node's hands process. That is within a second, because a repair may
-    /// end the freeze early.
+    /// If `event` belongs to a frozen node's hands process, returns when to try the event again. The delay is at most a
+    /// second, because a repair may end the freeze early.
     pub(crate) fn postponed_until(&self, event: &ScheduledEvent) -> Option<u64> {
         let (ScheduledEvent::JobEnds { node, .. }
         | ScheduledEvent::HandsReady { node, .. }
@@ -256,16 +258,17 @@ impl SimWorld {
         node.paused_until = None;
         if let Some((frozen, noticed)) = node.frozen {
             self.thaw(index, frozen, noticed);
-            // The node's clock did not count the freeze, so any stall begins at its scheduled wake-up.
+            // The node's clock stood still during the freeze, so count a stall only from the time at which the node was
+            // due to wake.
             since = self.nodes[index].wake;
         }
         let node = &mut self.nodes[index];
         node.away_at = Some(now);
-        // Measure on the node's clock, as the daemon does. If that runs 1% fast, world time would understate a stall of
-        // 0.3 s by 3 ms, and the peer would be declared dead that much too early.
+        // Measure the stall on the node's clock, as the daemon does. If that clock runs 1% fast, simulation time would
+        // understate a stall of 0.3 s by 3 ms, and the peer would be declared dead that much too early.
         let late = node.clock.shows(now).0.saturating_sub(node.clock.shows(node.wake).0);
-        // The time until the scheduled wake-up counts as running time, since the node would have slept anyway. So does
-        // a delay that is too short to be a stall.
+        // Count only the time after the scheduled wake-up as stalled, since the node would have slept until then
+        // anyway. Delays up to `STALL_NS` are ignored.
         if late > STALL_NS {
             node.paused_ns += node.clock.shows(now).0 - node.clock.shows(since.max(node.wake).min(now)).0;
         }
@@ -292,7 +295,7 @@ impl SimWorld {
         self.input(index, Input::Tick);
     }
 
-    /// Has any fault since then been able to make `from` look dead to `to`?
+    /// Returns whether any fault after the time `since` could have made node `from` look dead to node `to`.
     pub(crate) fn impaired_since(&mut self, from: usize, to: usize, since: u64) -> bool {
         if !self.nodes[from].runs() || self.nodes[from].away_at.is_some_and(|at| at >= since) {
             return true;
@@ -319,7 +322,8 @@ impl SimWorld {
         node.pulled.iter().all(|causes| *causes > 0) || shown && node.unplugged_at.is_some_and(|at| at >= window_start)
     }
 
-    /// Has the node run for less than deadtime? It can then know a silent peer only from replays.
+    /// Returns whether the node has run for less than `deadtime`. Anything that it has then received from a long-silent
+    /// peer must be a replay.
     fn is_young(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let age = node.own_time(self.now).saturating_sub(node.clock.shows(node.booted_at).0);
@@ -334,7 +338,8 @@ impl SimWorld {
         let own = self.nodes[index].own_time(self.now);
         let others: Vec<usize> =
             (0..self.nodes.len()).filter(|i| *i != index && self.nodes[*i].resources[group].holds).collect();
-        // Restoring parts that were removed by hand is no takeover.
+        // A start is not a takeover if the node already has the group, or is restoring resources that were removed by
+        // hand.
         let had_it = self.nodes[index].resources[group].holds || self.nodes[index].resources[group].taken_away;
         if !had_it {
             self.check_led_start(index, group);

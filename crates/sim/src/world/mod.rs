@@ -76,20 +76,22 @@ pub struct SimWorld {
     pub restarts: bool,
     /// A healthy LAN delivers the frames from one node to another in order.
     pub in_order: bool,
-    /// Only frames were sent and received since the oracle's last check, so another check would find nothing new.
+    /// True if nothing but sending and receiving frames has happened since the invariants were last checked, so the
+    /// next check can be skipped.
     pub(crate) quiet: bool,
     /// The length of an empty frame on a serial link.
     pub(crate) empty_frame_len: usize,
-    /// Enables the shortcuts of a rehearsal: frame lengths are estimated, and the oracle does not see heartbeats.
+    /// Enables the shortcuts of `systole rehearse`: frame lengths are estimated, and heartbeats bypass the invariant
+    /// checker.
     pub(crate) rehearses: bool,
-    /// Frames are recorded for an attacker.
+    /// Whether sent frames are recorded, so that a simulated attacker can replay them.
     pub(crate) records: bool,
     pub(crate) idle: IdleTracker,
     /// A separate generator for [`SimWorld::duration`], so that durations do not depend on the number of frames sent.
     pub(crate) durations: Option<SeededRandom>,
-    /// The cached length of each shape of message on a serial link.
+    /// The cached length on a serial link of each kind of message, by its structure.
     pub(crate) lengths: Vec<(MessageShape, usize)>,
-    /// The oracle checks the invariants. Otherwise the simulation continues whatever happens.
+    /// Whether invariants are checked. If not, the simulation continues whatever happens.
     pub checks_invariants: bool,
     /// The number of start jobs so far.
     pub starts: u64,
@@ -104,14 +106,17 @@ pub struct SimWorld {
     pub(crate) recorded: Vec<CapturedFrame>,
     /// For each node, the responses to its first heartbeats that an attacker has recorded.
     pub(crate) answers: Vec<RecordedResponses>,
-    /// Disables the random first sequence number, to test that the oracle finds the consequences.
+    /// Makes every daemon start with the same sequence number instead of a random one, to test that the invariant
+    /// checker detects the resulting split brain.
     pub(crate) fixed_first_sequence: bool,
-    /// The predetermined fates of the next frames in an exhaustive search (scope/mod.rs).
+    /// In an exhaustive search (scope/mod.rs), dictates whether each of the next frames is delivered, lost, late or
+    /// duplicated.
     pub(crate) fates: VecDeque<FrameFate>,
     pub(crate) keys: Arc<KeyRing>,
     pub(crate) wrong_keys: Arc<KeyRing>,
     pub(crate) reader: DecodeCache,
-    /// Counts the repairs of all faults. The scheduled end of a fault from before a repair is ignored.
+    /// How often all faults have been repaired at once. Used to ignore the scheduled end of a fault that such a repair
+    /// has already ended.
     pub(crate) repair_count: u64,
     pub(crate) periodic_faults: Vec<PeriodicFault>,
     pub(crate) periodic_faults_started: u64,
@@ -121,7 +126,8 @@ pub struct SimWorld {
     pub(crate) lossy_at: Option<u64>,
     /// When the network conditions last changed.
     pub(crate) conditions_changed_at: u64,
-    /// Inputs that arose while a core was being polled, each with its node and the incarnation of its hands process.
+    /// Inputs to deliver once a core's outputs have all been read, each with its node and the run of the hands process
+    /// that produced it.
     pub(crate) deferred_inputs: Vec<(usize, u64, Input)>,
     pub(crate) queue: EventQueue<ScheduledEvent>,
     /// The number of failbacks.
@@ -130,7 +136,7 @@ pub struct SimWorld {
     pub(crate) ping_moves: u64,
     /// The ping nodes.
     pub(crate) hosts: Vec<SimPingNode>,
-    /// The leader of each group.
+    /// For each group, the leader election of the application that it follows.
     pub(crate) leaders: Vec<LeaderElection>,
     /// The recording of one of the nodes.
     pub(crate) recorder: Option<NodeRecorder>,
@@ -147,8 +153,8 @@ pub struct SimWorld {
 }
 
 impl SimWorld {
-    /// Creates a world in which all nodes are off. `dice` seeds packet loss, latencies and durations. `told` enables
-    /// the trace.
+    /// Creates a simulation in which all nodes are off. `dice` is the random seed for packet loss, latencies and
+    /// durations. `told` enables the trace.
     pub fn new(plan: ClusterPlan, dice: u64, told: bool) -> SimWorld {
         let count = plan.count();
         let oracle = InvariantOracle::new(count, plan.groups().len(), plan.timing()).of(&plan);
@@ -282,7 +288,8 @@ impl SimWorld {
         self.queue.push(at, event);
     }
 
-    /// Draws the time that an agent, a fence or a service manager takes: nanoseconds between two bounds in milliseconds.
+    /// Returns a random duration in nanoseconds, between `from_ms` and `to_ms` milliseconds, for an agent, a fence
+    /// device or a service manager.
     pub(crate) fn duration(&mut self, from_ms: u64, to_ms: u64) -> u64 {
         self.durations.as_mut().unwrap_or(&mut self.random).span(from_ms, to_ms)
     }
@@ -308,7 +315,8 @@ impl SimWorld {
         let known = kept.peers.iter().map(|(n, (life, number, _))| (n.clone(), *life, *number)).collect();
         let unstopped = kept.peers.iter().map(|(n, (.., groups))| (n.clone(), groups.clone())).collect();
         let uuid = Uuid([kept.identity; 16]);
-        // A separate generator, seeded by the node's clock, which never shows the same time twice.
+        // Draw the first sequence number from a separate generator. Its seed is the node's clock, which differs at
+        // every boot.
         let drawn = (SeededRandom::new(node.clock.shows(now).0).number() >> 32) as u32;
         let chance = if self.fixed_first_sequence { 0 } else { drawn };
         let agreed = kept.quorum_record.unwrap_or(if kept.peers.is_empty() {

@@ -56,7 +56,8 @@ impl SimWorld {
             }
             match output {
                 Output::SleepUntil(at) => {
-                    // Convert the wake-up time only if it has changed, which it does not for a duplicate frame.
+                    // Convert the core's wake-up time to simulation time only if it has changed. It stays the same
+                    // after a duplicate frame.
                     if (node.wake_cache.0, node.wake_cache.1) != (at, node.clock.frozen_ns) {
                         node.wake_cache = (at, node.clock.frozen_ns, node.clock.reaches(at));
                     }

@@ -33,7 +33,7 @@ impl<T> EventQueue<T> {
         self.order.peek().map(|Reverse((at, ..))| *at)
     }
 
-    /// Everything with its time, in no particular order.
+    /// Returns all pending events with their times, in no particular order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &T)> {
         self.order.iter().filter_map(|Reverse((at, _, place))| Some((*at, self.places[*place].as_ref()?)))
     }

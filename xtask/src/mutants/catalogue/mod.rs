@@ -23,7 +23,7 @@ use anyhow::{Result, bail};
 use std::fmt;
 use std::ops::Range;
 
-/// One deliberate mistake.
+/// A deliberate bug that is inserted into the code, to check that the tests detect it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Mutant {
     pub name: String,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The maximum number of files and subdirectories.
 const ENTRIES_MAX: usize = 20;
 
-/// Returns the violations of this rule.
+/// Reports source directories with more than `ENTRIES_MAX` entries.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut directories: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for mut path in tree.files.iter().map(|file| &file.path).chain(&tree.others).map(String::as_str) {

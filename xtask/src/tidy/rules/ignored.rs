@@ -3,12 +3,13 @@
 use crate::tidy::finding::TidyViolation;
 use crate::tidy::tree::SourceTree;
 
-/// Returns the violations of this rule.
+/// Reports `#[ignore]` attributes that do not name a make target which runs the test.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let attributes: Vec<String> = test_targets(tree).map(|target| format!("#[ignore = \"make {target}\"]")).collect();
     let mut findings = Vec::new();
     for (file, source) in tree.rust() {
-        // The code has its strings and comments blanked, so the attribute is found there and read in the text.
+        // Find the attribute in `code`, where strings and comments are blanked, but read its reason from the original
+        // line.
         for (index, (code, line)) in source.code.iter().zip(file.text.lines()).enumerate() {
             if code.contains("#[ignore") && !attributes.iter().any(|attribute| line.contains(attribute)) {
                 findings.push(TidyViolation {

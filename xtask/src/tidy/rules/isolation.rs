@@ -12,7 +12,7 @@ const FORBIDDEN: [(&str, &[&str], &str); 3] = [
     ("systole-protocol", &["tokio", "clap"], "the heart process links this crate"),
 ];
 
-/// Returns the violations of this rule.
+/// Reports packages that depend, even indirectly, on a package that `FORBIDDEN` lists for them.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for (root, forbidden, why) in FORBIDDEN {
@@ -54,7 +54,8 @@ fn manifest<'a>(tree: &'a SourceTree, package: &str) -> Option<&'a TextFile> {
     tree.file(&format!("crates/{}/Cargo.toml", package.trim_start_matches("systole-")))
 }
 
-/// Returns a package's direct dependencies. For our crates, Cargo.lock would include those of the tests.
+/// Returns a package's direct dependencies. For workspace crates they come from Cargo.toml, because Cargo.lock also
+/// lists test dependencies.
 fn linked_by(tree: &SourceTree, package: &Linked) -> Vec<Linked> {
     if !is_ours(&package.name) {
         return locked_dependencies(tree, &package.name);

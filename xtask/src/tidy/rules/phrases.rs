@@ -14,10 +14,10 @@ const PHRASES: [(&str, &str); 5] = [
 ];
 const WHY: &str = "such a sentence has to be read twice";
 
-/// Returns the violations of this rule.
+/// Reports each use of a hard-to-read phrase from `PHRASES`.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
-    // Recordings keep the words of the version that made them.
+    // Skip recordings (.jsonl), which must keep the wording of the version that wrote them.
     for file in tree.files.iter().filter(|file| file.path != file!() && !file.path.ends_with(".jsonl")) {
         let text = file.text.to_ascii_lowercase();
         let lines: Vec<&str> = text.lines().map(|line| line.trim_matches([' ', '/', '!', '#', '\\'])).collect();

@@ -4,10 +4,10 @@
 use crate::tidy::finding::TidyViolation;
 use crate::tidy::tree::SourceTree;
 
-/// The keywords that can follow `pub` in such an item.
+/// The keywords that can follow `pub` in an item that requires rustdoc.
 const KEYWORDS: [&str; 9] = ["fn", "async", "unsafe", "struct", "enum", "type", "trait", "const", "static"];
 
-/// Returns the violations of this rule.
+/// Reports public items that have no rustdoc.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for (file, source) in tree.rust() {

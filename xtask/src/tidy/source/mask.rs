@@ -11,7 +11,8 @@ pub fn mask(text: &str) -> String {
             let covered = bytes.get(at..end).unwrap_or_default();
             out.extend(covered.iter().map(|b| if *b == b'\n' { b'\n' } else { b' ' }));
         } else {
-            // A multi-byte letter outside of literals is an identifier or a mistake; neither matters to a rule.
+            // Blank non-ASCII bytes too. Outside literals they belong to an identifier or a mistake, and no tidy rule
+            // needs them.
             out.push(bytes.get(at).copied().filter(u8::is_ascii).unwrap_or(b' '));
         }
     }
@@ -81,7 +82,7 @@ fn raw_string(rest: &[u8]) -> usize {
     }
 }
 
-/// A character literal, as opposed to a lifetime.
+/// Returns the length of the character literal at the start of `rest`, or 0 if the quote begins a lifetime.
 fn character(rest: &[u8]) -> usize {
     if rest.get(1) == Some(&b'\\') {
         return rest.iter().skip(3).position(|b| *b == b'\'').map_or(rest.len(), |end| end + 4);

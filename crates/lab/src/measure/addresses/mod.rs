@@ -83,8 +83,8 @@ impl AddressMonitor {
         let mut history = self.inner.lock();
         history.sockets.remove(machine);
         history.extras.remove(machine);
-        // Discard events after the power failure, such as a refresh. Otherwise the machine would appear to hold the
-        // address forever.
+        // Discard the machine's address events after its power failure, such as a lifetime refresh. Otherwise it would
+        // appear to hold the address forever.
         history.events.retain(|(event_at, who, _)| who != machine || *event_at <= at);
         history.events.push((at, machine.to_owned(), false));
         drop(history);
@@ -120,7 +120,8 @@ impl AddressMonitor {
         Ok(self.transitions()?.iter().filter(|(at, _, present)| *present && *at > from && *at <= until).count())
     }
 
-    /// Each time after `from` that a machine gained the address (true) or lost it (false), in order. A renewal is neither.
+    /// Lists in order each machine that gained (true) or lost (false) the service address after `from`. Renewals of the
+    /// address's lifetime are left out.
     ///
     /// # Errors
     /// Events were lost.
@@ -153,7 +154,7 @@ impl AddressMonitor {
     }
 
     fn events(&self) -> Result<Vec<(Instant, String, bool)>> {
-        // The monitoring thread may not have been scheduled since the last event.
+        // Read pending address events here, because the monitoring thread may not have run since they arrived.
         self.inner.collect();
         let history = self.inner.lock();
         match &history.read_error {
@@ -175,7 +176,7 @@ impl Drop for AddressMonitor {
 
 impl AddressMonitorState {
     fn lock(&self) -> MutexGuard<'_, AddressEvents> {
-        // A panic in another thread leaves the recorded events valid.
+        // Ignore lock poisoning: a panic in another thread leaves the recorded events valid.
         self.history.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
@@ -202,8 +203,8 @@ impl AddressMonitorState {
         }
     }
 
-    /// Reads until no machine has more to report. After a single pass, a gain on the second machine could be recorded before the
-    /// earlier loss on the first, which would look like a split brain.
+    /// Reads address events until no machine has any left. A single pass could record one machine gaining the address
+    /// before the other machine's earlier loss of it, which would look like a split brain.
     fn collect(&self) {
         let mut history = self.lock();
         let at = Instant::now();
@@ -226,7 +227,8 @@ impl AddressMonitorState {
                     for change in changes.iter().filter(|change| self.extra_addresses.contains(&change.address)) {
                         let up = &mut extras.entry(machine.clone()).or_default().up;
                         if change.present {
-                            // Each lifetime refresh repeats the event, so keep the first time.
+                            // The kernel reports the address as added at every refresh of its lifetime, so keep the
+                            // time of the first report.
                             up.entry(change.address).or_insert(change.read);
                         } else {
                             up.remove(&change.address);

@@ -14,7 +14,7 @@ fn overlap_counts_time_in_split_brain_within_the_interval() {
     let events = [
         at(start, 0, "a", true),
         at(start, 100, "b", true),
-        // A lifetime refresh repeats the event, and must not count as another machine.
+        // Machine b reports the address again, as after a lifetime refresh. It must not be counted twice.
         at(start, 150, "b", true),
         at(start, 300, "a", false),
         at(start, 500, "a", true),

@@ -3,7 +3,7 @@
 
 use super::*;
 
-/// A message as the kernel writes it: header, ifaddrmsg, a label of odd length, the address.
+/// Builds a netlink address message as the kernel would: a header, `ifaddrmsg`, a label of odd length, and the address.
 fn message(kind: u16, address: [u8; 4]) -> Vec<u8> {
     let mut body = vec![2, 24, 0, 0, 9, 0, 0, 0];
     body.extend([9u8, 0, 3, 0]);

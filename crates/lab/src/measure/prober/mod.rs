@@ -23,14 +23,14 @@ use std::time::{Duration, Instant};
 pub const PERIOD: Duration = Duration::from_millis(10);
 /// The default request timeout. It is shorter than the first SYN retransmission (1 s).
 pub const LIMIT: Duration = Duration::from_millis(250);
-/// A client that waits longer than [`LIMIT`] adds no request while this many are in flight. On a busy machine they would pile up,
-/// overflow the server's listen backlog, and take the processors from the daemons.
+/// The maximum number of concurrent requests if the request timeout exceeds [`LIMIT`]. Without this cap, requests on a
+/// busy machine would overflow the server's listen backlog and take CPU time from the daemons.
 const IN_FLIGHT_MAX: usize = 8;
 /// The maximum response size. The lab's pages are much smaller.
 const PAGE_MAX: usize = 16 * 1024;
 const REQUEST: &[u8] = b"GET / HTTP/1.0\r\nHost: cluster\r\nConnection: close\r\n\r\n";
 
-/// Sends requests until dropped. The default value sends none.
+/// Sends HTTP requests continuously until dropped, and records the results. `HttpProber::default()` sends none.
 #[derive(Debug, Default)]
 pub struct HttpProber {
     shared: Arc<ProberState>,
@@ -106,8 +106,8 @@ impl ProberState {
         while !self.ending.load(Ordering::SeqCst) {
             let now = Instant::now();
             if now >= next {
-                // Do not catch up after a delay. A thread that is always late would never sleep, and its real-time
-                // priority would starve all others.
+                // After a delay, skip the missed requests. A thread that tried to catch up might never sleep, and its
+                // real-time priority would starve all other threads.
                 next = if now - next < period { next + period } else { now + period };
                 if self.limit <= LIMIT || in_flight.len() < IN_FLIGHT_MAX {
                     match start_request(target) {
@@ -191,7 +191,7 @@ impl PendingHttpRequest {
     }
 }
 
-/// The machine's name on a page that came with status 200.
+/// Extracts the serving machine's name from an HTTP response. Returns `None` unless the status is 200.
 fn server_name(page: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(page).ok()?;
     let (first, rest) = text.split_once("\r\n")?;

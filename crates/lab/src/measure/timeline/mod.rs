@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// The result of one request. `who` is the node that served it, or `None` if it failed.
+/// The result of one HTTP request. `served_by` names the node that answered, or is `None` if the request failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestResult {
     pub started_at: Instant,
@@ -17,7 +17,7 @@ pub struct ResponseGap {
     pub length: Duration,
     /// The node that served the last response before the gap, if any.
     pub before: Option<String>,
-    /// The node that ended the gap; `None` if it is still open.
+    /// The node that served the first response after the gap, or `None` if no response has arrived yet.
     pub after: Option<String>,
 }
 
@@ -57,7 +57,7 @@ impl ResponseTimeline {
         longest
     }
 
-    /// Sums the gaps in the interval, ignoring those shorter than `least`.
+    /// Sums the gaps between successful responses from `from` to `until`, ignoring gaps shorter than `least`.
     pub fn total_outage(&self, from: Instant, until: Instant, least: Duration) -> Duration {
         let within = self.successes().map(|(at, _)| at).filter(|at| *at > from && *at <= until);
         let mut last = from;

@@ -33,7 +33,7 @@ fn a_gap_runs_from_good_page_to_good_page() {
         ResponseGap { length: Duration::from_millis(60), before: Some("a".into()), after: None }
     );
     assert_eq!(seen.longest_gap(ms(121), ms(126)).length, Duration::from_millis(5));
-    // An outage from an earlier fault must not be attributed to the recovery.
+    // `longest_gap_after` ignores the part of a gap before the interval, so an earlier fault's outage is not counted.
     assert_eq!(seen.longest_gap_after(ms(100), ms(126)).length, Duration::from_millis(20));
     assert_eq!(seen.failed(ms(0), ms(126)), 2);
 }

@@ -110,7 +110,7 @@ impl NullModem {
         self.state.carried.load(Ordering::SeqCst)
     }
 
-    /// Bytes taken from the senders so far, those that were then lost included.
+    /// Returns how many bytes the cable has read from both machines so far, including bytes that it then dropped.
     pub fn taken(&self) -> u64 {
         self.state.taken.load(Ordering::SeqCst)
     }
@@ -160,7 +160,7 @@ impl Drop for NullModem {
     }
 }
 
-/// One direction: what comes out of `from` goes into `to`; the ends are sender and receiver.
+/// One direction of the serial cable: bytes read from the pseudo terminal `from` are written to `to`.
 #[derive(Debug)]
 struct SerialDirection {
     from: OwnedFd,
@@ -206,7 +206,7 @@ impl SerialRelay {
     }
 
     fn carry(&mut self, index: usize, buffer: &mut [u8]) {
-        // Check again: the wait may have started before the link was stalled.
+        // The cable may have been stalled while this thread waited for input, so check the flag again.
         if self.state.stalled.load(Ordering::SeqCst) {
             return;
         }
@@ -215,7 +215,7 @@ impl SerialRelay {
         let Ok(count) = read(&direction.from, &mut *buffer) else { return };
         let lost = self.state.cut.load(Ordering::SeqCst) || direction.ends.iter().any(|end| !end.is_powered());
         let Some(bytes) = buffer.get_mut(..count) else { return };
-        // A power cut between here and the write is a race that a real cable has too.
+        // Bytes may still be delivered if the power is cut just after this check. A real cable has the same race.
         if lost {
             self.state.taken.fetch_add(count as u64, Ordering::SeqCst);
             return;

@@ -20,7 +20,7 @@ pub struct SerialEnd {
 #[derive(Debug)]
 pub(super) struct PtyPort {
     path: PathBuf,
-    /// Kept open so that the line exists, and stays raw, while no machine has it open.
+    /// The pseudo terminal's slave, kept open so that the port exists and stays in raw mode while no machine uses it.
     line: Mutex<OwnedFd>,
     powered: AtomicBool,
 }
@@ -59,7 +59,8 @@ impl PtyPort {
         unlockpt(&master)?;
         let name = ptsname(&master, Vec::new())?;
         let path = PathBuf::from(std::ffi::OsStr::from_bytes(name.as_bytes()));
-        // Test the hangup now, so that a missing capability cannot silently suppress a later fault.
+        // Hang the terminal up once as a test. Without the capability to do so, a later simulated carrier loss would
+        // silently have no effect.
         lose_carrier(&open(&path)?).context("cannot hang up a pseudo terminal (CAP_SYS_ADMIN is required)")?;
         let line = Mutex::new(open_raw(&path)?);
         Ok((master, Arc::new(PtyPort { path, line, powered: AtomicBool::new(true) })))

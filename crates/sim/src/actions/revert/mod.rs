@@ -1,5 +1,5 @@
-//! A node that reuses a generation number, and an attacker who replays the responses that its earlier incarnation
-//! received.
+//! Simulates a node that is rolled back and reuses its generation (start counter), and an attacker who replays the
+//! heartbeats that the node received before the rollback.
 
 use crate::clock::{MS, SECOND};
 use crate::network::CapturedFrame;
@@ -7,9 +7,10 @@ use crate::world::{ScheduledEvent, SimWorld};
 use std::collections::VecDeque;
 use systole_types::{Message, MessageBody};
 
-/// The attacker records the responses for this long after each start.
+/// The simulated attacker records the heartbeats sent to a node for this long after the node starts.
 const KEPT_NS: u64 = 4 * SECOND;
-/// A response that acknowledges a number further ahead than this will not match soon, so it is replayed at once.
+/// A recorded heartbeat is replayed when the node reaches the sequence number that it acknowledges. If that number is
+/// more than this far ahead, the heartbeat is replayed at once.
 const FAR: u64 = 1000;
 
 /// The heartbeats that peers sent to one node, each with the sequence number that it acknowledges.
@@ -18,19 +19,19 @@ pub(crate) struct RecordedResponses {
     recorded: VecDeque<(u64, CapturedFrame)>,
     /// The frames that are waiting to be replayed.
     played: VecDeque<(u64, CapturedFrame)>,
-    /// When the node was last reverted.
+    /// When the node's disk and wall clock were last rolled back.
     pub(crate) lost_at: Option<u64>,
 }
 
 impl RecordedResponses {
-    /// Clears the recording for a new incarnation.
+    /// Clears the recorded heartbeats when the node's daemon starts again.
     pub(crate) fn begin(&mut self) {
         self.recorded.clear();
     }
 }
 
 impl SimWorld {
-    /// Records a heartbeat for each recently started node that it acknowledges.
+    /// Saves a heartbeat for later replay to each recently started node whose messages the heartbeat acknowledges.
     pub(crate) fn record_response(&mut self, message: &Message, recorded: &CapturedFrame) {
         let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
         for (answers, node) in self.answers.iter_mut().zip(&self.nodes) {

@@ -1,4 +1,4 @@
-//! Replayed responses cause a split brain only if two incarnations start with the same sequence number.
+//! Tests that replayed heartbeats cause a split brain only if two runs of a daemon start with the same sequence number.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use crate::clock::SECOND;
@@ -9,7 +9,7 @@ use crate::script::LastingFault;
 use crate::world::SimWorld;
 use systole_types::{Failback, LinkName, NodeName};
 
-/// Isolates and reverts the home node, while its peer takes the group over.
+/// Isolates the group's home node and rolls back its disk and clock, while its peer takes the group over.
 fn revert_home_node(alike: bool) -> Result<SimWorld, InvariantViolation> {
     let names = ["ada", "bob"].map(|name| NodeName::new(name).unwrap());
     let links = vec![(LinkName("eth0".into()), SimLinkKind::Lan), (LinkName("eth1".into()), SimLinkKind::Lan)];

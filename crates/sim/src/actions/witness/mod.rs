@@ -21,17 +21,18 @@ use systole_types::{Generation, GroupId, Input, Message, Moment, ThirdVoter};
 pub(crate) struct SimWitness {
     machine: Option<WitnessVoter>,
     incarnations: u64,
-    /// Idle time that was skipped. The clock of the witness machine does not count it.
+    /// The idle time that the simulator has skipped. The witness machine's clock does not count it.
     pub(crate) skipped: u64,
     store: SimStore,
-    /// The cached view that the second node has instead of the store.
+    /// A separate copy of the witness store that the second node uses instead of the real one, to simulate a faulty
+    /// cache.
     cache: Option<SimStore>,
     backup: Option<SimStore>,
     faults: WitnessFaultCounts,
     /// When a fault of the witness last began or ended.
     pub(crate) fault_changed_at: Option<u64>,
-    /// A node has lost its quorum state, or the store has created an entry twice or lost a write. No quorum rule is
-    /// safe then.
+    /// True if a node has lost its quorum state, or the witness store has created an entry twice or lost a write. The
+    /// quorum then cannot prevent a split brain.
     pub(crate) misled: bool,
 }
 
@@ -45,7 +46,8 @@ struct WitnessFaultCounts {
     loses_writes: u32,
     shared: u32,
     slow_ms: u64,
-    /// For each node, the faults that block all traffic. `filtered` counts those that block only heartbeats.
+    /// For each node, the number of active faults that block all its traffic to the witness. `filtered` counts faults
+    /// that block only heartbeats.
     cut: [u32; 2],
     filtered: [u32; 2],
 }
@@ -56,7 +58,7 @@ pub(crate) enum WitnessTraffic {
     Beat(Message),
     Answer(Message),
     Request(SimStoreRequest),
-    /// A store's response, for this incarnation of the hands process.
+    /// A response from the witness store, with the number of the hands process's run that sent the request.
     Reply(u64, Input),
 }
 
@@ -84,12 +86,13 @@ impl SimWitness {
         self.backup = None;
     }
 
-    /// Does each node see a store of its own, outside a trial of readiness? Both can then get the same write grant.
+    /// Returns whether each node sees its own copy of the witness store, so that both may be allowed to write alone. A
+    /// simulation that tests the readiness checks does not count.
     pub(crate) fn is_forked(&self) -> bool {
         self.misled && self.cache.is_some()
     }
 
-    /// Has the witness been free of faults since then?
+    /// Returns whether the witness has been free of faults from the time `since` until now.
     pub(crate) fn is_healthy_since(&self, since: u64) -> bool {
         self.faults == WitnessFaultCounts::default()
             && self.cache.is_none()
@@ -157,7 +160,7 @@ impl SimWorld {
         self.trace(|_| "the witness loses its state".into());
         let witness = &mut self.witness;
         witness.incarnations += 1;
-        // Every other time its disk is lost too.
+        // At every second restart, the witness also loses the write grants stored on its disk.
         let stored = witness.machine.take().and_then(|machine| machine.grants);
         let grants = if witness.incarnations.is_multiple_of(2) { stored } else { None };
         witness.machine = machine(&self.plan, witness.incarnations, self.now - witness.skipped);
@@ -168,8 +171,9 @@ impl SimWorld {
         witness.fault_changed_at = Some(self.now);
     }
 
-    /// Is a witness machine timing the silence of a node? Its clock stops during a jump, so none is allowed then.
-    /// `restarts`: a node has announced a restart, for which the witness waits longer than deadtime.
+    /// Returns whether the witness machine is timing a node's silence. The simulator must not skip idle time then,
+    /// because the witness's clock would miss it. `restarts` means that a node has announced a restart, for which the
+    /// witness waits longer than `deadtime`.
     pub(crate) fn witness_is_counting(&self, round_trip: u64, restarts: bool) -> bool {
         let Some(machine) = &self.witness.machine else { return false };
         let over = nanos(self.plan.timing().deadtime()) + round_trip;
@@ -243,14 +247,15 @@ impl SimWorld {
         }
     }
 
-    /// Removes the addresses of these groups, and restores all others that were withheld.
+    /// Removes the service addresses of `groups` from the node, and restores those of groups that are no longer listed.
     pub(crate) fn withhold(&mut self, index: usize, groups: &[GroupId]) {
         let node = &mut self.nodes[index];
         if !node.hands_up {
             return;
         }
         for (group, resource) in node.settings.groups.iter().zip(&mut node.resources) {
-            // Hands still counts an expired address as its own, and adds it again together with withheld ones.
+            // The real daemon still counts an expired address as its own, and adds it back together with the addresses
+            // that it removed on purpose.
             let has_expired =
                 groups.contains(&group.id) && !resource.holds && !resource.taken_away && resource.expired.is_some();
             if let Some(before) = resource.expired.take_if(|_| has_expired) {

@@ -21,7 +21,7 @@ pub(super) struct SimStore {
     /// The node that created the newest entry, and whether that entry votes its peer dead.
     maker: Option<(usize, bool)>,
     terms: BTreeMap<GroupId, GrantTerm>,
-    /// The newest challenge of each node.
+    /// The newest test value that each node has written to check the store.
     challenges: BTreeMap<usize, StoreChallenge>,
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct SimStoreRequest {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum SimStoreOperation {
     Lease(Option<NewStoreEntry>),
-    /// Requests the write grant of this replica for this term.
+    /// Requests the write grant (the permission to commit without the replica) for a group and a term number.
     Grant(GroupId, u64),
     Challenge(ChallengeStep),
 }
@@ -174,7 +174,8 @@ impl SimWorld {
         }
         match create {
             Some(_) if witness.faults.loses_writes > 0 => return Err(SimStoreError::Fault(StoreFault::LostWrite)),
-            // Every check tries to create the same file twice.
+            // The real daemon detects a non-atomic store, because each of its checks tries to create the same file
+            // twice.
             None if not_atomic => return Err(SimStoreError::NotAtomic),
             Some(NewStoreEntry { number, excludes_peer: out })
                 if number + u64::from(not_atomic) > store.newest.number =>

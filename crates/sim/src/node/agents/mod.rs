@@ -19,7 +19,7 @@ pub struct SimResource {
     pub(crate) probing_until: u64,
     /// The job under way.
     pub job: Option<(JobId, JobKind)>,
-    /// The newest job, with the incarnation of the hands process that received it.
+    /// The newest job for the group, with the number of the hands process's run that received it.
     pub(crate) newest: Option<(u64, JobId)>,
     /// The active faults of the agents and the service.
     pub faults: AgentFaultCounts,
@@ -28,7 +28,7 @@ pub struct SimResource {
     /// The number of the current failure, while the service is dead or hung.
     pub down: Option<u64>,
     pub(crate) failure_count: u64,
-    /// The group's warm service runs on this node.
+    /// True if the group's warm service (one that also runs on the standby) is running on this node.
     pub warm: bool,
     /// The number of the failure that was last reported to the core.
     pub(crate) reported_failure: Option<u64>,
@@ -36,7 +36,7 @@ pub struct SimResource {
     pub taken_away: bool,
     /// The address is removed until the node regains quorum.
     pub(crate) withheld: bool,
-    /// The condition before the address expired, unless something else has happened since.
+    /// The group's condition just before its address expired. `None` if the group has changed since.
     pub(crate) expired: Option<GroupCondition>,
     /// The lifetime of the address while it is not being renewed.
     pub lifetime: Option<SimAddressLifetime>,
@@ -67,10 +67,10 @@ pub struct AgentFaultCounts {
     pub port_refuses: u32,
     /// The clients' network does not reach this node.
     pub unreachable: u32,
-    /// The service runs here, wherever its group is.
+    /// The service runs on this node even while its group is on another.
     pub stray: u32,
-    /// A stop reports success without stopping anything. No cluster survives that, so only the tests of the oracle use
-    /// it.
+    /// A stop reports success without stopping anything. No cluster survives that, so it is used only to test the
+    /// invariant checker.
     pub stop_lies: bool,
 }
 
@@ -96,7 +96,7 @@ impl SimResource {
         }
     }
 
-    /// Is the warm service running and healthy?
+    /// Returns whether the group's warm service (one that also runs on the standby) is running and healthy.
     pub(crate) fn is_ready(&self) -> bool {
         self.warm && self.down.is_none()
     }

@@ -4,7 +4,7 @@ use super::SimResource;
 use crate::node::jobs::end_stop;
 use systole_types::{GroupCondition, JobOutcome};
 
-/// Removes the address, and leaves the warm service as it is.
+/// Completes a job that removes the group's address but leaves its warm service (which runs on every node) running.
 pub(crate) fn end_yield(resource: &mut SimResource) -> JobOutcome {
     if resource.faults.stop_lies {
         return JobOutcome::Done;
@@ -26,7 +26,8 @@ pub(crate) fn end_take(resource: &mut SimResource) -> JobOutcome {
     JobOutcome::Done
 }
 
-/// Completes the start of a warm service. A `bound` service listens only on the service address, and fails without it.
+/// Completes the start of a service that runs on every node. A `bound` service listens only on the service address, and
+/// fails without it.
 pub(crate) fn end_warm(resource: &mut SimResource, bound: bool) -> JobOutcome {
     let faults = resource.faults;
     if bound && !resource.holds && faults.hangs == 0 {

@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use systole_types::{Generation, Sequence};
 
-/// The most numbers that are kept.
+/// The maximum number of entries in a `SequenceMap`.
 const NUMBERS_MAX: usize = 1000;
 
-/// A sorted queue, because nearly all insertions and look-ups are at the newest end.
+/// A map from message numbers to values. It is a sorted queue, because nearly all insertions and look-ups are at the
+/// newest end.
 #[derive(Debug, Clone)]
 pub(crate) struct SequenceMap<T>(VecDeque<((Generation, Sequence), T)>);
 
@@ -52,7 +53,7 @@ impl<T> SequenceMap<T> {
         self.0.front().map(|(number, _)| *number)
     }
 
-    /// Returns the preceding number of the same generation.
+    /// Returns the stored message number that precedes `number`, if both belong to the same run of the daemon.
     pub(crate) fn before(&self, number: (Generation, Sequence)) -> Option<(Generation, Sequence)> {
         let index = self.search(number).unwrap_or_else(|index| index);
         let (before, _) = self.0.get(index.checked_sub(1)?)?;

@@ -1,4 +1,4 @@
-//! Tests of ordering, capacity and late insertions.
+//! Tests of `SequenceMap`: ordering, capacity and out-of-order insertions.
 
 use super::*;
 

@@ -7,7 +7,7 @@ use crate::world::SimWorld;
 use systole_types::api::output::GroupChange;
 use systole_types::{Beat, ClaimState, Event, Generation, GroupCause, StartCause};
 
-/// The deadline for the announcement, counted from the peer's return.
+/// When a silent peer returns, the node that took over its addresses must announce them again within this time.
 const ANNOUNCED_NS: u64 = SECOND;
 
 /// A silent node from which a group was taken.
@@ -46,7 +46,8 @@ impl SimWorld {
         }
     }
 
-    /// Checks for an overdue announcement whenever a node sends a heartbeat.
+    /// Checks, at each heartbeat that a node sends, whether it is overdue in announcing addresses taken from a peer
+    /// that has returned.
     pub(crate) fn check_announcements(&mut self, index: usize, beat: &Beat) {
         for (group, silent_holder) in self.oracle.observations[index].taken_from_silent.clone() {
             let ack = beat.acks.iter().find(|ack| ack.node == self.nodes[silent_holder.node].name);
@@ -65,16 +66,18 @@ impl SimWorld {
             let generations = [Some(ack.generation), newest];
             let observed = &mut self.oracle.observations[index];
             if generations != [Some(silent_holder.generation); 2] || !keeps || doubtful {
-                // A new incarnation, trusted or not, never held the group, and a new start announces anyway.
+                // No extra ARP announcement is needed: a restarted peer, trusted or not, never had the group, and a new
+                // start of the group announces its addresses anyway.
                 observed.taken_from_silent.remove(&group);
                 continue;
             }
-            // Announcing needs the hands process.
+            // The node can send ARP announcements only while its hands process runs.
             let able = !holds && self.nodes[index].hands_up;
             let own = self.nodes[index].own_time(self.now);
             let returned_at = able.then(|| silent_holder.returned_at.unwrap_or(own));
             observed.taken_from_silent.insert(group, SilentHolder { returned_at, ..silent_holder });
-            // The peer's shutdown message may overtake its last heartbeat, in which case it is first declared dead.
+            // Allow an extra `deadtime` if the peer has stopped. If its shutdown message overtook its last heartbeat,
+            // the node first waits to declare it dead.
             let gone = !self.nodes[silent_holder.node].runs();
             let dead = if gone { crate::run::nanos(self.plan.timing().deadtime()) } else { 0 };
             if returned_at.is_some_and(|since| own - since > ANNOUNCED_NS + dead) {

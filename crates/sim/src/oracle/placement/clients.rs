@@ -1,5 +1,5 @@
-//! Checks W3: no group leaves a node that clients reach because of the neighbour probes, and none stays on an
-//! unreachable node while its peer is reachable.
+//! Checks invariant W3: probes of neighbouring hosts never move a group off a node that clients can reach, and no group
+//! stays on an unreachable node while its peer is reachable.
 
 use crate::clock::{MS, SECOND};
 use crate::network::NetworkConditions;
@@ -40,7 +40,8 @@ impl SimWorld {
         if cause != StopCause::CutOff {
             return;
         }
-        // The node cannot know about a very recent change, and has had no time to repeat lost probes.
+        // Excuse the node if the network changed very recently: it cannot know of the change yet, and has had no time
+        // to repeat lost probes.
         let changed = self.oracle.ports_at.max(Some(self.conditions_changed_at).filter(|at| *at > 0));
         let just_changed = changed.is_some_and(|at| self.now - at < 2 * SECOND);
         if self.is_reached(index, link) && !just_changed && self.conditions == NetworkConditions::default() {
@@ -108,7 +109,7 @@ impl SimWorld {
                 && node.pulled.iter().all(|causes| *causes == 0)
                 && node.next_settings.is_none()
         };
-        // After an earlier move for connectivity, the core delays the next one.
+        // Only the first move for lack of connectivity is checked, because the core delays later ones.
         let first = self.cut_off == 0 && self.ping_moves == 0;
         first
             && self.router_down == 0
@@ -123,7 +124,7 @@ impl SimWorld {
             && hears(index, other)
             && hears(other, index)
             && !self.is_stuck(index, group)
-            // A stop takes as long as its agent.
+            // Skip the check while a job runs on the active node, because a stop takes as long as its agent needs.
             && holder.resources[group].job.is_none()
             && self.oracle.observations[other].beat.as_ref().is_some_and(claim)
     }

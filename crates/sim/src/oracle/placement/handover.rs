@@ -9,7 +9,7 @@ use systole_types::{ClaimState, Fitness, GroupId, StopCause};
 impl SimWorld {
     /// Checks the target of a handover. Not called after a split brain, whose loser must stop in any case.
     pub(crate) fn check_handover(&mut self, index: usize, group: GroupId, cause: StopCause, to: Option<usize>) {
-        // The node has lost its right to the group, and must stop whatever its peer can do.
+        // For these causes, the node must stop the group whether or not a peer can take it over.
         if matches!(
             cause,
             StopCause::NoQuorum | StopCause::StaleReplica | StopCause::FailoverCancelled | StopCause::Interrupted
@@ -21,7 +21,7 @@ impl SimWorld {
             None if cause == StopCause::NoCarrier => (0..self.nodes.len()).filter(|other| *other != index).collect(),
             None => return,
         };
-        // A peer without a trusted heartbeat gets the benefit of the doubt.
+        // A peer from which no trusted heartbeat has arrived is assumed to be able to run the group.
         if others.iter().all(|other| self.could_take(index, *other, group) == Some(false)) {
             let name = &self.nodes[index].name;
             let what =
@@ -32,7 +32,7 @@ impl SimWorld {
 
     /// Can `other` run the group, according to its last heartbeat? `None` if the node need not trust that heartbeat.
     pub(crate) fn could_take(&self, index: usize, other: usize, group: GroupId) -> Option<bool> {
-        // A new incarnation is not trusted at once.
+        // A node may distrust a restarted peer for two heartbeat intervals.
         let trust_delay = 2 * nanos(self.plan.timing().keepalive());
         let known = self.oracle.incarnation_heard_for(index, other).is_some_and(|span| span > trust_delay);
         if self.nodes[other].legacy || self.oracle.doubtful(other) || !known {

@@ -1,5 +1,5 @@
-//! Tracks operators' moves for S10: a moved group stays where it is until its home node has failed and returned,
-//! regardless of earlier crashes. See claims.rs for the check of a failback.
+//! Tracks operators' moves for the failback invariant S10: a moved group stays where it is until its home node has
+//! failed and returned, regardless of earlier crashes. See claims.rs for the check of a failback.
 
 use crate::oracle::commands::selects;
 use crate::world::SimWorld;
@@ -37,8 +37,8 @@ impl SimWorld {
     pub(crate) fn note_handover(&mut self, event: &Event) {
         let Event::Group { group, change: GroupChange::Acquiring, cause, .. } = event else { return };
         let Some(group) = self.plan.groups().iter().position(|g| g.id == *group) else { return };
-        // With more than two nodes, a home node that misses one peer is owed a failback of every group started
-        // meanwhile, although it never failed.
+        // With more than two nodes, forget the operator's move. A group started while its home node cannot hear one
+        // peer may fail back, although the home node never failed.
         if self.nodes.len() > 2 {
             self.oracle.placed.remove(&group);
         }
@@ -59,14 +59,15 @@ impl SimWorld {
         }
         for group in groups.into_iter().flatten() {
             let mut holders = (0..self.nodes.len()).filter(|node| self.nodes[*node].resources[group].holds);
-            // If the move failed and the node started the group for another reason, it knows nothing of the operator's
-            // command.
+            // Count the group as moved by the operator only if its new node knows of the command. It does not if the
+            // move failed and it started the group for another reason.
             let pair = self.nodes.len() == 2;
             let sent = |node: usize| {
                 pair && node == index || self.oracle.handed_over.get(&group).is_some_and(|planned| pair || *planned)
             };
             if let (Some(node), None) = (holders.next().filter(|node| sent(*node)), holders.next()) {
-                // With more than two nodes, the response may be delayed by other groups.
+                // With more than two nodes, use the time at which the group started, because other groups may have
+                // delayed the command's response.
                 let at = if pair { self.now } else { self.nodes[node].resources[group].held_since };
                 self.oracle.placed.insert(group, ManualPlacement { node, at });
             }
@@ -77,7 +78,7 @@ impl SimWorld {
     pub(crate) fn is_placed_by_hand(&self, index: usize, group: usize, home: usize) -> bool {
         let Some(ManualPlacement { node, at }) = self.oracle.placed.get(&group).copied() else { return false };
         let was_there = |node: usize| self.nodes[node].booted_at < at;
-        // For this node, a peer that it declared dead is gone until it is heard again.
+        // If this node declared the home node dead, treat the home node as having failed, even if it kept running.
         let died = self.oracle.observations[index].deaths.contains_key(&home);
         node == index && was_there(index) && was_there(home) && !died
     }

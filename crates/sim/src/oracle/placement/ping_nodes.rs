@@ -1,5 +1,5 @@
-//! Checks W2: a group moves because of ping nodes only if its target reaches one that the active node does not. The
-//! core's own tests check that such a move does happen.
+//! Checks invariant W2: ping results move a group only to a node that reaches a ping node which the active node cannot.
+//! The core's own tests check that such a move does happen.
 
 use crate::oracle::Invariant;
 use crate::run::nanos;
@@ -24,7 +24,7 @@ impl SimWorld {
         if self.nodes[index].thawed_at.is_some_and(|at| sent_at.is_none_or(|sent_at| at >= sent_at)) {
             return;
         }
-        // The peer has restarted since its last report, so the oracle no longer knows what it reached.
+        // The peer has restarted since its last heartbeat, so the record of which ping nodes it reached is gone.
         if sent_at.is_some_and(|sent_at| sent_at < self.nodes[other].booted_at) {
             return;
         }
@@ -32,8 +32,8 @@ impl SimWorld {
         let since = |node: usize, at: u64| self.nodes[node].own_time(self.now).saturating_sub(at);
         let answered = |node: usize, host: usize| self.oracle.observations[node].pinged.get(&host).copied();
         let lacks = |host: usize| answered(index, host).is_none_or(|at| since(index, at) >= deadping / 100 * 97);
-        // A long stall restarts the timeout of every live ping node, and the peer's last heartbeat may be almost
-        // deadtime old.
+        // Be generous about which ping nodes the peer reaches: a long stall restarts its ping timeouts, and its last
+        // heartbeat may be almost `deadtime` old.
         let woke = self.oracle.claims[other].woke().unwrap_or(0);
         let has =
             |host: usize| answered(other, host).is_some_and(|at| since(other, at.max(woke)) <= deadping + 2 * deadtime);
@@ -45,7 +45,7 @@ impl SimWorld {
         }
     }
 
-    /// Has any host answered that node within that span of its own running time?
+    /// Returns whether any ping node has answered node `index` within the last `span`, not counting the node's stalls.
     pub(crate) fn pinged_within(&self, index: usize, span: u64) -> bool {
         let own = self.nodes[index].own_time(self.now);
         self.oracle.observations[index].pinged.values().any(|at| own.saturating_sub(*at) <= span)

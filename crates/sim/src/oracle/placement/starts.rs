@@ -1,5 +1,5 @@
-//! Checks the start of a group that another node actually holds. What the starting node could have known decides which
-//! invariant is violated: S1, S4, S5, S7 or S9.
+//! Checks the start of a group that is still active on another node. Which safety invariant that violates (S1, S4, S5,
+//! S7 or S9) depends on what the starting node could have known.
 
 use super::unserved::ObservedFailedStops;
 use crate::oracle::{Invariant, InvariantOracle, LatestBeat, MessageNumber};
@@ -19,8 +19,8 @@ impl InvariantOracle {
         }
     }
 
-    /// Clears a failed stop on `other` at an operator's word, until `other` reports it again. Returns whether there was
-    /// one.
+    /// Forgets that the group failed to stop on `other`, because an operator has confirmed that it is stopped, until
+    /// `other` reports the failure again. Returns whether a failed stop was recorded.
     pub(crate) fn vouches(&mut self, node: usize, other: usize, group: GroupId) -> bool {
         if let Some(heard) = &mut self.heard[node][other] {
             heard.claims.retain(|(id, state)| *id != group || *state != ClaimState::Blocked);
@@ -37,7 +37,8 @@ impl InvariantOracle {
         self.latest[node][other] = LatestBeat { number: (generation, number), blocked, beat: None };
     }
 
-    /// Returns the node's own running time at the last fresh message from `other`.
+    /// Returns when `node` last received a message from `other` that was not a replay, in its running time (its clock
+    /// minus stalls).
     pub(crate) fn last_heard_own(&self, node: usize, other: usize) -> Option<u64> {
         self.heard[node][other].as_ref().map(|heard| heard.own_time)
     }
@@ -47,8 +48,8 @@ impl InvariantOracle {
         self.heard[node][other].as_ref().and_then(|heard| self.sent_at[other].get(heard.number).copied())
     }
 
-    /// Returns for how long the node has received the current incarnation of `other`. This is its own running time,
-    /// because it learns nothing while stalled.
+    /// Returns how long `node` has been receiving messages from the current run of `other`'s daemon. Stalls of `node`
+    /// do not count, because it learns nothing during them.
     pub(crate) fn incarnation_heard_for(&self, node: usize, other: usize) -> Option<u64> {
         self.heard[node][other].as_ref().map(|heard| heard.own_time.saturating_sub(heard.incarnation_since))
     }
@@ -65,7 +66,7 @@ impl InvariantOracle {
         self.latest[node][other].blocked.contains(&group) && unstopped.is_none_or(|known| known.contains(group))
     }
 
-    /// Checks a start on `node` of a group that `other` actually holds.
+    /// Checks whether `node` violates an invariant by starting a group that is still active on `other`.
     #[allow(clippy::too_many_arguments)]
     pub(crate) fn started(
         &mut self,
@@ -78,27 +79,29 @@ impl InvariantOracle {
         now: u64,
         names: &(NodeName, NodeName),
     ) {
-        // A node whose numbers have gone backwards is rejected as a replay until it is corrected.
+        // Excuse the start if the message numbers of `other` have gone backwards: its heartbeats are rejected as
+        // replays until a peer corrects it.
         if had_it || self.forgetful[other] {
             return;
         }
         let heard = self.heard[node][other].as_ref();
-        // After a forged number far ahead, the genuine peer is rejected until it can be corrected. The node cannot know
-        // better.
+        // Excuse the start after a forged message with a far higher number: the node then rejects the real peer's
+        // heartbeats until the peer's numbers are corrected.
         if heard.is_none() && self.doubted[node][other] > self.newest[other] {
             return;
         }
         let (me, holder) = names;
         let state = heard.and_then(|h| h.claims.iter().find(|(id, _)| *id == group)).map(|(_, state)| *state);
         let silent_ns = heard.map(|h| own.saturating_sub(h.own_time));
-        // Stalls are reported in whole milliseconds, rounded up.
+        // Allow a 5 ms margin, because stalls are reported in whole milliseconds, rounded up.
         let dead_ns = least.saturating_sub(5 * crate::clock::MS);
         let rule = match (state, silent_ns) {
             (Some(ClaimState::Blocked) | None, _) if self.reports_failed_stop(node, other, group) => Invariant::S9,
             (Some(state), Some(silent)) if state.is_held() && silent < dead_ns / 2 => Invariant::S4,
             (Some(state), Some(silent)) if state.is_held() && silent < dead_ns => Invariant::S5,
             (_, Some(silent)) if silent < dead_ns && !explained => Invariant::S7,
-            // `check_vote` checks whether the node had quorum to act on the silence.
+            // A fault explains why the peer was silent. `check_vote` separately checks that the node had quorum to take
+            // over.
             _ if explained => return,
             _ => Invariant::S1,
         };

@@ -1,4 +1,5 @@
-//! Checks L13: a group that a live node could run is started in time, whatever failed there before.
+//! Checks invariant L13: a group that a live node could run is started in time, even if it has failed on that node
+//! before.
 
 use crate::actions::pairs;
 use crate::clock::{MS, SECOND};
@@ -21,18 +22,21 @@ const PORT_BLOCKED_NS: u64 = 61 * SECOND;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ObservedFailedStops {
     groups: BTreeSet<GroupId>,
-    /// The failed stops count until the peer acknowledges a message of this node above this number.
+    /// The peer's failed stops stay on record until the peer acknowledges a message from this node with a number above
+    /// this one.
     above: (Generation, Sequence),
-    /// The peer's newest generation.
+    /// The generation (start counter) of the peer's newest known daemon run.
     generation: Generation,
-    /// This node has accepted that generation.
+    /// True if this node has accepted the peer's daemon run numbered `generation`.
     begun: bool,
-    /// That generation has acknowledged this node. The first acknowledgement only establishes trust.
+    /// True if the peer's current daemon run has acknowledged a message from this node. Its first acknowledgement does
+    /// not yet clear the failed stops.
     trusted: bool,
 }
 
 impl ObservedFailedStops {
-    /// Restores the record from disk, given this node's own newest message number.
+    /// Creates the record of a peer's failed stops as read from disk. `own_newest` is this node's newest message
+    /// number.
     pub(crate) fn remembered(groups: BTreeSet<GroupId>, own_newest: (Generation, Sequence)) -> ObservedFailedStops {
         ObservedFailedStops { groups, above: own_newest, ..ObservedFailedStops::default() }
     }
@@ -43,7 +47,7 @@ impl ObservedFailedStops {
 }
 
 impl SimWorld {
-    /// Checks a group that no node holds. Each node has its own deadline to start it.
+    /// Checks that a group which runs nowhere is started in time. Each node that could run it has its own deadline.
     pub(crate) fn check_unserved(&mut self, group: usize) {
         for index in 0..self.nodes.len() {
             let could =
@@ -70,8 +74,9 @@ impl SimWorld {
         }
     }
 
-    /// May the node wait although a peer is dead? Maintenance may have extended the peer's addresses. Also, after a
-    /// replug, the death of the only neighbour looks like a blocked port.
+    /// Returns whether the node may delay taking over from a dead peer. Maintenance may have extended the lifetime of
+    /// the peer's addresses; or the node was just plugged back in, reaches no other host, and suspects a blocked switch
+    /// port.
     fn may_wait_for_silence(&self, index: usize) -> bool {
         let is_replugged = self.nodes[index].unplugged_at.is_some_and(|at| self.now < at + PORT_BLOCKED_NS);
         let may_be_blocked = is_replugged && !self.plan.neighbours && self.injected.times(SimFaultKind::Router) > 0;
@@ -90,7 +95,8 @@ impl SimWorld {
         }
         let answer = beat.acks.iter().find(|ack| ack.node == self.nodes[to].name);
         if answer.is_some_and(|ack| (ack.generation, ack.sequence) > failed_stops.above) {
-            // The earlier incarnation is still running, although a message named a newer one.
+            // A lower generation means that the peer's daemon has not restarted after all, although an earlier message
+            // carried a higher one.
             let goes_on = generation < failed_stops.generation;
             if std::mem::replace(&mut failed_stops.trusted, true) && failed_stops.begun || goes_on {
                 failed_stops.groups.clear();
@@ -103,7 +109,7 @@ impl SimWorld {
         }
     }
 
-    /// Records that a node has accepted a new incarnation of a peer.
+    /// Records that node `by` has recognised a restart of the daemon on peer `of`.
     pub(crate) fn note_incarnation(&mut self, of: &NodeName, by: usize) {
         let newest = self.oracle.newest[by];
         let of = self.nodes.iter().position(|node| node.name == *of);
@@ -121,14 +127,15 @@ impl SimWorld {
         self.oracle.observations[by].deaths.insert(of, self.now);
     }
 
-    /// Resets the deadlines of a group that some node holds.
+    /// Clears every node's deadline for starting the group, because the group now runs on some node.
     pub(crate) fn note_served(&mut self, group: usize) {
         for observed in &mut self.oracle.observations {
             observed.idle.remove(&group);
         }
     }
 
-    /// Is the node healthy, with no known reason against the start and no peer to wait for?
+    /// Returns whether the node could start the group now: it is healthy, knows of no obstacle, and need not wait for a
+    /// peer.
     fn could_serve(&self, index: usize, group: usize) -> bool {
         let calm = self.conditions == NetworkConditions::default() && !self.nodes.iter().any(|n| n.legacy);
         calm && self.all_hear_each_other()
@@ -136,8 +143,8 @@ impl SimWorld {
             && (0..self.nodes.len()).all(|other| other == index || self.would_not_object(index, other, group))
     }
 
-    /// Do all live nodes receive each other? Otherwise one may defer to a less connected peer, and no node starts the
-    /// group.
+    /// Returns whether all live nodes receive each other's heartbeats. If not, a node may leave a group to a less
+    /// connected peer, so that neither starts it.
     fn all_hear_each_other(&self) -> bool {
         let window_start = self.now.saturating_sub(nanos(self.plan.timing().keepalive()) * 3 / 2);
         let is_alive = |node: &usize| self.nodes[*node].core.is_some();
@@ -160,7 +167,7 @@ impl SimWorld {
             && settings.rank(&node.name).is_some()
             && self.may_run_led(index, group)
             && node.resources[group].faults == AgentFaultCounts::default()
-            // An agent that is already hanging outlasts the end of the fault.
+            // No job may be running, because an agent that hangs keeps hanging after the fault has ended.
             && node.resources[group].job.is_none()
             && !self.is_stuck(index, group)
             && self.oracle.observations[index].beat.as_ref().is_some_and(|beat| sound(beat))
@@ -180,8 +187,8 @@ impl SimWorld {
             && self.conditions_changed_at <= window_start
     }
 
-    /// Is `other` no obstacle to the start? It must be connected and not hold the group, or have been dead for long
-    /// enough.
+    /// Returns whether node `index` may start the group as far as `other` is concerned: `other` is connected and does
+    /// not run the group, or has been dead for long enough.
     fn would_not_object(&self, index: usize, other: usize, group: usize) -> bool {
         let id = self.nodes[index].settings.groups[group].id;
         let failed_stops = self.oracle.observations[index].failed_stops.get(&other);
@@ -201,7 +208,8 @@ impl SimWorld {
             let beat = self.oracle.observations[other].beat.as_ref();
             let away = beat.and_then(|beat| beat.back_within_ms).map_or(0, |ms| u64::from(ms) * MS);
             let unread = self.oracle.observations[index].rejected_at.get(&other).copied().unwrap_or_default();
-            // A peer of which only the shutdown message arrived is waited for as at start-up.
+            // If only a shutdown message has arrived from the peer, and no heartbeat, the node waits for it as at
+            // start-up.
             let known = self.oracle.claims[index].peer_claim(other, id).is_some();
             return known
                 && self.would_have_quorum(index, other)

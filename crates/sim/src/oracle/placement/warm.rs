@@ -1,5 +1,6 @@
-//! Checks W1: a node that knows that its warm service is dead takes no group from a peer, and a clean shutdown stops
-//! warm services. If no node has the group, the start is allowed, since it may repair the service.
+//! Checks invariant W1 for warm services, which run on all nodes: a node that knows its own is dead takes no group from
+//! a peer, and a clean shutdown stops them. A group that runs nowhere may be started, since that may repair the
+//! service.
 
 use crate::oracle::Invariant;
 use crate::world::SimWorld;
@@ -11,13 +12,16 @@ impl SimWorld {
         self.plan.groups().get(group).is_some_and(|g| g.warm)
     }
 
-    /// Checks the start of a group that the node does not hold yet.
+    /// Checks that a node does not take a group from a peer while it knows that its own standby copy of the service is
+    /// dead.
     pub(crate) fn check_warm_start(&mut self, index: usize, group: usize, job: &Job) {
         let resource = &self.nodes[index].resources[group];
-        // After a stall, the report of the failure may still be queued behind other inputs.
+        // Just after a stall, the node may not know that its service has failed: the report may still be queued behind
+        // other inputs.
         let wakes = self.nodes[index].away_at == Some(self.now);
         let failure_reported = resource.down.is_some() && resource.down == resource.reported_failure && !wakes;
-        // Restarting a group that the node claims is no takeover, even if its address was removed by hand.
+        // Restarting a group that the node already reports as running is not a takeover, even if its address was
+        // removed by hand.
         let own_claim =
             self.oracle.observations[index].beat.as_ref().and_then(|b| b.claims.iter().find(|c| c.group == job.group));
         let holds = resource.holds || own_claim.is_some_and(|claim| claim.state.runs());
@@ -29,7 +33,7 @@ impl SimWorld {
         }
     }
 
-    /// Checks that no warm service runs after a clean shutdown.
+    /// Checks that a clean shutdown has also stopped the warm services, which run even on a standby.
     pub(crate) fn check_warm_exit(&mut self, index: usize) {
         let node = &self.nodes[index];
         let observed = &self.oracle.observations[index];

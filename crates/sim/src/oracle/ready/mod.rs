@@ -1,4 +1,5 @@
-//! The promise of `status` (V4): a cluster in which no node reports a problem survives the loss of any one node.
+//! Checks that `systole status` can be trusted (invariant V4): a cluster in which no node reports a problem survives
+//! the loss of any one node.
 
 mod services;
 
@@ -16,15 +17,15 @@ use systole_types::readiness::service::{MISSES, ROUND};
 use systole_types::status::{GroupStatus, NodeStatus};
 use systole_types::{Fitness, NodeState};
 
-/// The nodes are asked this often.
+/// The interval at which each node's status is checked for problems.
 const STEP: u64 = SECOND / 4;
 /// A standby waits five seconds before it fences, and the device takes up to two.
 const FENCING: u64 = 7 * SECOND;
-/// The time for a write grant, and for the first commit after a promotion.
+/// The time that a promoted replica needs to get permission to write alone and make its first commit.
 const PROMOTION: u64 = SECOND;
 
-/// Tests the promise on a clone of the world. After a violation the clone replaces the world, so that its trace is
-/// shown.
+/// Checks, on a copy of the simulation, that a cluster which reports no problem survives the loss of a node. After a
+/// violation the copy replaces `world`, so that its trace is shown.
 pub(crate) fn demand_readiness(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     let mut trial = world.clone();
     let verdict = lose_node_if_fine(&mut trial);
@@ -35,9 +36,11 @@ pub(crate) fn demand_readiness(world: &mut SimWorld) -> Result<(), InvariantViol
     verdict
 }
 
-/// Loses a node if none reports a problem for the lifetime of the evidence. A cluster that reports one has promised nothing.
+/// Fails one node if no node reports a problem for as long as a check result stays valid. A cluster that reports a
+/// problem need not survive, and is left alone.
 fn lose_node_if_fine(world: &mut SimWorld) -> Result<(), InvariantViolation> {
-    // A store is checked no more often than every two seconds.
+    // Wait for two check intervals. The witness store is checked at most every two seconds, even if `deadtime` is
+    // shorter.
     let lifetime = 2 * nanos(world.plan.timing().deadtime()).max(2 * SECOND);
     let end = world.now + lifetime;
     let mut checks = ServiceChecks::default();
@@ -67,9 +70,9 @@ fn has_service_fault(world: &SimWorld) -> bool {
     world.nodes.iter().flat_map(|node| &node.resources).any(|resource| resource.faults != AgentFaultCounts::default())
 }
 
-/// Cuts the power or the network of a node. The other rules watch for a second active node and for a lost write meanwhile.
+/// Cuts the power or the network of a node. The usual invariant checks detect any resulting split brain or lost write.
 fn lose_node(world: &mut SimWorld, lifetime: u64) -> Result<(), InvariantViolation> {
-    // Earlier faults are no excuse once the nodes trust their safeguards.
+    // The nodes report no problem, so earlier faults no longer excuse a split brain or a lost write.
     world.witness.misled = false;
     world.data.iter_mut().for_each(|data| data.excused = false);
     world.totals.readiness_trials += 1;
@@ -81,7 +84,8 @@ fn lose_node(world: &mut SimWorld, lifetime: u64) -> Result<(), InvariantViolati
         world.power_cut(node, None);
         world.run(final_checks::failover_time(world) + fencing + promotion)?;
     } else {
-        // A store that the nodes do not share does harm only if both still reach it.
+        // In half of all cases, cut the node off from its peer only. Two diverging copies of the witness store do harm
+        // only if both nodes still reach theirs.
         let from_peer_only = LastingFault::Pair { one: node, other: (node + 1) % world.nodes.len() };
         let partition = if world.random.chance(500) { from_peer_only } else { LastingFault::Alone { node } };
         world.set_fault(partition, true);
@@ -91,7 +95,7 @@ fn lose_node(world: &mut SimWorld, lifetime: u64) -> Result<(), InvariantViolati
     demand_commits(world)
 }
 
-/// A database that runs and commits nothing does not serve.
+/// Checks that each replicated database commits writes; one that merely runs is of no use to clients.
 fn demand_commits(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     for group in world.replicated_groups() {
         let before = world.data[group].committed;
@@ -113,7 +117,8 @@ fn is_fine(world: &SimWorld, node: usize) -> bool {
     let is_well = |node: &NodeStatus| {
         node.state == NodeState::Active && node.hears_us != Some(false) && node.links.iter().all(|link| link.up)
     };
-    // The hands process reports every full state directory. Only a write grant may depend on that report.
+    // The real daemon always reports a full state directory. Count that as a problem only for replicated groups,
+    // because only write grants may depend on the report.
     let can_persist = world.nodes[node].disk_faults.full == 0;
     let is_served = |group: &GroupStatus| {
         let is_fit = group.unfit.is_empty() && group.fitness == Fitness::Fit;

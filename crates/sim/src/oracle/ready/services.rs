@@ -10,10 +10,10 @@ use systole_types::readiness::standby::{StandbyEvidence, StandbyFault};
 
 const PORT: ServiceTarget = ServiceTarget::Port(80);
 
-/// The evidence of all nodes.
+/// The results of all standbys' service probes and self-checks.
 #[derive(Debug, Default)]
 pub(super) struct ServiceChecks {
-    /// By standby, group and active node.
+    /// The service probe results, keyed by standby, group and active node.
     series: BTreeMap<(usize, usize, usize), ProbeSeries>,
     standbys: BTreeMap<usize, StandbyEvidence>,
 }
@@ -39,7 +39,7 @@ impl ServiceChecks {
         let series = self.series.entry((standby, group, active)).or_default();
         series.record(ServiceTarget::Address, address);
         series.record(PORT, port);
-        // Every seed boots without a fault, so both targets have answered.
+        // Every simulation boots without a fault, so treat the address and the port as having answered before.
         let mut proven = ProvenTargets::default();
         for results in
             [vec![(ServiceTarget::Address, ServiceResponse::Open), (PORT, ServiceResponse::Open)], series.results()]
@@ -59,7 +59,7 @@ impl ServiceChecks {
     }
 }
 
-/// Each group that is held, with its node.
+/// Returns the index of each active group, with the index of the node that has its address.
 pub(super) fn active_nodes(world: &SimWorld) -> Vec<(usize, usize)> {
     let holder = |group: usize| Some((group, world.nodes.iter().position(|node| node.resources[group].holds)?));
     (0..world.plan.groups().len()).filter_map(holder).collect()
@@ -70,8 +70,8 @@ fn is_stray(world: &SimWorld, node: usize, group: usize) -> bool {
     resource.faults.stray > 0 && !resource.holds && !world.is_warm(group)
 }
 
-/// In a cluster that is fine, clients reach each service, it runs once, and they could reach each standby. A port that would
-/// refuse on a standby shows only after a move, so it is not demanded.
+/// Checks a cluster that reports no problem: each service runs on one node, and clients can reach it and every standby.
+/// A port that would refuse connections on a standby is ignored, because only a move reveals it.
 pub(super) fn demand_service(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     for (group, active) in active_nodes(world) {
         for node in 0..world.nodes.len() {

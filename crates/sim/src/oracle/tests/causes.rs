@@ -1,4 +1,4 @@
-//! The oracle acts on the typed causes of starts and stops, and the core supplies them.
+//! Tests that the core reports a `GroupCause` for starts and stops, and that the invariant checker detects a false one.
 use super::*;
 
 #[test]

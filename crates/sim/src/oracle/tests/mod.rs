@@ -1,4 +1,4 @@
-//! Tests of the oracle: it must report worlds that violate an invariant on purpose.
+//! Tests of the invariant checker: it must report simulations that were deliberately made to violate an invariant.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -28,7 +28,7 @@ fn quiet(nodes: usize) -> SimWorld {
     world
 }
 
-/// Shows the oracle an event about the first group. Its message is empty, so only the typed cause counts.
+/// Passes an event about the first group to the invariant checker. The event's text is empty, so only `cause` matters.
 fn report(world: &mut SimWorld, node: usize, change: GroupChange, cause: Option<GroupCause>) {
     let group = world.nodes[node].settings.groups[0].id;
     world.check_event(node, &Event::Group { group, key: String::new(), change, why: String::new(), cause });
@@ -76,7 +76,7 @@ fn a_group_that_nobody_runs_is_found_after_the_heal() {
     let mut world = quiet(2);
     // The group disappears without the core being notified, so it stays down.
     world.nodes[0].resources[0].vanish();
-    // The node still reports the group as healthy, which the oracle may find first.
+    // Either violation may be found first: the group is down (L2), or the node still reports it as healthy (L14).
     let broken = crate::run::converge(&mut world).unwrap_err().invariant;
     assert!(matches!(broken, Invariant::L2 | Invariant::L14), "{broken:?}");
 }
@@ -223,7 +223,8 @@ fn stuck_shutdown_is_found() {
 #[test]
 fn a_missing_failback_is_found() {
     let mut world = quiet(2);
-    // Only the oracle sees this setting, not the node that keeps the group.
+    // Make the invariant checker expect a failback. The node that keeps the group does not get this setting, so none
+    // happens.
     world.nodes[0].settings.failback = Failback::On;
     assert_eq!(final_checks::leave(&mut world, 0).unwrap_err().invariant, Invariant::S10);
 }
@@ -273,7 +274,8 @@ fn a_link_that_dies_too_early_is_found() {
 #[test]
 fn a_group_without_a_cable_that_stays_is_found() {
     let mut world = quiet(2);
-    // The core is not notified, and has no neighbour to probe.
+    // Unplug node 0 without telling its core, and remove all neighbouring hosts, so that probes cannot reveal the fault
+    // either.
     world.nodes[0].pulled[0] = 1;
     world.router_down = 1;
     world.plan.neighbours = false;
@@ -347,7 +349,7 @@ fn fast_detection_without_an_arp_probe_is_found() {
     assert_eq!(now_broken(&world), Invariant::S5);
 }
 
-/// A cluster that pings a host.
+/// Creates a two-node cluster with one ping node.
 fn pinging() -> SimWorld {
     let mut world = quiet(2);
     world.plan.pinging(1);

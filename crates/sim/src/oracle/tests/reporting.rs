@@ -1,4 +1,5 @@
-//! Tests of the promises to operators: that a service is healthy (L14), and that it stays where they moved it (S10).
+//! Tests the checks of two invariants: a service reported as healthy is healthy (L14), and a group stays where an
+//! operator moved it (S10).
 use super::*;
 use systole_types::GroupCondition;
 
@@ -14,7 +15,8 @@ fn dead_service_reported_healthy_for_too_long_is_found() {
     resource.down = Some(7);
     world.run(20 * SECOND).unwrap();
     assert_eq!(world.run(5 * SECOND).unwrap_err().invariant, Invariant::L14);
-    // Repeat this for the warm service of the standby, which a failover relies on.
+    // Now test an unreported failure of a service that already runs on the standby (a warm service), which a failover
+    // relies on.
     let mut world = quiet(2);
     world.plan.settings.iter_mut().for_each(|settings| settings.groups[0].warm = true);
     let mut world = SimWorld::new(world.plan, 1, false);

@@ -90,7 +90,7 @@ impl ClusterPlan {
     }
 }
 
-/// Returns the node that the parser points at if this host is not among the nodes.
+/// If parsing failed because this host is not a cluster node, returns the node name that the error marks in ha.cf.
 fn first_node(parsed: &ParseResult) -> Option<String> {
     let missing = parsed.diagnostics.iter().find(|d| d.code == "own-node-missing")?;
     let place = missing.place.as_ref()?;

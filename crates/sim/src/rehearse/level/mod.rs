@@ -15,31 +15,31 @@ use systole_types::level::spare_link;
 /// How well a cluster is protected against split brain and data loss.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RehearsedLevel {
-    /// 0 to 4.
+    /// The protection level, from 0 to 4.
     pub number: u8,
-    /// The cluster has two nodes and no witness, and its level is below 3.
+    /// True if the cluster has two nodes and no witness, and its protection level is below 3.
     pub lacks_witness: bool,
-    /// The meaning of the number.
+    /// A description of what this protection level guarantees.
     pub means: &'static str,
-    /// The name of the worst single fault that limits the level.
+    /// The name of the worst single fault that limits the protection level.
     pub fault: Option<String>,
-    /// The reason why the level is not higher.
+    /// The reason why the protection level is not higher.
     pub because: String,
 }
 
-/// A configuration change that raises the level, and the resulting level.
+/// A configuration change that raises the protection level, and the resulting level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LevelProposal {
     /// The ha.cf line for an additional link.
     pub line: Option<String>,
     /// Address expiry must be switched on.
     pub expire: bool,
-    /// The level after the change.
+    /// The protection level after the proposed change.
     pub level: u8,
 }
 
 impl RehearsedLevel {
-    /// Derives the level from the results of single incidents.
+    /// Derives the protection level from the simulated results of single incidents.
     pub fn of(plan: &ClusterPlan, results: &[IncidentResult]) -> RehearsedLevel {
         let worst = |kinds: &[IncidentKind]| {
             let limiting =
@@ -71,7 +71,8 @@ fn lost_writes(plan: &ClusterPlan, results: &[IncidentResult]) -> Option<String>
     Some(format!("when {}, {} loses committed writes", result.incident.what, plan.groups()[group].label()))
 }
 
-/// Link faults are simulated first: if one of them causes a split brain, the level is 0 whatever the others do.
+/// Returns whether the incident is a link fault. These are simulated first, because a split brain from one means
+/// protection level 0 whatever other faults do.
 fn is_link_fault(incident: &RehearsedIncident) -> bool {
     matches!(incident.kind, IncidentKind::Path | IncidentKind::LinkWithoutDaemon)
 }
@@ -87,7 +88,8 @@ fn describe_split_brain(plan: &ClusterPlan, result: &IncidentResult) -> String {
 }
 
 impl RehearsalCluster {
-    /// Returns the level with its reason. Skips the other faults if a link fault causes a split brain.
+    /// Simulates faults to find the protection level and its reason. If a link fault causes a split brain, the
+    /// remaining faults are skipped.
     pub fn level(&self, jobs: usize) -> RehearsedLevel {
         let (paths, others): (Vec<RehearsedIncident>, Vec<RehearsedIncident>) =
             self.catalogue().into_iter().partition(is_link_fault);
@@ -98,7 +100,8 @@ impl RehearsalCluster {
         RehearsedLevel::of(self.plan(), &results)
     }
 
-    /// Returns only the number of the level. Stops at the first split brain, and does not check for lost writes.
+    /// Returns the protection level without its reason. Stops at the first split brain, and does not check for lost
+    /// writes.
     pub fn level_number(&self, jobs: usize) -> u8 {
         let (paths, others): (Vec<RehearsedIncident>, Vec<RehearsedIncident>) =
             self.catalogue().into_iter().partition(is_link_fault);
@@ -129,8 +132,8 @@ impl RehearsalCluster {
     }
 }
 
-/// Finds, by simulation, the smallest change that raises level 0. Returns `None` at other levels, or if no change
-/// helps.
+/// Finds, by simulation, the smallest configuration change that lifts a cluster above protection level 0. Returns
+/// `None` at other levels, or if no change helps.
 ///
 /// # Errors
 /// As [`RehearsalCluster::start`].

@@ -1,5 +1,5 @@
-//! Records the inputs and outputs of one simulated node in the daemon's format, with one recording for each
-//! incarnation.
+//! Records the inputs and outputs of one simulated node in the daemon's format, with one recording for each run of its
+//! daemon.
 
 use crate::generate::generate_script;
 use crate::node::logic::NodeLogic;
@@ -23,7 +23,7 @@ impl NodeRecorder {
         NodeRecorder { node, recordings: Vec::new() }
     }
 
-    /// Returns one recording for each incarnation.
+    /// Returns one recording for each run of the node's daemon.
     pub fn recordings(self) -> Vec<Vec<RecordingEntry>> {
         self.recordings
     }
@@ -56,14 +56,15 @@ impl NodeRecorder {
         {
             turn.outputs.push(output.clone());
             if matches!(output, Output::Exit | Output::Restart { .. }) {
-                // The world does not poll a core after it has exited, but a replay does.
+                // Record one more output after the core's exit: the simulator stops polling there, but a replay of the
+                // recording does not.
                 turn.outputs.push(core.poll());
             }
         }
     }
 }
 
-/// Runs `record SEED NODE DIR`: creates the directory, and writes one file for each incarnation of the node.
+/// Runs `record SEED NODE DIR`: creates the directory, and writes one file for each run of the node's daemon.
 pub fn main(seed: &str, node: &str, dir: &Path) -> ExitCode {
     let (Ok(seed), Ok(node)) = (seed.parse(), node.parse()) else {
         eprintln!("systole-sim: record needs a seed, a node index (counted from 0) and a directory");

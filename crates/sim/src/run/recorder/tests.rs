@@ -7,7 +7,7 @@ use systole_core::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader
 use systole_recording::{ReplayError, ReplaySummary, replay, write};
 use systole_types::{Event, Output};
 
-/// Records a node of a seed, and returns one recording for each incarnation.
+/// Runs the simulation generated from `seed`, and returns one recording for each run of the daemon on `node`.
 fn recordings(seed: u64, node: usize) -> Vec<Vec<RecordingEntry>> {
     let (report, recorded) = play_recorded(&generate_script(seed), node);
     assert_eq!(report.violation, None);

@@ -1,4 +1,4 @@
-//! Moves the cores forward in time without simulating the heartbeats in between.
+//! Skips idle time: moves each node's core forward without simulating the heartbeats in between.
 
 use super::snapshot::CoreSnapshot;
 use crate::node::SimNode;
@@ -8,13 +8,14 @@ use std::sync::Arc;
 use systole_core::Cluster;
 use systole_types::{Input, Message, MessageBody, Output};
 
-/// A number that changes with every heartbeat is a timestamp if it is above this, and otherwise a counter or sequence
-/// number.
+/// Tells timestamps from counters in a core's snapshot: a number that changes with every heartbeat is taken to be a
+/// timestamp if it exceeds this value.
 const MOMENT_MIN: u64 = 1 << 32;
-/// A renewed sequence number is at most this far behind the heartbeat that was the newest at the baseline.
+/// How far a sequence number in a core's state may lag behind the newest heartbeat at the start of the idle period, and
+/// still be advanced when time is skipped.
 const SEQUENCE_LAG: u64 = 256;
 
-/// The running cores at the start of an idle period.
+/// Snapshots of the running nodes' cores at the start of an idle period.
 #[derive(Debug, Clone)]
 pub(super) struct Baseline {
     pub(super) at: u64,
@@ -28,27 +29,27 @@ struct CoreState {
     newest_beat: u64,
 }
 
-/// The heartbeats of one node since the baseline.
+/// The sequence numbers of the heartbeats that one node has sent since the idle period began.
 #[derive(Debug, Clone, Copy)]
 struct SequenceRange {
     first: u64,
     last: u64,
 }
 
-/// The distance by which times and sequence numbers move.
+/// How far timestamps and sequence numbers advance when idle time is skipped.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shift<'a> {
     pub(super) span: u64,
-    /// The time since the baseline.
+    /// The idle time that was simulated in full since the first snapshot of the cores.
     observed: u64,
     sequences: &'a [SequenceRange],
 }
 
 impl Baseline {
-    /// `None` if a core cannot be snapshotted.
+    /// Takes a snapshot of every running core, or returns `None` if that is impossible for one of them.
     pub(super) fn of(world: &mut SimWorld) -> Option<Baseline> {
-        // A core does not evaluate its rules for a duplicate frame. A tick brings its state up to date before the
-        // snapshot.
+        // Send each core a tick so that its state is current for the snapshot. Its last input may have been a duplicate
+        // frame, which updates nothing.
         for node in 0..world.nodes.len() {
             if world.nodes[node].runs() {
                 world.input(node, Input::Tick);
@@ -68,8 +69,8 @@ impl Baseline {
 }
 
 impl Shift<'_> {
-    /// Advances the number of a recent heartbeat by the heartbeats that are skipped, as a peer that was cut off meanwhile
-    /// treats a large gap differently from a small one. Returns any other number unchanged.
+    /// Adds the count of skipped heartbeats to `number` if it is a recent sequence number, and otherwise returns it
+    /// unchanged. The count matters, because a peer that was cut off treats a large gap differently from a small one.
     fn sequence(self, number: u64, lag: u64) -> u64 {
         let range =
             self.sequences.iter().find(|range| (range.first.saturating_sub(lag)..=range.last).contains(&number));
@@ -89,8 +90,8 @@ impl Shift<'_> {
 }
 
 impl SimWorld {
-    /// Jumps by `longest` keepalives, or as far as the timers of the cores allow. Returns the keepalives skipped, or `None` if the
-    /// cores have changed since the baseline.
+    /// Skips up to `longest` heartbeat intervals, stopping before any core's timer expires. Returns the number skipped,
+    /// or `None` if the cores have changed since the snapshots in `baseline`.
     pub(super) fn jump(&mut self, baseline: &Baseline, longest: u64) -> Option<u64> {
         let current = Baseline::of(self)?;
         if self.idle.changed_at >= baseline.at {
@@ -100,7 +101,8 @@ impl SimWorld {
         if !cores().all(|(before, now)| now.snapshot.has_shape_of(&before.snapshot)) {
             return None;
         }
-        // A hung daemon finds every heartbeat in its socket afterwards, so it must see no gap.
+        // A hung daemon later finds every heartbeat in its socket buffer, so skipping time must leave no gap in the
+        // sequence numbers.
         let buffers = self.nodes.iter().any(|node| node.paused_until.is_some() && node.frozen.is_none());
         let range = |(before, now): (&CoreState, &CoreState)| SequenceRange {
             first: before.newest_beat,
@@ -128,10 +130,11 @@ impl SimWorld {
         Some(reached)
     }
 
-    /// Does the core neither act nor change its state after the shift? Otherwise one of its timers has expired.
+    /// Returns whether the core would neither act nor change its state after skipping `shift`, which means that none of
+    /// its timers expires.
     ///
-    /// Some rules, such as failback, act only in the instant in which a heartbeat arrives. So the core is tried as if every
-    /// periodic event had just happened.
+    /// The core is tested as if every periodic event had just happened, because some rules, such as failback, act only
+    /// when a heartbeat arrives.
     fn stays_idle(&mut self, before: &CoreState, now: &CoreState, shift: Shift<'_>) -> bool {
         let core = self.woken(now, &self.advanced(before, now, shift, true), shift);
         let Some(after) = core.and_then(|core| CoreSnapshot::of(&core).ok()) else { return false };
@@ -140,7 +143,8 @@ impl SimWorld {
             && numbers.zip(&after.state.numbers).all(|((before, now), after)| before != now || now == after)
     }
 
-    /// The snapshot of a core with everything periodic shifted. `just_happened`: past periodic events move to the very end.
+    /// Returns a core's snapshot with its periodically renewed numbers advanced by `shift`. If `just_happened`, past
+    /// periodic events are dated at the end of the skipped time.
     fn advanced(&self, before: &CoreState, now: &CoreState, shift: Shift<'_>, just_happened: bool) -> CoreSnapshot {
         let clock = self.nodes[now.node].clock;
         let from = clock.shows(self.now).0;
@@ -157,8 +161,8 @@ impl SimWorld {
                 };
             }
         }
-        // Older log entries are not shifted, because a peer that is cut off from this node keeps acknowledging one of
-        // them.
+        // Advance only the recent entries in the log of sent heartbeats. A peer that is cut off from this node keeps
+        // acknowledging an older one, which must keep its time.
         let recent = clock.shows((self.now - shift.observed).saturating_sub(self.keepalive_ns())).0;
         for number in &mut snapshot.log.numbers {
             *number = if *number >= recent { number.saturating_add(to - from) } else { shift.sequence(*number, 0) };
@@ -166,7 +170,8 @@ impl SimWorld {
         snapshot
     }
 
-    /// Restores a core and wakes it at the end of the shift. `None` if it wants to do anything.
+    /// Rebuilds a core from `snapshot`, and sends it a tick at the end of the skipped time. Returns `None` if the core
+    /// then wants to act.
     fn woken(&mut self, state: &CoreState, snapshot: &CoreSnapshot, shift: Shift<'_>) -> Option<Box<Cluster>> {
         let mut core = Box::new(snapshot.restore().ok()?);
         self.idle.inputs += 1;
@@ -175,7 +180,8 @@ impl SimWorld {
     }
 }
 
-/// The greatest number up to `longest` for which `succeeds` holds, or one less; 0 if there is none.
+/// Searches for the greatest number up to `longest` for which `succeeds` is true. The result may be one too low, and is
+/// 0 if there is none.
 fn furthest(longest: u64, mut succeeds: impl FnMut(u64) -> bool) -> u64 {
     if longest == 0 || succeeds(longest) {
         return longest;
@@ -183,7 +189,8 @@ fn furthest(longest: u64, mut succeeds: impl FnMut(u64) -> bool) -> u64 {
     let mut good = 0;
     let mut bad = longest;
     while bad - good > 2 {
-        // Most timers are short, so the search halves the ratio of its bounds, not their distance.
+        // Bisect at the geometric mean rather than the midpoint, because most timers are short and so the result is
+        // usually small.
         let next = (good.max(1) * bad).isqrt().clamp(good + 1, bad - 1);
         if succeeds(next) {
             good = next;

@@ -1,8 +1,8 @@
 //! Skips idle time in rehearsals, so that their cost does not depend on the heartbeat rate.
 //!
-//! A cluster is idle while only routine happens: unchanged heartbeats, and probes that get the same answers. Once the last
-//! change has reached every node, the cores are snapshotted, and again some heartbeats later. Whatever differs between the two
-//! is renewed periodically, and moves along when the clock jumps. Every other time stays, so pending timers fire when they would.
+//! A cluster is idle while its heartbeats and probe results do not change. Once the last change has reached every node,
+//! each core's state is captured twice, a few heartbeats apart. Numbers that differ between the two snapshots are
+//! periodic, and advance when the clock jumps. All other timestamps stay, so pending timers still fire on time.
 
 mod jump;
 mod pending;
@@ -16,26 +16,29 @@ use systole_types::{Beat, Input, Message, MessageBody, NetworkRequest, NetworkRe
 
 /// The longest delay of a frame on a network in good condition.
 const LAN_LATENCY: u64 = MS;
-/// A jump costs as much as simulating this many keepalives.
+/// Skipping idle time once costs as much as simulating this many heartbeat intervals.
 const JUMP_COST: u64 = 10;
-/// A jump of this length saves work at any keepalive, because probes and urgent heartbeats have their own periods.
+/// Skipping this much idle time saves work even with a long `keepalive`, because probes and urgent heartbeats have
+/// their own intervals.
 const LONG_JUMP: u64 = 5 * SECOND;
-/// Rounds after which replication has reacted to a change: a verb runs, a write is committed, the result is reported.
+/// The number of simulation rounds that replication needs to react to a change: one each to run a script action, commit
+/// a write and report the result.
 const REPLICATION_ROUNDS: u32 = 3;
 
 /// Tracks for how long a world has been idle.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct IdleTracker {
-    /// Idle time is skipped. Seeds and scenarios simulate every heartbeat.
+    /// Whether idle time is skipped. Off for random simulations and scenarios, which simulate every heartbeat.
     pub(crate) enabled: bool,
     /// The number of inputs that cores have handled: the cost of a simulation, independent of any machine.
     pub(crate) inputs: u64,
-    /// When anything but routine happened last.
+    /// When something other than an unchanged heartbeat or probe last happened.
     changed_at: u64,
-    /// No jump is tried before this time.
+    /// The earliest time of the next attempt to skip idle time.
     pub(crate) next_try: u64,
     baseline: Option<Baseline>,
-    /// The last jump ended before a timer of a core, which may change the core without any output.
+    /// True if the last skip of idle time stopped just before a core's timer, which may change the core's state without
+    /// any output.
     timer_pending: bool,
     /// The ARP probes that have ended since the last change.
     probes: Vec<ProbeRound>,
@@ -64,7 +67,8 @@ impl IdleTracker {
         self.replication_rounds = 0;
     }
 
-    /// Polls are routine. If one finds anything new, its input to the core is the change.
+    /// Ends the idle period unless `event` is routine. Periodic checks are routine: if one finds something new, the
+    /// resulting input to the core ends the idle period.
     pub(crate) fn note_event(&mut self, event: &ScheduledEvent, now: u64) {
         match event {
             ScheduledEvent::Arrive { .. }
@@ -91,19 +95,21 @@ impl IdleTracker {
         }
     }
 
-    /// `before`: the previous message of the same node.
+    /// Ends the idle period unless a core's output is routine, such as a heartbeat that repeats `before`, the node's
+    /// previous message.
     pub(crate) fn note_output(&mut self, output: &Output, before: Option<&Message>, now: u64) {
         match output {
             Output::Send(message) if before.is_some_and(|before| repeats(message, before)) => {}
-            // The pending timer may have been that of this ARP probe. Its result then shows whether anything has
-            // changed.
+            // The timer that ended the last skip may only have triggered this ARP probe. The probe's result will show
+            // whether anything has changed.
             Output::Question(NetworkRequest::Probe { .. }) => self.timer_pending = false,
             Output::PersistGaps { .. } => {}
             _ => self.note_change(now),
         }
     }
 
-    /// An ARP probe is routine from the second round with the same result.
+    /// Records the result of a round of ARP probes. It ends the idle period unless an earlier round had the same
+    /// result.
     pub(crate) fn note_probe(&mut self, node: usize, group: usize, answered: bool, now: u64) {
         let same = |round: &ProbeRound| (round.node, round.group) == (node, group);
         if !self.probes.iter().any(|round| same(round) && round.answered == answered) {
@@ -156,7 +162,8 @@ impl SimWorld {
             + 2 * self.links.iter().map(|(_, link_kind)| latency(*link_kind)).fold(LAN_LATENCY, u64::max)
     }
 
-    /// Takes the next step towards a jump, and sets the time of the step after it.
+    /// Works towards skipping idle time: snapshots the cores, or skips if an earlier snapshot exists. Sets `next_try`
+    /// for the next call.
     pub(crate) fn try_to_jump(&mut self, end: u64) {
         if self.idle.timer_pending {
             self.idle.restart(self.now);
@@ -168,19 +175,22 @@ impl SimWorld {
             self.idle.next_try = settled;
             return;
         }
-        // Whole keepalives, so that both snapshots see the same phase of the heartbeats.
+        // Take the two snapshots a whole number of heartbeat intervals apart, so that both fall at the same point of
+        // the heartbeat cycle.
         let window = round_trip.next_multiple_of(keepalive);
         let limit = self.next_change(round_trip).min(end);
         let shortest = (JUMP_COST * keepalive).min(LONG_JUMP.max(keepalive));
         let needed = shortest + if self.idle.baseline.is_some() { 0 } else { window };
-        // Repeated ARP probes stop limiting a jump only after a baseline has been taken.
+        // Continue if ARP probes are repeating and no snapshot exists yet: they limit the time that can be skipped only
+        // until the first snapshot is taken.
         let awaits_probe = self.idle.baseline.is_none() && !self.idle.probes.is_empty();
         if limit < self.now + needed && !awaits_probe {
             self.idle.next_try = limit.max(self.now + keepalive);
             return;
         }
         if let Some(arrival) = self.next_lan_arrival() {
-            // A heartbeat that has come on one link and not yet on another would make the snapshots differ.
+            // Wait for frames in flight: a heartbeat that has arrived on only one link would make the two snapshots of
+            // a core differ.
             self.idle.next_try = arrival;
             return;
         }

@@ -1,4 +1,4 @@
-//! The world around the cores in a jump: which pending events limit it, and which move along.
+//! Handles scheduled events when idle time is skipped: some limit how far the clock can jump, and others are postponed.
 
 use super::jump::Shift;
 use super::{REPLICATION_ROUNDS, beat_of};
@@ -11,19 +11,20 @@ use crate::node::leaders;
 use crate::world::queue::EventQueue;
 use crate::world::{ScheduledEvent, SimWorld};
 
-/// The effect of a jump on a pending event.
+/// What happens to a scheduled event when idle time is skipped.
 #[derive(Debug, Clone, Copy)]
 enum Treatment {
-    /// The event may change something, so the jump ends before it.
+    /// The event may change something, so time is skipped only up to the event.
     Limits,
-    /// The event belongs to the heartbeats, and is delayed by the length of the jump.
+    /// The event is part of the heartbeat exchange, and is postponed by the skipped time.
     Moves,
-    /// A poll with this period that would find nothing new. Its rounds during the jump are left out.
+    /// The event is a check that repeats with this period and would find nothing new. Its repetitions in the skipped
+    /// time are omitted.
     Repeats(u64),
 }
 
 impl SimWorld {
-    /// The earliest time at which anything but routine can happen outside the cores.
+    /// Returns the earliest time at which the simulated network or machines may change, and so end the idle period.
     pub(super) fn next_change(&mut self, round_trip: u64) -> u64 {
         let restarts = self.last_sent.iter().flatten().filter_map(beat_of).any(|beat| beat.back_within_ms.is_some());
         if self.conditions != NetworkConditions::default() || self.witness_is_counting(round_trip, restarts) {
@@ -42,12 +43,13 @@ impl SimWorld {
         self.queue.iter().filter(|(_, event)| on_lan(event)).map(|(at, _)| at).min()
     }
 
-    /// Decides what a jump does to a pending event. `since` is the time of the baseline.
+    /// Decides how skipping idle time affects a scheduled event. `since` is the time of the first snapshot of the
+    /// cores.
     fn treatment(&mut self, event: &ScheduledEvent, since: u64) -> Treatment {
         let repeats_if = |idle: bool, period: u64| if idle { Treatment::Repeats(period) } else { Treatment::Limits };
         let moves_if = |idle: bool| if idle { Treatment::Moves } else { Treatment::Limits };
         match event {
-            // A frozen node's events are postponed anyway. The end of the freeze already limits the jump.
+            // A frozen node's events are postponed anyway, and time is never skipped past the end of the freeze.
             _ if self.postponed_until(event).is_some() => Treatment::Repeats(1),
             ScheduledEvent::Arrive { parcel: frame, .. } => moves_if(matches!(frame, InFlightFrame::Lazy(..))),
             ScheduledEvent::Witness { traffic, .. } => {
@@ -69,7 +71,7 @@ impl SimWorld {
         }
     }
 
-    /// Moves everything periodic outside the cores. The clock has not jumped yet.
+    /// Postpones periodic events and frames in flight by the skipped time. Must be called before the clock is advanced.
     pub(super) fn shift_pending(&mut self, shift: Shift<'_>, since: u64) {
         let now = self.now;
         let target = self.now + shift.span;

@@ -41,7 +41,7 @@ pub enum RunEvent {
 pub struct ActualPlacement {
     /// The nodes on which the address is up.
     pub holders: Vec<usize>,
-    /// The holders that clients reach, and on which the whole group runs and is not being stopped.
+    /// The nodes in `holders` that clients can reach, and on which the whole group runs and is not being stopped.
     pub servers: Vec<usize>,
 }
 

@@ -11,7 +11,7 @@ const WHY: &str = "a reader of the code cannot look it up";
 /// The names of documents that are not in the repository.
 const EXTERNAL_DOCUMENTS: [&str; 4] = ["DESIGN", "QUIRKS", "INVARIANTS", "reference FD"];
 
-/// Returns the violations of this rule.
+/// Reports comments that cite a file outside the repository, or a simulator seed.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for file in &tree.files {
@@ -59,7 +59,7 @@ fn rust_comment<'a>(source: &RustSource, index: usize, line: &'a str) -> Option<
     line.match_indices("//").map(|(at, _)| at).find(ends).and_then(|at| line.get(at..))
 }
 
-/// Words that are the path of a page or of a source file.
+/// Returns the words of a comment that look like the path of a document or a source file.
 fn cited_paths(comment: &str) -> impl Iterator<Item = &str> {
     let is_path = |c: char| c.is_alphanumeric() || matches!(c, '/' | '.' | '-' | '_');
     comment

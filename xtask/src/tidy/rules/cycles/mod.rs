@@ -8,7 +8,8 @@ use crate::tidy::source::RustSource;
 use crate::tidy::tree::SourceTree;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The core has a stricter limit: each file is a component, and only a rule and its types may form a cycle.
+/// The crates with a stricter limit on import cycles: each file counts separately, and a cycle may only link a piece of
+/// decision logic with its types.
 const CORE: [&str; 3] = ["crates/types", "crates/guard", "crates/core"];
 
 /// Source files by module path.
@@ -16,7 +17,7 @@ type Modules<'a> = BTreeMap<String, &'a RustSource>;
 /// The components that each component imports.
 type ImportGraph = BTreeMap<String, BTreeSet<String>>;
 
-/// Returns the violations of this rule.
+/// Reports import cycles that span too many modules.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut crates: BTreeMap<&str, Modules<'_>> = BTreeMap::new();
     for (file, source) in tree.rust().filter(|(_, source)| source.shipped().next().is_some()) {
@@ -39,7 +40,8 @@ fn check_crate(name: &str, modules: &Modules<'_>) -> Vec<TidyViolation> {
         graph.keys().map(|component| (component.as_str(), reached_from(component, &graph))).collect();
     let limit = match name {
         _ if CORE.contains(&name) => 3,
-        // The simulator's files all extend `World` with methods and state. This limit may only decrease.
+        // The simulator needs a large import cycle, because its files all extend `SimWorld`. This limit may only
+        // decrease.
         "crates/sim" => 22,
         _ => 4,
     };
@@ -60,14 +62,15 @@ fn check_crate(name: &str, modules: &Modules<'_>) -> Vec<TidyViolation> {
     findings
 }
 
-/// Returns a module's component. Each submodule of `commands` is a component of its own.
+/// Returns the unit that a module counts as in an import cycle: usually its top-level module, but each submodule of
+/// `commands` counts separately.
 fn component(name: &str, module: &str) -> String {
     let is_command = module.split("::").next() == Some("commands");
     let depth = if CORE.contains(&name) { usize::MAX } else { 1 + usize::from(is_command) };
     module.split("::").take(depth).collect::<Vec<_>>().join("::")
 }
 
-/// Returns the components that one imports, directly or indirectly.
+/// Returns the components that `component` imports, directly or indirectly.
 fn reached_from<'a>(component: &'a str, graph: &'a ImportGraph) -> BTreeSet<&'a str> {
     let mut reached = BTreeSet::new();
     let mut next = vec![component];

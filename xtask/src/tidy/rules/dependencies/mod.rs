@@ -60,7 +60,7 @@ const ALLOWED_IN_TESTS: [(&str, &str); 2] = [("crates/host", "drivers"), ("crate
 const RESTRICTED: [(&str, &str); 2] =
     [("systole_lab", "crates/systole/src/commands/demo"), ("systole_sim", "crates/systole/src/commands/rehearse")];
 
-/// Returns the violations of this rule.
+/// Reports dependencies between workspace crates that the architecture does not allow.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for file in &tree.files {

@@ -8,7 +8,7 @@ use crate::tidy::tree::{SourceTree, TextFile};
 
 const WHY: &str = "readers stop trusting documentation with broken references";
 
-/// Returns the violations of this rule.
+/// Reports broken local links and unknown make targets in Markdown files.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let targets = make_targets(tree);
     let mut findings = Vec::new();

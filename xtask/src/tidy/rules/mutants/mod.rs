@@ -9,7 +9,7 @@ use crate::tidy::tree::{SourceTree, TextFile};
 
 const WHY: &str = "a mutant that no longer applies tests nothing";
 
-/// Returns the violations of this rule.
+/// Reports entries of the mutation-testing catalogue that do not match exactly one place in the code.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let files = tree.files.iter().filter(|file| file.path.starts_with(DIRECTORY) && file.path.ends_with(".mutants"));
     files.flat_map(|file| in_file(tree, file)).collect()

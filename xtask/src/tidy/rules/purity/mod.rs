@@ -57,7 +57,7 @@ const WORDS: [&str; 28] = [
 ];
 const HASHES: [&str; 2] = ["HashMap", "HashSet"];
 
-/// Returns the violations of this rule.
+/// Reports uses of clocks, IO, randomness or hash ordering in the crates that must be deterministic.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for (file, source) in tree.rust().filter(|(file, _)| PURE.iter().any(|p| file.path.starts_with(p))) {

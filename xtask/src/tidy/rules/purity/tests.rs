@@ -1,4 +1,4 @@
-//! Tests of purity.
+//! Tests of the rule that keeps clocks, IO and randomness out of the deterministic crates.
 
 use super::check;
 use crate::tidy::testing::{places, tree};

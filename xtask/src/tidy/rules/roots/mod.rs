@@ -9,7 +9,7 @@ use crate::tidy::tree::SourceTree;
 
 const WHY: &str = "memory safety is reviewed in one small crate";
 
-/// Returns the violations of this rule.
+/// Reports uses of `unsafe` outside systole-sys, and other crates' roots that do not forbid it.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for (file, source) in tree.rust().filter(|(file, _)| !file.path.starts_with("crates/sys/")) {

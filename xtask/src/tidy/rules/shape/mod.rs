@@ -13,7 +13,7 @@ const FILE_MAX: usize = 400;
 /// The maximum length in lines of a function that is not a test.
 const FUNCTION_MAX: usize = 100;
 
-/// Returns the violations of this rule.
+/// Reports files and functions that are too long, and Rust files without a header comment.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for file in tree.files.iter().filter(|file| file.rust.is_some() || file.path.ends_with(".sh")) {

@@ -13,9 +13,9 @@ const IN_CODE: [(&str, &str); 3] =
 const WHY_LEFTOVER: &str = "untracked work is never finished";
 const WHY_PATH: &str = "it exists on one machine only";
 
-/// Returns the violations of this rule.
+/// Reports markers of unfinished work, and absolute paths that exist on only one machine.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
-    // The strings are assembled, so that this file passes its own rule.
+    // Build the forbidden strings from parts, so that this file does not contain them itself.
     let markers = [["FIX", "ME"].concat(), ["XX", "X"].concat()];
     let directories = ["work", "root"].map(|name| format!("/{name}/"));
     let mut findings = Vec::new();

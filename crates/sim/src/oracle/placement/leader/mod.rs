@@ -8,7 +8,7 @@ use crate::world::SimWorld;
 use systole_types::{GroupId, Input, LeaderState};
 
 impl SimWorld {
-    /// Records the leader checks among a core's inputs.
+    /// Records the result if `input` tells the node's core where an application's leader is.
     pub(crate) fn note_lead(&mut self, index: usize, input: &Input) {
         let led = &mut self.oracle.observations[index].leader_checks;
         match input {
@@ -24,12 +24,13 @@ impl SimWorld {
         self.oracle.observations[index].leader_checks.get(&id).copied().unwrap_or_default()
     }
 
-    /// Does the group follow no leader, or is this node the leader as far as it knows?
+    /// Returns whether `follow=` lets the node run the group: either the option is not set, or the node believes that
+    /// it is the application's leader.
     pub(crate) fn may_run_led(&self, index: usize, group: usize) -> bool {
         !self.plan.groups()[group].follows || self.reported_lead(index, group) == LeaderState::Here
     }
 
-    /// Checks the start of a group that the node does not hold yet.
+    /// Checks that a node starts a `follow=` group only if it was reported to be the application's leader.
     pub(crate) fn check_led_start(&mut self, index: usize, group: usize) {
         if !self.may_run_led(index, group) {
             let lead = self.reported_lead(index, group);
@@ -38,7 +39,7 @@ impl SimWorld {
         }
     }
 
-    /// Checks that a stop for a leader change agrees with the leader check.
+    /// Checks that a node stops a group because the application's leader moved only if its last leader check says so.
     pub(crate) fn check_led_release(&mut self, index: usize, id: GroupId, to: Option<usize>) {
         let Some(group) = self.plan.groups().iter().position(|g| g.id == id) else {
             return;
@@ -50,7 +51,7 @@ impl SimWorld {
         }
     }
 
-    /// Checks that no group stays on a follower while the leader could run it.
+    /// Checks that no `follow=` group stays on another node while the node with the application's leader could run it.
     pub(crate) fn check_led(&mut self) {
         for group in self.following() {
             for index in 0..self.nodes.len() {

@@ -1,4 +1,5 @@
-//! Tests of W4: following the leader is accepted, and failing to follow it is reported.
+//! Tests the check of invariant W4: a group that moves with its application's leader passes, and one that does not is
+//! reported.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::network::SimLinkKind;

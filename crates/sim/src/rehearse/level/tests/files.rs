@@ -1,10 +1,11 @@
-//! Generates configurations from a seed, to compare the rule with the rehearsal.
+//! Generates random configurations, for comparing the computed protection level with the simulated one.
 
 use crate::random::SeededRandom;
 use systole_config::{ConfigSources, Configuration, HostFacts, ParseResult, SourceFile, read};
 
 const NODES: [&str; 5] = ["ada", "bob", "cyd", "dan", "eve"];
-/// Address lifetimes that end well before deadtime, just before it, and after it; and times that allow no lifetime.
+/// Timing settings under which a dead daemon's addresses expire well before `deadtime`, just before it, after it, or
+/// never.
 const TIMINGS: [&str; 10] = [
     "#@ profile tutorial",
     "#@ profile tutorial",
@@ -17,7 +18,7 @@ const TIMINGS: [&str; 10] = [
     "keepalive 100ms\ndeadtime 400ms",
     FAST,
 ];
-/// The times of `#@ profile fast`, which itself refuses a single link.
+/// The timing of `#@ profile fast`, written out because that profile is rejected if there is only one link.
 const FAST: &str = "keepalive 10ms\ndeadtime 30ms";
 const NETWORKS: [&str; 4] =
     ["bcast DEV", "ucast DEV 192.0.2.2", "mcast DEV 239.0.0.1 694 1 0", "ucast6 DEV 2001:db8::2"];
@@ -33,18 +34,21 @@ const OPTIONS: [(&str, u64); 8] = [
     ("#@ fastdead 300ms", 100),
 ];
 
-/// Something that helps in the rehearsal, and that the rule deliberately does not count.
+/// A feature that improves the simulated protection level, but that the level computed from the configuration
+/// deliberately ignores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Uncounted {
-    /// A fence raises the level for shared disks only.
+    /// Fence devices without a shared disk. They raise the computed protection level only for shared disks.
     FencesWithoutDisk,
-    /// The rehearsal starts with each group on its home node, so it misses that the other node has no fence.
+    /// Only the home node has a fence device. The simulation starts each group on its home node, so it misses that the
+    /// other node cannot be fenced.
     OneFence,
-    /// The simulated application never has two leaders. Nothing is known of the real one.
+    /// A group follows an application's leader. The simulated application never has two leaders, but a real one might.
     Leader,
     /// A serial link that is too slow for deadtime still carries some heartbeats.
     SlowLink,
-    /// The simulated kernel removes an address 1 s late, and the rule allows for 1.3 s.
+    /// Addresses expire only just in time: the simulated kernel removes them 1 s late, but the computed protection
+    /// level assumes 1.3 s.
     LateExpiry,
 }
 

@@ -1,5 +1,5 @@
-//! Compares the rule for the protection level with the rehearsal, on generated configurations. They must agree, except
-//! that the rule may be lower if the configuration has something [`Uncounted`](files::Uncounted).
+//! Compares the computed protection level with the simulated one, on generated configurations. They must agree, except
+//! that the computed level may be lower if the configuration has something [`Uncounted`](files::Uncounted).
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod files;
@@ -18,7 +18,8 @@ fn start_cluster(files: &GeneratedFiles) -> RehearsalCluster {
     RehearsalCluster::start(ClusterPlan::of(&files.read())).unwrap_or_else(|why| panic!("{why}{files}"))
 }
 
-/// The catalogue has partitions only where there is a quorum. A fence that stands in for one must survive them too.
+/// Returns the faults to simulate. The standard list has full partitions only for clusters with a quorum, so one is
+/// added where fencing replaces the quorum.
 fn incidents(cluster: &RehearsalCluster) -> Vec<RehearsedIncident> {
     let mut all = cluster.catalogue();
     if cluster.plan().third().is_none() && cluster.plan().ceiling.level() > 2 {
@@ -38,8 +39,8 @@ fn incidents(cluster: &RehearsalCluster) -> Vec<RehearsedIncident> {
     all
 }
 
-/// Plays most faults once instead of at several moments, which leaves time for more configurations. After a killed daemon the
-/// overlap can be so short that the moment decides, so those faults are played as `rehearse` plays them.
+/// Finds the protection level by simulation. To save time, most faults run only once. Link faults after a killed daemon
+/// run at several moments, as in `systole rehearse`, because their split brain can be brief enough to miss.
 fn rehearsed(cluster: &RehearsalCluster, seed: u64) -> RehearsedLevel {
     let mut rows = Vec::new();
     for incident in incidents(cluster) {
@@ -58,7 +59,8 @@ fn rehearsed(cluster: &RehearsalCluster, seed: u64) -> RehearsedLevel {
     RehearsedLevel::of(cluster.plan(), &rows)
 }
 
-/// Writes each possible change into ha.cf, the smallest first, and returns the first that helps in the rehearsal.
+/// Tries each possible change to ha.cf, the smallest first, and returns the first that raises the simulated protection
+/// level.
 fn rehearsed_raise(files: &GeneratedFiles, seed: u64) -> Option<LevelUpgrade> {
     let safeguards = files.read().safeguards();
     let spare = spare_link(&safeguards.links);
@@ -74,12 +76,14 @@ fn rehearsed_raise(files: &GeneratedFiles, seed: u64) -> Option<LevelUpgrade> {
     })
 }
 
-/// The level on which both agree, or `None` if the files are a deliberate exception.
+/// Checks that the computed and simulated protection levels agree for a seed's configuration. Returns the level, or
+/// `None` if the configuration is a deliberate exception.
 fn compare(seed: u64) -> Result<Option<(u8, bool)>, String> {
     let files = GeneratedFiles::drawn(seed);
     let cluster = match RehearsalCluster::start(ClusterPlan::of(&files.read())) {
         Ok(cluster) => cluster,
-        // A cluster that never serves has no rehearsal to compare with. `check` must have warned about it.
+        // A cluster that never starts its groups cannot be simulated. That is acceptable only if `systole check` warns
+        // about its short lease.
         Err(_) if files.has_short_lease() => return Ok(None),
         Err(why) => return Err(format!("seed {seed}: {why}{files}")),
     };
@@ -115,7 +119,8 @@ fn the_rule_agrees_with_the_rehearsal() {
     let differences: Vec<&str> =
         results.iter().filter_map(|result| result.as_ref().err()).map(String::as_str).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
-    // Every level, level 0 with and without a proposal, and a deliberate exception.
+    // The seeds must cover every protection level, level 0 with and without a proposed fix, and a configuration exempt
+    // from the comparison (`None`).
     let expected =
         [None, Some((0, false)), Some((0, true))].into_iter().chain((1..=4).map(|level| Some((level, false))));
     assert_eq!(results.into_iter().flatten().collect::<BTreeSet<_>>(), expected.collect());

@@ -1,5 +1,5 @@
-//! A core as a flat list of numbers, taken through its serde implementation. Two snapshots show what a core renews with every
-//! heartbeat, and a core can be rebuilt with those numbers advanced. The core needs no code for this.
+//! Captures a core's state as a flat list of numbers, using only its serde implementation. Comparing two snapshots
+//! shows which numbers change with every heartbeat, so that idle time can be skipped by advancing them.
 
 mod reader;
 mod writer;
@@ -9,7 +9,7 @@ use std::fmt::Display;
 use systole_core::Cluster;
 use thiserror::Error;
 
-/// A field of a struct that is not written to the state like all others.
+/// Marks a struct field that is missing from a snapshot's `state`: it was either skipped or written to `log`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Exception {
     Skipped,
@@ -30,11 +30,12 @@ pub(super) struct CoreSnapshot {
     pub(super) state: SnapshotStream,
     /// The records of recent heartbeats. They are kept apart because they grow while nothing happens.
     pub(super) log: SnapshotStream,
-    /// Each with the position of its field among all fields of all structs.
+    /// The fields that were skipped or written to `log`, each with its position among all serialised fields.
     exceptions: Vec<(usize, Exception)>,
 }
 
-/// The core holds a value that this format cannot express. Its idle time is then simulated in full.
+/// The error for a core whose state contains a value that a snapshot cannot express. Idle time is then simulated in
+/// full.
 #[derive(Debug, Error)]
 #[error("the state of the core does not fit a snapshot")]
 pub(super) struct UnsupportedState;
@@ -48,7 +49,7 @@ impl CoreSnapshot {
         Ok(writer.snapshot)
     }
 
-    /// Do the two differ only in numbers and logs?
+    /// Returns whether two snapshots have the same structure, and so differ only in their integers and heartbeat logs.
     pub(super) fn has_shape_of(&self, other: &CoreSnapshot) -> bool {
         self.state.shape == other.state.shape && self.exceptions == other.exceptions
     }

@@ -1,4 +1,4 @@
-//! Reads a snapshot back.
+//! A serde deserialiser that rebuilds a core from its snapshot.
 
 use super::{CoreSnapshot, Exception, SnapshotStream, UnsupportedState};
 use serde::de::value::U32Deserializer;
@@ -75,7 +75,7 @@ impl<'de> SnapshotReader<'de> {
         Ok(u128::from_le_bytes(*bytes))
     }
 
-    /// Counts a field, and returns what is special about it.
+    /// Advances to the next struct field, and returns whether the writer skipped it or put it in the log stream.
     fn begin_field(&mut self) -> Option<Exception> {
         self.fields += 1;
         match self.exceptions {

@@ -14,9 +14,10 @@ pub(super) struct SnapshotWriter {
 /// The lists of the core that grow with every heartbeat.
 #[derive(Clone, Copy)]
 enum GrowingList {
-    /// Serves retransmissions to a legacy peer only, and no rehearsal has one. It is written empty.
+    /// The list is written as empty. It is needed only to retransmit to a Linux-HA Heartbeat peer, which rehearsals
+    /// never have.
     Dropped,
-    /// Leases count from its entries.
+    /// The list is kept in the snapshot, because leases are timed from its entries.
     Kept,
 }
 
@@ -29,7 +30,7 @@ const GROWING_LISTS: [(&str, &str, GrowingList); 3] = [
 
 pub(super) struct FieldWriter<'a> {
     writer: &'a mut SnapshotWriter,
-    /// The field of this struct that is a log.
+    /// The name and kind of the struct's field that grows with every heartbeat, if it has one.
     log: Option<(&'static str, GrowingList)>,
 }
 
@@ -38,7 +39,7 @@ impl SnapshotWriter {
         self.snapshot.state.shape.push(byte);
     }
 
-    /// Lengths and variant indexes, of which nearly all fit one byte.
+    /// Writes a length or a variant index. Nearly all are small, and take one byte.
     fn count(&mut self, count: usize) {
         match u8::try_from(count) {
             Ok(small) if small < u8::MAX => self.byte(small),
@@ -99,7 +100,8 @@ impl<'a> ser::Serializer for &'a mut SnapshotWriter {
         Ok(())
     }
 
-    /// The core's only `u128` is a bitmap of recent heartbeats, which must not be mistaken for a moment.
+    /// Writes a `u128` as plain bytes. The core's only one is a bitmap of recent heartbeats, which must not be mistaken
+    /// for a timestamp.
     fn serialize_u128(self, value: u128) -> WriteResult {
         self.snapshot.log.shape.extend_from_slice(&value.to_le_bytes());
         Ok(())
@@ -200,7 +202,8 @@ elements!(SerializeTupleVariant: serialize_field);
 elements!(SerializeMap: serialize_key, serialize_value);
 
 impl FieldWriter<'_> {
-    /// Counts a field, and returns which kind of log it is, if any. A log is followed by a call of `swap_streams`.
+    /// Starts a struct field, and returns its kind if it is a list that grows with every heartbeat. The caller must
+    /// call `swap_streams` after writing such a list.
     fn begin(&mut self, name: &str) -> Option<GrowingList> {
         self.writer.fields += 1;
         match self.log {
