@@ -7,7 +7,8 @@
 use std::path::Path;
 use std::{env, fs, io};
 
-/// Code that stays resident even if the recording did not run it, so that a failover need not wait for the disk.
+/// The crates whose code stays in memory even if `link-order.txt` does not list it, so that a failover need not wait
+/// for the disk.
 const REAL_TIME_CRATES: [&str; 4] = ["systole_heart", "systole_core", "systole_guard", "systole_wire"];
 /// These linkers do not support `INSERT` in linker scripts.
 const UNSUPPORTED_LINKERS: [&str; 3] = ["gold", "mold", "wild"];

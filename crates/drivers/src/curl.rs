@@ -18,7 +18,7 @@ const NOBODY: u32 = 65534;
 const PROXY: [&str; 4] = ["https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY"];
 /// Separates the body of a response from its status on standard output.
 const STATUS_MARKER: &str = "\n--status ";
-/// The bytes kept from the end of a truncated output, because the status is there.
+/// How many bytes are kept from the end of curl's output when it is truncated. The HTTP status is printed there.
 const TAIL: usize = 8192;
 
 /// An HTTP client that runs curl.
@@ -54,7 +54,8 @@ impl Curl {
         Curl { proxy, files: Vec::new() }
     }
 
-    /// Gives the path under which curl can read this content, although only root may read the file that it came from.
+    /// Copies `content` into an in-memory file and returns its path for curl, which runs as `nobody` and cannot read
+    /// root's files.
     ///
     /// # Errors
     /// There is no memory or no file descriptor for it.
@@ -73,7 +74,7 @@ impl Curl {
     pub async fn request(&self, options: &str, most: u64) -> Result<HttpResponse, CurlError> {
         let ended = self.run(&[options.to_owned()], most).await?;
         let output = String::from_utf8_lossy(&ended.stdout);
-        // The last marker, since the body may hold one.
+        // Split at the last status marker, because the response body may contain the same text.
         let response = output.rsplit_once(STATUS_MARKER).and_then(|(body, line)| response(body, line.trim_end()));
         match response {
             Some(response) if ended.status.success() => Ok(response),
@@ -111,7 +112,8 @@ impl Curl {
         })
     }
 
-    /// The options go through a pipe, because everybody can read a command line.
+    /// Runs curl with `options` on its standard input, because they may hold secrets and every user can read a command
+    /// line.
     async fn output(&self, options: &str, most: u64) -> io::Result<Output> {
         let mut command = Command::new("curl");
         command.args(["-q", "--config", "-"]).current_dir("/").kill_on_drop(true);

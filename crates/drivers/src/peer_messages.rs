@@ -34,14 +34,15 @@ pub enum PeerMessage {
     Paused(u64),
     /// The sender's heart process crashed and all its resources are stopped. Its goodbye follows.
     Died,
-    /// The sender and the receiver both ran that group until that time, in milliseconds since 1970.
+    /// The sender and the receiver both ran `group` until `at_ms`, in milliseconds since 1970.
     SplitBrain {
         group: GroupId,
         at_ms: u64,
     },
-    /// `systole cleanup` has cleared the split brain and the unreachable ports of that group, or of all.
+    /// `systole cleanup` has cleared the reports of a split brain and of unreachable ports, for the given group or for
+    /// all groups.
     Cleanup(Option<GroupId>),
-    /// Ports to probe, and results.
+    /// Messages of the standby's service probe: which ports to probe, and the results.
     Probe(Vec<ProbeMessage>),
 }
 

@@ -35,8 +35,8 @@ impl ServiceReporter {
 
     /// Reports a temporary state until the returned guard is dropped.
     pub fn under_way(&self, place: ResourcePosition, service: &str, what: ServiceActivity) -> ActivityGuard<'_> {
-        // Use separate sources: a cancelled health check may be dropped after a stop has begun, and must not clear that
-        // state.
+        // Report health checks and jobs under separate sources. A cancelled health check may be dropped after a stop
+        // has begun, and must not clear the "stopping" state.
         let source =
             if matches!(what, ServiceActivity::Degraded(_)) { FindingSource::HealthCheck } else { FindingSource::Job };
         self.write(source, place, service, Some(what));

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// Runs until it is done or dropped.
+/// A background task that is aborted when this handle is dropped.
 #[derive(Debug)]
 #[must_use]
 pub struct Task(JoinHandle<()>);
@@ -27,7 +27,7 @@ impl Drop for Task {
     }
 }
 
-/// Tests a condition after each `pause`. False if it is not met `within` that time.
+/// Polls `condition` at intervals of `pause`. Returns false if it is not met before the timeout `within`.
 pub async fn poll_until(within: Duration, pause: Duration, condition: impl Fn() -> bool) -> bool {
     let end = tokio::time::Instant::now() + within;
     while !condition() {
@@ -39,7 +39,7 @@ pub async fn poll_until(within: Duration, pause: Duration, condition: impl Fn() 
     true
 }
 
-/// Clones share one value. A task that panics does not lock the others out.
+/// A value behind a mutex, shared by all clones. A task that panics does not lock the others out.
 #[derive(Debug, Default)]
 pub struct Locked<T>(Arc<Mutex<T>>);
 

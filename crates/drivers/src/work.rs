@@ -31,14 +31,14 @@ pub enum TaskReport {
     },
     /// An event for the log and the history that the hands process observed itself.
     Event(Event),
-    /// A finding, which stays open until `Resolved` is sent with the same key.
+    /// A lasting problem, which stays open until `Resolved` is sent with the same key.
     Found(Finding),
     Resolved(FindingKey),
-    /// Replaces the list of findings from one monitor. The monitor does its own logging.
+    /// Replaces the list of problems that one monitor reports. The monitor does its own logging.
     Listed(FindingSource, Vec<FindingDetail>),
 }
 
-/// A monitor that reports its findings as a list.
+/// A monitor that reports all its current problems as one list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FindingSource {
     AddressConflicts,
@@ -62,6 +62,7 @@ pub trait GroupExecutor {
     fn spares_for(&self) -> Option<Duration>;
     /// Determines the current state of every group. Cancel safe.
     fn inspect_all(&mut self) -> impl Future<Output = Vec<(GroupId, GroupCondition)>>;
-    /// Cancels all jobs and stops every group that is not spared. Returns true if they are verified to be stopped.
+    /// Cancels all jobs and stops every group, except those that `spare` keeps running. Returns true if the groups are
+    /// verified to be stopped.
     fn release_everything(&mut self) -> impl Future<Output = bool>;
 }

@@ -28,7 +28,8 @@ const DEAD_WITHIN: Duration = Duration::from_secs(1);
 const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for opening the links, including name resolution.
 const OPEN_WITHIN: Duration = Duration::from_millis(500);
-/// Longer than the interval at which closed links are retried.
+/// The step by which the links' clock is advanced to force a retry. It is longer than the retry interval of a closed
+/// link.
 const AGAIN_NS: u64 = 3_000_000_000;
 /// The polling interval of all waits in this module.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -41,8 +42,8 @@ pub async fn send_goodbye(startup: &StartupMessage, messages: Vec<Message>, sess
     let startup = startup.clone();
     let task = tokio::task::spawn_blocking(move || {
         ensure_heart_is_dead(&startup.run_dir)?;
-        // The same file that heart read. If it has changed meanwhile, the peer refuses the goodbye, which
-        // does no harm.
+        // Read the same authkeys file as the crashed heart process. If it has changed since, the peer rejects the
+        // goodbye message, which does no harm.
         let keys = keys::of_file(&startup.configuration.directory.join("authkeys"))?;
         let core = &startup.configuration.core;
         send(
@@ -125,7 +126,7 @@ fn send(startup: &StartupMessage, mut session: WireSession, messages: &[Message]
         died.iter().flat_map(|died| others.clone().map(|to| Message { to: Some(to.clone()), ..died.clone() }));
     for message in &to_each.chain(messages.iter().cloned()).collect::<Vec<_>>() {
         let written = session.write(message, &stamp, None, links.has_serial_link())?;
-        // Do not send as a heartbeat: a serial link keeps only the newest of those.
+        // Use the ordered queue, not the heartbeat queue, in which a serial link keeps only the newest message.
         links.send(written, QueueClass::Ordered, now);
     }
     while !links.is_flushed() && Instant::now() < end {

@@ -1,4 +1,5 @@
-//! The open findings of this node: the single source for `status`, the status page, metrics and notifications.
+//! The unresolved problems ("findings") of this node: the single source for `status`, the status page, metrics and
+//! notifications.
 //!
 //! To add a finding, send `TaskReport::Found` where the problem arises, and `TaskReport::Resolved` when it is resolved.
 //! The heart process sends `ToHands::Found`. Both also reach the log and the history. See `systole_protocol::health`
@@ -14,21 +15,21 @@ use tokio::time::Instant;
 /// A start or stop is reported only once it has taken this long.
 const LONG_MS: u64 = 10_000;
 
-/// The open findings of this node.
+/// The unresolved problems of this node, as shown in the status.
 #[derive(Debug, Clone, Default)]
 pub struct OpenFindings {
     pub found: NodeFindings,
-    /// The list from each monitor, and when it last changed.
+    /// The problems that each monitor currently reports, and when its list last changed.
     listed: BTreeMap<FindingSource, (Instant, Vec<FindingDetail>)>,
 }
 
 impl OpenFindings {
-    /// Starts with the findings of the heart process.
+    /// Creates the list with the problems that the heart process has already found.
     pub fn of(findings: Vec<Finding>) -> OpenFindings {
         OpenFindings { found: NodeFindings { findings }, listed: BTreeMap::new() }
     }
 
-    /// Returns the current findings, with up-to-date durations.
+    /// Returns the current problems, with up-to-date durations for slow starts and stops.
     pub fn snapshot(&self) -> NodeFindings {
         let aged = |mut detail, since: &Instant| {
             if let FindingDetail::Service(ServiceFinding {
@@ -45,7 +46,7 @@ impl OpenFindings {
         NodeFindings { findings: listed.chain(self.found.findings.iter().cloned()).collect() }
     }
 
-    /// Replaces the list from one monitor.
+    /// Replaces the list of problems that the monitor `source` reports.
     pub fn list(&mut self, source: FindingSource, all: Vec<FindingDetail>) {
         if all.is_empty() {
             self.listed.remove(&source);
@@ -54,7 +55,7 @@ impl OpenFindings {
         }
     }
 
-    /// Adds or replaces a finding. Returns true if its key is new.
+    /// Adds a problem, or replaces the one with the same key. Returns true if the key is new.
     pub fn add(&mut self, finding: Finding) -> bool {
         let all = &mut self.found.findings;
         match all.iter_mut().find(|known| known.about == finding.about) {
@@ -69,7 +70,7 @@ impl OpenFindings {
         }
     }
 
-    /// Removes and returns the finding with this key.
+    /// Removes and returns the problem with the key `about`.
     pub fn remove(&mut self, about: &FindingKey) -> Option<Finding> {
         let at = self.found.findings.iter().position(|known| known.about == *about)?;
         Some(self.found.findings.remove(at))

@@ -155,7 +155,8 @@ async fn run<W: GroupExecutor + readiness::RunnerSource>(
     };
     let lock_result = inbox.dispatch_during(lock::take(&startup.run_dir, log_waiting)).await;
     let (exit_event, _lock) = match lock_result {
-        // This process has started nothing. The previous one stops whatever still runs.
+        // The heart process exited before this process got the lock, so nothing was started here. The previous hands
+        // process stops whatever still runs.
         Err(exit_event) => (exit_event, None),
         Ok(lock) => {
             let lock = lock.with_context(|| format!("cannot create a lock file in {}", startup.run_dir.display()))?;
@@ -232,7 +233,8 @@ async fn inspect_and_serve<W: GroupExecutor>(inbox: &mut Inbox, group_executor: 
     }
     match inbox.dispatch_during(group_executor.inspect_all()).await {
         Ok(found) => {
-            // Send the address placements before `Ready`, or the core could start a group that has no interface yet.
+            // Tell the heart process each group's interfaces before sending `Ready`, or it could start a group that has
+            // no interface yet.
             inbox.drain_reports();
             inbox.gap_statistics.all().into_iter().for_each(|gaps| inbox.send_to_heart(ToHeart::Input(gaps)));
             if let Some(stored_maintenance) = stored_maintenance {
@@ -254,13 +256,14 @@ async fn inspect_and_serve<W: GroupExecutor>(inbox: &mut Inbox, group_executor: 
     }
 }
 
-/// Stops all resources after a crash of the heart process, which no longer renews this node's claims.
+/// Stops all resources after a crash of the heart process, because no heartbeats tell the peers any more that this node
+/// runs them.
 async fn stop_after_heart_crash<W: GroupExecutor>(inbox: &mut Inbox, group_executor: &mut W, startup: &StartupMessage) {
     let died_at = tokio::time::Instant::now();
     // Heartbeat logs this exact line, and administrators search for it.
     inbox.log.line(LogLevel::Crit, "Emergency Shutdown: Master Control process died.");
     inbox.log.line(LogLevel::Crit, "The heart process exited unexpectedly; stopping all resources on this node.");
-    // Nothing can interrupt this: the bridge is closed and signals are only logged.
+    // Nothing can interrupt this stop: the socket to the heart process is closed, and signals are only logged.
     let released = inbox.dispatch_during(group_executor.release_everything()).await;
     inbox.drain_reports();
     let released = match await_adoption(inbox, group_executor, startup).await {

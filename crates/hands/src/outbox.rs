@@ -1,5 +1,5 @@
-//! Writes messages to the heart process. Messages for peers are paced, because both nodes drop those that exceed the
-//! relay's rate limit.
+//! Writes messages to the heart process. Messages that it relays to peers are paced, because the heart processes of
+//! both nodes drop those above a rate limit.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep_until};
 
-/// The interval between peer messages. The relay passes one per 10 ms.
+/// The interval between messages for peers. The heart process relays at most one per 10 ms.
 const GAP: Duration = Duration::from_millis(15);
 /// The queue limit. Dropping is safe, because any message between nodes may be lost.
 const WAITING_MAX: usize = 64;
 
-/// Runs until either end is gone.
+/// Writes `messages` to the heart process until its socket or the channel closes.
 pub async fn write(mut heart: impl AsyncWrite + Unpin, mut messages: UnboundedReceiver<ToHeart>) {
     let mut for_peers = VecDeque::new();
     let mut next_at = Instant::now();

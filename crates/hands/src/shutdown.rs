@@ -17,10 +17,11 @@ use zbus::{Connection, OwnedFd, Proxy};
 /// The reconnect interval. D-Bus and logind may start later than the daemon, or be restarted.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Hands over whenever a shutdown is announced. Where there is no logind, systemd stops us and the services at once.
+/// Moves this node's groups to the peer whenever logind announces a shutdown. Without logind, systemd stops the daemon
+/// and the services at the same time.
 pub async fn hand_over(requests: mpsc::Sender<HeartRequest>) {
     loop {
-        // Without a bus or logind nothing is announced; that is no fault.
+        // Ignore errors: a system without D-Bus or logind simply announces no shutdowns.
         let _ = listen(&requests).await;
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
@@ -47,12 +48,12 @@ async fn listen(requests: &mpsc::Sender<HeartRequest>) -> zbus::Result<()> {
             let who = "logind (system shutdown)".to_owned();
             let request = HeartRequest { request: ClusterRequest::Standby { which: GroupSelection::All }, who, reply };
             if requests.send(request).await.is_ok() {
-                // Refused or done: there is nothing more to wait for.
+                // Let the shutdown continue once the switchover has finished or been refused.
                 let _ = answer.await;
             }
             delay = None;
         } else if delay.is_none() {
-            // The shutdown was called off.
+            // The shutdown was cancelled, so take the inhibitor lock again for the next one.
             delay = self::inhibit_shutdown(&logind).await?;
         }
     }
@@ -64,7 +65,7 @@ async fn inhibit_shutdown(logind: &Proxy<'_>) -> zbus::Result<Option<OwnedFd>> {
     // Do not auto-start logind: if it is not running, it announces no shutdown anyway.
     let delay: Option<OwnedFd> = logind.call_with_flags("Inhibit", MethodFlags::NO_AUTO_START, &arguments).await?;
     if let Some(delay) = &delay {
-        // A service that inherits it would hold up the next shutdown.
+        // Close the inhibitor lock on exec, because a service that inherited it would delay the next shutdown.
         rustix::io::fcntl_setfd(delay, FdFlags::CLOEXEC).map_err(|e| zbus::Error::Failure(e.to_string()))?;
     }
     Ok(delay)

@@ -73,7 +73,7 @@ pub async fn serve(page: StatusPageUnit, reports: UnboundedSender<TaskReport>) {
                 return;
             }
             Err(why) => {
-                // Only a remark, because no service depends on the page.
+                // Report the failure only as a remark, because no service depends on the status page.
                 let finding = Finding::new(about, format!("#@ web: cannot serve the status page: {why}"));
                 let _ = reports.send(TaskReport::Found(Finding { remark: true, ..finding }));
             }
@@ -112,7 +112,8 @@ impl StatusPageUnit {
                 return Ok(None);
             }
             let _ = std::fs::remove_file(self.run_dir.join(TOKEN_FILE));
-            // An enabled unit returns to its default address.
+            // `#@ web` was removed, so stop the unit. If it is enabled in systemd, start it again on its default
+            // address.
             let enabled = self.unit.is_enabled().await;
             self.act(AgentAction::Stop).await?;
             if enabled {

@@ -84,7 +84,7 @@ pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
         let level = if std::env::var_os("JOURNAL_STREAM").is_some() { "<0>" } else { "" };
         eprintln!("{level}systoled: {fallback_reason}");
     }
-    // Load the module before the process becomes real-time and may no longer fork.
+    // Load the watchdog's kernel module now, before the process becomes real-time and may no longer fork.
     if configuration.watchdog.as_deref().and_then(watchdog::inspect) == Some(watchdog::WatchdogProblem::Missing) {
         watchdog::load();
     }
@@ -118,7 +118,7 @@ fn skip_unconfigured_boot(paths: &Paths) -> Option<ExitCode> {
         return None;
     }
     eprintln!("systoled: not started: {why}");
-    // To systemd, a service that ends before it is ready has failed.
+    // Report readiness before exiting, because systemd treats a service that exits before it is ready as failed.
     manager.send(&[SystemdMessage::Status(&why), SystemdMessage::Ready]).ok()?;
     Some(ExitCode::from(NO_FILES))
 }

@@ -2,13 +2,13 @@
 
 use std::collections::VecDeque;
 
-/// Bytes that are kept of each end.
+/// How many bytes are kept from the beginning of a process's output, and how many from its end.
 const HALF: usize = 32 * 1024;
 
 /// Lines and characters of output that fit into a log line.
 const TAIL_LINES: usize = 3;
 const TAIL_CHARS: usize = 300;
-/// Longer output keeps its beginning and this many characters of its end.
+/// When output is shortened for a log line, its beginning and this many characters of its end are kept.
 const END_CHARS: usize = 150;
 const GAP: &str = " ... ";
 
@@ -49,7 +49,7 @@ impl OutputCapture {
         let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
         let text = lines.get(lines.len().saturating_sub(TAIL_LINES)..).unwrap_or_default().join(" | ");
         let mut clean: Vec<char> = text.chars().map(|c| if c.is_control() { '?' } else { c }).collect();
-        // A long error begins with its cause, and may end with its fix.
+        // Cut out the middle of a long error message, because it begins with its cause and may end with its fix.
         if clean.len() > TAIL_CHARS {
             clean.splice(TAIL_CHARS - END_CHARS - GAP.len()..clean.len() - END_CHARS, GAP.chars());
         }

@@ -232,7 +232,8 @@ impl ServiceAgent {
         }
     }
 
-    /// Whether a successful start needs no verification. A oneshot unit is inactive after a successful start.
+    /// Whether a successful start is trusted without a status check, as for Apache and systemd units. Such a check
+    /// would fail for a oneshot unit, which is inactive after its start.
     pub fn proves_its_start(&self) -> bool {
         matches!(self.kind, AgentKind::Apache(_) | AgentKind::Systemd(_))
     }
@@ -340,7 +341,8 @@ impl ServiceAgent {
         self.limits().await.stop
     }
 
-    /// Queries the service's state, and passes it on to its replica, if any.
+    /// Queries the service's state. If the service has replicated data, also reports the state to the local replica's
+    /// driver.
     pub async fn status(&self, process_lock: &ProcessLock) -> AgentStatus {
         let limits = self.limits().await;
         let state = match &self.kind {
@@ -356,7 +358,7 @@ impl ServiceAgent {
         state
     }
 
-    /// Whether its status is known to be able to report "stopped".
+    /// Whether the service's `status` action is known to be able to report "stopped". A script must have done so once.
     pub fn was_seen_stopped(&self) -> bool {
         !matches!(self.kind, AgentKind::Script(_)) || self.seen_stopped.load(Relaxed)
     }
@@ -409,7 +411,7 @@ fn period(monitor: Option<MonitorInterval>) -> Option<Duration> {
     }
 }
 
-/// Start and stop are judged by the exit code alone.
+/// Converts a finished start or stop process into a result. Only its exit code decides whether the action succeeded.
 fn judge(action: AgentAction, finished: FinishedProcess) -> Result<ActionOutput, ActionFailure> {
     if finished.status.success() {
         return Ok(ActionOutput { output: finished.output.last_lines(), leftover: finished.leftover });

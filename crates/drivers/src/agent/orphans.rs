@@ -12,14 +12,14 @@ const DIRECTORY: &str = "agents";
 
 static RUNNING: OnceLock<PathBuf> = OnceLock::new();
 
-/// Kills the agents of the previous incarnation, and starts recording those of this one.
+/// Kills the agent processes left by the daemon's previous run, and starts recording the agents of the current run.
 pub fn kill_previous(run_dir: &Path) {
     if RUNNING.get().is_some() {
-        // The recorded agents belong to this incarnation.
+        // This function has already run, so the recorded agents belong to the current daemon and must not be killed.
         return;
     }
     let directory = run_dir.join(DIRECTORY);
-    // If this fails, agents still run but are not recorded.
+    // If the directory cannot be created, agents still run but their pids are not recorded.
     let _ = std::fs::create_dir(&directory);
     kill_recorded(&directory);
     let _ = RUNNING.set(directory);

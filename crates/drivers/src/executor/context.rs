@@ -30,7 +30,7 @@ impl ExecutorContext {
         let _ = self.reports.send(TaskReport::Log { level, text });
     }
 
-    /// Reports a milestone in the timeline of a group's last decision.
+    /// Reports that a group has reached `stage`, for the timeline of the last decision to start or stop it.
     pub fn reached(&self, group: GroupId, stage: DecisionStage) {
         let _ = self.reports.send(TaskReport::Reached { group, stage });
     }

@@ -75,7 +75,7 @@ pub struct UnverifiedStart {
     pub error: MemberStartError,
 }
 
-/// Returns the outcome of a stop that left `stuck` behind.
+/// Returns the outcome of a stop job, given the resources that could not be stopped (`stuck`).
 pub fn stop_outcome(stuck: &[StuckMember]) -> JobOutcome {
     if stuck.is_empty() {
         JobOutcome::Done

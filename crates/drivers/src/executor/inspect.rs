@@ -41,7 +41,8 @@ impl GroupRunner {
             _ => GroupCondition::Partial,
         };
         if condition == GroupCondition::Stopped {
-            // Forget the previous definition if its addresses are absent too: its services may belong to another group.
+            // Forget the group's definition from before a configuration change if its old addresses are absent too,
+            // because its old services may now belong to another group.
             self.runs_previous_definition();
         }
         let condition = match condition {
@@ -75,7 +76,8 @@ impl GroupRunner {
         condition
     }
 
-    /// Whether a warm service has stopped, or the failed service still fails its health check.
+    /// Whether a warm service (one that runs on all nodes) has stopped, or a service that failed earlier still fails
+    /// its health check.
     async fn has_unhealthy_service(&self) -> bool {
         for member in self.members.iter().filter(|member| member.is_warm()) {
             if matches!(self.state(member).await, Some(AgentStatus::Stopped)) {

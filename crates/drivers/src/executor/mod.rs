@@ -55,7 +55,7 @@ pub struct Executor {
     pub groups: BTreeMap<GroupId, Arc<GroupRunner>>,
     replicas: BTreeMap<GroupId, GroupReplicas>,
     running: BTreeMap<GroupId, RunningJob>,
-    /// Groups that the last daemon ran, and that are no longer in haresources.
+    /// Groups that the daemon's previous run had started, but that are no longer in haresources.
     dropped: Vec<reload::RemovedGroup>,
     /// The groups that keep running without the heart process, as during maintenance, and until when.
     spared: (BTreeSet<GroupId>, Option<Instant>),
@@ -68,7 +68,7 @@ pub struct Executor {
 pub struct ExecutorOptions {
     pub limits: Option<ActionTimeouts>,
     pub mailer: Mailer,
-    /// The directory for state that the next incarnation needs.
+    /// The directory for state that the daemon needs again after a restart.
     pub run_dir: Option<PathBuf>,
 }
 
@@ -187,7 +187,7 @@ impl Executor {
                     true
                 }
                 JobKind::Start | JobKind::Warm => outcome == JobOutcome::Done,
-                // Warm services keep running.
+                // `Yield` leaves the warm services running, because they also run on a standby.
                 JobKind::Yield => runner.memory().ready,
                 JobKind::Stop | JobKind::Cool | JobKind::Inspect | JobKind::Announce => false,
             };
@@ -225,15 +225,16 @@ impl Executor {
         self.shared.network.addresses.lock().leases.extend(&specs, until_ns);
     }
 
-    /// Leaves `groups` running for `lifetime_s`, so that the next incarnation can adopt them.
+    /// Leaves `groups` running for `lifetime_s` seconds, so that the daemon can adopt them after its restart.
     pub fn leave(&mut self, groups: &[GroupId], since_ns: u64, lifetime_s: u32) {
-        // Without a daemon, services must not outlive their addresses. Another node takes over then, and both would
-        // write to the same disk.
+        // If no daemon returns, the services must stop when their addresses expire. Another node takes over then, and
+        // both nodes would write to the same disk.
         let left = Duration::from_secs(seconds_left(lifetime_s, since_ns).into());
         if self.spares_for().is_none() {
             self.spared = (groups.iter().copied().collect(), Some(Instant::now() + left));
         }
-        // Maintenance of other groups lasts longer than these may run, so stop these on a timer.
+        // Other groups are in maintenance, which lasts longer than `lifetime_s`. So stop the groups that are not in
+        // maintenance on their own timer.
         let ending = groups.iter().filter(|group| !self.spared.0.contains(*group));
         for runner in ending.filter_map(|group| self.groups.get(group).cloned()) {
             tokio::spawn(async move {
@@ -241,7 +242,7 @@ impl Executor {
                 runner.release().await
             });
         }
-        // Stop reporting and repairing changes.
+        // The daemon is about to exit, so stop the background tasks that monitor and repair resources.
         self.watchers.clear();
         self.replicas.values().for_each(GroupReplicas::suspend);
         for runner in groups.iter().filter_map(|group| self.groups.get(group)) {

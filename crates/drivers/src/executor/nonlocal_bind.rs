@@ -6,7 +6,8 @@ use std::net::IpAddr;
 use std::path::Path;
 
 impl GroupRunner {
-    /// Returns the fix if a non-local bind may have caused the start failure `why`.
+    /// Returns advice if the start failure `why` may come from binding to a service address that this node does not
+    /// have.
     pub fn nonlocal_bind_advice(&self, why: &str) -> Option<String> {
         let specs = self.specs();
         let here = kernel::present(&specs).ok()?;

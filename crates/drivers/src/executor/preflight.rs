@@ -27,15 +27,16 @@ const FIRST: FixedTimer = FixedTimer::new("preflight-first", Duration::from_secs
 const PERIOD: FixedTimer = FixedTimer::new("preflight-period", Duration::from_secs(60));
 /// A failed check is repeated sooner, to confirm the fault or to show its repair.
 const AGAIN: FixedTimer = FixedTimer::new("preflight-retry", Duration::from_secs(15));
-/// The pause between two services, to spread the load.
+/// The pause between the preflight checks of two services, to spread the load.
 const APART: Duration = Duration::from_millis(200);
-/// A starting service writes its pid file, its log and its state below these.
+/// The directories that are checked for free space, because a starting service writes its pid file, log and state
+/// there.
 const DIRECTORIES: [&str; 4] = ["/run", "/tmp", "/var/log", "/var/lib"];
 /// A file system with fewer free bytes is full.
 const FREE_MIN: u64 = 256 * 1024;
 
 impl GroupRunner {
-    /// Returns this node's preflight and standby findings.
+    /// Returns the problems that this node has found when checking its own readiness to take over.
     pub fn standby(&self) -> &StandbyFindings {
         &self.shared.standby
     }
@@ -113,7 +114,8 @@ async fn service_problem(group: &str, before: &[GroupMember], agent: &ServiceAge
     })
 }
 
-/// The reason why the kernel would refuse one of the addresses. A missing interface or carrier is reported by the group's fitness.
+/// Returns why the kernel would refuse one of the IPv6 addresses. A missing interface or carrier is not checked here,
+/// because it already marks the node as unable to run the group.
 pub fn address_problem(specs: &[AddressSpec]) -> Option<Ipv6Unavailable> {
     specs.iter().filter(|spec| spec.ip.is_ipv6()).find_map(|spec| {
         let ip = spec.ip;

@@ -20,7 +20,8 @@ const FILE: &str = "lines";
 /// The file with removed groups that are still being stopped.
 const GONE: &str = "gone";
 
-/// Reads the groups of the previous incarnation. Returns `None` if the file is missing or incompatible.
+/// Reads the group definitions saved by the daemon's previous run. Returns `None` if the file is missing or
+/// incompatible.
 pub fn read(run_dir: &Path) -> Option<Vec<ResourceGroup>> {
     state::load_runtime::<Vec<ResourceGroup>>(run_dir, FILE)
 }
@@ -45,7 +46,7 @@ impl GroupsFile {
         &self.run_dir
     }
 
-    /// Writes both files.
+    /// Writes the file of current groups and the file of removed groups that are still being stopped.
     pub(super) fn write(&self) -> std::io::Result<()> {
         let mut groups = self.groups.clone();
         let mut gone = Vec::new();
@@ -76,7 +77,7 @@ impl GroupsFile {
 pub(super) struct RemovedGroup {
     runner: Arc<GroupRunner>,
     group: ResourceGroup,
-    /// Whether the previous incarnation had begun to stop it.
+    /// Whether the daemon's previous run had begun to stop this group.
     was_ending: bool,
 }
 
@@ -94,7 +95,7 @@ pub fn dropped(before: &[ResourceGroup], groups: &[ResourceGroup]) -> Vec<Resour
     before.iter().filter(|old| !going_on.contains(&old.id)).cloned().collect()
 }
 
-/// Returns the removed groups, including those that the previous incarnation was still stopping.
+/// Returns the groups removed from haresources, including those that the daemon's previous run was still stopping.
 pub(super) fn to_drop(
     run_dir: &Path,
     before: &[ResourceGroup],
@@ -122,12 +123,14 @@ impl GroupRunner {
         if earlier.conclude_stop(StopScope::All, &stuck) != JobOutcome::Done {
             return Err(stuck);
         }
-        // Forget them only after the stop, so that a job that cancels this one can finish it.
+        // Forget the removed resources only after they have stopped. If a new job cancels this one, it can then finish
+        // stopping them.
         self.forget_earlier();
         Ok(())
     }
 
-    /// Whether the group is active here under its previous definition. If it is not, forgets that definition.
+    /// Whether the group runs on this node as it was defined before haresources changed. If not, forgets the old
+    /// definition.
     pub(super) fn runs_previous_definition(&self) -> bool {
         let Some(earlier) = self.memory().earlier.clone() else { return false };
         let specs = [self.specs(), earlier.specs()].concat();

@@ -50,20 +50,21 @@ pub struct RunnerState {
     pub up: BTreeSet<usize>,
     /// The process group that each member's start left running.
     pub leftovers: BTreeMap<usize, LeftoverGroup>,
-    /// The member whose failure was reported last, until it is stopped; and when.
+    /// The index of the resource that failed last, until it is stopped, and the time of its failure.
     pub failed: Option<usize>,
     pub failed_at: Option<Instant>,
     /// Members that were stopped since the last start, or left to another group that has the same service.
     pub released: BTreeSet<usize>,
-    /// The warm members were started here, or found running by a start, and not stopped since.
+    /// Whether the group's warm services, which run on all nodes, were started here or found running by a start job,
+    /// and not stopped since.
     pub ready: bool,
-    /// Whether the warm members are verified to be stopped.
+    /// Whether the group's warm services, which normally run on all nodes, are verified to be stopped on this one.
     pub cold: bool,
     /// Members that have reported running since their last start or stop.
     pub reported_running: BTreeSet<usize>,
-    /// Members that have reported running in this incarnation, which shows that their status works.
+    /// Members that have reported running since the daemon started, which shows that their `status` action works.
     pub ever_reported_running: BTreeSet<usize>,
-    /// Members that have passed a health check in this incarnation.
+    /// Members that have passed a health check since the daemon started.
     pub passed_check: BTreeSet<usize>,
     /// Whether the group was found running, and the heart process has not yet confirmed that it may stay.
     pub adopted: bool,
@@ -71,7 +72,7 @@ pub struct RunnerState {
     pub earlier: Option<Arc<GroupRunner>>,
     /// When each member's last start action ran, in clock ticks since boot. Its processes were created then.
     pub start_ticks: BTreeMap<usize, RangeInclusive<u64>>,
-    /// The search for stray services that is under way.
+    /// The task that is checking whether any of the group's services run on this node although it is the standby.
     pub standby_check: Option<Task>,
     announcing: Option<Task>,
     monitoring: Option<Task>,
@@ -103,7 +104,7 @@ impl RunnerState {
 pub struct GroupRunner {
     pub id: GroupId,
     pub key: String,
-    /// The name of the group in findings. Log lines use the key.
+    /// The name of the group in problem reports. Log lines use `key` instead.
     pub label: String,
     pub members: Vec<GroupMember>,
     pub process_lock: ProcessLock,
@@ -128,7 +129,8 @@ impl GroupRunner {
         let process_lock = ProcessLock::default();
         let memory = Locked::default();
         let mut services = members.iter().filter(|member| matches!(member, GroupMember::Agent(_))).peekable();
-        // Draining needs every service to be warm. Otherwise it would only delay the start on the peer.
+        // Draining connections in a switchover needs every service to run on both nodes (warm). Otherwise draining
+        // would only delay the start on the peer.
         let possible = pair && services.peek().is_some() && services.all(GroupMember::is_warm);
         let handover =
             possible.then(|| Handover::new(group.id, shared.network.probes.clone(), shared.network.filter.clone()));
@@ -234,7 +236,7 @@ impl GroupRunner {
         self.shared.services.under_way((self.id, index), &agent.resource, what)
     }
 
-    /// Records a milestone in the timeline of the group's last decision.
+    /// Records that the group has reached `stage`, for the timeline of the last decision to start or stop it.
     pub fn reached(&self, stage: DecisionStage) {
         self.shared.reached(self.id, stage);
     }
@@ -245,7 +247,7 @@ impl GroupRunner {
         memory.presence != GroupPresence::Absent || self.is_warm() && !memory.cold
     }
 
-    /// Whether the group has warm members.
+    /// Whether the group has warm services, which also run on the standby nodes.
     pub fn is_warm(&self) -> bool {
         self.members.iter().any(GroupMember::is_warm)
     }
@@ -295,7 +297,7 @@ impl GroupRunner {
         }
     }
 
-    /// Leaves the addresses in place for `seconds`, so that the next incarnation can adopt them.
+    /// Leaves the addresses in place for `seconds`, so that the daemon can adopt them after its restart.
     pub fn leave_addresses(&self, seconds: u32) {
         if let Some(handover) = &self.handover {
             handover.end();
@@ -305,7 +307,8 @@ impl GroupRunner {
         }
     }
 
-    /// Resumes announcing adopted addresses, once the heart process has confirmed that they may stay.
+    /// Resumes announcing addresses left by the daemon's previous run, once the heart process has confirmed that they
+    /// may stay.
     pub fn announce_adopted(&self) {
         if !self.memory().adopted {
             return;

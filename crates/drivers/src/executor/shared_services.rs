@@ -39,7 +39,8 @@ struct SharedServiceUsage {
 pub struct SharedServices(BTreeMap<String, Arc<SharedService>>);
 
 impl SharedServices {
-    /// Finds the shared services. `before` are the groups of the previous incarnation, which may still be running.
+    /// Finds the services that several groups share. `before` are the groups of the daemon's previous run, which may
+    /// still be running.
     pub fn of(groups: &[ResourceGroup], before: &[ResourceGroup]) -> SharedServices {
         let mut found: BTreeMap<String, (Vec<&Resource>, usize)> = BTreeMap::new();
         for group in groups.iter().chain(before) {
@@ -184,19 +185,20 @@ impl GroupRunner {
         all.into_iter().filter(|(runner, _)| runner.id != self.id).collect()
     }
 
-    /// Another group that needs the service here.
+    /// Returns another group that needs the shared service at index `at` on this node.
     pub fn other_user(&self, at: usize) -> Option<Arc<GroupRunner>> {
         self.sharers(at).into_iter().find(|(runner, at)| runner.needs(*at)).map(|(runner, _)| runner)
     }
 
-    /// Whether this group is active or warm on this node and has not released the service.
+    /// Whether this group needs the shared service on this node: the group is active here or keeps the service running
+    /// on standby, and has not released it.
     fn needs(&self, at: usize) -> bool {
         let memory = self.memory();
         let warm = self.members.get(at).is_some_and(GroupMember::is_warm) && !memory.cold;
         (memory.presence == GroupPresence::Present || warm) && !memory.released.contains(&at)
     }
 
-    /// Whether another group on this node accounts for the service running.
+    /// Whether the shared service is expected to run because another group that uses it is on this node.
     pub fn runs_for_other_group(&self, at: usize) -> bool {
         let is_here = |runner: &GroupRunner| {
             runner.memory().presence == GroupPresence::Present

@@ -1,4 +1,4 @@
-//! Reports the results of preflight and standby checks as findings.
+//! Reports the problems that this node finds when it checks its own readiness to take over.
 
 use crate::task::Locked;
 use crate::work::TaskReport;
@@ -7,7 +7,7 @@ use systole_types::readiness::SafeguardHealth;
 use systole_types::readiness::standby::{StandbyEvidence, StandbyFault};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// Turns the results of this node's checks of itself into evidence and findings.
+/// Stores the results of this node's preflight and standby checks, and reports failed checks as lasting problems.
 #[derive(Debug)]
 pub struct StandbyFindings {
     pub evidence: Locked<StandbyEvidence>,
@@ -15,7 +15,7 @@ pub struct StandbyFindings {
 }
 
 impl StandbyFindings {
-    /// Starts without any findings.
+    /// Creates an empty record of check results. Problems are sent to `reports`.
     pub fn new(reports: UnboundedSender<TaskReport>) -> StandbyFindings {
         StandbyFindings { evidence: Locked::default(), reports }
     }
@@ -44,7 +44,7 @@ impl StandbyFindings {
     }
 }
 
-/// Returns the text of the finding for a failed preflight check.
+/// Returns the message that reports a failed preflight check.
 pub fn cannot_take_over(what: &str, why: &dyn std::fmt::Display) -> String {
     format!("{what} would fail to start on this node in a failover: {why}")
 }

@@ -21,12 +21,13 @@ use systole_types::JobOutcome;
 
 /// How many times a start is retried after being killed from outside.
 const KILLED_MAX: usize = 2;
-/// After a failed start, a primary waits this long for the peer to catch up. Then the start is tried again here.
+/// After a failed group start, how long the local primary database stays up for the peer's replica to catch up. Then
+/// the start is retried on this node.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 const CATCH_UP_POLL: Duration = Duration::from_millis(50);
 
 impl GroupRunner {
-    /// Starts only the warm members.
+    /// Starts only the group's warm services, which run on standby nodes too.
     pub async fn warm(&self) -> JobOutcome {
         self.memory().cold = false;
         if let Err(stuck) = self.stop_failed().await {
@@ -90,7 +91,7 @@ impl GroupRunner {
     /// Returns whether a member had failed.
     async fn stop_failed(&self) -> Result<bool, StuckMember> {
         let Some(failed) = self.memory().failed else { return Ok(false) };
-        // On a standby only the warm members run.
+        // On a standby, only the warm services (those that run on all nodes) are running and need a stop.
         let held = self.is_held();
         for (index, member) in self.members.iter().enumerate().skip(failed).rev() {
             if !matches!(member, GroupMember::Mail(_)) && (held || member.is_warm()) {
@@ -124,7 +125,8 @@ impl GroupRunner {
                 }
                 Ok(false)
             }
-            // The warm service was monitored until this job began. If it has died since, monitoring will notice.
+            // This service already runs on the standby (warm) and was monitored until this job began, so skip its
+            // start. If it has died since, monitoring will notice.
             GroupMember::Agent(agent) if agent.is_warm() && self.memory().ready => Ok(false),
             GroupMember::Agent(agent) => {
                 let service_guard = self.lock_shared_service(index).await;
@@ -143,7 +145,8 @@ impl GroupRunner {
         match agent.status(&self.process_lock).await {
             AgentStatus::Running | AgentStatus::Degraded(_) => return Ok(false),
             AgentStatus::Absent(status) => return Err(MemberStartError::AgentAbsent { status }),
-            // Starting is idempotent, and reports the cause if the fault is real.
+            // The status is unclear, so start the service anyway: a start is idempotent, and reports the cause of a
+            // real fault.
             AgentStatus::Unknown(why) | AgentStatus::Partial(why) => {
                 self.log(LogLevel::Warn, format!("{}: {why}", agent.resource))
             }
@@ -241,7 +244,8 @@ impl GroupRunner {
         Ok(())
     }
 
-    /// A primary that has committed without its replica must stay up until that is in sync, or the group could not go back.
+    /// Waits for the peer's replica to catch up before a failed start is rolled back. If the local primary stopped with
+    /// writes that the replica lacks, the group could not move back to the peer.
     async fn let_peer_catch_up(&self, failed: usize, why: &str) {
         let is_needed = || {
             (0..failed)

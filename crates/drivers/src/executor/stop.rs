@@ -21,11 +21,11 @@ use tokio::time::Instant;
 
 /// The delays between stop attempts. The last is Heartbeat's; the first are shorter because many faults are brief.
 const RETRY: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(400), Duration::from_secs(1)];
-/// No new attempt starts after this time.
+/// How long a failed stop is retried. No new attempt starts after this time.
 const RETRY_WINDOW: Duration = Duration::from_secs(60);
 /// How long to wait for a service's processes to exit after SIGTERM, and again after SIGKILL.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The polling interval while waiting for them.
+/// The polling interval while waiting for a service's processes to exit after a signal.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The members that a stop applies to.

@@ -40,7 +40,7 @@ impl FenceAgent {
     /// Queries the power state with `status`, because `monitor` does not check the node's plug.
     pub async fn power_state(&self) -> Result<PowerState, FenceError> {
         let (status, output) = self.call("status").await?;
-        // A failing shell or Python also exits with 2, but prints something else.
+        // Exit code 2 means "off", but a failing shell or Python also exits with 2. So check the output too.
         let is_off = output.trim().is_empty() || output.to_ascii_lowercase().contains("status: off");
         match status.code() {
             Some(0) => Ok(PowerState::On),
@@ -81,7 +81,7 @@ impl FenceAgent {
     }
 
     fn failed(&self, action: &'static str, status: ExitStatus, output: &str) -> FenceError {
-        // The exit code of an agent does not tell this cause from others.
+        // Recognise an untrusted certificate by the agent's output, because it has no exit code of its own.
         let distrusts =
             ["certificate verify failed", "SSL certificate problem"].iter().any(|text| output.contains(text));
         let hint = if distrusts { "; for a self-signed certificate, add ssl_insecure=1" } else { "" };

@@ -48,7 +48,7 @@ pub struct FenceDriver {
     device: FenceDevice,
 }
 
-/// A device with its secrets, for one use.
+/// A fence device whose secrets have been read, ready for one operation.
 enum OpenedDevice {
     Http(HttpFence),
     Agent(FenceAgent),
@@ -62,7 +62,8 @@ impl FenceDriver {
         fences.map(|fence| FenceDriver { node: node.clone(), device: fence.device.clone() }).collect()
     }
 
-    /// Changes whenever the device might switch another machine, and holds no secret.
+    /// Returns a hash of the node's name and the device's identity. It changes whenever the device might control a
+    /// different machine, and contains no secret.
     pub fn fingerprint(&self) -> String {
         STANDARD.encode(Sha256::digest(format!("{}\n{}", self.node, self.device.identity())))
     }
@@ -72,7 +73,7 @@ impl FenceDriver {
         self.device.every
     }
 
-    /// Returns true if `other` names the same plug.
+    /// Returns true if the fence device `other` switches the same power outlet as this one.
     pub fn is_same_plug(&self, other: &FenceDevice) -> bool {
         self.device.is_same_plug(other)
     }

@@ -32,7 +32,7 @@ pub enum FenceError {
     Timeout(Duration),
     #[error("the request was interrupted")]
     Interrupted,
-    /// Says which package to install.
+    /// The fence program is not installed. The text says which package provides it.
     #[error("{0}")]
     MissingProgram(String),
     #[error("cannot run {program}: {reason}")]

@@ -28,8 +28,8 @@ pub struct DeviceHealth {
     pub refusal_unsaved: bool,
 }
 
-/// The last attempt to power the node off. Only a good response between two failures distinguishes a refusal from a
-/// dead device.
+/// The outcome of the last attempt to power the node off. A device counts as refusing, rather than dead, only if it
+/// answers a status request between two failed attempts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FenceAttempt {
     NotFailed,
@@ -94,7 +94,7 @@ impl DeviceHealth {
         Some(SafeguardCheck::of_fence(self.about().identifier(), &node, &self.switch_test, poll))
     }
 
-    /// Returns the finding about this device, or its resolution.
+    /// Returns a report that this fence device is failing, or else that its problem is resolved.
     pub fn report(&self) -> TaskReport {
         let about = self.about();
         let FenceDeviceStatus { node, device, .. } = &self.known;
@@ -104,7 +104,7 @@ impl DeviceHealth {
         TaskReport::Found(Finding::new(about, text))
     }
 
-    /// Records a status request. `known`: some device knows the node.
+    /// Records the result of a status request. `known` is true if any of the fence devices controls the node.
     pub fn record(&mut self, poll: DevicePoll, known: bool) {
         self.spare = known && poll == DevicePoll::Answered(PowerState::Foreign);
         let is_on = matches!(poll, DevicePoll::Answered(PowerState::On | PowerState::Unknown));
@@ -122,7 +122,8 @@ impl DeviceHealth {
                 (self.false_off, self.last_success, self.known.fails) =
                     (true, None, Some(super::FenceError::FalseOff.to_string()))
             }
-            // A node that really is off does not restore trust in the device.
+            // This device once reported a live node as off. Another "off", even a true one, does not restore trust in
+            // it.
             DevicePoll::Answered(PowerState::Off) if self.false_off => {}
             DevicePoll::Answered(power) => {
                 self.failing_since = None;
@@ -142,7 +143,7 @@ impl DeviceHealth {
         self.attempt = if failure.is_some() { FenceAttempt::Failed } else { FenceAttempt::NotFailed };
     }
 
-    /// Records that no good answer has come since that moment, while a request is still under way.
+    /// Marks the device as failing from the time `since`, because its status request is still unanswered.
     pub fn record_overdue(&mut self, since: Instant) {
         self.failing_since = Some(since);
         self.known.fails.get_or_insert_with(|| format!("no response within {}", span(ms(since.elapsed()))));

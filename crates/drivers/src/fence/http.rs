@@ -34,7 +34,7 @@ impl HttpFence {
         let mut request = |name, PowerRequest { url: address, body }: &PowerRequest| {
             let mut options = url(name, address, &mut secrets)? + &common;
             options.extend(http.method.iter().map(|method| option("request", method)));
-            // Without a length some servers refuse a POST.
+            // Send an empty body if none is configured, because some servers refuse a POST without `Content-Length`.
             let empty = http.method.as_deref().is_some_and(|method| method.starts_with('P')).then(String::new);
             if let Some(body) = body.as_ref().map(|body| secrets.read(body)).transpose()?.or(empty) {
                 if body.starts_with(['{', '[']) && !common.to_ascii_lowercase().contains("\"content-type:") {
@@ -139,7 +139,7 @@ fn common(http: &HttpFenceConfig, secrets: &mut Secrets) -> Result<String, Fence
         options += &option("header", &format!("Authorization: Bearer {}", secrets.read(token)?));
     }
     if let Some((user, password)) = &http.login {
-        // Basic or Digest, as the server asks.
+        // With `anyauth`, curl uses Basic or Digest authentication, whichever the server asks for.
         options += &(option("user", &format!("{}:{}", secrets.read(user)?, secrets.read(password)?)) + "anyauth\n");
     }
     Ok(options)

@@ -64,7 +64,8 @@ pub fn text_of(path: &Path) -> Result<String, FenceError> {
         .map_err(|error| FenceError::UnreadableFile { path: path.to_owned(), reason: error.to_string() })?;
     let text = if bytes.len() as u64 <= FILE_MAX { plain_text(&bytes) } else { None };
     let text = text.ok_or_else(|| FenceError::NotText(path.to_owned()))?;
-    // The encoding that the device expects cannot be guessed, and a wrong password may lock its account.
+    // Reject invalid UTF-8 outside comments: the encoding that the device expects is unknown, and a wrong password may
+    // lock its account.
     let is_comment = |line: &str| line.starts_with('#') && text.trim().contains('\n');
     if text.lines().any(|line| !is_comment(line) && line.contains(char::REPLACEMENT_CHARACTER)) {
         return Err(FenceError::NotUtf8(path.to_owned()));

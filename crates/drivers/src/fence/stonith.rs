@@ -54,8 +54,8 @@ impl StonithPlugin {
         self.call(&["-T", "reset", &name]).await.map(drop)
     }
 
-    /// Returns the node's name in the plugin's host list. A plugin for a single BMC resets it whatever name it is
-    /// given, and that BMC may be ours.
+    /// Returns the node's name in the plugin's host list, if it is listed. This must be checked, because a plugin for a
+    /// single BMC resets its machine whatever name it is given, and that may be the local node.
     async fn listed(&self) -> Result<Option<String>, FenceError> {
         let hosts = self.call(&["-l"]).await?;
         let is_node = |host: &&str| find_node(std::slice::from_ref(&self.node), host).is_some();

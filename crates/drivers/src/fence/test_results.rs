@@ -54,7 +54,8 @@ impl FenceTestMonitor {
         FenceTestMonitor { node: node.clone(), state_dir: state_dir.to_owned(), devices, shared_disk, reports }
     }
 
-    /// Reloads the results and updates the findings. While the file is unreadable, the previous results apply.
+    /// Reloads the results of `systole fence test` and updates the reported problems. While their file is unreadable,
+    /// the previous results apply.
     pub async fn refresh(&self) {
         self.save_refusals().await;
         let state_dir = self.state_dir.clone();
@@ -95,8 +96,8 @@ impl FenceTestMonitor {
         }
     }
 
-    /// Explains why a test is required, if it is. A passed test also excuses two identical fence lines, because one
-    /// address may lead to a different device from each node.
+    /// Returns why `systole fence test` must be run, if it must. Identical fence lines for two nodes are accepted after
+    /// a passed test, because one address may lead to a different device from each node.
     fn missing_test(&self) -> Option<String> {
         let node = &self.node;
         let is_unproven = |device: &MonitoredDevice| !device.health.lock().switch_test.is_passed();

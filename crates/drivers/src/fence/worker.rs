@@ -16,13 +16,15 @@ use tokio::sync::mpsc::{Receiver, Sender, UnboundedSender};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-/// The first status request is not overdue before this, because the speed of the device is not known yet.
+/// The minimum time before a fence device's first status request counts as overdue. The device's speed is not known
+/// yet.
 const FIRST_OVERDUE: Duration = Duration::from_secs(10);
 const STATUS_WITHIN: Duration = Duration::from_secs(2);
 /// The shortest pause between two good status requests, and the longest between two that fail.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
 const LONGEST_RETRY: Duration = Duration::from_secs(300);
-/// A pause is at least this many times as long as the request before it, so that a slow agent or board is not kept busy.
+/// The pause after a status request is at least this multiple of the request's duration, so that a slow fence agent or
+/// BMC is not kept busy.
 const IDLE_FACTOR: u32 = 5;
 
 /// The polling intervals and delays of a fence task.
@@ -32,7 +34,8 @@ pub struct FenceTiming {
     pub every: Duration,
     /// The delay after the first failed poll. It doubles, because some BMCs lock out a user after repeated failures.
     pub retry: Duration,
-    /// The least time after which a device without a good answer is reported. With `every` it stays below two deadtimes.
+    /// The minimum time without a good answer before a fence device is reported as failing. `every` plus this time
+    /// stays below twice `deadtime`.
     pub overdue: Duration,
     /// The time within which a live node is certain to send a heartbeat.
     pub beat: Duration,
@@ -65,7 +68,7 @@ pub struct FenceWorker {
     timing: FenceTiming,
     /// The devices that were sent an off request. One that timed out may still have executed it.
     powered_off: Vec<usize>,
-    /// When to power those devices on again.
+    /// When to power the node on again through the devices in `powered_off`.
     on_at: Option<Instant>,
 }
 
@@ -121,7 +124,8 @@ impl FenceWorker {
                 () = sleep_until(self.on_at.unwrap_or(test_at)), if self.on_at.is_some() => self.switch_on().await,
                 (begun, took) = test, if self.on_at.is_none() => match took {
                     Some(took) => {
-                        // A single slow answer does not make a slow device.
+                        // Base the pause on the faster of the last two polls, so that one slow answer does not lengthen
+                        // it.
                         test_at = Instant::now() + self.pause_after(took.min(took_before));
                         overdue = (self.pause_after(took) * 3 / 4).max(2 * took);
                         took_before = took;
@@ -225,7 +229,8 @@ impl FenceWorker {
         self.devices.iter().all(|(_, health)| health.lock().answers()).then_some(took)
     }
 
-    /// Reports a device that is overdue, and goes on waiting for it: the timeout of a request may be a minute.
+    /// Requests the device's power state. An overdue device is reported while the request is still pending, because its
+    /// timeout may be a minute.
     async fn request_status(
         &self,
         driver: &FenceDriver,

@@ -25,7 +25,8 @@ const DEADLINE: Duration = Duration::from_secs(2);
 /// A page up to this size is read to its end: some servers complain if a client hangs up earlier.
 const PAGE_MAX: u64 = 64 * 1024;
 
-/// The rate limit for reporting new output with an unchanged result. A program's output may differ every time.
+/// The minimum interval between reports when a leader check's output changes but its result does not. A program's
+/// output may differ every time.
 const REWORDED: Duration = Duration::from_secs(10);
 
 /// Starts the leader check, if the group has one.

@@ -119,7 +119,8 @@ async fn poll_status(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> S
     let Some(period) = agent.interval().await else { return std::future::pending().await };
     let mut pause = FIRST.min(period);
     let mut transition_start = None;
-    // Every replica script has a `status`, so a primary that fails before its first answer has failed.
+    // An ordinary script must report "running" once before its "stopped" counts as a failure. OCF agents and replica
+    // scripts need not, because their status is always implemented.
     if !agent.status_is_exact() && agent.replica.is_none() && !runner.memory().reported_running.contains(&at) {
         if let Err(why) = wait_until_running(runner, at, agent, period, &mut transition_start).await {
             return why.to_string();
@@ -199,7 +200,7 @@ async fn check_status(
     let from = Instant::now();
     let limit = agent.status_limit().await;
     let state = agent.status(&runner.process_lock).await;
-    // For an OCF agent this state is a failure, not a transition.
+    // A partial state is tolerated for a while as starting or stopping. For an OCF agent it always means a failure.
     if let AgentStatus::Partial(state) = &state
         && !agent.status_is_exact()
     {

@@ -20,15 +20,15 @@ pub enum DesiredPresence {
 /// The service addresses that are not as they should be.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct AddressDrift {
-    /// Wanted, and not present.
+    /// Addresses that should be on this node but are absent.
     pub missing: BTreeSet<IpAddr>,
-    /// Absent because their lease has expired.
+    /// Addresses that are absent because their lease has expired.
     pub expired: BTreeSet<IpAddr>,
     /// Wanted, but unusable: the kernel's duplicate address detection has failed.
     pub duplicate: BTreeSet<IpAddr>,
     /// Held addresses in a subnet where a service address is primary and the node's own address is secondary.
     pub ahead: BTreeSet<IpAddr>,
-    /// Present, and not wanted.
+    /// Addresses that are on this node but should not be.
     pub stray: BTreeSet<IpAddr>,
 }
 

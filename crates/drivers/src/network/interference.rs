@@ -24,7 +24,7 @@ pub enum Interference {
 }
 
 impl Interference {
-    /// How many times are tolerated, and within which window.
+    /// Returns how many occurrences of this interference are tolerated, and within which time window.
     pub fn limit(self) -> (usize, Duration) {
         match self {
             Interference::Removed(_) => (3, Duration::from_secs(10)),
@@ -66,7 +66,7 @@ impl InterferenceCounts {
         self.windows.remove(&kind);
     }
 
-    /// Counts one repair of an address or its route for the next audit.
+    /// Counts one repair of an address or its route. The address audit, which runs every second, reads the count.
     pub fn repaired(&mut self, ip: IpAddr) {
         *self.repairs.entry(ip).or_default() += 1;
     }

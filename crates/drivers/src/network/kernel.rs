@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use systole_config::address::AddressSpec;
 use systole_sys::netlink::{Netlink, NextHop};
 
-/// For this long, [`recent`] may miss what another program has changed.
+/// How long [`recent`] caches a snapshot of interfaces and addresses, and so may miss changes by other programs.
 const RECENT: Duration = Duration::from_millis(50);
 
-// A network namespace belongs to a thread, and all tasks of hands run on one.
+// The socket and cache are per thread, like a network namespace. In the daemon, all tasks that use them run on one
+// thread.
 thread_local! {
     static NETLINK: Cell<Option<Netlink>> = const { Cell::new(None) };
     static CACHE: Cell<Option<(Instant, Arc<NetworkSnapshot>)>> = const { Cell::new(None) };
@@ -51,7 +52,7 @@ pub fn changed() {
     CACHE.take();
 }
 
-/// Those of the addresses that are on this machine.
+/// Returns the addresses in `specs` that are configured on this machine.
 pub fn present(specs: &[AddressSpec]) -> Result<Vec<AddressSpec>, NetworkError> {
     let snapshot = recent()?;
     Ok(specs.iter().filter(|spec| snapshot.has(spec)).cloned().collect())

@@ -109,7 +109,8 @@ impl ServiceNetwork {
         self.addresses.lock().release(specs)
     }
 
-    /// Makes addresses usable that an earlier daemon left, and announces them.
+    /// Announces addresses left by the daemon's previous run, after repairing any that failed duplicate address
+    /// detection.
     pub fn announce_adopted(&self, specs: &[AddressSpec]) {
         let mut addresses = self.addresses.lock();
         upkeep::repair::duplicates(&mut addresses);

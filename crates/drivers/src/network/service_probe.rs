@@ -15,7 +15,8 @@ use systole_sys::syn::{PortState, SynProbe};
 use systole_types::readiness::service::{ServiceResponse, ServiceResults, ServiceTarget};
 use tokio::time::sleep;
 
-/// The pauses before answers are read. They wait in the socket, so a stall of this process loses none.
+/// The pauses before the replies to a probe are read. Replies wait in the socket, so none is lost if this process
+/// stalls.
 const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(480)];
 /// The number of neighbours that are probed to find out which node is cut off.
 const NEIGHBOURS: usize = 2;
@@ -127,7 +128,7 @@ impl ServiceProbe {
         else {
             return ArpOutcome::Unsent;
         };
-        // Without the filter more frames are read, with the same result.
+        // Ignore a failure to set the socket filter: more frames are then read, but the result is the same.
         let _ = arp_socket.receive_only(hosts);
         if hosts.iter().filter(|host| arp_socket.request(**host, ProbePriority::Normal) == Ok(ProbeSent::Yes)).count()
             == 0

@@ -40,7 +40,7 @@ pub fn v4(ip: IpAddr) -> Option<Ipv4Addr> {
 }
 
 impl NetworkSnapshot {
-    /// Indexes the kernel's lists.
+    /// Creates a snapshot from the kernel's lists of interfaces and addresses, and indexes the addresses by IP.
     pub fn new(interfaces: Vec<Interface>, addresses: Vec<AssignedAddress>) -> NetworkSnapshot {
         NetworkSnapshot { positions: addresses.iter().map(|on| on.ip).zip(0..).collect(), interfaces, addresses }
     }

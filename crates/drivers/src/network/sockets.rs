@@ -34,7 +34,8 @@ impl ReadReadiness {
 #[derive(Debug)]
 pub struct PacketSocket<T: Send + Sync + 'static> {
     socket: Arc<T>,
-    /// Fields are dropped in their order, so this is the last owner.
+    /// Closes the socket on another thread. Fields are dropped in declaration order, so this field holds the last
+    /// reference.
     _closer: Closer<Arc<T>>,
 }
 

@@ -26,16 +26,18 @@ use tokio::time::{sleep, timeout};
 
 /// Seconds between two tests of a network.
 const PERIOD_S: u32 = 15;
-/// After a start or a move, the first tests follow each other within a second until one has a result.
+/// After a start or a group move, up to this many tests for cached ARP replies run a second apart, until one has a
+/// result.
 const QUICK_TRIES: u32 = 5;
 const ARP_TIMEOUT: Duration = Duration::from_millis(100);
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How many consecutive requests must go unseen, because a full queue may drop one.
+/// How many consecutive ARP requests the active node must miss before a cache is assumed. A full queue may drop a
+/// single one.
 const UNSEEN_IN_A_ROW: u32 = 2;
-/// A peer chooses the keys of the listeners, so their number is bounded.
+/// The limit on listening sockets. One is opened per source address that a peer names, so their number must be bounded.
 const LISTENERS_MAX: usize = 64;
 
-/// The active node's report on the request with that number.
+/// The active node's report on whether it received the standby's ARP request with this `number`.
 #[derive(Debug, Clone)]
 struct PeerReport {
     node: NodeName,
@@ -43,7 +45,8 @@ struct PeerReport {
     seen: bool,
 }
 
-/// Both sides of the test. It ends when dropped.
+/// Tests whether the network answers ARP from a cache, in both roles: standby and active node. Dropping it ends the
+/// tests.
 #[derive(Debug)]
 pub struct ArpSuppression {
     peers: PeerSender,
@@ -74,7 +77,8 @@ impl ArpSuppression {
         ArpSuppression { peers, listeners: BTreeMap::new(), peer_reports: sender, _tester: Task::spawn(tester.run()) }
     }
 
-    /// `peer` has requested `target` from `sender`. Only the node that holds the address replies, and only if it was listening.
+    /// Handles `peer`'s message that it sent an ARP request for `target` from `sender`. This node reports whether it
+    /// saw the request, but only if it has `target` and was already listening.
     pub fn requested(&mut self, peer: NodeName, number: u32, sender: IpAddr, target: IpAddr) {
         let Ok(snapshot) = kernel::recent() else { return };
         let Some(interface) = snapshot.with_ip(target).find_map(|on| snapshot.interface(on.index)) else { return };
@@ -99,7 +103,7 @@ impl ArpSuppression {
     }
 }
 
-/// The standby's side.
+/// The standby's part of the test for cached ARP replies: sends ARP requests and awaits the active node's reports.
 struct SuppressionTester {
     specs: Vec<AddressSpec>,
     peers: PeerSender,
@@ -108,7 +112,7 @@ struct SuppressionTester {
     number: u32,
 }
 
-/// The tests on one interface.
+/// The progress of the tests for cached ARP replies on one interface.
 #[derive(Default)]
 struct SuppressionProgress {
     wait_s: u32,

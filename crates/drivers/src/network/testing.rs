@@ -39,7 +39,7 @@ impl FarHost {
         std::io::Read::read(far.0.stdout.as_mut().unwrap(), &mut [0]).unwrap();
         ip(&format!("link set right netns {}", far.0.id()));
         far.run("ip link set lo up; ip link set right up");
-        // Until then the kernel drops frames silently.
+        // The kernel silently drops frames until both ends of the veth pair are up.
         block_until("both ends are up", || {
             ip("-o link show left").contains("state UP") && far.run("ip -o link show right").contains("state UP")
         });
@@ -47,7 +47,8 @@ impl FarHost {
         far
     }
 
-    /// Adds an address with its prefix length, and blocks until the kernel answers for it. For IPv6 that is deferred work.
+    /// Adds an address with its prefix length, and blocks until the kernel answers for it, which for IPv6 takes a
+    /// moment.
     pub fn add(&self, address: &str) {
         self.run(&format!("ip addr add {address} dev right {}", if address.contains(':') { "nodad" } else { "" }));
         let local_route = format!("local {} ", address.split('/').next().unwrap());

@@ -144,7 +144,7 @@ impl ArpCapture {
         ArpCapture(socket_with(AddressFamily::PACKET, SocketType::RAW, flags, Some(arp)).unwrap())
     }
 
-    /// The announcements since the last call, up to `after_ms` of virtual time from now.
+    /// Waits for `after_ms` of virtual time, and returns the ARP announcements captured since the last call.
     async fn heard_after(&self, after_ms: u64) -> Vec<(u8, [u8; 4])> {
         tokio::time::sleep(Duration::from_millis(after_ms)).await;
         self.heard()
@@ -181,7 +181,7 @@ fn new_address_is_announced_in_both_forms_and_again_after_a_second() {
         assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         assert_eq!(listener.heard_after(100).await, round, "at once");
         assert_eq!(listener.heard_after(800).await, []);
-        // The forms alternate, in case the rate limit allows only one.
+        // ARP requests and ARP replies take turns at going first, in case the rate limit allows only one of the two.
         let [a, b, c, d] = round;
         assert_eq!(listener.heard_after(200).await, [c, d, a, b], "again by itself");
         assert_eq!(fixture.work(0, JobKind::Announce).await, JobOutcome::Done);
@@ -206,8 +206,8 @@ fn an_address_that_expired_on_a_busy_node_is_blamed_on_no_other_program() {
         let now_ns = systole_sys::wait::monotonic_ns;
         let there = || ip("-o addr show dev left").contains("10.9.0.7");
         assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
-        // Two seconds of its lifetime are left, and this thread does nothing else until they are over. A renewal that a stall has
-        // delayed beyond them is not written.
+        // Backdate a renewal so that the address has two seconds left, then block this thread until it expires. Retry,
+        // because a renewal that a stall delays beyond those seconds is not written.
         block_until("the lifetime is short", || {
             fixture.executor.renew_leases(&groups, now_ns() - (u64::from(LIFETIME_S) * 1000 - 2600) * 1_000_000);
             !ip("-o addr show dev left to 10.9.0.7").contains("valid_lft 5")
@@ -304,9 +304,10 @@ fn adopted_address_is_announced_after_confirmation() {
         listener.heard();
         let groups = fixture.groups.clone();
         fixture.executor.renew_leases(&groups, systole_sys::wait::monotonic_ns());
-        // The restored link has its own announcements, one of which falls between these two.
+        // The address is announced at once and a second later. In between comes an announcement caused by the restored
+        // link.
         for (what, after_ms) in [("at once", 100), ("for the link", 750), ("a second later", 300)] {
-            // In both forms; which is first changes from time to time.
+            // Each announcement is sent as an ARP request and as a reply. Their order varies, so sort them.
             let mut both = listener.heard_after(after_ms).await;
             both.sort_unstable();
             assert_eq!(both, [(1, [10, 9, 0, 7]), (2, [10, 9, 0, 7])], "{what}");
@@ -332,7 +333,8 @@ fn dadfailed_address_is_added_again_once() {
         assert!(there().contains("tentative"), "{}", there());
         assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         assert!(!there().contains("tentative"), "{}", there());
-        // Another program adds it with duplicate detection, and somebody at the other end answers.
+        // Another program adds the address with duplicate address detection, which fails because a host at the far end
+        // answers.
         let announcer = systole_sys::announce::Announcer::open("right").unwrap();
         let make_fail = || {
             ip("addr del fd09::7/64 dev left");
@@ -357,7 +359,8 @@ fn adopted_address_is_not_restored_before_confirmation() {
         let (network, mut reports) = super::testing::node(Some(LIFETIME_S));
         let specs = [super::testing::spec("10.9.0.7/24/left")];
         let _watchers = network.watch(vec![], vec![], |_| None);
-        // The watcher of addresses reports this when it has subscribed to the kernel's events.
+        // Wait for the `Resolved` report, which the address monitor sends once it has subscribed to the kernel's
+        // events.
         while !matches!(reports.recv().await.unwrap(), TaskReport::Resolved(_)) {}
         ip("addr add 10.9.0.7/24 dev left valid_lft 600 preferred_lft 600");
         network.addresses.lock().adopt(&specs);

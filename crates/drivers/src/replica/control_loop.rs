@@ -1,5 +1,5 @@
-//! The control loop for one requested replica role. It retries the role's verb until that succeeds, then polls `fit`,
-//! and runs `rejoin` whenever a replica is not replicating.
+//! The control loop for one requested replica role. It retries the script action that sets the role until it succeeds,
+//! then polls the sync state (`fit`), and runs `rejoin` whenever a replica is not replicating.
 
 use super::verbs::{ReplicaScript, VerbError};
 use crate::agent::process::ProcessLock;
@@ -18,15 +18,18 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// The polling interval of `fit` while the replicas first connect. `PERIOD` applies after `QUICK_FOR`.
+/// The interval for polling the sync state (`fit`) while the replicas first connect. `PERIOD` applies after
+/// `QUICK_FOR`.
 const QUICK: Duration = Duration::from_millis(200);
 const QUICK_FOR: Duration = Duration::from_secs(3);
 const PERIOD: Duration = Duration::from_secs(1);
-/// The pause after a failed verb doubles up to this.
+/// The longest pause before a failed replica script action is retried. The pause doubles after each failure.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// A rejoin logs its step after this time, and again whenever its duration has doubled.
+/// A replica that is rejoining the primary logs its progress after this time, and again whenever the elapsed time has
+/// doubled.
 const STEP_LOG_FIRST: Duration = Duration::from_secs(5);
-/// A verb becomes a finding after this many consecutive failures. Fewer are normal while the peer starts.
+/// A replica script action is reported as a problem after this many consecutive failures. Fewer are normal while the
+/// peer starts.
 const FAILURES: u32 = 5;
 
 #[derive(Debug, Clone)]
@@ -39,7 +42,7 @@ pub(super) struct ReplicaLoop {
     pub(super) scripts: Vec<(ReplicaScript, bool)>,
     pub(super) instruction: ReplicaInstruction,
     pub(super) process_lock: ProcessLock,
-    /// Notified when a verb fails on the primary.
+    /// Notified when a replica script action fails on the primary.
     pub(super) verb_failed: Arc<Notify>,
     /// The diverged data that still exists, as pairs of resource and location.
     pub(super) diverged: Locked<BTreeSet<(String, String)>>,
@@ -49,17 +52,17 @@ pub(super) struct ReplicaLoop {
 /// The state that the loop carries from one round to the next.
 #[derive(Debug, Default)]
 struct LoopState {
-    /// True once the verb for the requested role has succeeded.
+    /// True once the script action that switches to the requested role has succeeded.
     switched: bool,
-    /// The last report to heart.
+    /// The replica state that was last reported to the heart process.
     sent: Option<ReplicaObservation>,
-    /// The facts of the current round.
+    /// What the replica scripts have reported about their data in the current round.
     facts: ReplicaFacts,
-    /// The error of the previous round's verb.
+    /// The error of the script action that failed in the previous round.
     last_error: Option<VerbError>,
 }
 
-/// The failure of a verb other than `fit`.
+/// The failure of a replica script action other than `fit`, the query of the sync state.
 type VerbFailure<'a> = (&'a ReplicaScript, VerbError);
 
 impl ReplicaLoop {
@@ -102,7 +105,7 @@ impl ReplicaLoop {
         self.scripts.iter().any(|(_, is_primary)| *is_primary)
     }
 
-    /// The error for the peer. It lacks the script's arguments, which may be secret.
+    /// Converts a script error into a detail to send to the peer. It omits the script's arguments, which may be secret.
     fn detail_of(&self, error: &VerbError) -> ReplicaDetail {
         let kind = if self.is_primary() { DetailKind::Risk } else { DetailKind::Blocker };
         ReplicaDetail { kind, text: error.to_string().trim_end_matches('.').to_owned() }
@@ -121,8 +124,8 @@ impl ReplicaLoop {
         }
     }
 
-    /// Runs one round and returns the worst sync state of all scripts. The inner error is from `fit`, the outer from
-    /// any other verb.
+    /// Runs one round and returns the worst sync state of all scripts. The inner error is from querying that state
+    /// (`fit`), the outer from any other script action.
     async fn round(&self, progress: &mut LoopState) -> Result<Result<SyncState, String>, VerbFailure<'_>> {
         let verb = match self.instruction.role {
             _ if progress.switched => None,
@@ -165,8 +168,8 @@ impl ReplicaLoop {
             {
                 progress.facts.details.push(self.detail_of(error));
             }
-            // Findings stay on this node, so add a note too: the first note is sent to the primary, which lacks those
-            // writes.
+            // Problem reports stay on this node, so also add a note about the diverged writes. The first note is sent
+            // to the primary, which lacks those writes.
             if let Some(location) = answer.aside.last()
                 && script.reports
             {
@@ -195,7 +198,7 @@ impl ReplicaLoop {
                 next_log += log_pause;
                 log_pause *= 2;
             }
-            // Without the error, endless retries would look like progress.
+            // Show the previous error with the current step, or endless retries would look like progress.
             let after = progress.last_error.as_ref().map(|error| format!(" (retrying; {error})")).unwrap_or_default();
             let details = vec![ReplicaDetail { kind: DetailKind::Step, text: step.borrow().clone() + &after }];
             let fit = progress.last_error.as_ref().map_or(Ok(SyncState::Unknown), |error| Err(script.describe(error)));
@@ -219,7 +222,7 @@ impl ReplicaLoop {
         self.report(TaskReport::Found(Finding { group: Some(self.key.clone()), ..finding }));
     }
 
-    /// Reports diverged data as a finding until an operator deletes it.
+    /// Reports diverged data as a lasting problem until an operator deletes the data.
     fn set_aside(&self, script: &ReplicaScript, location: String) {
         let entry = (script.resource.clone(), location);
         if !self.diverged.lock().insert(entry.clone()) {

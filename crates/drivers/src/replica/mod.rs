@@ -23,9 +23,9 @@ pub struct GroupReplicas(Locked<ReplicasInner>);
 #[derive(Debug)]
 struct ReplicasInner {
     control_loop: ReplicaLoop,
-    /// True once the core has requested a role. No verb runs before that.
+    /// True once the core has requested a replica role. The control loop runs no script action before that.
     instructed: bool,
-    /// The number of starts and stops in progress. No other verb runs concurrently with them.
+    /// The number of starts and stops in progress. No other replica script action runs concurrently with them.
     busy: usize,
     task: Option<Task>,
 }
@@ -37,7 +37,7 @@ pub struct ReplicaHandle {
     index: usize,
 }
 
-/// Suspends all other verbs until it is dropped.
+/// A guard for a start or stop, which suspends all other replica script actions until it is dropped.
 #[derive(Debug)]
 pub struct VerbGuard<'a>(&'a ReplicaHandle);
 
@@ -81,7 +81,7 @@ impl GroupReplicas {
     pub fn instruct(&self, instruction: ReplicaInstruction) {
         {
             let inner = &mut *self.0.lock();
-            // Only `keep_primary` has changed, which must not interrupt a verb.
+            // If at most `keep_primary` has changed, do not interrupt the running script action.
             if inner.instructed
                 && (inner.control_loop.instruction.serial, inner.control_loop.instruction.role)
                     == (instruction.serial, instruction.role)
@@ -93,12 +93,13 @@ impl GroupReplicas {
         self.change(|inner| (inner.control_loop.instruction, inner.instructed) = (instruction, true));
     }
 
-    /// Stops running verbs after the heart process has exited, because the requested role may be out of date.
+    /// Stops calling the replica scripts after the heart process has exited, because the role that it requested may be
+    /// out of date.
     pub fn suspend(&self) {
         self.change(|inner| inner.instructed = false);
     }
 
-    /// Applies a change, kills the running verb and restarts the control loop.
+    /// Applies a change, kills the running script action and restarts the control loop.
     fn change(&self, change: impl FnOnce(&mut ReplicasInner)) {
         let inner = &mut *self.0.lock();
         change(inner);
@@ -107,7 +108,7 @@ impl GroupReplicas {
 }
 
 impl ReplicaHandle {
-    /// Waits until no other verb runs.
+    /// Suspends the replica control loop until the guard is dropped, and waits for its running script action to end.
     pub async fn hold(&self) -> VerbGuard<'_> {
         self.replicas.change(|inner| inner.busy += 1);
         let busy = VerbGuard(self);
@@ -116,7 +117,7 @@ impl ReplicaHandle {
         busy
     }
 
-    /// Waits until a verb fails on the primary. That is the first sign of a crash, which only a status check can
+    /// Waits until a replica script action fails on the primary. That may mean a crash, which only a status check can
     /// confirm.
     pub async fn verb_failed(&self) {
         let failed = Arc::clone(&self.replicas.0.lock().control_loop.verb_failed);

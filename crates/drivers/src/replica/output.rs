@@ -8,21 +8,22 @@ use systole_types::replication::{DetailKind, LogPosition, ReplicaDetail, Replica
 const TEXT_MAX: usize = 400;
 /// The limit on details of one kind, and on locations of diverged data.
 const LINES_MAX: usize = 8;
-/// The rest of a longer line of progress is dropped.
+/// The bytes that are kept of one line of a script's progress output. The rest is dropped.
 const LINE_BYTES: usize = 1024;
 
-/// The output of one verb.
+/// The parsed output of one replica script action, such as `fit` or `rejoin`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct ScriptAnswer {
     pub(super) facts: ReplicaFacts,
     /// The locations where diverged data was set aside.
     pub(super) aside: Vec<String>,
-    /// All other lines.
+    /// The output lines that are not recognised `key: value` pairs.
     pub(super) rest: String,
 }
 
 impl ScriptAnswer {
-    /// Parses the output. `reports` is true for protocol 2; otherwise only the key `aside` is recognised.
+    /// Parses a replica script's output. `reports` is true for version 2 of the script protocol; otherwise only the key
+    /// `aside` is recognised.
     pub(super) fn parse(output: &str, reports: bool) -> ScriptAnswer {
         let mut answer = ScriptAnswer::default();
         for line in output.lines() {
@@ -76,7 +77,7 @@ pub(super) struct StepReader {
 }
 
 impl StepReader {
-    /// Returns the last step that these bytes complete.
+    /// Consumes more output, and returns the text of the last `step:` line that it completes.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Option<String> {
         let mut step = None;
         for byte in bytes {

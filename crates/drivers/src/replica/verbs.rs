@@ -1,4 +1,4 @@
-//! Calls the verbs that a replica script has in addition to `start`, `stop` and `status`.
+//! Calls the actions ("verbs") that a replica script has in addition to `start`, `stop` and `status`.
 
 use super::output::{ScriptAnswer, StepReader};
 use crate::agent::capture::OutputCapture;
@@ -12,12 +12,12 @@ use systole_protocol::text::clean;
 use systole_types::grant::SyncState;
 use tokio::sync::watch;
 
-/// The timeout of a verb. `fit` may wait up to ten seconds for its result to change.
+/// The timeout of a replica script action. The `fit` action may wait up to ten seconds for the sync state to change.
 const VERB_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout of `rejoin`. The initial sync of a large disk takes days.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(30 * 86_400);
 
-/// Why a verb has no result.
+/// Why a replica script action failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum VerbError {
     #[error("{verb} failed with {}{output}", describe_exit(*status))]
@@ -28,7 +28,7 @@ pub(super) enum VerbError {
     Unclear(String),
 }
 
-/// The result of a verb, and its output. A verb that fails can still report facts.
+/// The result and the output of a replica script action. A failed action can still print facts about the replica.
 pub(super) type VerbOutcome<T> = (Result<T, VerbError>, ScriptAnswer);
 
 /// One replica script with its arguments.
@@ -36,7 +36,7 @@ pub(super) type VerbOutcome<T> = (Result<T, VerbError>, ScriptAnswer);
 pub struct ReplicaScript {
     /// The resource as written in haresources.
     pub resource: String,
-    /// True if the group uses protocol 2.
+    /// True if the group uses version 2 of the replica script protocol, in which scripts print `key: value` facts.
     pub(super) reports: bool,
     pub path: PathBuf,
     arguments: Vec<String>,
@@ -82,7 +82,7 @@ impl ReplicaScript {
         [&[self.path.display().to_string()], &self.arguments[..], &[verb.to_owned()]].concat().join(" ")
     }
 
-    /// Prepares the call of a verb. `more` is an extra environment variable.
+    /// Prepares the call of the script action `verb`. `more` is an extra environment variable.
     pub fn call(&self, verb: &str, more: Option<(&str, &str)>, deadline: Duration) -> ProgramCall {
         let arguments = self.arguments.iter().map(Into::into).chain([verb.into()]).collect();
         let environment = self.environment.with(more.map(|(name, value)| (name.into(), value.into()))).pairs().to_vec();
@@ -127,7 +127,7 @@ impl ReplicaScript {
         (result.and_then(|()| answer.fit().ok_or_else(unclear)), answer)
     }
 
-    /// Sends each step that the script prints to `steps`.
+    /// Runs the script's `rejoin` action, and sends each progress step that it prints to `steps`.
     pub(super) async fn rejoin(
         &self,
         aside: bool,

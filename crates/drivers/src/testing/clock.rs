@@ -37,7 +37,7 @@ impl VirtualTime {
         VirtualTime::stepping(Vec::new(), || {})
     }
 
-    /// The clock stands still while a process runs under one of `locks`, so no process meets its timeout.
+    /// Starts virtual time that stands still while a process runs under one of `locks`, so that no process times out.
     pub fn between_processes(locks: Vec<ProcessLock>) -> VirtualTime {
         VirtualTime::stepping(locks, || {})
     }
@@ -54,7 +54,8 @@ impl VirtualTime {
     /// The clock moves only by `tokio::time::advance`.
     pub fn stopped() -> VirtualTime {
         tokio::time::pause();
-        // tokio does not advance a paused clock by itself while a blocking task runs. Its timeout lets a test end that hangs.
+        // Keep a blocking task running, which stops tokio from advancing the paused clock by itself. The task's timeout
+        // lets a hung test end.
         let (sender, dropped) = channel();
         tokio::task::spawn_blocking(move || dropped.recv_timeout(2 * super::LONG));
         VirtualTime { steps: None, _no_auto_advance: sender }
@@ -82,7 +83,7 @@ impl Drop for VirtualTime {
     }
 }
 
-/// One end of the link between two clocks.
+/// One end of the channel pair that keeps the virtual clocks of two runtimes in step.
 pub type Lockstep = (Sender<()>, std::sync::mpsc::Receiver<()>);
 
 /// Creates both ends of a link for [`VirtualTime::in_lockstep`].

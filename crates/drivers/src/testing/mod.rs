@@ -23,8 +23,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 /// A timeout that no passing test reaches.
 pub const LONG: Duration = Duration::from_secs(60);
 
-/// Shell code that ends only after hands has begun to read the script's output, and so after the script's timeout has been armed:
-/// it prints more blank lines than a pipe holds.
+/// Shell code that prints more than a pipe holds. It therefore ends only once Systole is reading the script's output,
+/// by which time the script's timeout is running.
 pub const UNTIL_TIMEOUT_IS_ARMED: &str = "yes '' | head -c 1100000";
 
 /// Timeouts that a loaded machine does not trip.
@@ -42,7 +42,7 @@ pub fn in_private_network<F: Future<Output = ()>>(body: impl FnOnce() -> F + Sen
 
 /// Like [`in_private_network`], with a custom time limit.
 pub fn in_private_network_for<F: Future<Output = ()>>(limit: Duration, body: impl FnOnce() -> F + Send + 'static) {
-    // The limit is kept outside the runtime, whose clock the test may stop or skip.
+    // Enforce the time limit outside the runtime, because the test may stop or advance the runtime's clock.
     let (running, ended) = std::sync::mpsc::channel::<()>();
     let (give_up, given_up) = tokio::sync::oneshot::channel::<()>();
     let thread = std::thread::spawn(move || {
@@ -72,7 +72,8 @@ pub fn in_private_network_for<F: Future<Output = ()>>(limit: Duration, body: imp
 pub fn ip(words: &str) -> String {
     let out = Command::new("ip").args(words.split_whitespace()).output().expect("this test needs iproute2");
     assert!(out.status.success(), "ip {words}: {}", String::from_utf8_lossy(&out.stderr));
-    // The shared snapshot expires by the real clock, which a test in virtual time outruns.
+    // Invalidate the cached snapshot of addresses. It expires in real time, which is too slow for a test in virtual
+    // time.
     crate::network::kernel::changed();
     String::from_utf8_lossy(&out.stdout).into_owned()
 }
@@ -188,7 +189,7 @@ pub fn resource(word: &str, kind: ResourceKind) -> Resource {
 /// An address resource.
 pub fn address(word: &str) -> Resource {
     let kind = ResourceKind::Address;
-    // `fd09::7/64` is bare, `IPv6addr::fd09::7/64` is not.
+    // An address may be written bare (`fd09::7/64`) or with an agent prefix (`IPv6addr::fd09::7/64`).
     let bare = !word.starts_with("IP");
     let argument = if bare { word } else { word.split_once("::").unwrap().1 };
     Resource {
@@ -266,12 +267,13 @@ pub fn environment() -> crate::agent::environment::ScriptEnvironment {
     crate::agent::environment::ScriptEnvironment::new(&configuration(vec![]))
 }
 
-/// Converts details to the findings that `status` would show.
+/// Converts problem details into the list of problems that `systole status` would show.
 pub fn found(all: Vec<FindingDetail>) -> NodeFindings {
     NodeFindings { findings: all.into_iter().map(Into::into).collect() }
 }
 
-/// The lifetime of addresses under [`ExecutorFixture::one_of_two`]: no loaded machine lets it pass by accident.
+/// The lifetime of addresses under [`ExecutorFixture::one_of_two`]. It is long enough not to expire by accident on a
+/// busy machine.
 pub const LIFETIME_S: u32 = 58;
 
 /// An executor, and what it reports.
@@ -313,7 +315,7 @@ impl ExecutorFixture {
         VirtualTime::between_processes(self.executor.process_locks())
     }
 
-    /// Begins a job on the group of that number.
+    /// Begins a job on the group with index `group`, without waiting for it.
     pub fn begin(&mut self, group: usize, kind: JobKind) -> JobId {
         self.begin_with(group, kind, None)
     }
@@ -357,7 +359,7 @@ impl ExecutorFixture {
         outcome
     }
 
-    /// Waits for a note that contains these words.
+    /// Waits until the executor has sent a log line or report that contains `words`.
     pub async fn note(&mut self, words: &str) {
         while !self.notes.iter().any(|note| note.contains(words)) {
             match self.reports.recv().await.unwrap() {

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use systole_types::vote::{NodeIndex, StoreChallenge};
 use systole_types::{ChallengeResult, ChallengeStep, StoreFault};
 
-/// A store that checks first and writes later lets both writers win in most races, but not in all.
+/// How many times two writers race to create the same entry. A store without atomic creation lets both win in most
+/// races, but not in all.
 const RACES: u64 = 20;
-/// A slow store gets fewer races, so that the command ends soon.
+/// The time limit for all write races, so that `systole witness test` ends soon even on a slow store.
 const RACES_WITHIN: Duration = Duration::from_secs(10);
 
 impl WitnessClient {
@@ -20,7 +21,8 @@ impl WitnessClient {
         };
         result.unwrap_or_else(|error| match error {
             StoreError::Fault(fault) => {
-                // A restored store may list other owners.
+                // Look up this cluster's namespace again, because a store restored from a backup may assign it to other
+                // nodes.
                 self.namespace = None;
                 ChallengeResult::Failed(fault)
             }
@@ -31,7 +33,8 @@ impl WitnessClient {
     async fn post(&mut self) -> Result<StoreChallenge, StoreError> {
         let sequence = self.namespace().await?.sequence_id(StoreSequence::Challenges(self.node_index()));
         let value = random_u32()?;
-        // After an error it is not known whether the last number was created.
+        // If the next entry number is unknown, read it from the store: after an error, the last entry may or may not
+        // have been created.
         let number = match self.next_challenge.take() {
             Some(number) => number,
             None => self.read_sequence(sequence.clone()).await?.number() + 1,
@@ -66,13 +69,14 @@ impl WitnessClient {
         }
     }
 
-    /// Lets two writers create the same names at the same moment. Gives the time of one creation, as for the renewal of a lease.
+    /// Tests that creation is atomic by letting two clients create the same entries at once. Returns the duration of
+    /// one creation, which is what a lease renewal takes.
     ///
     /// # Errors
-    /// Both have won a race, or neither.
+    /// Fails if both clients win a race, or neither does.
     pub async fn race(&mut self, competitor: &mut WitnessClient) -> Result<Duration, StoreError> {
         let sequence = self.namespace().await?.sequence_id(StoreSequence::Races(self.node_index()));
-        // This also logs the second client in before the first race.
+        // Read through the second client, so that it is logged in before the first race.
         let first = competitor.read_sequence(sequence.clone()).await?.number() + 1;
         let end = Instant::now() + RACES_WITHIN;
         for number in (first..first + RACES).take_while(|_| Instant::now() < end) {

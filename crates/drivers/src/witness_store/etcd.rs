@@ -1,5 +1,5 @@
-//! A witness store in etcd, through its JSON gateway. Each verb is one transaction, which also reads the result back.
-//! It uses neither watches nor etcd leases.
+//! A witness store in etcd, through its JSON gateway. Each operation is one transaction, which also reads the result
+//! back. It uses neither watches nor etcd leases.
 
 use super::resolver::Resolver;
 use super::{KEPT, SequenceListing, StoreError, StoreOperation, digits};
@@ -35,7 +35,8 @@ pub struct EtcdStore {
     /// The member that is tried first: the last one that answered.
     member: usize,
     token: Option<String>,
-    /// The id of the etcd cluster. A member that was reinstalled by itself has another one.
+    /// The ID of the etcd cluster, for recognising a member that was reinstalled on its own and so reports a different
+    /// ID.
     cluster_id: Option<Value>,
     /// True once etcd has refused to overwrite a key. This is tested once, because the gateway ignores comparisons that
     /// it does not understand.
@@ -131,7 +132,8 @@ impl EtcdStore {
         if self.is_conditional { Ok(()) } else { Err(StoreError::NotAtomic) }
     }
 
-    /// Creates a key unless it exists. `cleanup` follows a creation, and `reads` follow in any case.
+    /// Creates a key unless it exists. The same transaction runs `cleanup` if the key was created, and `reads` in any
+    /// case.
     async fn create(
         &mut self,
         name: &str,
@@ -199,7 +201,8 @@ impl EtcdStore {
         Ok(())
     }
 
-    /// Tries the members in turn. A request that is repeated may have been carried out already, which reading it back shows.
+    /// Sends a request to each etcd member in turn until one answers. An unanswered attempt may still have taken
+    /// effect, which shows when the key is read back.
     async fn call(
         &mut self,
         path: &str,
@@ -207,7 +210,8 @@ impl EtcdStore {
         longer: Duration,
     ) -> Result<Result<Value, EtcdRefusal>, StoreError> {
         let (curl, common) = self.client()?;
-        // Only a success keeps the token. An etcd that was restored from a snapshot does not refuse a later token: it never answers.
+        // Keep the login token only if the request succeeds. An etcd restored from a snapshot hangs on a token that is
+        // newer than the snapshot, instead of rejecting it.
         let token = self.token.take();
         let mut why = String::new();
         let mut strays = 0;
@@ -236,7 +240,8 @@ impl EtcdStore {
                             self.cluster_id = answer["header"].get("cluster_id").cloned();
                             return Ok(Ok(answer));
                         }
-                        // The gateway gives no code for this.
+                        // The gateway rejects a client certificate with a common name without giving an error code, so
+                        // match the message.
                         (400, None) if message.starts_with("CommonName") => return Err(COMMON_NAME.to_owned().into()),
                         (400..500, Some(code)) => return Ok(Err(EtcdRefusal { code, message })),
                         (status, _) => format!("{member} returned HTTP {status} ({message})"),
@@ -246,7 +251,7 @@ impl EtcdStore {
             };
             self.member = (self.member + 1) % self.config.members.len().max(1);
         }
-        // Most members have another id after a restore of the whole cluster.
+        // Forget the cluster ID if most members report a different one, as after a restore of the whole etcd cluster.
         self.cluster_id.take_if(|_| 2 * strays > TRIES.len() * self.config.members.len());
         Err(format!("no etcd member works; last error: {why}").into())
     }
@@ -255,7 +260,8 @@ impl EtcdStore {
         match error.code {
             Some(60 | 77) => "; specify the CA certificate with cacert=",
             Some(58) => "; cert= and key= must be a matching pair in PEM, without a passphrase",
-            // With TLS 1.3 the refusal of a client arrives after the handshake, at any step of the request.
+            // With TLS 1.3 a server rejects a client certificate after the handshake, so curl may fail with any of
+            // these codes.
             Some(16 | 35 | 52 | 55 | 56 | 92) if self.config.scheme == "https" => {
                 "; if etcd requires a client certificate, specify a valid one with cert= and key="
             }
@@ -263,7 +269,8 @@ impl EtcdStore {
         }
     }
 
-    /// A curl with the certificates, and the options that all requests share. The files are read each time, as they get renewed.
+    /// Returns a curl client with the certificates, and the options that all requests share. Rereads the certificates,
+    /// which may have been renewed.
     fn client(&self) -> Result<(Curl, String), StoreError> {
         let mut curl = Curl::new(std::env::vars_os());
         let mut options = String::new();

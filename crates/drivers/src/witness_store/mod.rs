@@ -42,7 +42,7 @@ const NUMBERS: u64 = 1_000_000_000_000;
 /// The last word of a lease entry that excludes the peer from the quorum (`OUT`), or does not (`IN`).
 const OUT: &str = "takes";
 const IN: &str = "holds";
-/// The last word of a write grant entry.
+/// The last word of an entry that records a write grant: the permission for a primary to commit without its replica.
 const ALONE: &str = "alone";
 
 /// Why a request to the store has failed.
@@ -75,7 +75,7 @@ pub struct WitnessClient {
     nodes: Vec<NodeName>,
     /// The name used to test atomic creation. It is constant, so that killed tests leave at most one entry behind.
     trial: u64,
-    /// Unknown until the store has answered, and again once it was emptied.
+    /// This cluster's part of the store. `None` until the store has answered, and again after the store was emptied.
     namespace: Option<StoreNamespace>,
     next_challenge: Option<u64>,
 }
@@ -91,8 +91,8 @@ enum StoreBackend {
 /// entry is named `right.SEQUENCE.NAME`, or just `NAME` without a sequence id.
 #[derive(Debug, Clone)]
 enum StoreOperation {
-    /// Leaves the sequence unchanged. Checks that `try.NAME` can be created only once, and gives a new store the token
-    /// as its identifying mark.
+    /// Reads the sequence without changing it. Also checks that `try.NAME` can be created only once, and stores `token`
+    /// as the random ID of a new store.
     Read { sequence: Option<String>, name: String, token: String },
     /// Creates the entry unless it exists, with the token and the text as its content.
     Create { sequence: Option<String>, name: String, token: String, text: String },
@@ -106,14 +106,14 @@ pub enum StoreRequest {
     Challenge(ChallengeStep),
 }
 
-/// The state of one sequence. Fields are empty if the store has no such data.
+/// The state of one sequence of numbered entries in the witness store. Fields are empty if the store has no such data.
 #[derive(Debug, Default)]
 struct SequenceListing {
     mark: String,
     /// The name of the newest entry, and its content.
     newest: String,
     content: String,
-    /// The store has said that this request created the name.
+    /// Whether the store reported that this request created the entry.
     created: bool,
 }
 
@@ -126,7 +126,7 @@ impl StoreOperation {
 }
 
 impl SequenceListing {
-    /// The newest number; 0 while there is none.
+    /// Returns the number of the newest entry, or 0 if the sequence is empty.
     fn number(&self) -> u64 {
         self.newest.parse().unwrap_or(0)
     }
@@ -179,8 +179,8 @@ impl WitnessClient {
             }
         };
         let newest = StoreHead { identity: namespace.mark_of(&listing), number: listing.number() };
-        // A creation counts only if our token is in the newest entry, because clean-up makes old numbers available
-        // again.
+        // We created the entry only if the newest entry holds our random token. A successful write is no proof, because
+        // clean-up frees old entry numbers.
         let origin = match listing.words()[..] {
             _ if newest.number == 0 => EntryOrigin::Otherwise,
             [drawn, _, OUT | IN] if drawn == token => EntryOrigin::AsAsked,
@@ -191,8 +191,8 @@ impl WitnessClient {
         Ok((newest, origin))
     }
 
-    /// Tries to create write grant `number`, and returns the store's mark and the newest grant. An entry whose creator
-    /// died before writing its name belongs to no node.
+    /// Tries to create write grant `number` (the permission to commit without the replica), and returns the store's ID
+    /// and the newest grant. A grant whose creator died before writing its name belongs to no node.
     async fn request_grant(&mut self, group: GroupId, number: u64) -> Result<(u32, GrantTerm), StoreError> {
         let namespace = self.namespace().await?;
         let text = format!("{} {ALONE}", self.me);

@@ -21,11 +21,11 @@ const WRITTEN_WITHIN: Duration = Duration::from_millis(300);
 #[derive(Debug, Clone)]
 pub(super) struct StoreNamespace {
     number: u64,
-    /// The mark of the store in which it was found.
+    /// The random ID of the witness store in which this namespace was found.
     mark: String,
 }
 
-/// A sequence of numbered names in a namespace.
+/// A sequence of numbered entries in one cluster's part of the witness store.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum StoreSequence {
     /// The newest entry lists the nodes that own the namespace.
@@ -33,7 +33,7 @@ pub(super) enum StoreSequence {
     Lease,
     Grants(GroupId),
     Challenges(NodeIndex),
-    /// For `systole witness test` on that node.
+    /// The entries that `systole witness test` creates on the given node to test atomic creation.
     Races(NodeIndex),
 }
 
@@ -50,7 +50,8 @@ impl StoreNamespace {
         Some(digits(self.number * SEQUENCES + id))
     }
 
-    /// The mark that the nodes compare. It differs between namespaces, so nodes that use different ones do not trust the store.
+    /// Returns the ID that the nodes compare to confirm that they use the same store. It depends on the namespace, so
+    /// nodes in different namespaces do not trust the store.
     pub(super) fn mark_of(&self, SequenceListing { mark, .. }: &SequenceListing) -> u32 {
         if self.number == 0 { GroupId::of_key(mark).0 } else { GroupId::of_key(&format!("{mark} {}", self.number)).0 }
     }
@@ -62,7 +63,7 @@ impl StoreNamespace {
 }
 
 impl WitnessClient {
-    /// The namespace of this cluster, which is taken if it has none yet.
+    /// Returns this cluster's namespace in the store, claiming a free one if the cluster has none yet.
     pub(super) async fn namespace(&mut self) -> Result<StoreNamespace, StoreError> {
         if let Some(known) = &self.namespace {
             return Ok(known.clone());
@@ -82,8 +83,8 @@ impl WitnessClient {
             .into())
     }
 
-    /// Records this cluster as the owner of a namespace, unless another cluster owns it. Returns the store's mark on
-    /// success.
+    /// Records this cluster as the owner of a namespace, unless another cluster owns it. Returns the store's random ID
+    /// on success.
     async fn claim(&mut self, sequence: Option<String>) -> Result<Option<String>, StoreError> {
         let mut names: Vec<String> = self.nodes.iter().map(NodeName::to_string).collect();
         names.sort_unstable();
@@ -111,7 +112,7 @@ impl WitnessClient {
     }
 }
 
-/// Returns the node names that follow the random token.
+/// Returns the nodes that own a namespace. The newest entry lists their names after a random token.
 fn owners(listing: &SequenceListing) -> Vec<String> {
     if listing.number() == 0 {
         return Vec::new();

@@ -8,14 +8,14 @@ use std::thread::JoinHandle;
 
 #[derive(Debug)]
 pub(super) struct Resolver {
-    /// `HOST:PORT`.
+    /// The server to resolve, as `HOST:PORT`.
     server: String,
     addresses: Locked<Vec<String>>,
     lookup: Locked<Option<JoinHandle<()>>>,
 }
 
 impl Resolver {
-    /// For `SCHEME://HOST` or `SCHEME://HOST:PORT`.
+    /// Creates a resolver for the server in `url`, which is `SCHEME://HOST` or `SCHEME://HOST:PORT`.
     pub(super) fn new(url: &str) -> Resolver {
         let (scheme, host) = url.split_once("://").unwrap_or_default();
         let has_port = host.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());

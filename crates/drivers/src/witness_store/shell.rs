@@ -16,12 +16,13 @@ use tokio::time::{Instant, sleep_until};
 
 /// The minimum interval between starts of the shell.
 const PAUSE: Duration = Duration::from_secs(1);
-/// A script of an earlier version is started again this often, to notice that `witness setup` has replaced it.
+/// How often to reconnect while the witness runs the script of an earlier Systole version, to notice when `witness
+/// setup` has replaced it.
 const RENEW_OLD: Duration = Duration::from_secs(60);
 /// The hint for an account that closes the connection instead of running the script.
 pub const NEEDS_SHELL: &str = "the account needs a shell and a writable home directory; if it allows only SFTP, mount it with sshfs and use `dir:`";
 const LINE_MAX: usize = 4096;
-/// The line with which the script says that it runs. A login may print anything before it.
+/// The line that the witness script prints once it is running. An SSH login may print anything before it.
 const READY: &str = "ready";
 /// The prefix of the line before `READY`, which names the directory. Earlier versions do not print it.
 const DIRECTORY: &str = "systole-directory ";
@@ -113,7 +114,7 @@ pub struct ShellStore {
     /// The shell, while a response is outstanding.
     busy: Option<ShellProcess>,
     next_start: Instant,
-    /// When the script that runs was started, if it is one of an earlier version.
+    /// When the witness script was started, if it is from an earlier Systole version.
     old_since: Option<Instant>,
 }
 
@@ -289,7 +290,7 @@ impl ShellProcess {
         Err(stderr.lines().next_back().map_or(ShellExit::Silently, |line| ShellExit::WithMessage(line.to_owned())))
     }
 
-    /// Kills the whole process group, because it is a child of the shell that hangs.
+    /// Kills the shell's whole process group, because the process that hangs is one of the shell's children.
     fn kill(&self) {
         let pid = self.child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
         let _ = pid.map(|pid| kill_process_group(pid, Signal::KILL));
@@ -302,7 +303,7 @@ impl Drop for ShellProcess {
     }
 }
 
-/// Reads the first line of an answer.
+/// Parses the first line of the witness script's response into a listing or an error.
 fn listing(line: &str) -> Result<SequenceListing, StoreError> {
     let found = match line.strip_prefix("= ") {
         Some(found) => found,

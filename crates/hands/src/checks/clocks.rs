@@ -12,11 +12,13 @@ use systole_types::NodeName;
 use tokio::sync::mpsc::UnboundedSender;
 
 const MINUTE_MS: u64 = 60_000;
-/// The delay after start-up, when NTP needs a moment, and after a finding, so that a fix shows soon.
+/// The delay before comparing clocks after start-up, when NTP needs a moment, and after skew was found, so that a fix
+/// shows soon.
 const SHORT_INTERVAL: Duration = Duration::from_secs(60);
 const INTERVAL: Duration = Duration::from_secs(300);
 
-/// Compares the clocks periodically. Heartbeat and earlier versions do not respond, and cause no finding.
+/// Compares this node's clock with the peers' periodically. Peers that run Heartbeat or an earlier Systole do not
+/// respond, which is not reported.
 pub async fn watch(peer_exchange: Arc<PeerExchange>, reports: UnboundedSender<TaskReport>) {
     let mut pause = SHORT_INTERVAL;
     loop {
@@ -33,8 +35,8 @@ pub async fn watch(peer_exchange: Arc<PeerExchange>, reports: UnboundedSender<Ta
     }
 }
 
-/// Evaluates a peer's time. A correct clock reads between our request and its response, however long either node
-/// stalled.
+/// Checks a peer's clock for skew. A correct peer time (`theirs`) lies between our times of asking and of receiving the
+/// answer, however long either node stalled.
 fn judge(node: &NodeName, asked: u64, theirs: u64, answered: u64) -> Option<TaskReport> {
     let (skew_ms, direction) =
         (theirs.saturating_sub(answered), "ahead of").max((asked.saturating_sub(theirs), "behind"));

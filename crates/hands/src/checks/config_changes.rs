@@ -18,7 +18,8 @@ const POLL_SECONDS: usize = 2;
 /// Unchanged files are revalidated this often, because a service in haresources may have been uninstalled.
 const REVALIDATE_INTERVAL: Duration = Duration::from_secs(600);
 
-/// The modification time and size of the three files, and of the saved copy of authkeys, which a key reload changes.
+/// The modification time and size of ha.cf, haresources and authkeys, and of the saved copy of authkeys, which a key
+/// reload changes.
 type Stamps = [Option<(SystemTime, u64)>; 4];
 
 /// Starts monitoring the files, unless no copy of the running configuration was saved to compare them with.
@@ -66,7 +67,7 @@ fn stamps(paths: &Paths) -> Stamps {
     })
 }
 
-/// Returns the text of the finding, if there is a problem.
+/// Returns a message if the configuration files are invalid or differ from the running configuration.
 fn find_problem(paths: &Paths) -> Option<String> {
     match config_files::load(paths).files {
         Ok(config_files::LoadedConfig { fallback_reason: None, sources, .. }) => different(&sources, paths),

@@ -32,8 +32,8 @@ pub(crate) fn start(startup: &StartupMessage) {
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
     };
-    // Use a plain thread, because tokio waits for its blocking tasks on shutdown. If it cannot start, only the fallback
-    // is lost.
+    // Use a plain thread, because tokio waits for its blocking tasks on shutdown. If the thread cannot start, the only
+    // loss is the addresses stored for DNS outages.
     let _ = std::thread::Builder::new().name("host-names".into()).spawn(work);
 }
 
@@ -63,7 +63,8 @@ fn refresh(state_dir: &Path, names: &BTreeSet<String>, by_broadcast: Option<&str
             all.insert(name.clone(), found);
         }
         if all != before {
-            // A state directory that cannot be written has a finding of its own, and the next round tries again.
+            // Ignore a write error: an unwritable state directory is reported elsewhere, and the next round retries the
+            // write.
             let _ = addresses::write(state_dir, &all);
         }
     }

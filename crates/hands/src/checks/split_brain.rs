@@ -1,4 +1,4 @@
-//! Tracks past split brains. The nodes' data may differ afterwards, so each stays a finding on both nodes, across
+//! Tracks past split brains. The nodes' data may differ afterwards, so both nodes keep reporting each one, across
 //! restarts, until `systole cleanup`.
 
 use crate::events::EventFormatter;
@@ -19,14 +19,15 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
 const FILE: &str = "split-brains";
-/// The peer is sent at most this many groups, so that a thousand of them do not flood a link that has just come back.
+/// The peer is told about the split brains of at most this many groups, so that a thousand groups do not flood a link
+/// that has just recovered.
 const SENT_MAX: usize = 16;
 
 /// The last split brain of one group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Incident {
     peer: NodeName,
-    /// Its end, in milliseconds since 1970.
+    /// When the split brain ended, in milliseconds since 1970.
     at_ms: u64,
 }
 
@@ -37,10 +38,11 @@ pub struct SplitBrains {
     /// The name of each configured group.
     names: BTreeMap<GroupId, String>,
     open: BTreeMap<GroupId, Incident>,
-    /// The time of the last incident that a peer has reported. Each report comes twice, and a cleanup may lie between.
+    /// For each group, the time of the last split brain that a peer reported. Each report is sent twice, and the repeat
+    /// must not undo a `systole cleanup`.
     reported: BTreeMap<GroupId, u64>,
     store: StateStore<DiskDirectory>,
-    /// Started by the first change, as most nodes never need its thread.
+    /// The writer of the state file. It starts at the first change, because most nodes never need its thread.
     file: Option<StateFileWriter>,
     peers: PeerSender,
     findings: watch::Sender<OpenFindings>,
@@ -48,7 +50,7 @@ pub struct SplitBrains {
 }
 
 impl SplitBrains {
-    /// Loads the stored incidents and publishes their finding.
+    /// Loads the stored split brains, and reports them as an open problem.
     pub fn open(
         startup: &StartupMessage,
         peers: PeerSender,
@@ -74,7 +76,8 @@ impl SplitBrains {
         this
     }
 
-    /// This node has seen that `peer` runs the group too. The peer may never see that, if this node is quick to stop.
+    /// Records a split brain with `peer` that this node detected, and tells `peer`, which may not notice it if this
+    /// node stops the group quickly.
     pub fn seen(&mut self, group: GroupId, peer: NodeName, at_ms: u64) {
         if self.open.len() < SENT_MAX {
             PeerSender { nodes: vec![peer.clone()], ..self.peers.clone() }
@@ -84,7 +87,7 @@ impl SplitBrains {
         self.save();
     }
 
-    /// `peer` has seen that this node ran the group too.
+    /// Records a split brain that `peer` detected and reported to this node.
     pub fn reported(&mut self, group: GroupId, peer: NodeName, at_ms: u64) {
         if self.names.contains_key(&group) && self.reported.insert(group, at_ms) != Some(at_ms) {
             self.open.insert(group, Incident { peer, at_ms });
@@ -92,7 +95,8 @@ impl SplitBrains {
         }
     }
 
-    /// `systole cleanup` on this node, for one group or for all. True if it has cleared an incident.
+    /// Handles `systole cleanup`: clears the recorded split brain of one group or of all, here and on the peers.
+    /// Returns true if there was one.
     pub fn clean_up(&mut self, group: Option<GroupId>) -> bool {
         let cleared = self.clear(group);
         if cleared {
@@ -101,7 +105,7 @@ impl SplitBrains {
         cleared
     }
 
-    /// Forgets the incident of one group, or all. True if there was one.
+    /// Forgets the split brain of one group, or of all groups. Returns true if there was one.
     pub fn clear(&mut self, group: Option<GroupId>) -> bool {
         let before = self.open.len();
         self.open.retain(|open, _| group.is_some_and(|group| group != *open));
@@ -129,7 +133,8 @@ impl SplitBrains {
         self.publish();
     }
 
-    /// Updates the finding directly, because the event has already been logged and notified.
+    /// Updates the list of open problems directly, because the split brain has already been logged and notified as an
+    /// event.
     fn publish(&self) {
         self.findings.send_modify(|findings| match self.finding() {
             Some(finding) => _ = findings.add(finding),
@@ -152,7 +157,7 @@ impl SplitBrains {
     }
 }
 
-/// `None` if the file is unreadable or damaged.
+/// Reads the stored split brains. Returns `None` if the file is unreadable or damaged.
 fn read(store: &StateStore<DiskDirectory>) -> Option<Vec<(GroupId, Incident)>> {
     match store.read(FILE) {
         FileContent::Absent => Some(Vec::new()),

@@ -1,4 +1,5 @@
-//! Finds a witness that runs on one of the two nodes, or an etcd whose quorum needs a member there. Both fail with that node.
+//! Detects a witness that would fail together with a cluster node: it runs on that node, or is an etcd whose quorum
+//! needs a member there.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -12,12 +13,13 @@ use systole_types::NodeName;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
-/// Names and addresses can change while the daemon runs.
+/// The interval for checking where the witness runs, because host names and addresses can change while the daemon runs.
 const CHECK_EVERY: Duration = Duration::from_secs(60);
-/// The members of an etcd are checked once in a deadtime, and no more often than this.
+/// The minimum interval between health checks of the etcd members, which normally run once per `deadtime`.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// Runs the check until dropped, and passes the peer's addresses to it.
+/// A handle to the task that checks whether the witness runs on a cluster node. It passes the peer's addresses to the
+/// task, and ends the task when dropped.
 #[derive(Debug)]
 pub struct WitnessHost(watch::Sender<Vec<IpAddr>>);
 

@@ -46,12 +46,13 @@ impl ConnectionContext {
         ConnectionContext { requests, cached_status: known, timeout: CLIENT_TIMEOUT, control: ControlContext::empty() }
     }
 
-    /// Sets the context that responses draw on.
+    /// Sets the daemon state from which control requests are answered.
     pub fn with(self, control: ControlContext) -> ConnectionContext {
         ConnectionContext { control, ..self }
     }
 
-    /// Adds the findings of the hands process to a status, and the protection level if requested.
+    /// Completes a status from the heart process with the problems that this process has found and, if requested, the
+    /// protection level.
     fn complete_status(&self, mut reply: ControlReply, with_level: bool) -> ControlResponse {
         let ClusterResponse::Status(status) = &mut reply.answer else { return ControlResponse::from_reply(reply) };
         status.safeguards.extend(self.control.fences.checks());

@@ -80,7 +80,7 @@ pub async fn roll_back(
     request_sender: Sender<HeartRequest>,
     reports: UnboundedSender<TaskReport>,
 ) {
-    // A process that holds the lock does its own rollback.
+    // If the journal is locked, a drill is still running and will do its own rollback.
     let Ok(Some(mut journal)) = DrillJournal::open(&run_dir) else { return };
     let Some(undo) = journal.read() else { return };
     let DrillUndo { group, node } = &undo;
@@ -97,7 +97,7 @@ pub async fn roll_back(
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
-    // After this warning, moving it is up to the operator.
+    // Give up and warn. The operator must move the group back.
     let _ = journal.clear();
     let text = format!(
         "A drill was interrupted, and {group} cannot be moved back to {node} ({last_error}). Run: systole move \

@@ -1,4 +1,5 @@
-//! Tracks how heartbeats are authenticated, and asks the heart process to reload authkeys. No key crosses the bridge.
+//! Tracks how heartbeats are authenticated, and asks the heart process to reload authkeys. No key is passed between the
+//! two processes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,7 @@ pub struct KeyReloader {
 }
 
 impl KeyReloader {
-    /// Starts with the protection that was configured at start-up.
+    /// Creates the reloader. `protection` describes how heartbeats are authenticated at start-up.
     pub fn new(protection: Option<KeySummary>, to_heart: UnboundedSender<ToHeart>) -> Arc<KeyReloader> {
         Arc::new(KeyReloader {
             to_heart,

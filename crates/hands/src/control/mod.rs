@@ -41,7 +41,7 @@ const CONNECTIONS: usize = 64;
 /// The delay between attempts to open the socket.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The state of the hands process that responses draw on.
+/// The daemon state from which requests on the control socket are answered.
 #[derive(Debug, Clone)]
 pub struct ControlContext {
     /// How heartbeats are authenticated.
@@ -49,13 +49,13 @@ pub struct ControlContext {
     pub found: watch::Receiver<OpenFindings>,
     pub fences: FenceHealth,
     pub readiness: Option<Readiness>,
-    /// For `systole diff`.
+    /// Fetches the peers' configuration, for `systole diff`.
     pub peer_exchange: Option<Arc<PeerExchange>>,
-    /// For `systole drill`.
+    /// The recipients of notifications, for `systole drill`.
     pub recipients: Option<Recipients>,
-    /// For `systole why`.
+    /// The recent decisions about each group, for `systole why`.
     pub decisions: Option<Arc<DecisionLog>>,
-    /// For the protection level.
+    /// The state from which the protection level (0 to 4) is computed.
     pub safeguards: Option<Arc<Safeguards>>,
     /// Maps each name that users may type for a group to its key.
     pub group_aliases: Arc<BTreeMap<String, String>>,
@@ -135,7 +135,7 @@ async fn accept(listener: UnixListener, context: ConnectionContext, reports: Unb
             Err(error) => {
                 let text = format!("Cannot accept a connection on the control socket: {error}");
                 let _ = reports.send(TaskReport::Log { level: LogLevel::Warn, text });
-                // Out of file descriptors, most likely: do not spin.
+                // `accept` most likely failed for lack of file descriptors. Sleep to avoid a busy loop.
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
         }

@@ -10,7 +10,8 @@ use tokio::net::{UnixListener, UnixStream};
 /// The group with read-only access, as in Heartbeat.
 pub const READERS: &str = "haclient";
 
-/// Binds `path`: mode 0660 and group `readers` where that group exists and may be given, else 0600.
+/// Binds the control socket at `path`. It gets mode 0660 and the Unix group `readers` if that group can be assigned,
+/// otherwise mode 0600.
 ///
 /// # Errors
 /// Fails if another daemon is listening, the path is not a socket, or the file system reports an error.
@@ -47,7 +48,7 @@ async fn refuse_if_living(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Opens the socket to that group, if it exists; otherwise only the owner has it.
+/// Gives the Unix group `readers` access to the socket, if that group exists. Otherwise only the owner has access.
 fn open_for(path: &Path, readers: &str) -> io::Result<()> {
     let given = group_id(readers).is_some_and(|gid| std::os::unix::fs::chown(path, None, Some(gid)).is_ok());
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(if given { 0o660 } else { 0o600 }))
@@ -63,7 +64,7 @@ pub fn group_id(name: &str) -> Option<u32> {
     })
 }
 
-/// The number of a group in the text of /etc/group.
+/// Returns the gid of the Unix group `name`, given the content of /etc/group.
 pub fn gid_of(table: &str, name: &str) -> Option<u32> {
     table.lines().find_map(|line| {
         let mut fields = line.split(':');

@@ -66,7 +66,7 @@ struct TemplateValues<'a> {
     /// The group's line in haresources, and whether its home is another node.
     line: &'a str,
     foreign: bool,
-    /// The reason, if there is one: ` (why)` and `: why`.
+    /// The event's reason in two formats, ` (why)` and `: why`. Both are empty if there is no reason.
     because: &'a str,
     cause: &'a str,
 }
@@ -85,7 +85,7 @@ impl EventFormatter {
         self.labels.get(key).map_or(key, String::as_str)
     }
 
-    /// Returns the message that announces the end of a finding.
+    /// Returns the message that announces that a problem is resolved.
     pub fn resolved(&self, finding: &Finding) -> String {
         match &finding.group {
             Some(key) => format!("Resolved: {} ({})", finding.about, self.group(key)),
@@ -96,7 +96,7 @@ impl EventFormatter {
     /// Returns the importance and the user message, or `None` if the event is only logged.
     pub fn of(&self, fact: &ReportedEvent) -> Option<(Importance, String)> {
         Some(match fact {
-            // Another node sends the notification.
+            // Another node sends the notification about this maintenance, so here the event is only a detail.
             ReportedEvent::Event(event @ Event::Maintenance { elsewhere: true, .. }) => {
                 (Importance::Detail, self.texts(event, 0).people?.1)
             }

@@ -32,7 +32,7 @@ macro_rules! table {
 const REPORT: &str = "Please keep the recording and this log, and report both to the authors of systole.";
 
 table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
-    // This node.
+    // Events about this node's own state.
     LocalState { state: NodeState::Active } =>
         log Info "Comm_now_up(): updating status to active"
         log Info "Local status now set to: 'active'"
@@ -70,7 +70,7 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
         log Error "BUG in systole (assertion {rule:?}): {what}. {instead} {REPORT}"
         tell Problem "a safety check caught a bug in Systole; please report it: {what}";
 
-    // Links.
+    // Events about heartbeat links.
     MediumOpen { link } => log Info "Medium {link} is open.";
     MediumFailed { link, why } =>
         log Error "Medium {link} failed: {why}; retrying. Other links are not affected."
@@ -91,7 +91,7 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
         log Warn "node {node}: is dead (no response to ping)"
         tell Problem "ping node {node} does not answer";
 
-    // Other nodes.
+    // Events about the other nodes.
     PeerState { node, state: NodeState::Active } =>
         log Info "Status update for node {node}: status active"
         tell Detail "{node} is ready";
@@ -135,7 +135,7 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
     UnknownNode { node } =>
         log Error "Heard node '{node}', which no node line of ha.cf names, or our own name from elsewhere; ignored.";
 
-    // Quorum.
+    // Events about quorum.
     Event::Rule { rule: QuorumRule::Majority, why } =>
         log Info "Quorum is enabled (2 of 3 votes needed): {why}."
         tell Detail "quorum is enabled (2 of 3 votes needed): {why}";
@@ -167,7 +167,7 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
         log Info "Quorum regained: the service addresses are restored."
         tell Detail "{me} regained quorum and restored its service addresses";
 
-    // Replication and fencing.
+    // Events about replication and fencing.
     Event::Replication { node, number, change: ReplicationChange::Began, .. } =>
         log Info "{key} confirms writes alone until the copy on {node} follows (standalone until the replica is in \
              sync; write grant {number})."
@@ -193,7 +193,8 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
         log Error "Host {node} not reset! ({why}; retrying)"
         tell Problem "{node} could not be fenced, so failover is blocked: {why}";
 
-    // Legacy peers. Heartbeat logs the sequence numbers around a gap, not those in it.
+    // Events about peers that run Linux-HA Heartbeat. Like Heartbeat, log the sequence numbers before and after the
+    // lost packets.
     PacketsLost { node, first, last },
     before = first.0.saturating_sub(1), after = last.0.saturating_add(1), count = after.saturating_sub(first.0) =>
         log Warn "{count} lost packet(s) for [{node}] [{before}:{after}]";
@@ -267,7 +268,7 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
         log Crit "Both machines own {whose} resources! (split brain: {key} also runs on {node}, so this node stops it)"
         tell Problem "split brain: {name} runs on both {me} and {node}; {me} stops it";
 
-    // Addresses.
+    // Events about service addresses.
     Event::ArpProbe { wire: ArpProbeResult::Silent, .. } => log Debug "No machine answers for the address of {key}.";
     Event::ArpProbe { wire: ArpProbeResult::Useless { why }, .. } =>
         log Warn "The wire cannot say who has the address of {key}, so failover works without an ARP probe: {why}.";
@@ -290,7 +291,7 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
              there, so failover relies on missing heartbeats alone. Disable proxy ARP on that host for this \
              network.";
 
-    // Maintenance.
+    // Events about maintenance mode.
     Maintenance { step: Begun, left_ms, .. }, s = left_ms.div_ceil(1000), left = span(s * 1000) =>
         log Notice "Maintenance of {key} for {s} s: no restart, switchover or failover, even if a node dies.{because}"
         tell Notable "maintenance of {name} for {left}{because}: NO failover, even if a node dies";

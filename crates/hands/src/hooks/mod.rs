@@ -38,14 +38,14 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 struct PeerStateChange {
     node: NodeName,
     state: NodeState,
-    /// Our own state at that moment.
+    /// This node's state at the time when the peer's state changed.
     own: NodeState,
 }
 
 /// The queue of hook calls.
 #[derive(Debug)]
 pub struct Hooks {
-    /// `None` once closed.
+    /// The queue of peer state changes for the hook script, or `None` after `close`.
     queue: Option<Sender<PeerStateChange>>,
     own: NodeState,
     /// The last state of each peer, so that two events for one change run the script once.

@@ -53,7 +53,7 @@ pub fn judge(path: &Path) -> ScriptVerdict {
     }
 }
 
-/// The first program in a script that acts on resources; comments do not count.
+/// Returns the first of Heartbeat's resource-moving programs that the script mentions outside its comments.
 fn find_resource_program(text: &str) -> Option<&'static str> {
     text.lines().find_map(|line| {
         let mut words = code(line).split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
@@ -73,7 +73,7 @@ fn code(line: &str) -> &str {
     line
 }
 
-/// Names of the executable scripts of the directory that no event runs, in order.
+/// Returns the sorted names of the executable scripts in `directory` that Systole never runs.
 pub fn unused(directory: &Path) -> Vec<String> {
     use std::os::unix::fs::PermissionsExt;
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();

@@ -93,7 +93,7 @@ async fn a_script_that_hangs_is_killed_with_what_it_started_and_the_next_one_run
     assert!(wait_for_log(&mut place.notes, "exit code 3").await.starts_with("Warn"));
     assert_eq!(std::fs::read_to_string(place.dir.path().join("ran")).unwrap(), "active\n");
     let pid = std::fs::read_to_string(place.dir.path().join("pid")).unwrap().trim().parse().unwrap();
-    // It is killed by then; its entry goes when it has been reaped.
+    // The script's child has been killed, but stays in /proc until it is reaped.
     until("its child is gone", || systole_host::machine::processes::ProcessStat::of(pid).is_none()).await;
 }
 

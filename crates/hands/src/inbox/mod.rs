@@ -82,17 +82,17 @@ pub struct Inbox {
     pub partial_line: Vec<u8>,
     pub to_heart: UnboundedSender<ToHeart>,
     pub reports: UnboundedReceiver<TaskReport>,
-    /// The findings that a status request reads.
+    /// The unresolved problems of this node, which status requests read.
     pub found: watch::Sender<OpenFindings>,
     /// Exchanges configuration and history with the peers.
     pub peer_exchange: Arc<PeerExchange>,
     pub key_reloader: Arc<KeyReloader>,
-    /// The other machines on the networks.
+    /// Discovers and probes the other machines on the heartbeat networks.
     pub neighbours: NeighbourMonitor,
     pub arp_suppression: ArpSuppression,
     pub history: Arc<EventHistory>,
     pub notifications: Notifications,
-    /// For `systole why`.
+    /// The recent decisions about each group, for `systole why`.
     pub decisions: Arc<DecisionLog>,
     pub requests: Receiver<HeartRequest>,
     pub signals: Vec<(&'static str, Signal)>,
@@ -346,7 +346,7 @@ impl Inbox {
     /// Queues a message for the heart process. The queue needs no bound: there is at most one job per group, and `PendingRequests`
     /// limits the requests.
     pub fn send_to_heart(&self, message: ToHeart) {
-        // The reading side detects a dead heart process.
+        // Sending fails only if the heart process has died, which is detected when reading from its socket.
         let _ = self.to_heart.send(message);
     }
 

@@ -28,7 +28,8 @@ impl Inbox {
         }
     }
 
-    /// Whatever pauses one machine, such as a nightly snapshot, mostly pauses its peer too. So both learn the gap.
+    /// Records how long `node` was silent, and tells `node` if its host paused. Whatever pauses one machine, such as a
+    /// nightly snapshot, usually pauses the other too, so both should expect such gaps.
     pub(super) fn observed_gaps(&mut self, node: NodeName, observed: ObservedGaps) {
         if observed.probe_gap_ms > 0 {
             let peer = PeerSender { nodes: vec![node.clone()], to_heart: self.to_heart.clone() };

@@ -11,7 +11,7 @@ const BURST: u64 = 3;
 /// How many different lines are watched at once; the oldest is forgotten first.
 const WATCHED: usize = 64;
 
-/// The lines seen lately.
+/// Counts recent log lines, so that frequent repeats can be suppressed.
 #[derive(Debug, Default)]
 pub struct RepeatLimiter {
     seen: BTreeMap<(LogLevel, String), RepeatCount>,
@@ -24,7 +24,7 @@ struct RepeatCount {
 }
 
 impl RepeatLimiter {
-    /// May this line be written?
+    /// Counts a log line, and returns false if it has been repeated too often to be written.
     pub fn pass(&mut self, now: Instant, level: LogLevel, text: &str) -> bool {
         let key = (level, text.to_owned());
         if let Some(seen) = self.seen.get_mut(&key) {

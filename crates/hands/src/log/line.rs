@@ -19,7 +19,7 @@ pub struct LogLine {
     pub node: String,
     pub pid: u32,
     pub level: LogLevel,
-    /// Already clean and bounded.
+    /// The message, already sanitised and truncated.
     pub text: String,
     /// The structured event, set only on its first line.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -27,13 +27,13 @@ pub struct LogLine {
 }
 
 impl LogLine {
-    /// Cleans and bounds the text.
+    /// Creates a log line, sanitising `text` and truncating it to the length limit.
     pub fn new(at_ms: u64, level: LogLevel, text: &str, event: Option<&Event>, node: &str, pid: u32) -> LogLine {
         let text = clean(text, LINE_MAX - HEAD_MAX);
         LogLine { at_ms, level, text, event: event.cloned(), node: node.to_owned(), pid }
     }
 
-    /// `Nov 22 17:32:54`, the day padded with a blank.
+    /// Returns the timestamp as `Nov 22 17:32:54`. A single-digit day is padded with a space.
     pub fn stamp(&self) -> String {
         LocalTimestamp::at(self.at_ms).stamp(" ")
     }
@@ -48,7 +48,7 @@ impl LogLine {
         format!("{} {} heartbeat: {}", self.stamp(), self.node, self.tail())
     }
 
-    /// One JSON object.
+    /// Formats the line as one JSON object.
     pub fn json(&self) -> String {
         #[derive(Serialize)]
         struct Object<'a> {

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::time::LocalTimestamp;
 
-/// Logs to standard output, formatting each line with `spell`.
+/// Logs to standard output, formatting each line with `format_line`.
 #[derive(Debug)]
 pub struct Stdout {
     /// Lines of level debug are written too.

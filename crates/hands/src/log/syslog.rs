@@ -56,7 +56,7 @@ impl SyslogSocket {
     }
 }
 
-/// The socket, connected when there is a line to send.
+/// The syslog target. It connects its socket when there is a line to send.
 #[derive(Debug)]
 pub struct Syslog {
     path: PathBuf,
@@ -66,7 +66,7 @@ pub struct Syslog {
 }
 
 impl Syslog {
-    /// `debug`: send lines of level debug too.
+    /// Creates the syslog target. It sends debug lines only if `debug` is set.
     pub fn new(path: &Path, facility: u8, debug: bool) -> Syslog {
         Syslog { path: path.to_owned(), facility, debug, socket: None }
     }
@@ -89,7 +89,7 @@ impl LogSink for Syslog {
             self.socket = Some(socket);
             return Ok(());
         }
-        // Never connected, or the daemon behind the socket was restarted: one fresh connection.
+        // There is no connection yet, or the syslog daemon was restarted. Try once with a new connection.
         let mut socket = SyslogSocket::connect(&self.path)?;
         socket.send(&text)?;
         self.socket = Some(socket);

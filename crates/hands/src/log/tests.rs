@@ -161,7 +161,7 @@ fn a_rotated_logfile_is_followed() {
 }
 
 fn received(socket: &UnixDatagram) -> String {
-    // A read with a timeout would fail on the signals of other tests.
+    // Poll without blocking, because signals from other tests would interrupt a read with a timeout.
     socket.set_nonblocking(true).unwrap();
     let mut bytes = [0; 4096];
     let mut n = 0;

@@ -21,9 +21,9 @@ const FAILED: FixedTimer = FixedTimer::new("notification-after-failure", Duratio
 /// The limits on stored events and displayed lines per notification. Any excess is only counted.
 const EVENTS: usize = 2048;
 const LINES: usize = 40;
-/// More groups than this with the same event share a line.
+/// If more groups than this have the same event, a notification merges them into one line.
 const SEPARATE_GROUPS_MAX: usize = 3;
-/// The longest sentence, in bytes.
+/// The maximum length of one event's message, in bytes.
 const TEXT: usize = 600;
 
 /// An event with its time and message.
@@ -78,7 +78,7 @@ impl BatchedEvent {
         opposite && self.topic == problem.topic && self.last_ms > problem.last_ms
     }
 
-    /// The key of its group, and what happened to it for which reason.
+    /// For an event about a group, returns the group's key, the change and its reason.
     fn of_group(&self) -> Option<(&str, (GroupChange, &str))> {
         let ReportedEvent::Event(Event::Group { key, change, why, .. }) = &self.event else { return None };
         Some((key.as_str(), (*change, why.as_str())))
@@ -235,7 +235,7 @@ impl EventBatcher {
             }
             _ => {}
         }
-        // A detail causes no notification, but opens the batch in case a notable event follows.
+        // A minor event (`Detail`) causes no notification, but opens the batch in case a notable event follows.
         let first = self.span.map_or(now, |(first, _)| first);
         self.span = Some((first, now));
         let topic = NotifyTopic::of(&fact, &self.formatter.me);
@@ -284,7 +284,8 @@ impl EventBatcher {
             return importance;
         }
         match event {
-            // This event comes only after a failure that was reported.
+            // A passed check, for example of the witness, is an event only after a reported failure. So notify the
+            // recovery.
             Event::Safeguard { check } if check.is_healthy() => return Importance::Notable,
             Event::PeerDead { node, silent_ms } => return self.gone(node, at_ms.saturating_sub(*silent_ms), usual),
             Event::PeerLeft { node } => return self.gone(node, at_ms, usual),

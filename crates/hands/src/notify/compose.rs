@@ -36,7 +36,8 @@ pub struct Notification {
     pub exit: Option<u8>,
     pub troubles: Vec<String>,
     pub events: Vec<NotifiedEvent>,
-    /// The digests of the topics that peers can skip once this is delivered.
+    /// Hashes of the topics that this notification reports. Once it is delivered, peers skip their own notifications on
+    /// those topics.
     #[serde(skip)]
     pub covers: Vec<u32>,
     /// True if a service is down or has an address conflict, which is worth waking an operator.
@@ -90,7 +91,7 @@ pub fn notification(
 ) -> Notification {
     let me = &formatter.me;
     let mut problems = status.map(|status| health::findings::all_problems(status, 0, found)).unwrap_or_default();
-    // Remarks are shown only by `status`.
+    // Omit mere remarks (code 0), which only `systole status` shows.
     problems.retain(|problem| problem.code > 0);
     let exit = status.map(|_| health::worst(&problems));
     let todo = draft.batch.events.iter().filter_map(|one| split_brain_advice(one, formatter));
@@ -143,7 +144,8 @@ pub fn notification(
     }
 }
 
-/// How long a failover to this node kept clients waiting. Nobody knows the exact moment of the failure, so it is a bound.
+/// Describes how long a failover to this node kept clients waiting. The exact moment of the failure is unknown, so the
+/// time is an upper bound.
 fn outage(batch: &EventBatch, status: Option<&ClusterStatus>, me: &NodeName) -> Option<String> {
     let is_start = |one: &&BatchedEvent| {
         matches!(one.event, ReportedEvent::Event(Event::Group { change: GroupChange::Acquired, .. }))
@@ -166,7 +168,8 @@ fn outage(batch: &EventBatch, status: Option<&ClusterStatus>, me: &NodeName) -> 
     Some(format!("\nOutage: {length} until the services ran on {me}.\n"))
 }
 
-/// The advice after a split brain, with its length, which the finding in the status does not have.
+/// Returns the advice for the operator after a split brain. Unlike the problem shown in the status, it says how long
+/// the split brain lasted.
 fn split_brain_advice(one: &BatchedEvent, formatter: &EventFormatter) -> Option<String> {
     let ReportedEvent::Event(Event::SplitBrain { key, node, .. }) = &one.event else { return None };
     let group = formatter.group(key);
@@ -185,7 +188,7 @@ pub fn test_notification(formatter: &EventFormatter, at_ms: u64) -> Notification
     bare(title, text, formatter, at_ms)
 }
 
-/// The limit on remembered titles. A recipient may be unreachable for months.
+/// The limit on remembered titles of undelivered notifications, because a recipient may be unreachable for months.
 const MISSED_TITLES_MAX: usize = 20;
 
 /// The notifications that could not be delivered to one recipient: their number, and the latest titles.
@@ -205,7 +208,7 @@ impl MissedNotifications {
         self.count = self.count.saturating_add(1);
     }
 
-    /// Returns true if no summary is due.
+    /// Returns true if the recipient has missed no notification.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }

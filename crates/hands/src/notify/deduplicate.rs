@@ -11,12 +11,14 @@ use systole_types::status::UptimePeriod;
 use systole_types::{ClusterStatus, Event, NodeState};
 use tokio::time::Instant;
 
-/// The preferred node's head start: longer than a delivery, but too short to matter to an operator.
+/// How long the other nodes wait for the preferred node to send a notification: longer than a delivery, but too short
+/// to matter to an operator.
 const HEAD_START: FixedTimer = FixedTimer::new("notification-head-start", Duration::from_secs(15));
-/// A node with less uptime defers to its peer, which may know better how long a service was down.
+/// A node with less uptime than this lets its peer send notifications first, because the peer may know better how long
+/// a service was down.
 const RECENT_START_MS: u64 = 300_000;
 const STARTUP_DELAY: FixedTimer = FixedTimer::new("notification-after-start", Duration::from_secs(20));
-/// The limits on the number and age of remembered digests.
+/// The limits on the number and age of the remembered topics that peers have sent notifications for.
 const KEPT: (usize, Duration) = (10_000, Duration::from_secs(3600));
 
 /// Returns how long this node waits for a peer to send the notification.
@@ -29,7 +31,8 @@ pub fn send_delay(draft: &NotificationDraft, status: &ClusterStatus) -> Duration
     let groups = || status.groups.iter().filter(|group| draft.concerns(&group.key));
     let saw_it_begin = |period: &UptimePeriod| period.on.is_none() && period.exact && period.for_ms < status.uptime_ms;
     let knows = groups().any(|group| group.period.as_ref().is_some_and(saw_it_begin));
-    // A node that took part in a split brain has seen all of it.
+    // A node that took part in a split brain knows the whole incident, so it need not wait for its peer even if it
+    // started recently.
     let knows =
         knows || draft.batch.notable().any(|one| matches!(one.event, ReportedEvent::Event(Event::SplitBrain { .. })));
     let young = if status.uptime_ms < RECENT_START_MS && !knows { STARTUP_DELAY.get() } else { Duration::ZERO };
@@ -45,12 +48,12 @@ pub fn send_delay(draft: &NotificationDraft, status: &ClusterStatus) -> Duration
     young + HEAD_START.get()
 }
 
-/// The digests of the topics that peers have delivered, and when they confirmed it.
+/// The topics (as hashes) for which peers have delivered a notification, and when each delivery was confirmed.
 #[derive(Debug, Default)]
 pub struct PeerDeliveries(BTreeMap<u32, Instant>);
 
 impl PeerDeliveries {
-    /// Records the digests that a peer has confirmed.
+    /// Records the topics (as hashes) for which a peer has delivered a notification.
     pub fn record(&mut self, now: Instant, all: Vec<u32>) {
         let (most, span) = KEPT;
         self.0.retain(|_, at| now.duration_since(*at) < span);

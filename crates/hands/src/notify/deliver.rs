@@ -23,7 +23,7 @@ use systole_sys::wait::wall_ms;
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::sync::watch;
 
-/// The number of digests that fit in one packet.
+/// How many topic hashes fit in one message that tells the peers about a delivered notification.
 const DIGESTS: usize = 100;
 /// The most bytes of an error that are reported.
 const REASON_MAX: usize = 500;
@@ -35,7 +35,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub struct DeliveryTiming {
     /// The delays between attempts. After the last attempt the notification is dropped.
     pub retry_delays: &'static [Duration],
-    /// The delays before probing the receiver: after start-up, after a success (`look`), and after a failure (`again`).
+    /// The delays before probing the recipient: after start-up, after a success, and after a failure.
     pub first_probe: Duration,
     pub probe_interval: Duration,
     pub probe_after_failure: Duration,
@@ -231,7 +231,8 @@ impl DeliveryWorker {
         }
     }
 
-    /// Updates the finding for this receiver. A single failure may be transient and is not reported.
+    /// Reports or clears the problem that notifications do not reach this recipient. A single failure may be transient
+    /// and is not reported.
     fn record_result(&mut self, why: Option<&DeliveryError>) {
         let recipient = &self.recipient;
         let about = FindingKind::Notifications.of(&self.recipient);

@@ -41,7 +41,7 @@ struct TrackedOutage {
 struct TopicLimit {
     at: VecDeque<Instant>,
     suppressed: EventBatch,
-    /// A node whose loss was suppressed, and when to report it if it is still down.
+    /// A dead node whose notification the rate limit suppressed, and when to report the node if it is still down.
     away: Option<(NodeName, Instant)>,
 }
 
@@ -64,7 +64,8 @@ pub struct NotificationDraft {
     pub recovered: BTreeMap<String, u64>,
     /// A description of each lost node, such as "beta is dead".
     pub gone: BTreeMap<NodeName, String>,
-    /// The digests of the topics that a peer may report too. `alone` is true if there are also local topics.
+    /// The hashes of the topics that a peer may report too. `has_local_topics` is true if there are also topics that
+    /// only this node sees.
     pub shared: Vec<u32>,
     pub has_local_topics: bool,
     /// A peer's notification after this time makes ours redundant. `None` if there is nothing to send.
@@ -143,7 +144,8 @@ impl NotificationLedger {
                     self.unserved(now, &group.key, Duration::ZERO, &mut draft);
                 }
                 GroupAvailability::Down => self.unserved(now, &group.key, DOWN_GRACE, &mut draft),
-                // A service that fails slowly is almost always in the starting state.
+                // A service that fails slowly is almost always in the starting state, so treat "starting" after a
+                // failed start as down.
                 GroupAvailability::InTransition if batch.failed_to_start(&group.key) => {
                     self.unserved(now, &group.key, Duration::ZERO, &mut draft);
                 }
@@ -213,7 +215,8 @@ impl NotificationLedger {
 
     /// Applies the rate limit. Suppressed events are sent with the next notification on their topic.
     fn apply_rate_limit(&mut self, now: BatchTimes, mut batch: EventBatch, draft: &mut NotificationDraft) {
-        // Findings about a group that is down add nothing to its outage, even one that is not reported yet.
+        // Drop local problems of a group that is down: its outage notification covers them, even if that has not been
+        // sent yet.
         let is_down = |key: &String| self.outages.contains_key(key);
         batch.events.retain(|one| !matches!(&one.topic, NotifyTopic::LocalToGroup(key, _) if is_down(key)));
         let taken_over =
@@ -243,8 +246,8 @@ impl NotificationLedger {
                 limit.at.push_back(now.at);
                 limit.away = None;
                 draft.batch.append(std::mem::take(&mut limit.suppressed));
-                // A split brain has its own digest, so that a peer's other notification about the group cannot suppress
-                // it.
+                // Deduplicate a split brain under a key of its own, so that a peer's unrelated notification about the
+                // group cannot suppress it.
                 if split || !notified {
                     draft.covers(topic, if split { "both" } else { state_of(topic, &batch) }, now.began);
                 }
@@ -266,8 +269,8 @@ impl NotificationLedger {
     }
 }
 
-/// Returns the state for a topic's digest, so that a peer's report of a lost witness does not suppress that of its
-/// return.
+/// Returns the state that becomes part of a topic's deduplication key. Without it, a peer's notification of a lost
+/// witness would suppress the notification of the witness's return.
 fn state_of(topic: &NotifyTopic, batch: &EventBatch) -> &'static str {
     let last = batch.notable().filter(|one| one.topic == *topic).max_by_key(|one| one.last_ms);
     if *topic == NotifyTopic::Quorum && last.is_some_and(|one| one.importance == Importance::Problem) {

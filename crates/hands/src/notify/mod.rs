@@ -54,7 +54,7 @@ const STATUS_WITHIN: Duration = Duration::from_secs(2);
 /// The handle to the notification task.
 #[derive(Debug)]
 pub struct Notifications {
-    /// `None` once closed.
+    /// The input queue of the notification task, or `None` after `close`.
     queue: Option<Sender<NotifyInput>>,
     ending: watch::Sender<bool>,
     dispatcher: JoinHandle<()>,
@@ -67,7 +67,7 @@ pub struct Notifications {
 enum NotifyInput {
     /// A local event, with its Unix time in milliseconds.
     LocalEvent(u64, ReportedEvent),
-    /// The digests of topics that a peer has delivered.
+    /// The hashes of the topics for which a peer has already delivered a notification.
     DeliveredByPeer(Vec<u32>),
 }
 
@@ -158,7 +158,7 @@ impl Notifications {
         self.enqueue(NotifyInput::LocalEvent(at_ms, fact));
     }
 
-    /// Records the topics that a peer has delivered.
+    /// Records the topics for which a peer has delivered a notification, so that this node does not repeat them.
     pub fn delivered_by_peer(&self, digests: Vec<u32>) {
         self.enqueue(NotifyInput::DeliveredByPeer(digests));
     }

@@ -4,14 +4,14 @@ use super::compose::{Notification, shortened};
 use serde_json::{Value, json};
 use systole_config::{Webhook, WebhookFormat};
 
-/// Bytes of text. Slack and older Mattermosts split at 4000 characters, Telegram refuses more than 4096, and ntfy makes an
-/// attachment of more.
+/// The maximum bytes of text in a chat message. Slack and older Mattermost versions split at 4000 characters, Telegram
+/// refuses more than 4096, and ntfy turns longer text into an attachment.
 const TEXT_MAX: usize = 3900;
 const DISCORD: usize = 2000;
 /// A zero-width space, which breaks up a mention where the service has no escape.
 const ZERO_WIDTH: char = '\u{200b}';
 
-/// One POST.
+/// The HTTP POST request that delivers one notification to a webhook.
 #[derive(Debug)]
 pub struct Payload {
     pub url: String,
@@ -70,8 +70,8 @@ fn json(hook: &Webhook, body: &Value) -> Payload {
     Payload { url: hook.url(), headers: vec!["Content-Type: application/json".to_owned()], body: body.to_string() }
 }
 
-/// Adds fields to the generic JSON payload, because a URL that looks like this service's may lead to a user's own
-/// program.
+/// Returns the generic JSON payload plus a chat service's `fields`. The generic fields stay, because a URL that looks
+/// like that service's may lead to a user's own program.
 fn extended_json<const N: usize>(hook: &Webhook, notification: &Notification, fields: [(&str, Value); N]) -> Payload {
     let mut body = json!(notification);
     for (name, value) in fields {
@@ -87,7 +87,8 @@ fn markdown(notification: &Notification) -> String {
     format!("**{}**\n\n{}", escaped(&notification.title), escaped(notification.details()))
 }
 
-/// An Adaptive Card. A `TextRun` is its only text that is not read as Markdown.
+/// Builds an Adaptive Card for Microsoft Teams. It uses `TextRun`, the only text element that is not parsed as
+/// Markdown.
 fn card(notification: &Notification) -> Value {
     let block = |run: Value, spacing| json!({ "type": "RichTextBlock", "spacing": spacing, "inlines": [run] });
     let color = if notification.urgent { "attention" } else { "default" };
@@ -112,7 +113,8 @@ fn discord(mut hook: Webhook, notification: &Notification) -> Payload {
 /// Builds a form from the text and the URL's query parameters, which identify the chat.
 fn telegram(mut hook: Webhook, notification: &Notification) -> Payload {
     let mut form = std::mem::take(&mut hook.query);
-    // URLs copied from examples contain both. With a parse mode, a single underscore gets the message rejected.
+    // Drop `text` and `parse_mode`, which URLs copied from examples contain. With a parse mode, Telegram rejects a
+    // message with a single underscore.
     form.retain(|pair| !pair.starts_with("text=") && !pair.starts_with("parse_mode="));
     let encoded =
         |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).into() } else { format!("%{byte:02X}") };

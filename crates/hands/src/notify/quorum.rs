@@ -13,7 +13,7 @@ pub struct QuorumTracker {
 }
 
 impl QuorumTracker {
-    /// The weight of an event about the quorum; `None` for any other.
+    /// Returns how important an event about the witness or quorum is for notifications, or `None` for any other event.
     pub fn weigh(&mut self, event: &Event) -> Option<Importance> {
         let was_lost = self.unhealthy || self.uncounted;
         match event {

@@ -13,7 +13,7 @@ use systole_types::{ClusterStatus, Event, Fitness, NodeName};
 
 /// The most clauses in a title, so that it fits on a phone.
 const PARTS: usize = 3;
-/// The title gives the duration of an outage from this length on.
+/// The title mentions an outage's duration only if the outage has lasted at least this long.
 const LONG_MS: u64 = 600_000;
 
 /// Builds the title, which is also the mail subject.
@@ -148,7 +148,7 @@ fn fallback_title(draft: &NotificationDraft, status: Option<&ClusterStatus>, for
     let worst =
         batch.events.iter().rev().max_by_key(|one| (one.importance > Importance::Detail, lasts(one), one.importance));
     match worst.map(|one| batch.end_of(one).unwrap_or(one)) {
-        // Findings say "this node", so add its name.
+        // Problem messages say only "this node", so prefix the node's name.
         Some(BatchedEvent { event: ReportedEvent::Found(_) | ReportedEvent::Resolved(_), text, .. }) => {
             format!("{}: {text}", formatter.me)
         }

@@ -15,7 +15,7 @@ pub enum NotifyTopic {
     Quorum,
     /// A topic that only this node sees.
     Local(String),
-    /// A local finding about a group: the group's key and the finding's identifier.
+    /// A problem with a group that only this node sees: the group's key and the problem's identifier.
     LocalToGroup(String, String),
 }
 

@@ -10,7 +10,7 @@ use systole_types::readiness::Safeguard;
 use systole_types::status::PartitionStatus;
 use systole_types::{ClusterStatus, Event, QuorumRule};
 
-/// The page below the installation prefix. There is no public web site to link to.
+/// The path of the troubleshooting page, relative to the installation prefix. There is no public web site to link to.
 const PAGE: &str = "share/doc/systole/docs/troubleshooting.md";
 /// A notification links to at most this many sections, the most serious first.
 const LINKS_MAX: usize = 3;
@@ -46,7 +46,7 @@ impl HelpSection {
         }
     }
 
-    /// Returns `None` if the fact is not a problem.
+    /// Returns the troubleshooting section for an event, or `None` if the event is not a problem.
     fn of_fact(fact: &ReportedEvent) -> Option<Self> {
         match fact {
             ReportedEvent::Event(event) => Self::of_event(event),

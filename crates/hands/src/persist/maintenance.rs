@@ -76,7 +76,7 @@ pub async fn wait_for_new_heart(run_dir: &Path, before: u32, within: Duration) -
             sleep(POLL_INTERVAL).await;
         }
     };
-    // Systemd waits for the remaining processes, and then kills them.
+    // Stop waiting on SIGTERM: at shutdown, systemd would otherwise wait for this process and then kill it.
     let ended = async {
         match signal(SignalKind::terminate()) {
             Ok(mut terminated) => drop(terminated.recv().await),

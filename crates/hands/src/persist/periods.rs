@@ -8,7 +8,8 @@ use systole_host::state::{self, DiskDirectory, StateStore, WriterProcess};
 
 const FILE: &str = "periods";
 
-/// Reads the periods. A missing or damaged file only makes `status` say "at least".
+/// Reads since when each group has been running or down. If the file is missing or damaged, `status` shows these
+/// durations as "at least".
 pub fn read(run_dir: &Path) -> Option<SavedPeriods> {
     state::load_runtime(run_dir, FILE)
 }

@@ -1,4 +1,5 @@
-//! Persists the quorum rule and the write grants. The core acts on them only after the write is confirmed.
+//! Persists the quorum mode and the write grants (permissions to commit without the replica). The core acts on them
+//! only once they are on disk.
 
 use super::writer::StateFileWriter;
 use systole_drivers::work::TaskReport;
@@ -8,12 +9,12 @@ use systole_types::grant::GrantRecord;
 use systole_types::{GroupId, Input, QuorumRecord};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The writers of the state files `rule` and `rights`.
+/// The writers of the state files for the quorum mode (`rule`) and for the replicas' write grants (`rights`).
 #[derive(Debug)]
 pub struct QuorumFiles {
-    /// `None` without a witness or third node.
+    /// The writer of the quorum mode, or `None` if the cluster has no witness or third node.
     rule: Option<StateFileWriter>,
-    /// `None` without replicas.
+    /// The writer of the write grants, or `None` if no group has replicated data.
     grants: Option<StateFileWriter>,
 }
 

@@ -10,7 +10,7 @@ use systole_protocol::bridge::StartupMessage;
 use systole_types::{Input, NodeName, ObservedGaps};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The statistics and their state file.
+/// The daily statistics of gaps between each peer's heartbeats, and their state file.
 #[derive(Debug)]
 pub struct GapStatistics {
     daily: DailyGaps,
@@ -45,7 +45,7 @@ impl GapStatistics {
         self.nodes.iter().filter(|node| self.daily.contains_key(*node)).map(of).collect()
     }
 
-    /// Adds an observation and returns the updated weekly summary.
+    /// Adds observed gaps between a peer's heartbeats, and returns the peer's updated weekly summary.
     pub fn add(&mut self, node: NodeName, observed: ObservedGaps) -> Option<Input> {
         if !self.nodes.contains(&node) {
             return None;

@@ -24,7 +24,8 @@ pub struct StateFileWriter {
 }
 
 impl StateFileWriter {
-    /// Starts the thread. `consequence` begins the finding for a failed write, and states the consequence.
+    /// Starts the writer thread. `consequence` says what a failed write means for the user, and begins the message that
+    /// reports the failure.
     pub fn start(
         store: StateStore<DiskDirectory>,
         file: &'static str,
@@ -55,7 +56,7 @@ impl StateFileWriter {
 
     /// Queues new content, and sends `then` once it is on disk.
     pub fn save_then(&self, text: impl FnOnce() -> String + Send + 'static, then: Option<TaskReport>) {
-        // A thread that could not be started has been reported as a finding.
+        // There is no writer if its thread could not be started, which has already been reported.
         let _ = self.writer.as_ref().map(|writer| writer.send(Box::new(|| (text(), then))));
     }
 
@@ -74,7 +75,7 @@ fn write<D: StateDisk>(
     texts: &Receiver<LazyContent>,
     notes: &UnboundedSender<TaskReport>,
 ) {
-    // The content that could not be written, and the key of its finding.
+    // The content that could not be written, and the key under which the failure was reported.
     let mut failed: Option<((String, Option<TaskReport>), FindingKey)> = None;
     loop {
         let next = match &failed {
@@ -96,7 +97,7 @@ fn write<D: StateDisk>(
             (Ok(()), None) => continue,
             (Ok(()), Some(key)) => TaskReport::Resolved(key),
             (Err(error), _) => {
-                // A full disk is one finding, however many files it affects.
+                // Report a full or read-only disk as one problem, however many files it affects.
                 let whole = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::ReadOnlyFilesystem);
                 let key = if whole { FindingKind::StateDirectory.into() } else { FindingKind::StateFile.of(file) };
                 failed = Some(((text, then), key.clone()));

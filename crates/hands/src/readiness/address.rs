@@ -1,4 +1,5 @@
-//! The probe results for one service address, their exchange between nodes, and the finding for a failure.
+//! The results of probing one service address from the standby, their exchange between nodes, and the message for a
+//! failure.
 
 use super::ports::PORTS_MAX;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,7 @@ const OWN_ADDRESS_LOST: (ServiceTarget, ServiceResponse) = (ServiceTarget::Addre
 pub struct ServiceAddress {
     pub group: GroupId,
     key: String,
-    /// The name of the group in findings.
+    /// The name of the group in problem reports.
     label: String,
     pub fingerprint: GroupId,
     pub spec: AddressSpec,
@@ -32,13 +33,15 @@ pub struct ServiceAddress {
     pub has_probed: bool,
     /// The time that the group's services have for their start.
     pub start_timeout: Duration,
-    /// `None` while the group moves, is down or is in maintenance.
+    /// The group's current uninterrupted run on one node. `None` while the group moves, is down or is in maintenance.
     pub run: Option<ServicePeriod>,
-    /// The last `Ports` message. It may arrive before this node's next round sees the move.
+    /// The last `Ports` message, in which the active node lists the ports to probe. It may arrive before this node has
+    /// noticed that the group moved.
     request: Option<(NodeName, u64, BTreeSet<u16>)>,
     /// Whether a peer has sent a probe message. Older versions neither probe nor list their ports.
     peer_takes_part: bool,
-    /// The round of the next probe, or on the active node of the next message.
+    /// The number of the round in which a standby next probes this address, or the active node next sends its list of
+    /// ports.
     pub due: u64,
 }
 
@@ -49,7 +52,7 @@ pub struct ServicePeriod {
     pub length: Duration,
     id: u64,
     series: ProbeSeries,
-    /// The results by standby. The active node has those of its peers, and a standby has its own.
+    /// The probe results of each standby. The active node stores its peers' results, and a standby stores its own.
     views: BTreeMap<NodeName, StandbyResults>,
 }
 
@@ -62,7 +65,7 @@ struct StandbyResults {
 }
 
 impl ServiceAddress {
-    /// Creates the state from what earlier incarnations have persisted.
+    /// Creates the probe state of an address from what earlier runs of the daemon have persisted.
     pub fn new(
         group: &ResourceGroup,
         label: &str,
@@ -106,7 +109,7 @@ impl ServiceAddress {
         }
     }
 
-    /// Keeps the results for which `is_fresh` holds, given their prober and their age.
+    /// Discards outdated probe results. `is_fresh` decides from the probing node and the result's age.
     pub fn expire(&mut self, is_fresh: impl Fn(&NodeName, Duration) -> bool) {
         if let Some(run) = &mut self.run {
             run.views.retain(|prober, view| is_fresh(prober, view.at.elapsed()));
@@ -121,7 +124,7 @@ impl ServiceAddress {
         })
     }
 
-    /// Returns the proven ports, followed by `listening`, up to the limit.
+    /// Returns at most `PORTS_MAX` ports, preferring those that have answered a probe to those in `listening`.
     fn ports_with(&self, listening: impl Iterator<Item = u16>) -> BTreeSet<u16> {
         let mut ports = BTreeSet::new();
         for port in self.proven_ports().chain(listening) {
@@ -132,13 +135,13 @@ impl ServiceAddress {
         ports
     }
 
-    /// The active node's message to its peers.
+    /// Builds the message in which the active node tells its peers which ports to probe.
     pub fn announce(&self, listening: BTreeSet<u16>) -> Option<ProbeMessage> {
         let ports = self.ports_with(listening.into_iter());
         Some(ProbeMessage::Ports { ip: self.spec.ip, run: self.run.as_ref()?.id, ports })
     }
 
-    /// Returns the proven ports and those that the active node lists.
+    /// Returns the ports that have answered an earlier probe, and those that the active node lists.
     pub fn ports_to_probe(&self) -> BTreeSet<u16> {
         self.ports_with(self.request.iter().flat_map(|(_, _, ports)| ports).copied())
     }
@@ -195,7 +198,8 @@ impl ServiceAddress {
         Some(ProbeMessage::Results { ip: self.spec.ip, run: *id, results, neighbour })
     }
 
-    /// The longest run of failed probes among the targets that count.
+    /// Returns the most consecutive failed probes of the address or any of its ports. Targets that have never answered
+    /// are ignored.
     pub fn misses(&self) -> u32 {
         let of_run = |run: &ServicePeriod| self.proven.targets().map(|target| run.series.misses(target)).max();
         self.run.as_ref().and_then(of_run).unwrap_or(0)
@@ -214,18 +218,19 @@ impl ServiceAddress {
         self.views().flat_map(|(_, view)| self.proven.failures(&view.results)).collect()
     }
 
-    /// Does any port that counts still answer?
+    /// Whether any port that has answered a probe before still answers.
     pub fn has_open_port(&self) -> bool {
         let failures = self.failures();
         self.proven_ports().any(|port| failures.iter().all(|(target, _)| *target != ServiceTarget::Port(port)))
     }
 
-    /// Forgets the failing targets, and returns whether there were any.
+    /// Stops expecting answers from the ports or address whose probes fail. Returns whether there were any.
     pub fn forget_unreachable(&mut self) -> bool {
         let failures = self.failures();
         failures.iter().for_each(|(target, _)| self.proven.forget(*target));
         if let Some(run) = &mut self.run {
-            // The operator accepts that a standby has no address in the subnet.
+            // By running `systole cleanup`, the operator also accepts that a standby has lost its own address in the
+            // service's subnet.
             run.views.retain(|_, view| !view.results.contains(&OWN_ADDRESS_LOST));
             if run.series.results().contains(&OWN_ADDRESS_LOST) {
                 self.has_probed = false;
@@ -235,7 +240,8 @@ impl ServiceAddress {
         !failures.is_empty()
     }
 
-    /// The ports that refuse a standby since the last move, each with the node on which it worked.
+    /// Returns the ports that have refused a standby's connections since the group last moved, each with the node on
+    /// which it worked.
     pub fn broken_by_move(&self) -> Vec<(u16, NodeName)> {
         let Some(run) = &self.run else { return Vec::new() };
         self.views().flat_map(|(_, view)| self.proven.broken_by_move(&view.results, &run.active)).collect()
@@ -267,12 +273,12 @@ impl ServiceAddress {
         is_probed.then(|| ProbedAddress { group: self.key.clone(), active, outcome })
     }
 
-    /// Creates a finding for the address's group.
+    /// Creates a problem report for the group that this address belongs to.
     pub fn finding(&self, about: FindingKey, text: String) -> Finding {
         Finding { group: Some(self.key.clone()), ..Finding::new(about, text) }
     }
 
-    /// The first failure, with its cause and its fix.
+    /// Describes the first failed probe of this address, with its cause and its fix.
     pub fn problem(&self) -> Option<String> {
         let label = &self.label;
         let ip = self.spec.ip;

@@ -55,14 +55,14 @@ pub struct Readiness {
 struct ReadinessEvidence {
     addresses: BTreeMap<IpAddr, ServiceAddress>,
     file: PortsFile,
-    /// The text of each finding that is shown.
+    /// The text of the problem that is currently reported for each service address.
     shown: BTreeMap<IpAddr, String>,
-    /// While this node is a standby: its evidence, and the time of the last check.
+    /// The results of this node's standby checks and the time of the last check, or `None` if it is not a standby.
     standby: Option<(Locked<StandbyEvidence>, Instant)>,
 }
 
 impl Readiness {
-    /// Loads the proven targets from the state directory.
+    /// Loads from the state directory which addresses and ports have answered a probe before.
     pub fn open(startup: &StartupMessage, peers: PeerSender, reports: UnboundedSender<TaskReport>) -> Readiness {
         let me = startup.configuration.core.me.clone();
         let file = PortsFile::open(&startup.state_dir, reports.clone());
@@ -79,7 +79,8 @@ impl Readiness {
         Readiness { me, evidence, peers, reports }
     }
 
-    /// Gathers evidence until the task is dropped. A cluster of one node has no standby.
+    /// Starts the task that runs service probes and standby checks. A single-node cluster has no standby and needs
+    /// neither.
     pub fn start(
         &self,
         configuration: &Configuration,
@@ -100,7 +101,8 @@ impl Readiness {
         self.publish();
     }
 
-    /// Handles `systole cleanup` and forwards it to the peers. Returns whether a failing target was forgotten.
+    /// Handles `systole cleanup` and forwards it to the peers. Returns whether an unreachable port or address was
+    /// forgotten.
     pub fn clean_up(&self, group: Option<GroupId>) -> bool {
         let forgotten = self.forget_unreachable(group);
         if forgotten {
@@ -141,7 +143,7 @@ impl Readiness {
         self.evidence.lock().file.close(within);
     }
 
-    /// Brings the findings and the file up to date.
+    /// Updates the reported service probe problems, and the state file of ports that have answered.
     fn publish(&self) {
         let ReadinessEvidence { addresses, file, shown, .. } = &mut *self.evidence.lock();
         for (ip, address) in addresses.iter() {

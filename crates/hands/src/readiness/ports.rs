@@ -10,9 +10,9 @@ use systole_host::machine::processes::ProcessStat;
 
 /// The most ports that are probed at one address.
 pub const PORTS_MAX: usize = 16;
-/// The start of the ephemeral ports, which differ after each start of a service.
+/// The lowest ephemeral port number. Such ports are not probed, because they differ after each start of a service.
 const EPHEMERAL: u16 = 32768;
-/// The shortest name that is matched as a prefix. Shorter ones match too many processes.
+/// The shortest service name that is matched as a prefix of process names. Shorter names match too many processes.
 const NAME_MIN: usize = 3;
 
 /// A service that runs here.
@@ -76,7 +76,7 @@ struct CandidateProcess {
 struct ListeningSocket {
     at: SocketAddr,
     socket: String,
-    /// The services with the best claim to it, as haresources spells them.
+    /// The services that most likely own the socket, named as in haresources.
     owners: BTreeSet<String>,
     /// Whether the previous scan saw the socket too. This excludes short-lived ones, such as FTP data ports.
     lasts: bool,

@@ -34,8 +34,8 @@ impl StandbyChecks {
         StandbyChecks { period, checked: BTreeMap::new(), disks: None }
     }
 
-    /// Starts the checks that are due. Each group comes with whether this node is its standby. Returns the evidence and
-    /// the time of the oldest check, if this node is a standby at all.
+    /// Starts the standby checks that are due. The flag with each group says whether this node is its standby. Returns
+    /// the results so far and the time of the oldest check, or `None` if this node is no group's standby.
     pub fn round(
         &mut self,
         groups: &[(Arc<GroupRunner>, bool)],
@@ -138,8 +138,8 @@ fn occupied_port(ports: &[SocketAddr]) -> Option<u16> {
     listening::listeners().map(|(at, _)| at).find(occupies).map(|at| at.port())
 }
 
-/// Whether it is a fault if the service reports running on a standby. Warm services and replicas belong there, and a
-/// script that has never reported "stopped" may be unable to.
+/// Whether it is a fault if the service reports running on a standby. Warm services and replicas are meant to run
+/// there, and a script that has never reported "stopped" may always report "running".
 fn can_stray(agent: &ServiceAgent) -> bool {
     !agent.is_warm() && agent.replica.is_none() && agent.is_monitored() && agent.was_seen_stopped()
 }

@@ -1,4 +1,5 @@
-//! The state file `ports`, which persists the targets that have answered a probe so that a restart hides no fault.
+//! The state file `ports`, which lists the addresses and ports that have answered a probe, so that their failure is
+//! still reported after a daemon restart.
 
 use super::address::ServiceAddress;
 use crate::persist::writer::StateFileWriter;
@@ -18,7 +19,8 @@ const FILE: &str = "ports";
 
 type Content = BTreeMap<IpAddr, StoredProbe>;
 
-/// The fingerprint of an address's group, its proven targets, and whether it has ever answered this node.
+/// What is stored for one service address: a hash of its group's resources, the targets that have answered a probe, and
+/// whether the address has ever answered this node.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 struct StoredProbe(GroupId, ProvenTargets, #[serde(default)] bool);
 
@@ -27,12 +29,13 @@ struct StoredProbe(GroupId, ProvenTargets, #[serde(default)] bool);
 pub struct PortsFile {
     content: Content,
     store: StateStore<DiskDirectory>,
-    /// Started by the first change.
+    /// The background writer, which is started when the content first changes.
     writer: Option<StateFileWriter>,
     reports: UnboundedSender<TaskReport>,
 }
 
-/// A hash of a group's resources. A service that is taken out of haresources must not leave its ports behind.
+/// Hashes a group's resources. Stored ports are discarded when the hash changes, so that a service removed from
+/// haresources is no longer probed.
 pub fn fingerprint(group: &ResourceGroup) -> GroupId {
     GroupId::of_key(&group.resources.iter().map(|resource| resource.word.as_str()).collect::<Vec<_>>().join(" "))
 }
@@ -54,7 +57,8 @@ impl PortsFile {
         PortsFile { content: content.unwrap_or_default(), store, writer: None, reports }
     }
 
-    /// Returns the proven targets of `ip` and whether it has answered this node, unless its group has changed.
+    /// Returns the targets at `ip` that have answered a probe, and whether `ip` has answered this node. Both are reset
+    /// if the group's resources have changed.
     pub fn proven(&self, ip: IpAddr, fingerprint: GroupId) -> (ProvenTargets, bool) {
         match self.content.get(&ip) {
             Some(StoredProbe(stored, proven, has_probed)) if *stored == fingerprint => (proven.clone(), *has_probed),

@@ -94,7 +94,7 @@ pub fn startup_message(dir: &Path) -> StartupMessage {
 struct ExecutorScript {
     done: Arc<Mutex<Vec<String>>>,
     gate: Option<Arc<Notify>>,
-    /// A stop fails.
+    /// Whether the fake executor fails to stop its groups.
     stuck: bool,
     /// How long groups are to be kept running without a heart process.
     spares: Option<Duration>,

@@ -1,5 +1,5 @@
-//! Finds and reloads the configurations on a witness: one pair in the configuration directory, and more in
-//! `witness.d/NAME/`.
+//! Finds and reloads the configurations of the two-node clusters ("pairs") that a witness serves: one in the
+//! configuration directory, and more in `witness.d/NAME/`.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -16,7 +16,7 @@ pub type PairConfigChange = (PathBuf, Option<Result<WitnessedCluster, Vec<Diagno
 /// The inode and change time of ha.cf and authkeys.
 type ConfigStamp = [Option<(u64, i64, i64)>; 2];
 
-/// Tracks the configuration files of all pairs.
+/// Tracks the configuration files of all two-node clusters that this witness serves.
 #[derive(Debug)]
 pub struct PairConfigs {
     directory: PathBuf,

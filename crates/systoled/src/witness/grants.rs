@@ -1,5 +1,5 @@
-//! Persists the write grants of one pair on the witness. Without this file the witness issues no grants, and the nodes
-//! rely on their own records.
+//! Persists on the witness one cluster's write grants: the permissions for a primary to commit without its replica.
+//! Without this file the witness issues no grants, and the nodes rely on their own records.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,10 +12,10 @@ use systole_types::{GroupId, Message, NodeName};
 /// The rate limit for logging write failures.
 const LOG_LIMIT: (usize, Duration) = (1, Duration::from_secs(600));
 
-/// How often the disk is checked for room, while a pair has replicas.
+/// How often the witness checks its disk for free space, if the cluster has replicated data.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// The file with the write grants of one pair.
+/// The witness's file of one cluster's write grants (permissions to commit without the replica).
 pub struct GrantFile {
     store: StateStore<DiskDirectory>,
     name: String,
@@ -25,8 +25,8 @@ pub struct GrantFile {
 }
 
 impl GrantFile {
-    /// Loads the grants of the pair configured in `directory`. A lost or damaged file is later recreated with a new
-    /// mark.
+    /// Loads the write grants of the cluster configured in `directory`. A lost or damaged file is later recreated with
+    /// a new random ID.
     pub fn open(
         state_dir: &Path,
         directory: &Path,
@@ -42,8 +42,8 @@ impl GrantFile {
         GrantFile { store, name, logged_errors: SlidingWindow::default(), checked: None }
     }
 
-    /// Persists any grant that the message causes, before it is answered. The write blocks all pairs, but is needed
-    /// only after a failure.
+    /// Saves any write grant that a node's message causes, before the witness replies. Saving blocks the witness for
+    /// all clusters, but is needed only after a failure.
     pub fn write_for(&mut self, message: &Message, witness: &mut WitnessVoter) {
         if witness.grants.is_some() && self.checked.is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
             witness.disk_failed = self.store.has_room().is_err();

@@ -82,7 +82,7 @@ async fn reload_periodically(mut pair_configs: PairConfigs, pairs: SharedPairs, 
     }
 }
 
-/// Listens on each port that a pair names, on all addresses.
+/// Listens, on all addresses, on each UDP port that a served cluster is configured to use.
 fn open(pairs: &SharedPairs, open: &mut BTreeSet<u16>) -> anyhow::Result<()> {
     for port in pairs.borrow().ports().difference(&open.clone()) {
         let socket = bind(*port).with_context(|| format!("cannot listen on UDP port {port}"))?;
@@ -96,7 +96,8 @@ fn bind(port: u16) -> std::io::Result<UdpSocket> {
     let both = std::net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port));
     let socket = both.or_else(|_| std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)))?;
     socket.set_nonblocking(true)?;
-    // This needs CAP_NET_ADMIN. The default buffer still holds the heartbeats of a few hundred nodes.
+    // Enlarging the receive buffer fails without CAP_NET_ADMIN. The default buffer still holds the heartbeats of a few
+    // hundred nodes.
     let _ = rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, QUEUE_BYTES);
     UdpSocket::from_std(socket)
 }

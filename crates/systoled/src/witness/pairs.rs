@@ -1,5 +1,5 @@
-//! Routes each frame to its pair on the witness. Only the key identifies a pair, because many pairs use the same node
-//! names.
+//! Routes each frame that the witness receives to its two-node cluster ("pair"). Only the authentication key identifies
+//! a pair, because many pairs use the same node names.
 
 use super::configs::PairConfigChange;
 use super::grants::GrantFile;
@@ -18,19 +18,19 @@ use systole_sys::wait::{monotonic_ns, wall_ms};
 use systole_types::{Generation, Message, Moment};
 use systole_wire::{MessageStamp, WireSession};
 
-/// After trying all pairs' keys on a frame in vain, frames from unknown senders are dropped for this multiple of the
-/// time that took. A flood then uses at most a tenth of the CPU, and known nodes are still served.
+/// After a frame matches no cluster's key, frames from unknown senders are dropped for this multiple of the time spent
+/// trying the keys. A flood then uses at most a tenth of the CPU, and known nodes are still served.
 const BACKOFF_FACTOR: u32 = 9;
-/// The rate limit for logging frames that match no pair.
+/// The rate limit for logging frames that belong to none of the served clusters.
 const LOG_LIMIT: (usize, Duration) = (1, Duration::from_secs(60));
 
-/// All pairs that this witness serves.
+/// All two-node clusters that this witness serves.
 #[derive(Default)]
 pub struct ServedPairs {
     state_dir: PathBuf,
     pairs: BTreeMap<Rc<Path>, ServedPair>,
     errors: BTreeMap<Rc<Path>, String>,
-    /// Caches the pair for each source address.
+    /// Caches which cluster, identified by its configuration directory, each source address belongs to.
     senders: BTreeMap<SocketAddr, Rc<Path>>,
     backoff_until: Option<Instant>,
     logged_errors: SlidingWindow,
@@ -90,7 +90,7 @@ impl ServedPairs {
             return Err(PairError::SharedKey(twin.to_path_buf()));
         }
         match self.pairs.get_mut(directory) {
-            // The members are unchanged, so keep the current vote.
+            // The names of the witness and both nodes are unchanged, so the witness keeps its current vote.
             Some(pair) if (&pair.cluster.name, &pair.cluster.nodes) == (&cluster.name, &cluster.nodes) => {
                 pair.session.use_keys(keys);
                 pair.cluster = cluster;
@@ -167,7 +167,7 @@ impl ServedPairs {
     }
 }
 
-/// The frame has another pair's key or node name.
+/// The error for a frame whose key or sender name does not belong to this cluster.
 struct Foreign;
 
 impl ServedPair {

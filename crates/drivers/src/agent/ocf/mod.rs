@@ -36,7 +36,7 @@ pub struct OcfAgent {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OcfParameter {
     pub name: String,
-    /// The agent calls it required, and has no default.
+    /// Whether the agent's metadata marks the parameter as required and gives no default for it.
     pub required: bool,
 }
 
@@ -148,7 +148,7 @@ impl OcfAgent {
     ///   because treating it as stopped could mount its disk on two nodes.
     /// - Anything else: failed, and needs a stop.
     pub async fn status(&self, limits: &ActionTimeouts, process_lock: &ProcessLock) -> AgentStatus {
-        // An interval of zero marks an initial probe.
+        // OCF agents treat a monitor interval of zero as a one-off initial probe, and any other as a recurring check.
         let again = self.runs.load(Relaxed);
         let interval = if again { self.interval().await.unwrap_or(USUAL_INTERVAL) } else { Duration::ZERO };
         let finished = match self.run("monitor", limits.monitor, interval, process_lock).await {
@@ -204,7 +204,8 @@ impl OcfAgent {
     }
 }
 
-/// The name of the instance, stable over restarts and the same on all nodes; agents use it in file names.
+/// Returns the OCF instance name of a resource. Agents use it in file names, so it is stable over restarts and the same
+/// on all nodes.
 fn instance(group: &str, word: &str) -> String {
     let clean = |text: &str| -> String {
         text.chars().map(|c| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' }).take(80).collect()
@@ -213,7 +214,8 @@ fn instance(group: &str, word: &str) -> String {
     format!("{}-{digest}", clean(word))
 }
 
-/// Finds `<action name="start" timeout="20s" ...>` without an XML reader: the metadata are one flat list.
+/// Extracts the timeouts from tags such as `<action name="start" timeout="20s" ...>`. The actions in OCF metadata form
+/// a flat list, so no XML parser is needed.
 fn timeouts(xml: &str) -> DeclaredTiming {
     let mut declared = DeclaredTiming::default();
     for tag in xml.split("<action").skip(1).filter_map(|rest| rest.split('>').next()) {
@@ -228,7 +230,7 @@ fn timeouts(xml: &str) -> DeclaredTiming {
             Some("monitor") => &mut declared.monitor,
             _ => continue,
         };
-        // An agent may list several monitors; the longest suits them all.
+        // An agent may declare several monitor actions. Keep the longest timeout, which is enough for all of them.
         *place = (*place).max(value);
     }
     declared

@@ -87,7 +87,7 @@ fn metadata_is_read_again_after_a_failure() {
     });
 }
 
-/// The agent needs a tool that has been removed.
+/// A tool that the OCF agent needs is removed while its resource is running.
 #[test]
 fn running_resource_with_a_missing_tool_is_degraded() {
     in_private_network(|| async {
@@ -178,7 +178,7 @@ fn monitor_after_start_is_not_a_probe() {
     in_private_network(|| async {
         fresh("/usr/lib/ocf/resource.d/heartbeat");
         fresh("/run");
-        // The `dnsupdate` agent behaves like this.
+        // Like the real `dnsupdate` agent, this agent answers every initial probe with "not running" (exit code 7).
         let first = with_functions("First", "ocf_is_probe && exit 7");
         let mut fixture = ExecutorFixture::new(vec![vec![first]], &ExecutorOptions::default());
         assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));

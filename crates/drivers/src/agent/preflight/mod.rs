@@ -45,12 +45,14 @@ pub enum PreflightError {
     ConfigTest(#[from] ExitFailure),
 }
 
-/// Dependencies that earlier members provide. A standby lacks them, so errors that mention them are ignored.
+/// The addresses and disks that earlier resources of a group provide to a service. A standby lacks them, so preflight
+/// errors that mention them are ignored.
 #[derive(Debug, Clone, Default)]
 pub struct AbsentDependencies {
     /// Addresses, and directories where a disk will be mounted.
     pub names: Vec<String>,
-    /// Whether there is a disk with an unknown mount point, which could explain any error.
+    /// Whether an earlier resource is a disk with an unknown mount point. Its absence could explain any preflight
+    /// error.
     pub anything: bool,
 }
 
@@ -117,12 +119,12 @@ impl StorageResource {
     }
 
     fn is_there(&self, missing: &AbsentDependencies) -> Result<(), PreflightError> {
-        // An earlier member may create the device.
+        // A missing device is no error if an earlier resource of the group may create it.
         if let Some(file) = self.file().filter(|file| !missing.anything && !file.exists()) {
             return Err(PreflightError::NoDevice(file));
         }
         match &self.directory {
-            // The agent creates a missing mount point.
+            // A missing mount point is no error, because the `Filesystem` agent creates it.
             Some(directory) if Path::new(directory).exists() && !Path::new(directory).is_dir() => {
                 Err(PreflightError::BadMountPoint(directory.into()))
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// The command line of one configuration test.
 struct ConfigTest {
     program: &'static str,
-    /// The arguments that select the test.
+    /// The arguments that make the program test its configuration, such as `-t`.
     test_arguments: &'static [&'static str],
     /// Whether to append the service's start arguments. Wrapper scripts take none.
     takes_start_arguments: bool,
@@ -49,7 +49,7 @@ fn find_test(name: &str) -> Option<&'static ConfigTest> {
     ALL.iter().find(|test| test.program == name)
 }
 
-/// Returns the test for a service that is started as `program arguments`.
+/// Returns the configuration test, such as `nginx -t`, for a service that is started as `program arguments`.
 pub fn config_test(program: &Path, arguments: &[String], deadline: Duration) -> Option<ProgramCall> {
     let test = find_test(program.file_name()?.to_str()?)?;
     let arguments = if test.takes_start_arguments { arguments } else { &[] };
@@ -57,7 +57,7 @@ pub fn config_test(program: &Path, arguments: &[String], deadline: Duration) -> 
     Some(ProgramCall::plain(program.to_owned(), test.test_arguments.iter().copied().chain(more), deadline))
 }
 
-/// Returns the test for the program after which a script is named.
+/// Returns the configuration test for a script that is named after a well-known server, such as `nginx`.
 pub fn config_test_by_name(name: &str, deadline: Duration) -> Option<ProgramCall> {
     // Apache needs the environment that apachectl sets up.
     let name = if matches!(name, "apache2" | "httpd") { "apachectl" } else { name };

@@ -82,7 +82,7 @@ fn scripts_devices_and_agents_say_what_is_missing_and_nothing_is_started() {
         );
         let why = ocf("ocf:heartbeat:Tool::code=5::dir=/srv/shop", AbsentDependencies::default()).await.unwrap_err();
         assert!(why.contains("exit code 5: Setup problem: couldn't find command: mytool"), "{why}");
-        // The disk is on the other node.
+        // The disk for /srv is mounted on the other node, so errors about paths below /srv are ignored.
         let mut missing = AbsentDependencies::default();
         missing.add("Filesystem::/dev/drbd0::/srv::ext4");
         assert_eq!(ocf("ocf:heartbeat:Tool::code=5::dir=/srv/shop", missing.clone()).await, Ok(()));

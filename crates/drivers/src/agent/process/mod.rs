@@ -117,7 +117,8 @@ impl ProgramCall {
         self.run_tapped(process_lock, None).await
     }
 
-    /// Like [`ProgramCall::run`]. The tap may miss what the process prints just before it ends.
+    /// Like [`ProgramCall::run`], but also passes the output to the callback `tap` as it arrives. The callback may miss
+    /// what the process prints just before it ends.
     pub async fn run_tapped(
         self,
         process_lock: &ProcessLock,
@@ -138,8 +139,8 @@ impl ProgramCall {
         self.in_task(process_lock, supervise).await
     }
 
-    /// Starts a service that stays in the foreground, and returns when `ready` does, which is given its process id. Dropping the
-    /// future before that kills the service. After that it is only reaped when it ends.
+    /// Starts a service that stays in the foreground, calls `ready` with its pid, and returns when `ready` completes.
+    /// Dropping the future earlier kills the service. A ready service is left running, and is reaped when it exits.
     pub async fn run_until<R>(
         self,
         process_lock: &ProcessLock,
@@ -213,7 +214,7 @@ impl ProgramCall {
                 kill_and_reap(&mut child).await;
             }
         });
-        // The file system may hang for ever, and the group's next job must not.
+        // The spawn may hang for ever on a dead file system. Limit the wait, so that the group's next job can run.
         if timeout(KILL_TIMEOUT, &mut late).await.is_err() {
             tokio::spawn(late);
         }
@@ -338,7 +339,7 @@ fn drain_now(pipe: &Receiver, output: &mut OutputCapture) {
 /// Keeps draining a pipe that a started daemon has inherited, so that the daemon neither blocks nor gets SIGPIPE. A
 /// separate `cat` does this, because the daemon may outlive Systole.
 fn keep_open(pipe: Receiver) {
-    // Usually no writer is left.
+    // Usually no process has the pipe open for writing any more, so there is nothing to drain.
     if rustix::io::read(&pipe, &mut [0]).is_ok_and(|count| count == 0) {
         return;
     }

@@ -27,7 +27,8 @@ async fn nothing_of_our_own_environment_input_or_directory_is_inherited() {
     assert_eq!(lines, ["/", "HA_CURHOST=alpha", "PATH=/usr/bin:/bin", "PWD=/", "no input"]);
 }
 
-/// Otherwise one script on a dead file server would block the hands process, which would be killed repeatedly.
+/// A script on a dead file server must not block the process that runs all resources (the hands process), which would
+/// then be killed repeatedly.
 #[test]
 fn a_program_on_a_disk_that_does_not_answer_keeps_nobody_else_waiting() {
     in_private_network(|| async {
@@ -42,7 +43,7 @@ fn a_program_on_a_disk_that_does_not_answer_keeps_nobody_else_waiting() {
         });
         let why = hangs.unwrap_err().to_string();
         assert!(why.ends_with("its file system is not responding"), "{why}");
-        // The process may still appear, and must not overlap with the group's next job.
+        // The hung spawn may still create its process, so the lock must stay held to keep the group's next job waiting.
         assert!(process_lock.0.try_lock().is_err());
         drop(disk);
         process_lock.wait().await;
@@ -94,7 +95,7 @@ async fn a_daemon_that_holds_the_pipe_neither_delays_the_answer_nor_loses_its_pi
     until("daemon gone", || !left.is_alive()).await;
 }
 
-/// Otherwise the daemon would get SIGPIPE on its next write after an upgrade of Systole.
+/// If a started daemon's output pipe closed when Systole exits, as in an upgrade, its next write would get SIGPIPE.
 #[test]
 fn a_daemon_keeps_its_pipe_when_this_program_ends() {
     let dir = tempfile::tempdir().unwrap();

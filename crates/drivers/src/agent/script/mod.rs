@@ -20,10 +20,10 @@ use tokio::time::Instant;
 
 /// How long a daemon may take to exit after finding an error in its configuration.
 const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(2);
-/// The polling interval while waiting for that exit.
+/// The polling interval while waiting to see whether a daemon exits right after its start.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How often "stopped" is believed after a start that left no process: for one start and its retry. After that the peer
-/// has had its attempt too.
+/// How many consecutive starts count as failed if they leave no process and `status` reports "stopped": one start and
+/// its retry. By then the peer has tried to start the service too.
 const EMPTY_STARTS_MAX: u32 = 2;
 /// The exit code of `status` that the LSB defines as "unknown".
 const STATUS_UNKNOWN: i32 = 4;
@@ -39,7 +39,7 @@ pub struct ResourceScript {
     answers: AtomicBool,
     /// Whether the service was started here or reported running.
     runs: AtomicBool,
-    /// Whether an exit code has ever meant "stopped", which makes exit code 0 meaningful.
+    /// Whether `status` has ever reported "stopped" through its exit code. Only then does exit code 0 prove "running".
     uses_exit_codes: AtomicBool,
     /// Whether the last status was inconclusive.
     inconclusive: AtomicBool,
@@ -58,7 +58,8 @@ pub struct ResourceScript {
 pub enum StatusConvention {
     /// Heartbeat's convention: the output decides.
     ResourceD,
-    /// Like Heartbeat's, but exit code 4 means that the service hangs or cannot be asked. It may still be the primary.
+    /// For database scripts: the output decides, but exit code 4 means that the database hangs or cannot be queried. It
+    /// may still be the primary.
     Replica,
     /// The Linux Standard Base: the exit code decides, or the output if the script does not use exit codes.
     Lsb,
@@ -145,7 +146,8 @@ impl ResourceScript {
         }
         if self.convention == StatusConvention::Lsb {
             match code {
-                // 1 and 2: dead, but its pid or lock file is there.
+                // LSB exit code 3 means "not running". Codes 1 and 2 mean that the daemon is dead but its pid or lock
+                // file remains.
                 1..=3 => {
                     self.uses_exit_codes.store(true, Relaxed);
                     return AgentStatus::Stopped;
@@ -202,8 +204,8 @@ impl ResourceScript {
             *self.leftovers.lock() = Some(OrphanProcesses::since(&before, may_be));
         }
         self.runs.store(action == AgentAction::Start, Relaxed);
-        // Calling `status` is harmless once the dependent services have stopped, and a "stopped" result may show that
-        // it works after all.
+        // Enable `status` again after a stop. Calling it is harmless once the dependent services have stopped, and a
+        // "stopped" result may show that the script implements it after all.
         if action == AgentAction::Stop && self.inconclusive.load(Relaxed) {
             self.status_disabled.store(false, Relaxed);
         }

@@ -17,7 +17,7 @@ fn default_options() -> ExecutorOptions {
     with_limits(LONG_LIMITS)
 }
 
-/// For tests in virtual time, which wait these limits out.
+/// Returns short action timeouts, for tests that run in virtual time and let them expire.
 fn short_limits() -> ExecutorOptions {
     with_limits(ActionTimeouts { start: MS(2000), stop: MS(2000), monitor: MS(500) })
 }
@@ -53,7 +53,7 @@ fn script_that_always_succeeds_is_started_and_stopped() {
     });
 }
 
-/// Returns the group `killer shop`, in which every action of killer stops shop.
+/// Returns a group of two resources, `killer` and `shop`. Every action of the `killer` script stops `shop`.
 fn killer_and_shop(agents: &ScriptedAgents, killer: std::path::PathBuf) -> Vec<Resource> {
     let mut all = vec![
         resource("killer", ResourceKind::ResourceD { path: killer }),
@@ -154,7 +154,7 @@ fn running_script_with_a_missing_tool_is_not_stopped() {
         assert!(matches!(fixture.work(0, JobKind::Stop).await, JobOutcome::Stuck { .. }));
         std::fs::write(&tool, "").unwrap();
         assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
-        // Where nothing has run there is nothing to stop.
+        // The service is not running, so a stop succeeds even though the script's tool is missing.
         std::fs::remove_file(&tool).unwrap();
         assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
     });
@@ -165,7 +165,8 @@ fn what_does_not_answer_in_time_does_not_count_as_running() {
     in_private_network(|| async {
         let path = std::path::PathBuf::from("/etc/ha.d/resource.d/Delay");
         systole_lab::require_program(path.to_str().unwrap());
-        // Its `status` sleeps for half a minute; its `stop` for a second, and whatever a busy machine adds.
+        // The `Delay` script's `status` sleeps for half a minute and should time out. Its `stop` takes a second, or
+        // more on a busy machine.
         let options = with_limits(ActionTimeouts { monitor: MS(500), ..LONG_LIMITS });
         let mut fixture =
             ExecutorFixture::new(vec![vec![resource("Delay::1::1", ResourceKind::ResourceD { path })]], &options);

@@ -27,7 +27,7 @@ pub struct SystemdBus {
 }
 
 impl SystemdBus {
-    /// The bus of a systemd that has another root.
+    /// Creates the bus of a separate systemd whose root directory is `root`, for tests.
     #[cfg(test)]
     pub fn below(root: PathBuf) -> SystemdBus {
         let address = format!("unix:path={}", root.join("run/dbus/system_bus_socket").display());

@@ -17,13 +17,13 @@ const PAUSE: Duration = Duration::from_secs(60);
 pub struct UnitHistory {
     /// How long a unit may stay in `deactivating` without a stop job.
     deactivation_timeout: Duration,
-    /// Units that have run.
+    /// The units that have been seen running since monitoring began.
     ran: BTreeSet<String>,
     /// The units in transition, each with its state and the time at which it entered it.
     moving: BTreeMap<String, (String, Instant)>,
     /// The last seen `NRestarts` of each unit.
     restarts: BTreeMap<String, u32>,
-    /// The time at which the next transition times out.
+    /// The earliest time at which a unit that is starting or stopping exceeds its timeout.
     pub due: Option<Instant>,
 }
 
@@ -50,7 +50,8 @@ impl UnitHistory {
         }
     }
 
-    /// Returns when the unit entered its state, and the timeout for it. There is none if systemd enforces its own.
+    /// Returns when the unit entered its current state, and how long it may stay there. The limit is `None` if systemd
+    /// enforces its own.
     fn limit(&mut self, unit: &UnitSnapshot) -> (Instant, Option<Duration>) {
         let (state, since) =
             self.moving.entry(unit.name.clone()).or_insert_with(|| (unit.state.clone(), Instant::now()));
@@ -61,7 +62,7 @@ impl UnitHistory {
         let limit = match state.as_str() {
             _ if unit.awaits_restart() => Some(PAUSE),
             "deactivating" if !unit.has_job => Some(self.deactivation_timeout),
-            // Be generous: a database may be in crash recovery.
+            // Use the long default start timeout, because a database may be in crash recovery.
             _ => unit.endless.then_some(ActionTimeouts::default().start),
         };
         (*since, limit)
@@ -91,7 +92,7 @@ impl SystemdUnit {
         if !own && !ran && !works {
             return None;
         }
-        // A manual start resets the counter.
+        // systemd resets its restart counter when a unit is started manually, so the counter may have decreased.
         let more = unit.restarts.checked_sub(before).unwrap_or(unit.restarts);
         if let Some(why) = self.restarted(name, more) {
             return Some(why);

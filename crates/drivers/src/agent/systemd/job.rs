@@ -39,7 +39,8 @@ pub async fn run(manager: &Proxy<'static>, method: &str, unit: &str, mode: &str)
         (exists, seen) = while_draining(&mut removed, poll).await;
         match exists {
             Ok(true) => failed = 0,
-            // Signals that arrived meanwhile may still hold the result.
+            // The job has ended. Infer its result from the unit only if no unread signal could still contain the
+            // result.
             Ok(false) if seen.is_empty() => return outcome(manager, unit, method == "StopUnit").await,
             Ok(false) => {}
             Err(error) if failed == FAILED_POLLS_MAX => return Err(error),

@@ -20,7 +20,8 @@ struct JournalEntry {
     pid: Option<String>,
 }
 
-/// `: line | line` for the end of an error message; empty without a journal. `since_ms` counts from 1970.
+/// Returns the unit's last journal lines since the Unix time `since_ms`, as `: line | line` for the end of an error
+/// message. Returns an empty string if there is no journal.
 pub async fn quote(root: &Path, unit: &str, since_ms: u64) -> String {
     let program =
         ["usr/bin/journalctl", "bin/journalctl"].map(|path| root.join(path)).into_iter().find(|path| path.exists());
@@ -31,7 +32,7 @@ pub async fn quote(root: &Path, unit: &str, since_ms: u64) -> String {
     let process_lock = ProcessLock::default();
     // The last lines of the service may still wait in journald's socket.
     let _ = ProgramCall::plain(program.clone(), ["--sync"], TIMEOUT).run(&process_lock).await;
-    // The instances do the work of a unit such as postgresql.service.
+    // Include template instances (`NAME@*`), because they do the actual work of a unit such as postgresql.service.
     let selection = [
         format!("--unit={unit}"),
         format!("--unit={}@*", unit.trim_end_matches(".service")),
@@ -42,7 +43,7 @@ pub async fn quote(root: &Path, unit: &str, since_ms: u64) -> String {
     finished.map(|finished| last_lines(&finished.output.text())).unwrap_or_default()
 }
 
-/// The service's own lines, or systemd's if it wrote none.
+/// Returns the last lines that the service wrote to the journal, or systemd's lines about the service if it wrote none.
 fn last_lines(json: &str) -> String {
     let entries = json.lines().filter_map(|line| serde_json::from_str::<JournalEntry>(line).ok());
     let (of_systemd, own): (Vec<_>, Vec<_>) = entries.partition(|entry| entry.pid.as_deref() == Some("1"));

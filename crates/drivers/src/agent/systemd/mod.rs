@@ -39,7 +39,7 @@ pub struct SystemdUnit {
     restarts: Locked<SlidingWindow>,
     /// Units that got stuck starting or stopping. They are assumed to ignore SIGTERM.
     hung: Locked<BTreeSet<String>>,
-    /// The time of its last start by this daemon, in milliseconds since 1970.
+    /// When this daemon last started the unit, in milliseconds since 1970.
     started_ms: Locked<u64>,
 }
 

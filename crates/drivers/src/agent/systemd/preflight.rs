@@ -13,7 +13,7 @@ const SERVICE: &str = "org.freedesktop.systemd1.Service";
 /// An `ExecStart` entry as on D-Bus: program, arguments, whether failure is ignored, and data on its last run.
 type ExecCommand = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
 
-/// The parts of a loaded unit file that the check needs.
+/// The parts of a loaded unit file that the preflight check needs.
 struct UnitDefinition {
     load: String,
     fault: String,
@@ -27,7 +27,8 @@ impl SystemdUnit {
     /// # Errors
     /// Returns the reason why a start would fail.
     pub async fn preflight(&self, limit: Duration) -> Result<(), PreflightError> {
-        // An unreachable systemd proves nothing about the unit. A start would report it.
+        // Pass the check if systemd is unreachable, because that proves nothing about the unit. A real start would
+        // report the error.
         let Ok(written) = within(limit, read(&self.bus, &self.name)).await else { return Ok(()) };
         let unit = self.name.clone();
         match written.load.as_str() {

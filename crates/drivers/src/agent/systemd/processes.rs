@@ -20,7 +20,8 @@ pub fn any(root: &Path, group: &str) -> bool {
     }
 }
 
-/// Waits until one of the groups may have become empty. Under cgroup v1 that is not noticed.
+/// Waits until one of the control groups may have lost its last process. cgroup v1 has no event for this, so it goes
+/// unnoticed there.
 pub async fn wait_until_empty(root: &Path, groups: &[&str]) {
     if groups.is_empty() {
         return std::future::pending().await;

@@ -203,7 +203,7 @@ impl UnitSnapshot {
         self.names(TRIGGERED_BY)
     }
 
-    /// Whether only the `known` units pull this one in.
+    /// Whether every unit that wants or requires this unit is in `known`.
     pub fn is_only_for(&self, known: &BTreeSet<String>) -> bool {
         self.names(STARTED_BY).all(|by| known.contains(by))
     }

@@ -10,7 +10,7 @@ use zbus::Proxy;
 /// A unit condition as on D-Bus: name, trigger flag, negation flag, value, and result (negative if it failed).
 type UnitCondition = (String, bool, bool, String, i32);
 
-/// Starts the unit. The text of a failure continues the phrase "start of UNIT".
+/// Starts the unit. A returned failure is worded so that the caller can prefix it with "start of UNIT".
 pub async fn start(bus: &SystemdBus, name: &str) -> zbus::Result<Option<ActionFailure>> {
     bus.with_unit_loaded(name, try_to_start(bus, name)).await
 }
@@ -47,7 +47,7 @@ async fn wait_for_workers(bus: &SystemdBus, name: &str) -> zbus::Result<UnitTree
     let tree = UnitTree::of(bus, name).await?;
     let mut waited = false;
     for worker in tree.workers.iter().filter(|worker| worker.unit.activity == UnitActivity::InTransition) {
-        // Joins the start that is under way.
+        // The worker unit is already starting, so this request only waits for its existing start job.
         job::run(&manager, "StartUnit", &worker.unit.name, "replace").await?;
         waited = true;
     }
@@ -67,7 +67,7 @@ async fn listen(bus: &SystemdBus, unit: &UnitSnapshot) -> zbus::Result<()> {
         let socket = UnitSnapshot::of(bus, name).await?;
         if socket.activity == UnitActivity::Inactive && socket.enabled {
             reset_failed(&manager, name).await;
-            // If this fails, starting the service gives a better error.
+            // Ignore a failure to start the socket, because starting the service then gives a better error.
             let _ = job::run(&manager, "StartUnit", name, "replace").await;
         }
     }

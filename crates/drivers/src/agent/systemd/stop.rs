@@ -57,7 +57,7 @@ pub async fn kill(bus: &SystemdBus, units: &BTreeSet<String>) -> zbus::Result<()
     let manager = bus.manager().await?;
     for unit in units {
         match manager.call::<_, _, ()>("KillUnit", &(unit, "all", Signal::KILL.as_raw())).await {
-            // Nothing is left.
+            // A method error means that the unit has no process left to kill.
             Err(zbus::Error::MethodError(..)) | Ok(()) => {}
             Err(error) => return Err(error),
         }

@@ -102,8 +102,8 @@ impl UnitTree {
     }
 }
 
-/// For a unit without a process: the units that do its work, and those that stop with it. Slices, mounts and devices do
-/// no work.
+/// For a unit without a process, returns the units that do its work and the units that stop with it. Slices, mounts and
+/// devices do not count as workers.
 fn delegated(unit: &UnitSnapshot) -> Option<(Vec<String>, BTreeSet<String>)> {
     if !unit.stays || !matches!(unit.activity, UnitActivity::ActiveWithoutProcess | UnitActivity::Inactive) {
         return None;
@@ -114,8 +114,8 @@ fn delegated(unit: &UnitSnapshot) -> Option<(Vec<String>, BTreeSet<String>)> {
     };
     let stops: BTreeSet<String> = unit.stops().cloned().collect();
     let mut starts: Vec<String> = unit.starts().filter(works).cloned().collect();
-    // If some units are bound to the service, the rest are only helpers. For example, nfs-server wants statd, which
-    // local NFS mounts need too.
+    // If some of the units that the service pulls in also stop with it, only those are its workers. For example,
+    // nfs-server also pulls in statd, which local NFS mounts need too.
     if !unit.name.ends_with(".target") && starts.iter().any(|name| stops.contains(name)) {
         starts.retain(|name| stops.contains(name));
     }

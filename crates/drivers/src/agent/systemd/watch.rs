@@ -15,7 +15,8 @@ use tokio::time::{Instant, sleep_until};
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay before reconnecting, because systemd or D-Bus may be restarted.
 const REOPEN: Duration = Duration::from_secs(1);
-/// systemd reports the start of a simple service as done before it has read its configuration. An end this early is a failed start.
+/// An exit within this time after a start counts as a failed start. systemd reports a simple service as started before
+/// the service has read its configuration.
 const EARLY_END_MS: u64 = 5000;
 
 /// A callback that receives the unit's state.

@@ -125,7 +125,8 @@ fn rollback_stops_later_members_that_were_running() {
     });
 }
 
-/// Otherwise each failure of a later member would start another instance.
+/// A service without `status` must not be started twice, or each failure of a later resource would start another
+/// instance of it.
 #[test]
 fn service_without_status_is_started_once_and_stopped() {
     in_private_network(|| async {
@@ -228,7 +229,8 @@ fn failed_stop_of_a_stopped_service_is_ignored() {
     });
 }
 
-/// An agent whose daemon ignores TERM, holds the pipe and is not ended by its stop; its state is the daemon's.
+/// Returns a resource whose daemon ignores SIGTERM, keeps the output pipe open and survives `stop`. Its `status`
+/// reports whether that daemon is alive.
 fn stubborn(agents: &ScriptedAgents) -> Resource {
     let pid = agents.path("pid").display().to_string();
     let path = agents.path("stubborn");

@@ -6,7 +6,8 @@ fn has_address(address: &str) -> bool {
     ip("-4 -o addr show dev left").contains(address)
 }
 
-/// Writes whether the address is there as its stop begins, and as it ends. In between it waits for [`finish_stop`].
+/// Returns a service that records whether the service address is present at the beginning and at the end of its stop.
+/// In between, the stop waits for [`finish_stop`].
 fn service(agents: &ScriptedAgents) -> Resource {
     let record_address =
         format!("ip -4 -o addr show dev left | grep -c 10.9.0.7/ >> {}", agents.path("seen").display());
@@ -65,7 +66,8 @@ fn the_address_goes_last_and_first_where_another_node_has_it() {
 fn after_heart_exits_addresses_stop_in_order_or_at_lease_expiry() {
     in_private_network(|| async {
         veth_pair();
-        // Heart renewed the lease 10 s ago, so it ends well before a whole lifetime has passed.
+        // The heart process last renewed the address lease 10 s ago, so the lease has 10 s less than a full lifetime
+        // left.
         let lease_left_s = u64::from(LIFETIME_S) - 10;
         for (lifetime, stop_takes_s, sees) in [(true, 10, "11"), (true, lease_left_s, "10"), (false, 0, "00")] {
             let agents = ScriptedAgents::new();
@@ -172,7 +174,8 @@ fn a_changed_line_stops_what_is_gone_and_starts_what_is_new() {
     });
 }
 
-/// The hands process is killed during the stop, and its successor has only the new configuration.
+/// The daemon's hands process is killed while it stops removed resources, and restarts with a configuration that no
+/// longer lists them.
 #[test]
 fn removed_resources_are_stopped_after_a_crash() {
     in_private_network(|| async {

@@ -21,7 +21,7 @@ fn what_another_group_needs_is_neither_started_twice_nor_stopped_under_it() {
         let agents = ScriptedAgents::new();
         let mut fixture = ExecutorFixture::new(shops(&agents, "sleep 0.05"), &default_options());
         fixture.executor.inspect_all().await;
-        // Both at once, as at a takeover.
+        // Start both groups at once, as in a failover.
         let begun = [fixture.begin(0, JobKind::Start), fixture.begin(1, JobKind::Start)];
         for _ in begun {
             assert_eq!(fixture.next_done().await.1, JobOutcome::Done);
@@ -111,7 +111,7 @@ fn earlier_failure_restarts_a_shared_service_only_if_it_needs_a_disk() {
     });
 }
 
-/// Another node mounts the disk as soon as the first group has stopped.
+/// A disk that two groups list must stop with the first group, because another node then mounts it.
 #[test]
 fn a_disk_is_never_left_to_another_group() {
     in_private_network(|| async {

@@ -3,7 +3,7 @@ use super::*;
 use crate::testing::{address, ip, veth_pair};
 use crate::work::TaskReport;
 
-/// Returns a group of an ordinary script followed by a warm one.
+/// Returns a group of an ordinary script followed by a warm one, which also runs on the standby.
 fn group(agents: &ScriptedAgents) -> Vec<Resource> {
     let asked = format!("[ $action = status ] && echo x >> {}", agents.path("asked").display());
     let mut web = agents.agent("web", &asked);
@@ -31,7 +31,7 @@ fn warm_service_runs_on_active_node_and_standby() {
         assert_eq!(fixture.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
         assert_eq!(fixture.work(0, JobKind::Yield).await, JobOutcome::Done);
         assert_eq!((on(&agents), fixture.work(0, JobKind::Inspect).await), ((false, true), stopped));
-        // A script's "stopped" counts when it has said "running".
+        // Wait for two `status` calls, because a script's "stopped" is a failure only after it has reported "running".
         let asked = || std::fs::read_to_string(agents.path("asked")).unwrap_or_default().lines().count();
         let now = asked();
         until("it is asked twice", || asked() >= now + 2).await;
@@ -81,7 +81,7 @@ fn a_warm_service_that_cannot_be_started_is_stopped_again_and_one_that_runs_is_f
         fixture.executor.inspect_all().await;
         assert_eq!(failed(fixture.work(0, JobKind::Warm).await), "bad: start failed with exit code 1");
         assert_eq!(on(&agents), (false, false));
-        // Without anything warm these jobs do nothing.
+        // The jobs that start and stop a standby's (warm) services do nothing in a group that has no such service.
         for kind in [JobKind::Warm, JobKind::Cool] {
             assert_eq!(fixture.work(1, kind).await, JobOutcome::Done);
         }
@@ -98,7 +98,7 @@ fn at_the_death_of_heart_what_is_warm_is_stopped_too() {
         assert_eq!(fixture.work(0, JobKind::Warm).await, JobOutcome::Done);
         assert!(fixture.executor.release_everything().await);
         assert_eq!(on(&agents), (false, false));
-        // A service left by an earlier incarnation is found by its status.
+        // A service left running by the daemon's previous run is found through its `status` action.
         std::fs::write(agents.path("web.on"), "").unwrap();
         let mut next = ExecutorFixture::new(vec![group(&agents)], &default_options());
         next.executor.inspect_all().await;

@@ -50,7 +50,7 @@ struct Plug {
     calls: Vec<String>,
 }
 
-/// Starts a plug and returns it with its ha.cf line.
+/// Starts a simulated HTTP power plug, and returns it with its ha.cf line.
 async fn plug() -> (Locked<Plug>, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let plug = Locked::new(Plug::default());
@@ -184,7 +184,7 @@ async fn only_expected_text_in_a_2xx_response_confirms_fencing() {
                 until("the request", || called(" /off")).await;
                 skip_time(Duration::from_secs(600)).await;
             } else if response.is_none_or(|response| response.ends_with("OFFLINE")) {
-                // The state is polled for four fifths of the deadline.
+                // The driver polls the power state for four fifths of its timeout, so skip that time.
                 until("the first poll", || called(" /is")).await;
                 skip_time(Duration::from_secs(480)).await;
             }

@@ -1,4 +1,4 @@
-//! The evidence for a fence: its last switching test, and its status requests.
+//! Tests how a fence device's readiness follows from its last `systole fence test` and its status requests.
 
 use super::*;
 use systole_host::state::fences::record;

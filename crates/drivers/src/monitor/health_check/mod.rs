@@ -135,7 +135,8 @@ impl ServiceHealthCheck {
         self
     }
 
-    /// Returns the check for a web server without a configured URL. An expectation applies to the path `/`.
+    /// Returns the health check for a web server without a configured URL. If a response is expected (`expect`), the
+    /// check requests `/`.
     pub fn guessed(at: SocketAddr, expect: Option<&ExpectedResponse>) -> ServiceHealthCheck {
         let url = || CheckUrl { host: at.ip().to_string(), port: at.port(), path: "/".to_owned() };
         match expect {

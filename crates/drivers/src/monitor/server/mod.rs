@@ -38,7 +38,7 @@ pub async fn fault(
                 continue;
             }
             Ok(Err(why)) => return Some(HealthCheckError::Persistent { last: Box::new(why), span: deadline }),
-            // This node stalled.
+            // The timeout fired far too late, so this node was paused and the web server is not to blame.
             Err(_) if round.elapsed() > deadline + STALL_THRESHOLD => return None,
             Err(_) => {}
         }

@@ -14,7 +14,7 @@ async fn ask(at: SocketAddr, timeout: Duration) -> Option<String> {
     let check = ServiceHealthCheck::guessed(at, None);
     let fault = fault(&check, at, DEADLINE, timeout).await;
     let why = fault?.to_string().replace(&check.to_string(), "PAGE");
-    // How many seconds have passed depends on the machine.
+    // Replace the number of seconds in the message with `N`, because it depends on the machine's speed.
     let Some((before, after)) = why.split_once(" within ") else { return Some(why) };
     Some(format!("{before} within N{}", after.trim_start_matches(|c: char| c.is_ascii_digit())))
 }
@@ -57,7 +57,7 @@ fn frozen_server_fails_although_connections_are_accepted() {
     in_private_network(|| async {
         veth_pair();
         let at = SocketAddr::from((Ipv4Addr::LOCALHOST, 80));
-        // A living server may get no processor for longer than the short deadline.
+        // On a busy machine, even a healthy server may get no CPU time within the test's short deadline.
         let check = ServiceHealthCheck::guessed(at, None);
         let serves = "$l = IO::Socket::INET->new(LocalPort => 80, Listen => 5) or die $!; \
                       while ($c = $l->accept) { <$c>; print $c qq(HTTP/1.0 503 no\\r\\n\\r\\n) }";

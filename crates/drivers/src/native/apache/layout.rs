@@ -21,7 +21,8 @@ const CONFIGURATIONS: [&str; 4] = [
 /// The timeout for sourcing `envvars`.
 const ENVVARS_LIMIT: Duration = Duration::from_secs(10);
 
-/// Prints the environment after reading `$1`, entries ended by zero bytes, and the ids of the user Apache runs as.
+/// A shell script that sources the file `$1`, then prints the environment and the uid and gid of Apache's user as
+/// NUL-terminated entries.
 const READ_ENVVARS: &str = r#". "$1"; env -0; u=${APACHE_RUN_USER:-root}
 printf 'SYSTOLE_UID=%s\0SYSTOLE_GID=%s\0' "$(id -u "$u")" "$(id -g "$u")""#;
 
@@ -207,7 +208,7 @@ fn pid_file(values: &BTreeMap<String, String>, configuration: &Path, settings: &
     let path = own_pid_file(values, configuration)
         .or_else(usual)
         .unwrap_or_else(|| built_in(settings, "DEFAULT_PIDLOG").unwrap_or("logs/httpd.pid").into());
-    // A relative path is meant from ServerRoot; an absolute one replaces it in the join.
+    // A relative path is relative to `ServerRoot`. `join` leaves an absolute path unchanged.
     let root = word("ServerRoot").or_else(|| built_in(settings, "HTTPD_ROOT")).unwrap_or("/");
     Path::new(root).join(path)
 }

@@ -54,7 +54,7 @@ impl ApacheDriver {
         ApacheDriver { configuration, layout: Mutex::new(None), stopping: AtomicBool::new(false) }
     }
 
-    /// Reads the settings ahead of time: it takes a shell, and a takeover should not wait for one.
+    /// Reads Apache's settings ahead of time, because that runs a shell, which would delay a failover.
     pub async fn prepare(&self) {
         let _ = self.layout().await;
     }
@@ -92,7 +92,7 @@ impl ApacheDriver {
         self.layout().await.ok()?.listen()
     }
 
-    /// Waits until there is no main process, and returns a description of that.
+    /// Waits until Apache's main process has exited, and returns a message that says so.
     pub async fn ended(&self) -> String {
         let mut known = None;
         loop {
@@ -178,7 +178,7 @@ impl ApacheDriver {
             .into());
         }
         self.stopping.store(false, Ordering::Relaxed);
-        // After KILL the file is stale. After TERM Apache removes it itself.
+        // Remove the pid file, which is left behind after SIGKILL. After SIGTERM Apache removes the file itself.
         let _ = std::fs::remove_file(&layout.pid_file);
         Ok(ActionOutput::default())
     }
@@ -222,7 +222,7 @@ fn by_port(layout: &ApacheLayout) -> Option<Pid> {
     found.and_then(|stat| Pid::from_raw(stat.pid))
 }
 
-/// Children of a main process that was killed: they keep serving, and hold the port against a new start.
+/// Returns the Apache workers whose main process was killed. They keep serving, and their port blocks a new start.
 fn orphaned_workers(layout: &ApacheLayout) -> Vec<i32> {
     let Some(main) = written_pid(layout) else { return Vec::new() };
     if rustix::process::test_kill_process_group(main).is_err() {
@@ -254,7 +254,8 @@ async fn is_ready(layout: Arc<ApacheLayout>, pid: i32) {
     loop {
         if written_pid(&layout).is_some_and(|written| written.as_raw_pid() == pid) {
             let Some(address) = listen else { return };
-            // Any other error means no route from here: the loopback interface is down, or the address comes later.
+            // Keep waiting only on "connection refused". Any other error means that this node cannot reach the address:
+            // loopback is down, or the address is added later.
             if !tokio::net::TcpStream::connect(address).await.is_err_and(|e| e.kind() == ErrorKind::ConnectionRefused) {
                 return;
             }
@@ -268,7 +269,7 @@ fn allow_open_files(pid: i32) {
     let wanted = old.maximum.map_or(OPEN_FILES, |most| most.min(OPEN_FILES));
     if old.current.is_some_and(|now| now < wanted) {
         let new = rustix::process::Rlimit { current: Some(wanted), maximum: old.maximum };
-        // If this fails or comes too late, Apache merely supports fewer connections.
+        // If raising the limit on open files fails or comes too late, Apache merely supports fewer connections.
         let _ = rustix::process::prlimit(Pid::from_raw(pid), Resource::Nofile, new);
     }
 }

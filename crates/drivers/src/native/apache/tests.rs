@@ -207,7 +207,7 @@ fn a_main_process_that_ignores_term_is_killed_with_its_children() {
         let mut fixture = ExecutorFixture::new(vec![vec![apache()]], &options);
         assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         let pid = ApacheSandbox::pid().unwrap();
-        // A stopped process obeys no TERM, only KILL.
+        // Pause Apache with SIGSTOP. While paused it cannot handle SIGTERM, but the stop must still end it.
         rustix::process::kill_process(Pid::from_raw(pid).unwrap(), Signal::STOP).unwrap();
         assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(ProcessStat::all().iter().all(|stat| stat.group != pid), "a child is left");

@@ -25,7 +25,7 @@ const WINDOW: Duration = Duration::from_secs(600);
 pub struct Mailer {
     /// The sendmail program, used if it exists.
     pub sendmail: PathBuf,
-    /// Used otherwise: host and port of an SMTP server.
+    /// The host and port of the SMTP server that is used if there is no sendmail program.
     pub smtp: (String, u16),
 }
 

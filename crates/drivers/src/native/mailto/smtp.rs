@@ -59,7 +59,7 @@ impl SmtpSession {
                 return Err(Error::new(ErrorKind::UnexpectedEof, "the SMTP server closed the connection"));
             }
             all.push_str(&line);
-            // "250-more" goes on, "250 last" does not.
+            // A dash after the reply code, as in "250-more", means that more lines follow.
             if line.as_bytes().get(3) != Some(&b'-') {
                 break;
             }

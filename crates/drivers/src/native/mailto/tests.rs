@@ -22,7 +22,8 @@ fn tasks() -> usize {
     tokio::runtime::Handle::current().metrics().num_alive_tasks()
 }
 
-/// Each mail is sent by a task of its own. `idle` is the number of tasks before the first job; the group must be stopped.
+/// Waits until the tasks that send mails have ended. `idle` is the number of tasks before the first job. The group must
+/// be stopped.
 async fn until_all_are_sent(idle: usize) {
     until("no mail is being sent", || tasks() <= idle).await;
 }

@@ -77,8 +77,8 @@ impl HeldAddresses {
         self.interference.forget(Interference::Duplicate(spec.ip));
     }
 
-    /// Adopts addresses from an earlier incarnation without announcing them. Expiring addresses are not restored before
-    /// [`HeldAddresses::renew`].
+    /// Adopts addresses left by the daemon's previous run, without announcing them. Expiring addresses are not restored
+    /// before [`HeldAddresses::renew`].
     pub fn adopt(&mut self, specs: &[AddressSpec]) {
         for spec in specs {
             if !self.held.contains_key(&spec.ip) {
@@ -142,8 +142,8 @@ impl HeldAddresses {
         self.announce_at(&places, &snapshot)
     }
 
-    /// Leaves the held addresses to the next incarnation for `seconds`. Permanent addresses get that lifetime too, in
-    /// case the daemon does not come back.
+    /// Leaves the held addresses in place for `seconds`, for the restarted daemon to adopt. Permanent addresses get
+    /// that lifetime too, in case the daemon does not come back.
     pub fn leave(&mut self, specs: &[AddressSpec], seconds: u32) -> Result<(), NetworkError> {
         let ips: Vec<IpAddr> =
             specs.iter().map(|spec| spec.ip).filter(|ip| !self.leases.withheld.contains(ip)).collect();

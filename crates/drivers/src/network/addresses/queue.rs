@@ -21,7 +21,7 @@ const RETRY: Duration = Duration::from_millis(10);
 pub struct AddedAddresses {
     /// All addresses were present already.
     pub already_present: bool,
-    /// When they were added, and when they were announced.
+    /// When the addresses were added, and when they were announced.
     pub up_ns: u64,
     pub announced_ns: u64,
     /// The error from announcing the addresses, which does not fail the start.
@@ -55,7 +55,8 @@ impl AddressQueue {
     ) -> Result<AddedAddresses, NetworkError> {
         let (answer, taken) = oneshot::channel();
         if self.0.lock().requests.is_empty() {
-            // The new task runs after all ready tasks, so the jobs of one decision share a batch.
+            // The new task runs after all tasks that are ready, so groups that start together have their addresses
+            // added in one batch.
             tokio::spawn(drain(self.0.clone(), addresses.clone()));
         }
         self.0.lock().requests.push(AddressRequest {
@@ -84,7 +85,8 @@ async fn drain(waiting: Locked<PendingAddresses>, addresses: Locked<HeldAddresse
 }
 
 impl PendingAddresses {
-    /// Serves the requests that have a lease. Returns whether others remain, whose renewal may still be queued.
+    /// Adds the addresses of the requests that have a valid lease. Returns whether any requests are still waiting for a
+    /// lease renewal.
     fn serve(&mut self, addresses: &mut HeldAddresses) -> bool {
         let begun = Instant::now();
         self.requests.retain(|request| !request.answer.is_closed());
@@ -92,7 +94,7 @@ impl PendingAddresses {
             let snapshot = kernel::snapshot();
             let mut placed = Vec::new();
             for request in std::mem::take(&mut self.requests) {
-                // Checked again, because the snapshot has taken time.
+                // Check the lease again, because it may have expired while the kernel's network state was being read.
                 match addresses.leases.admit(&request.specs) {
                     Err(_) if request.deadline > begun => self.requests.push(request),
                     Err(error) => placed.push((Err(error), request)),

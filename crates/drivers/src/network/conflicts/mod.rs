@@ -22,7 +22,8 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 use systole_protocol::{Finding, FindingDetail, FindingKind};
 
-/// Interfaces may change while the same addresses are held, so they are looked up after this many seconds.
+/// The interval in seconds for rereading the interfaces, which may change even while the service addresses stay the
+/// same.
 const REFRESH_S: u32 = 10;
 /// The interval for probing all addresses, which finds conflicting hosts that send nothing by themselves.
 const PROBE_ALL_INTERVAL: Duration = Duration::from_secs(60);
@@ -123,7 +124,7 @@ impl ConflictDetector {
     }
 }
 
-/// Listens for claims on the held addresses of one segment.
+/// Listens on one network segment for other hosts that claim this node's service addresses.
 struct ConflictListener {
     arrivals: ReadReadiness,
     arp_socket: ArpSocket,

@@ -19,7 +19,7 @@ const PERIOD: FixedTimer = FixedTimer::new("address-ping", Duration::from_secs(1
 /// The most addresses that are checked in one period. The rest follow in later ones.
 const PER_PERIOD: usize = 64;
 
-/// A ping node is pinged from a held address, and for comparison from the machine's own.
+/// One check: pings `host` from the service address `held` and, for comparison, from this node's `own` address.
 struct ReachabilityCheck {
     host: Ipv4Addr,
     held: Ipv4Addr,

@@ -25,8 +25,8 @@ struct ConflictFixture {
 }
 
 impl ConflictFixture {
-    /// Holds an address of each family. The far end's socket opens before the first probe, because the next one comes a
-    /// minute later.
+    /// Creates a node with one IPv4 and one IPv6 service address, and a socket at the far end of the veth pair. The
+    /// socket opens before the node's first probe, because the next probe comes a minute later.
     async fn new() -> (ConflictFixture, NeighbourSocket) {
         veth_pair();
         let (network, reports) = node(None);
@@ -64,7 +64,7 @@ fn stranger() -> Announcer {
     Announcer::on(&right).unwrap()
 }
 
-/// Announces an address twice a second, as a machine does that really has it and is asked.
+/// Announces an address twice a second, to imitate a host that has the address and answers probes for it.
 fn keep_claiming(announcer: Announcer, address: &str) -> Task {
     let address = address.parse().unwrap();
     Task::spawn(async move {
@@ -113,7 +113,7 @@ fn unrelated_and_local_announcements_are_ignored() {
         // A second local interface on the same network.
         let _own = keep_claiming(Announcer::open("right").unwrap(), "10.9.0.50");
         let _conflicting = keep_claiming(stranger(), "fd09::50");
-        // Only the last of the three is reported.
+        // Of the three senders, only the foreign host that claims fd09::50 is reported as a conflict.
         assert!(matches!(fixture.next_event().await, Event::AddressConflict { address, .. } if address == "fd09::50"));
         fixture.shows(1).await;
     });

@@ -32,12 +32,14 @@ pub fn begin(sides: &[HandoverInterface]) -> Result<Vec<Task>, HandoverError> {
 /// Removes the local routes.
 pub fn end(sides: &[HandoverInterface]) {
     for HandoverInterface { interface, ips, .. } in sides {
-        // A route that cannot be removed has gone with its interface, or is swept away at the next start.
+        // Ignore errors: the route has either disappeared with its interface, or is removed when the daemon next
+        // starts.
         ips.iter().for_each(|ip| drop(netlink(|netlink| netlink.remove_local_route(*ip, interface.index))));
     }
 }
 
-/// The kernel answers for an IPv6 address only while an interface has it. This answers until another machine claims it.
+/// Starts a task that answers neighbour solicitations for the released IPv6 addresses until another machine claims
+/// them. The kernel answers only for addresses that are on an interface.
 fn start_ndp_proxy(side: &HandoverInterface) -> Result<Task, HandoverError> {
     let v6 = |ip: &IpAddr| if let IpAddr::V6(ip) = ip { Some(*ip) } else { None };
     let mut ips: BTreeSet<_> = side.ips.iter().filter_map(v6).collect();

@@ -1,4 +1,4 @@
-//! Errors that cost a switchover its open connections.
+//! Errors that prevent a switchover from keeping client connections open.
 
 use crate::agent::process::{CallError, ExitFailure};
 use crate::network::error::{AddressProbeError, NetworkError};

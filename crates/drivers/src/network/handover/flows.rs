@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 /// The socket tables of this thread's network namespace. Dual-stack sockets are in the second.
 const LISTS: [&str; 2] = ["/proc/thread-self/net/tcp", "/proc/thread-self/net/tcp6"];
 
-/// States by the kernel's numbers (net/tcp_states.h).
+/// The kernel's number for this TCP state, from net/tcp_states.h.
 const FIN_WAIT2: u8 = 5;
 /// TIME_WAIT, CLOSE and LISTEN.
 const NO_CONNECTION: [u8; 3] = [6, 7, 10];
@@ -16,7 +16,7 @@ const NO_CONNECTION: [u8; 3] = [6, 7, 10];
 pub struct TcpFlow {
     pub client: SocketAddr,
     pub here: SocketAddr,
-    /// This side has closed, and the client has acknowledged that.
+    /// Whether the server has closed its end of the connection and the client has acknowledged the close.
     pub finished: bool,
 }
 
@@ -28,7 +28,7 @@ pub async fn to(ips: Vec<IpAddr>) -> Result<Vec<TcpFlow>, HandoverError> {
         for list in LISTS {
             match std::fs::read_to_string(list) {
                 Ok(text) => flows.extend(text.lines().filter_map(|line| flow(line, &ips))),
-                // A kernel without IPv6.
+                // The IPv6 socket table does not exist on a kernel without IPv6.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
                 Err(error) => return Err(HandoverError::ListConnections(error)),
             }
@@ -88,9 +88,10 @@ mod tests {
                 }
             }
             assert_eq!(kept.len(), 4);
-            // The clients' own ends are at other addresses.
+            // The IPv4 clients' sockets have other local addresses, so they are not listed.
             let found = to(wanted.to_vec()).await.unwrap();
-            // The IPv6 client is on this machine, and has its own end at the asked address too.
+            // The IPv6 client's socket has the queried address too, so keep only the server ports, which are below
+            // 1024.
             let ports = found.iter().map(|flow| flow.here.port()).filter(|port| *port < 1024).collect::<Vec<_>>();
             assert_eq!(ports, [81, 82, 82], "{found:?}");
             let client = kept.first().unwrap().1.local_addr().unwrap();

@@ -43,7 +43,8 @@ pub struct Handover {
 struct HandoverState {
     /// The interfaces on which our rules may be installed.
     interfaces: Vec<HandoverInterface>,
-    /// The sequence number of the newest table. `turn` is the lock of the `nft` run that created it.
+    /// The sequence number of the newest nftables table. `process_lock` is held by the `nft` process that creates the
+    /// table.
     number: u32,
     process_lock: ProcessLock,
     draining_since: Option<Instant>,
@@ -147,7 +148,7 @@ impl Handover {
         }
     }
 
-    /// Replaces the rules of the last move.
+    /// Installs the nftables rules for this switchover, replacing those of the previous one.
     async fn set_rules(&self, sides: &[HandoverInterface], is_draining: bool) -> Result<(), HandoverError> {
         let (number, had_rules) = {
             let mut state = self.state.lock();
@@ -162,7 +163,7 @@ impl Handover {
         if sides.iter().any(|side| side.peer_mac.is_some()) {
             let mut flows = Vec::new();
             if had_rules || is_draining {
-                // Recording begins first, so each connection is recorded, or in the kernel's list, or both.
+                // Start recording new connections before listing the existing ones, so that no connection is missed.
                 self.run(&(text + &rules::empty(&unfinished)), || exists(&unfinished)).await?;
                 flows = self.flows().await?;
                 text = rules::without(&unfinished);
@@ -194,7 +195,7 @@ impl Handover {
         } else {
             state.interfaces.clear();
         }
-        // If `nft` was stopped halfway, the kernel may still make the newest table.
+        // Remove the newest table even if it is not listed yet, because an interrupted `nft` may still create it.
         names.push(self.table(state.number));
         let process_lock = state.process_lock.clone();
         let filter = self.filter.clone();

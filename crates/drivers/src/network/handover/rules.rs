@@ -26,10 +26,10 @@ const LIMIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The size of one argument, below the kernel's limit of 128 KiB.
 const ARGUMENT: usize = 100_000;
-/// Elements of a set in one line.
+/// The maximum number of nftables set elements in one command line.
 const ELEMENTS: usize = 1_000;
 
-/// One interface with addresses of one family that move.
+/// An interface with the IPv4 or the IPv6 service addresses that move in a switchover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HandoverInterface {
     pub interface: Interface,

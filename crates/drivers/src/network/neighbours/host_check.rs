@@ -21,16 +21,16 @@ use tokio::time::Instant;
 const ROUNDS: u32 = 4;
 /// How long rounds are repeated if the ARP rate limit suppressed a probe. The limit's window is one second.
 const REPEATED_FOR: Duration = Duration::from_secs(1);
-/// The number of neighbours that are tried as the reference host. One is enough.
+/// How many neighbours are tried as the reference host, whose reply shows that ARP works. One that replies is enough.
 const REFERENCE_HOSTS: usize = 3;
-/// The reference host must reply in time in this many consecutive rounds, or the peer's reply might just be slow. The
-/// peer is probed as often, so that one lost frame decides nothing.
+/// In how many consecutive rounds a third (reference) host must reply before the peer's silence counts, since the
+/// network may just be slow. The peer is probed as often, so that one lost frame decides nothing.
 const IN_A_ROW: u32 = 2;
 
 /// The host check on one segment.
 struct HostCheck {
     arp_socket: ArpSocket,
-    /// Candidates for the reference host. The first one is probed.
+    /// Candidates for the reference host, a third machine whose reply shows that ARP works. The first one is probed.
     reference_hosts: Vec<IpAddr>,
     answers_in_a_row: u32,
     /// Machines that have answered for the addresses.
@@ -51,7 +51,7 @@ pub async fn examine(discovery: &Locked<NeighbourDiscovery>, addresses: &[IpAddr
         rounds += u32::from(withheld == 0 || begun.elapsed() > REPEATED_FOR);
         tokio::time::sleep(span / ROUNDS).await;
         all.iter_mut().for_each(HostCheck::listen);
-        // Without decoys there is no proxy to wait for.
+        // Accept a reply at once if the subnet has too few unused (decoy) addresses to test for proxy ARP.
         if all.iter().any(|one| one.is_up() && one.arp_socket.decoys.len() < PROXY_AT) {
             break;
         }

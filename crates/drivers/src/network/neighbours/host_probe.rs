@@ -27,9 +27,9 @@ struct HostProbeTarget {
     arp_socket: ArpSocket,
     /// The ICMP socket, or `None` for IPv6.
     echo: Option<EchoSocket>,
-    /// The addresses that replied to the last ping, which the next ping confirms to the kernel. Otherwise the kernel
-    /// revalidates the MAC address twice a minute, and if those frames are lost it delays both pings and unicast
-    /// heartbeats for a second.
+    /// The addresses that replied to the last ping. The next ping tells the kernel that their ARP entries are still
+    /// valid. Otherwise the kernel rechecks them twice a minute, and a lost ARP frame delays pings and unicast
+    /// heartbeats by a second.
     echoed: Vec<Ipv4Addr>,
 }
 

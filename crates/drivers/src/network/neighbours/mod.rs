@@ -72,7 +72,7 @@ impl NeighbourMonitor {
                 HostCheckResult::Beats if pings_stopped.load(Ordering::Relaxed) => HostCheckResult::ArpOnly,
                 host_probe => host_probe,
             };
-            // A closed queue means that heart is gone.
+            // Sending fails only after the heart process has exited.
             let _ =
                 to_heart.send(ToHeart::Input(Input::Reply(NetworkResponse::HostChecked { node, result: host_probe })));
         });

@@ -200,7 +200,8 @@ fn confirmed_s() -> u64 {
     entries[0]["confirmed"].as_u64().unwrap()
 }
 
-/// Otherwise the kernel checks the hardware address by ARP, and holds the pings back if those requests are lost.
+/// If ping replies did not confirm the kernel's neighbour entry, the kernel would recheck it by ARP, and delay the
+/// pings whenever those ARP requests are lost.
 #[test]
 fn an_answered_host_probe_confirms_the_neighbour_entry_of_the_kernel() {
     in_private_network(|| async {

@@ -22,8 +22,8 @@ use systole_types::ArpProbeResult;
 
 /// A host that has passed the proxy ARP test is not tested again for this long.
 const TRUSTED: Duration = Duration::from_secs(60);
-/// The number of ticks for which to keep listening after an unanswered probe; the start follows within them. With a
-/// clock timeout, a stall would close the sockets just when they are needed most.
+/// For how many ticks to keep listening after an unanswered ARP probe, which covers the time until the group starts.
+/// Ticks are counted because a clock timeout would expire during a stall, when listening matters most.
 const LISTEN_TICKS: usize = 3;
 /// A live service accepts or refuses a connection within this fraction of the probe's duration.
 const SOON: u32 = 6;
@@ -50,8 +50,8 @@ impl AddressProbeResult {
     }
 }
 
-/// The sockets of an unanswered probe, and the task that closes them. Another node may be about to take the same
-/// addresses and may have missed our requests. So both listen until their start begins, and the later one yields.
+/// The sockets of an unanswered ARP probe, and the task that closes them. Two nodes may probe for the same addresses
+/// and miss each other's requests, so each keeps listening until it starts the group, and the later node gives way.
 type RaceListener = (Vec<SegmentProbe>, Task);
 
 /// Runs ARP probes. Clones share their state.
@@ -64,7 +64,8 @@ pub struct AddressProber {
 }
 
 impl AddressProber {
-    /// Creates a prober that never uses `services` as decoys or source addresses.
+    /// Creates a prober that never uses the addresses in `services` as a source, or as decoys in the test for proxy
+    /// ARP.
     pub fn new(services: Arc<BTreeSet<IpAddr>>) -> AddressProber {
         AddressProber { services, ..AddressProber::default() }
     }

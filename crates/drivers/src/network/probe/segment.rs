@@ -16,7 +16,7 @@ pub const ROUNDS: u32 = 3;
 /// The round in which one request bypasses the rate limit. Two nodes that probe for the same group then see each other,
 /// even if they started at different times.
 const GUARANTEED_ROUND: u32 = 1;
-/// The number of neighbours that are pinged to find a reference host.
+/// How many neighbours are pinged to find a reference host, whose ARP reply shows that the network passes ARP requests.
 const PINGED: usize = 3;
 
 /// A machine that has answered for an address.
@@ -87,12 +87,13 @@ impl SegmentProbe {
         first.is_ipv4().then(|| FrameReservation::on(interface.index, ips.len()))
     }
 
-    /// Sends the requests of one round. Decoys are probed in the first, because proxies reply slowly, and after a
-    /// reply.
+    /// Sends the ARP requests of one round. Decoys (unused addresses that expose proxy ARP) are probed in the first
+    /// round, because proxies reply slowly, and again after any reply.
     pub fn send_round(&mut self, round: u32) -> Result<(), NetworkError> {
         if let Some(holder) = self.holder {
             self.probe_decoys(match round {
-                // Repeating the decoys is optional, unless the host has answered for one of them.
+                // Probing the unused (decoy) addresses again is optional, unless the host has answered for one and may
+                // be an ARP proxy.
                 _ if self.decoys_asked && self.arp_socket.suspects.get(holder.mac).is_none() => ProbePriority::Low,
                 ROUNDS if !self.decoys_asked => ProbePriority::Must,
                 _ => ProbePriority::Normal,
@@ -109,12 +110,13 @@ impl SegmentProbe {
     /// Probes as many addresses as the rate limit allows, and the rest in the next round. A node that has one address
     /// of a group has them all.
     fn probe_addresses(&mut self, round: u32) -> Result<(), NetworkError> {
-        // At least one request must go out, and the guaranteed one may have hit a full queue.
+        // At least one request must be sent. Bypass the rate limit in `GUARANTEED_ROUND`, and again later if a full
+        // queue dropped that request.
         let must = self.holder.is_none() && (round == GUARANTEED_ROUND || round > GUARANTEED_ROUND && !self.any_sent);
         let ips = &self.arp_socket.segment.ips;
         for (at, ip) in ips.iter().cycle().skip(self.next).take(ips.len()).enumerate() {
-            // Some networks drop requests without a sender address. But only those signal our intent to take the
-            // address over IPv6, or to a peer on the first release.
+            // Include a sender address only in some rounds. Some networks drop requests without one, but only such
+            // requests signal our intent to take the address over IPv6, or to a peer that runs Systole's first release.
             let named = round == 0 || round == GUARANTEED_ROUND && ip.is_ipv4();
             match self.arp_socket.request_with_intent(
                 *ip,
@@ -171,7 +173,8 @@ impl SegmentProbe {
         if self.arp_socket.suspects.is_proxy(holder.mac) {
             return Some(Err(AddressProbeError::ProxyArp { mac: format_mac(holder.mac) }));
         }
-        // A router that has answered for one decoy may still answer for the others.
+        // If the host has answered for one unused (decoy) address, wait for the last round: it may still prove to be an
+        // ARP proxy.
         (last_round || self.arp_socket.suspects.get(holder.mac).is_none()).then_some(Ok(holder))
     }
 

@@ -43,7 +43,7 @@ async fn follow(addresses: &Locked<HeldAddresses>, placement: &mut InterfaceTrac
     let mut carriers = BTreeMap::new();
     let mut macs = BTreeMap::new();
     let mut bursts = BTreeMap::new();
-    // Anything may have happened before the socket was open.
+    // Begin as if events had been lost, because anything may have changed before the event socket was opened.
     let mut batch = vec![KernelEvent::Overrun];
     loop {
         let mut summary = EventSummary::default();
@@ -75,7 +75,8 @@ async fn follow(addresses: &Locked<HeldAddresses>, placement: &mut InterfaceTrac
     }
 }
 
-/// The interfaces whose hardware address is not the known one, as after the failover of a bond. Neighbours still send to the old one.
+/// Returns the interfaces whose MAC address has changed, as after a bond's failover. Neighbours still send to the old
+/// MAC address.
 fn changed_hardware_addresses(known: &mut BTreeMap<u32, Mac>) -> Vec<u32> {
     let Ok(interfaces) = kernel::netlink(Netlink::interfaces) else { return Vec::new() };
     let before = std::mem::replace(known, interfaces.iter().filter_map(|i| Some((i.index, i.mac?))).collect());

@@ -20,7 +20,8 @@ fn current_drift(addresses: &HeldAddresses) -> Option<(AddressDrift, Arc<Network
     Some((AddressDrift::between(addresses.wanted(), &snapshot), snapshot))
 }
 
-/// Restores missing addresses. `removed` are those named by events, which a renewal may already have restored.
+/// Restores missing service addresses. `removed` are the addresses that the kernel reported as removed; a renewal may
+/// already have restored them.
 pub fn missing(shared: &Locked<HeldAddresses>, removed: &BTreeSet<IpAddr>) {
     let addresses = &mut *shared.lock();
     duplicates(addresses);
@@ -33,7 +34,8 @@ pub fn missing(shared: &Locked<HeldAddresses>, removed: &BTreeSet<IpAddr>) {
     }
     addresses.source_routes.restore(&drift.expired);
     for &ip in removed.union(&drift.missing).filter(|ip| !drift.expired.contains(ip)) {
-        // A late renewal is not interference. Counting it would move a healthy group off a busy node.
+        // An address that expired because its renewal was late does not count as removed by another program. Counting
+        // it would move a healthy group off a busy node.
         let removed_externally = !addresses.writer.has_expired(ip);
         if removed_externally {
             addresses.interference.repaired(ip);

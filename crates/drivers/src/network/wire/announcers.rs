@@ -14,7 +14,7 @@ use systole_sys::netlink::Interface;
 /// The pauses between the announcements of an address. The last one repeats.
 pub const REPEATS: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(4), Duration::from_secs(60)];
 
-/// One socket for each interface. They stay open, because closing one waits for the kernel.
+/// The sockets for announcing addresses, one per interface. They stay open, because closing one blocks in the kernel.
 #[derive(Debug, Default)]
 pub struct Announcers(BTreeMap<u32, Announcer>);
 

@@ -1,5 +1,5 @@
 //! The socket for all ARP probes. It obeys the interface's rate limit, ignores this node's own frames, and records
-//! which hosts answer for decoys.
+//! which hosts answer for decoys (unused addresses that expose proxy ARP).
 
 use super::Mac;
 use super::decoys::{self, ProxySuspects};
@@ -97,7 +97,7 @@ impl ArpSocket {
     ) -> Result<ProbeSent, NetworkError> {
         let index = self.segment.interface.index;
         let reserved = if self.for_takeover { FrameReservation::all_on(index) } else { RESERVED };
-        // Switches limit ARP only.
+        // Apply the rate limit only to IPv4, because switches limit ARP but not IPv6 neighbour discovery.
         if ip.is_ipv4() && !ARP_LIMITER.with_borrow_mut(|limiter| limiter.admit(index, reserved, priority, tick::now()))
         {
             return Ok(ProbeSent::RateLimited);

@@ -7,7 +7,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
 const DECOYS: usize = 3;
-/// A proxy answers for this many decoys. A single one may belong to a host that we do not know.
+/// A host counts as an ARP proxy once it has answered for this many decoys (random, presumably unused addresses). It
+/// may really own a single one.
 pub const PROXY_AT: usize = 2;
 /// The smallest subnet, in host bits, in which a random address is likely to be unused.
 const HOST_BITS_MIN: u8 = 4;
@@ -16,7 +17,7 @@ const DRAWS: usize = 64;
 /// The limit on tracked hosts, because MAC addresses can be forged.
 const SUSPECTS_MAX: usize = 64;
 
-/// Draws decoys from the network of `ip`.
+/// Picks random unused addresses (decoys) from the subnet of `ip`, for detecting proxy ARP.
 pub fn draw(ip: IpAddr, prefix: u8, is_used: impl Fn(&IpAddr) -> bool, random: impl FnMut() -> u64) -> Vec<IpAddr> {
     if prefix > if ip.is_ipv4() { 32 } else { 128 } - HOST_BITS_MIN {
         return Vec::new();
@@ -37,11 +38,11 @@ pub fn draw(ip: IpAddr, prefix: u8, is_used: impl Fn(&IpAddr) -> bool, random: i
     drawn.filter(|ip| !is_used(ip) && seen.insert(*ip)).take(DECOYS).collect()
 }
 
-/// The machines that have answered for decoys.
+/// The hosts that may be ARP proxies, because they have answered for random unused addresses (decoys).
 #[derive(Debug, Default)]
 pub struct ProxySuspects(BTreeMap<Mac, ProxySuspect>);
 
-/// The decoys that one host has answered for, and when.
+/// The unused (decoy) addresses that one host has answered ARP for, and when.
 #[derive(Debug)]
 pub struct ProxySuspect {
     pub decoys: BTreeSet<IpAddr>,
@@ -50,7 +51,7 @@ pub struct ProxySuspect {
 }
 
 impl ProxySuspects {
-    /// Records a reply for a decoy.
+    /// Records that the host `mac` answered ARP for `decoy`, an address that should be unused.
     pub fn record(&mut self, mac: Mac, decoy: IpAddr, now: Instant) {
         if self.0.len() < SUSPECTS_MAX || self.0.contains_key(&mac) {
             let suspect = self.0.entry(mac).or_insert(ProxySuspect { decoys: BTreeSet::new(), first: now, last: now });
@@ -59,7 +60,7 @@ impl ProxySuspects {
         }
     }
 
-    /// Returns the record of a host that has answered for any decoy.
+    /// Returns the host's record, if it has answered ARP for any unused (decoy) address.
     pub fn get(&self, mac: Mac) -> Option<&ProxySuspect> {
         self.0.get(&mac)
     }

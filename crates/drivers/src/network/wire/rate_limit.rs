@@ -7,9 +7,9 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 use systole_sys::announce::ArpKind;
 
-/// The frames per second, one below the switches' threshold.
+/// The maximum number of ARP frames per second, one below the rate at which switches disable a port.
 const LIMIT: usize = 14;
-/// How long a probe waits for others to begin.
+/// How long a group's ARP probe waits for other groups' probes to reserve their frames.
 const GATHER: Duration = Duration::from_millis(3);
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -117,7 +117,8 @@ impl ArpRateLimiter {
         let count = arp.clone().count();
         let lately = self.recent_frames(index, now);
         let InterfaceBudget { reserved, .. } = self.0.entry(index).or_default();
-        // Two frames were reserved per address. The first frames of other groups take priority over our second ones.
+        // Two frames were reserved per address: an ARP request and a reply. Send the second frame only if that leaves
+        // room for the first frames of other groups.
         *reserved = if lately == 0 { 0 } else { reserved.saturating_sub(2 * count) };
         let room = if count > LIMIT { count } else { LIMIT.saturating_sub(lately + count + *reserved / 2) };
         let first = ips.iter().map(|(ip, turn)| (*ip, form(*turn)));

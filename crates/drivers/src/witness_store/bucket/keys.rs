@@ -2,7 +2,8 @@
 
 const QUOTES: [char; 2] = ['"', '\''];
 
-/// `ACCESS:SECRET`, from lines with names, from a CSV file with a header, or from two bare keys in that order.
+/// Extracts S3 credentials as `ACCESS:SECRET`. Accepts lines of named values, a CSV file with a header, or the bare
+/// access key followed by the secret key.
 pub fn credentials(text: &[u8]) -> Option<String> {
     let text = systole_config::plain_text(text)?;
     let lines: Vec<&str> =

@@ -18,8 +18,8 @@ use tokio::task::JoinHandle;
 pub const KEYS: &str = "witness.s3";
 /// The limit on response size. It fits a full listing page of a thousand names.
 const ANSWERS_MAX: u64 = 1 << 20;
-/// The timeout of one request, in seconds. A slow request is better repeated on a new connection, and with the pause between two
-/// checks a silent store shows within 30 s.
+/// The timeout of one S3 request, in seconds. It is short because a slow request is better retried on a new connection,
+/// and so that an unresponsive store is reported within 30 s.
 const REQUEST_TIMEOUT: &str = "4";
 
 /// An S3 client for one bucket and prefix.
@@ -34,7 +34,7 @@ pub struct BucketStore {
     keys: PathBuf,
     /// True once the store has refused to overwrite an object. This is tested only once, because requests are billed.
     is_conditional: bool,
-    /// The removal of old names. It runs in the background, so that it takes no time from a lease.
+    /// The task that deletes old entries. It runs in the background, so that it does not delay a lease renewal.
     cleanup: Option<JoinHandle<()>>,
 }
 
@@ -93,7 +93,7 @@ impl BucketStore {
         Ok(SequenceListing { mark, newest, content, created })
     }
 
-    /// Lists all names, after creating the store's mark if there is none.
+    /// Lists all object names. If the store has no mark (the object that holds its random ID) yet, creates one first.
     async fn list_names(&mut self, trial: &str, token: &str) -> Result<Vec<String>, StoreError> {
         if !self.is_conditional {
             let name = &format!("try.{trial}");
@@ -111,7 +111,8 @@ impl BucketStore {
         if names.iter().any(|name| name.starts_with("mark.")) {
             return Ok(names);
         }
-        // List again: the peer may have created a mark concurrently, and the first one in the listing wins.
+        // List the objects again, because the peer may have created a store ID (`mark.*`) at the same time. The first
+        // one listed wins.
         let [marked, list] = self
             .send([BucketRequest::Create { name: &format!("mark.{token}"), content: "" }, BucketRequest::List])
             .await?;
@@ -119,7 +120,7 @@ impl BucketStore {
         self.names(&body(list)?)
     }
 
-    /// The names of a listing, sorted.
+    /// Extracts the sorted object names from an S3 listing.
     fn names(&self, list: &str) -> Result<Vec<String>, StoreError> {
         if tags(list, "IsTruncated").next() != Some("false") {
             return Err("the bucket listing is incomplete: use a prefix that contains no other objects"
@@ -185,7 +186,7 @@ impl BucketStore {
     }
 }
 
-/// False if the name is taken, or is being taken at this moment.
+/// Whether a conditional write created its object. Returns false if the object exists or another client is creating it.
 fn is_created(response: HttpResponse) -> Result<bool, StoreError> {
     if matches!(response.status, 409 | 412) { Ok(false) } else { body(response).map(|_| true) }
 }

@@ -11,7 +11,7 @@ const SIGNED_HEADERS: &str = "host;x-amz-content-sha256;x-amz-date";
 pub struct Signer {
     access_key: String,
     signing_key: Vec<u8>,
-    /// `20130524T000000Z`.
+    /// The time of signing, formatted as `20130524T000000Z`.
     timestamp: String,
     scope: String,
 }
@@ -65,7 +65,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// `YYYYMMDD` of that day since 1970.
+/// Formats a number of days since 1970 as `YYYYMMDD`.
 fn date(mut days: u64) -> String {
     let is_leap = |year: u64| year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
     let mut year = 1970;

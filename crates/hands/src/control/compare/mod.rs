@@ -22,7 +22,8 @@ use tokio::time::{Instant, timeout};
 
 /// The bytes of text in one part, small enough for the message to fit the MTU of any network.
 const PART: usize = 900;
-/// The most parts in one text. A thousand groups need far fewer.
+/// The most parts into which a configuration or history is split for sending to a peer. A thousand groups need far
+/// fewer.
 const PARTS_MAX: usize = 400;
 /// The wait for a part before it is requested again, and the number of tries.
 const PART_TIMEOUT: Duration = Duration::from_millis(300);
@@ -31,13 +32,14 @@ const ATTEMPTS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(20);
 /// The rate limit on responses to all peers together, because captured requests could be replayed endlessly.
 const ANSWERS: (usize, Duration) = (800, Duration::from_secs(60));
-/// The first part number of the history. Versions without a history ignore these numbers.
+/// Requests for part numbers from this one on fetch the event history instead of the configuration. Versions without a
+/// history ignore them.
 const HISTORY: u16 = 0x8000;
-/// The part that holds the wall clock, in milliseconds since 1970.
+/// The part number with which a peer requests this node's wall clock, in milliseconds since 1970.
 const CLOCK: u16 = HISTORY - 1;
 /// The number of history snapshots kept for transfers. A request for an evicted one gets the current history.
 const SNAPSHOTS_MAX: usize = 4;
-/// The most answers that wait to be collected.
+/// The capacity of the queue of peer responses that have not been read yet.
 const WAITING: usize = 16;
 
 /// Why a peer's configuration or history could not be fetched.
@@ -51,23 +53,24 @@ enum FetchError {
     Malformed(NodeName),
 }
 
-/// The lines as version 0.2 reads the same files: see [`systole_types::FormerReading`].
+/// This node's configuration lines as Systole 0.2 would derive them from the same files. See
+/// [`systole_types::FormerReading`].
 #[derive(Debug)]
 struct FormerLines {
     digest: u32,
     lines: Vec<String>,
     parts: Vec<String>,
-    /// True if a peer uses this interpretation, and is therefore sent these lines.
+    /// True if a peer reads the configuration as Systole 0.2 does, and is therefore sent these lines.
     in_use: AtomicBool,
 }
 
-/// The client and the server side of the exchange.
+/// Fetches the peers' configuration, event history and time, and answers the same requests from them.
 #[derive(Debug)]
 pub struct PeerExchange {
     me: NodeName,
     others: Vec<NodeName>,
     lines: Vec<String>,
-    /// The serialised lines, split into parts.
+    /// This node's serialised configuration lines, split into parts that each fit one message.
     parts: Vec<String>,
     former: Option<FormerLines>,
     history: Arc<EventHistory>,
@@ -113,7 +116,8 @@ impl PeerExchange {
         }
     }
 
-    /// Selects the lines that match `digest` for future responses.
+    /// Chooses which form of the configuration lines peers are sent: that of Systole 0.2 if `digest` matches it,
+    /// otherwise the current one.
     pub fn answer_by(&self, digest: u32) {
         if let Some(former) = &self.former {
             former.in_use.store(former.digest == digest, Ordering::Relaxed);
@@ -171,7 +175,7 @@ impl PeerExchange {
     }
 
     fn send(&self, to: NodeName, body: MessageBody) {
-        // The inbox detects a dead heart process.
+        // Sending fails only if the heart process has died, which the main loop detects by itself.
         let _ = self.to_heart.send(ToHeart::Lines { to, body });
     }
 

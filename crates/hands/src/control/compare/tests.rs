@@ -9,7 +9,8 @@ use systole_protocol::bridge::StartupMessage;
 use systole_types::{Event, LinkName};
 use tokio::sync::mpsc;
 
-/// One side: node `me` of alpha and beta with `groups` groups.
+/// Creates the `PeerExchange` of node `me` (alpha or beta) with `groups` groups, and a receiver for the messages that
+/// it sends.
 fn side(me: &str, groups: usize) -> (Arc<PeerExchange>, mpsc::UnboundedReceiver<ToHeart>) {
     // The directory may vanish, because an empty history writes nothing.
     side_in(tempfile::tempdir().unwrap().path(), me, groups)

@@ -23,7 +23,7 @@ const FILE: &str = "decisions";
 const PAUSE: Duration = Duration::from_secs(1);
 /// The records kept per group: enough for the last failover and what preceded it.
 const RECORDS_MAX: usize = 6;
-/// The limits on refusals and stages per decision. Any excess is dropped.
+/// The most refused actions and timeline stages that are stored with one decision about a group. Any excess is dropped.
 const REFUSALS_MAX: usize = 4;
 const STAGES: usize = 64;
 
@@ -40,7 +40,7 @@ pub struct DecisionLog {
 #[derive(Debug, Default)]
 struct DecisionRecords {
     records: VecDeque<DecisionRecord>,
-    /// The refusals since the last record.
+    /// The actions on the group that were refused since its last recorded decision.
     refused: Vec<RefusedAction>,
     tally: GroupCounters,
 }
@@ -131,7 +131,7 @@ impl DecisionLog {
         if let Some(history) = self.lock().get_mut(&group) {
             history.reach(stage);
         }
-        // Earlier stages are saved when the job ends.
+        // Save only when a service first responds. The earlier stages are saved when the start job ends.
         if answer {
             self.schedule_write();
         }

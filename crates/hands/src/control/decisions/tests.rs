@@ -52,7 +52,8 @@ async fn only_the_last_decisions_are_kept_and_a_release_waits_for_no_answer() {
         tell(&decisions, GroupChange::Releasing, &count.to_string());
         tell(&decisions, GroupChange::Released, "");
     }
-    // A warm service is also monitored on the standby.
+    // A service that also runs on the standby (warm) can pass a health check after the group has stopped. That must not
+    // be recorded as a stage.
     decisions.reached(GROUP, DecisionStage::answered("apache2".into()));
     let records = records(&decisions);
     assert_eq!((records.len(), records[0].why.as_str()), (RECORDS_MAX, "3"));

@@ -5,7 +5,7 @@ use super::*;
 use serde_json::Value;
 use systole_config::{Webhook, WebhookFormat};
 
-/// Agent output with the markup and mentions of every service.
+/// Sample error output that contains the markup and mention syntax of every supported chat service.
 const AWKWARD: &str = "\"Büro\" my_shop_db *x* \\ <VirtualHost *:80> & [a](b) 100% ``` <!channel> <users/all> @all";
 
 /// Returns the displayed text, or `None` if the service would reject or drop the message, or trigger a mention.
@@ -85,7 +85,7 @@ fn outage(groups: usize) -> Notification {
 async fn every_service_shows_a_notice_as_it_was_written_however_long_it_is() {
     let short = outage(1);
     let long = outage(1000);
-    // The Linux limit for one environment variable.
+    // Scripts get the notification in an environment variable, which Linux limits to 128 KiB.
     assert!(serde_json::to_string(&long).unwrap().len() < 128 * 1024);
     for (_, format) in WebhookFormat::ALL {
         let answer = move |call: &WebhookCall| Some(if shown(format, call).is_some() { "200 OK" } else { "400 No" });

@@ -7,7 +7,7 @@ use systole_drivers::testing::{LONG, configuration, write_script};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
-/// One request.
+/// One HTTP request that the mock webhook received.
 #[derive(Default)]
 pub struct WebhookCall {
     pub head: String,
@@ -154,7 +154,7 @@ async fn script_is_notified_and_failed_delivery_is_logged() {
     write_script(&dir.path().join("rc.d/notice"), "#!/bin/sh\nprintf '%s|%s' \"$1\" \"$HA_TITLE\" >$HA_DIR/told\n");
     let receivers = vec![To::Mail("ops@example.org".into())];
     let configuration = Configuration { directory: dir.path().into(), notify: receivers, ..configuration(vec![]) };
-    // Nobody listens on port 1, and no such program is there.
+    // Mail delivery must fail: the sendmail program does not exist, and nothing listens on SMTP port 1.
     let mailer = Mailer { sendmail: "/nonexistent".into(), smtp: ("127.0.0.1".into(), 1) };
     let recipients = Recipients::new(&configuration, &mailer);
     let all = recipients.test().await;

@@ -1,4 +1,4 @@
-//! Tests which events bypass the rate limit, and that old details cause no notification.
+//! Tests which events bypass the notification rate limit, and that old minor events cause no notification.
 
 use super::*;
 use systole_protocol::FindingKind;
@@ -31,7 +31,7 @@ async fn split_brain_bypasses_rate_limit_and_deduplication() {
     let mut beta = node("beta");
     exhaust_rate_limit(&mut alpha).await;
     pass(MINUTE, &mut alpha, &mut beta).await;
-    // Only the node that yields sees the split brain. The peer reports a different event of the group.
+    // Only alpha, which gives up the group, sees the split brain. Beta reports only that it has started the group.
     alpha.update_status(|status| runs_on(status, "beta"));
     beta.update_status(|status| runs_on(status, "beta"));
     alpha.emit(Event::SplitBrain { group: GroupId::of_key(KEY), key: KEY.into(), node: name("beta"), we_keep: false });

@@ -362,7 +362,8 @@ async fn failure_among_many_moves_is_reported() {
     );
 }
 
-/// curl takes 100 KiB in a line of its settings, and Linux 128 KiB in one variable of a script.
+/// A notification about hundreds of groups must fit into one curl option (100 KiB) and one environment variable (128
+/// KiB).
 #[test]
 fn what_concerns_hundreds_of_groups_reaches_everybody() {
     let mut status = samples::status();

@@ -9,11 +9,11 @@ use systole_types::NodeName;
 /// The placeholder for the group name in a message.
 pub const GROUP: &str = "\u{fffc}";
 const KEPT: usize = 400;
-/// The longest sentence, in bytes.
+/// The maximum length of a history entry's text, in bytes.
 const TEXT: usize = 300;
-/// The same event of another group is merged into an entry within this time.
+/// If several groups have the same event within this time, they share one history entry.
 const MERGE_WINDOW_MS: u64 = 5000;
-/// The same sentence within this time is a repetition.
+/// An event whose text recurs within this time is counted as a repetition.
 const REPEAT_WINDOW_MS: u64 = 60_000;
 
 /// The entries of this node, and the newest known entry number of each peer.
@@ -21,7 +21,8 @@ const REPEAT_WINDOW_MS: u64 = 60_000;
 pub struct HistoryEntries {
     pub entries: VecDeque<HistoryEntry>,
     pub heard: BTreeMap<NodeName, u64>,
-    /// The group entries since the last other event, oldest first. Only these can be merged.
+    /// The entries that a new group event can still be merged into, oldest first: those added since the last event that
+    /// concerned no group.
     open: Vec<MergeableEntry>,
 }
 
@@ -71,7 +72,7 @@ impl HistoryEntries {
         });
         let before = self.open.iter().rposition(|open| open.sentence == sentence && open.groups.contains(&group));
         let times = before.map_or(1, |at| self.open[at].times.saturating_add(1));
-        // The events of one group keep their order.
+        // Merge only into an entry after this group's latest one, so that the group's events stay in order.
         let mut later = self.open.iter().enumerate().rev().take_while(|(_, open)| !open.groups.contains(&group));
         let alike = later.find(|(_, open)| {
             open.sentence == sentence && open.times == times && at_ms.abs_diff(open.last_ms) < MERGE_WINDOW_MS
@@ -110,7 +111,8 @@ impl HistoryEntries {
     }
 
     fn push(&mut self, at_ms: u64, text: &str) {
-        // A power failure may lose entries. Using the clock keeps new numbers above those that the peers remember.
+        // Number the entry at least by the Unix time. Even if a power failure lost entries, new numbers then exceed
+        // those that the peers remember.
         let number = (self.newest() + 1).max(at_ms / 1000);
         self.entries.push_back(HistoryEntry { number, at_ms, text: clean(text, TEXT), heard: self.heard.clone() });
         if self.entries.len() > KEPT {

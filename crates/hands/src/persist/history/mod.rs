@@ -18,11 +18,13 @@ use systole_types::{Event, MessageBody, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
-/// The file is in the state directory, because the events before a power failure matter most.
+/// The history file. It is in the state directory, which survives a reboot, because the events before a power failure
+/// matter most.
 const FILE: &str = "history";
 /// The most entries sent to a peer.
 const SENT_MAX: usize = 150;
-/// The delays before the three announcements of a new entry. Any of them may be lost.
+/// The delays before telling the peers the number of a new history entry. It is sent three times, because any message
+/// may be lost.
 const ANNOUNCE_DELAYS: [Duration; 3] = [Duration::ZERO, Duration::from_millis(300), Duration::from_secs(2)];
 
 /// The history and its state file.

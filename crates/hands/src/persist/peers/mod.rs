@@ -57,7 +57,7 @@ impl<D: StateDisk + Clone + Send + 'static> IdentityPersister<D> {
         }
     }
 
-    /// Schedules a write of the generation.
+    /// Schedules a write of the generation, the counter that grows with every daemon start.
     pub fn remember(&self, generation: u64) {
         self.newest.send_modify(|kept| kept.generation = kept.generation.max(Generation(generation)));
     }
@@ -69,7 +69,7 @@ impl<D: StateDisk + Clone + Send + 'static> IdentityPersister<D> {
 
     /// Waits until everything is written or has failed, at most `within`.
     pub async fn close(&mut self, within: Duration) {
-        // The writer ends when its channel does.
+        // Replace the sender to close the old channel, which makes the writer task finish.
         let last = self.newest.borrow().clone();
         self.newest = watch::channel(last).0;
         if let Some(task) = self.task.take() {
@@ -84,7 +84,7 @@ struct PersistTask<D> {
     state_dir: PathBuf,
     nodes: Vec<NodeName>,
     reports: UnboundedSender<TaskReport>,
-    /// The text of the open finding, if any.
+    /// The text of the write problem that is currently reported, if any.
     open_finding: Option<String>,
 }
 
@@ -111,7 +111,8 @@ impl<D: StateDisk + Clone + Send + 'static> PersistTask<D> {
         }
     }
 
-    /// Returns true if everything is on disk. `again` means that it was before, so any write repairs an outside change.
+    /// Writes the state, and returns true if all of it is on disk. `again` means that this state was already saved, so
+    /// any write repairs a file that another program changed.
     async fn persist(&mut self, kept: &PersistentState, again: bool) -> bool {
         let store = self.store.clone();
         let nodes = self.nodes.clone();

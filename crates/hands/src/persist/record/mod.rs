@@ -1,4 +1,5 @@
-//! Writes the recording to rotating files in one directory. The heart process decides when a new file begins.
+//! Writes the recording of inputs and decisions (`--record`) to rotating files in one directory. The heart process
+//! decides when a new file begins.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -19,8 +20,8 @@ const QUEUE: usize = 512;
 const STACK: usize = 128 * 1024;
 /// The target size of one write, in bytes.
 const BATCH: usize = 64 * 1024;
-/// Old files are deleted to keep within this number of files and bytes, the new file included (heart ends a file
-/// at 16 MiB).
+/// Old recordings are deleted to stay within this number of files and bytes, including the new file. The heart process
+/// starts a new file at 16 MiB.
 const FILES: usize = 32;
 const BYTES: u64 = 48 << 20;
 /// The retry interval on a full or broken disk.
@@ -30,7 +31,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct RecordingQueue {
     queue: Option<SyncSender<Vec<u8>>>,
-    /// The number of lines lost since the last header. While it is non-zero, only a header is accepted.
+    /// The number of lines lost since the current file's header line. After a loss, only the header of a new file is
+    /// accepted.
     lost: Arc<AtomicU64>,
     asked: Option<Instant>,
     ended: Receiver<()>,
@@ -149,7 +151,7 @@ impl RecordingWriter {
             self.file = Some(file);
             return Ok(());
         }
-        // There is no file after a failure, and the lines that follow a gap could not be replayed.
+        // After a write failure no file is open. Drop the lines, because a recording cannot be replayed past a gap.
         self.file.as_mut().map_or(Ok(()), |file| file.write_all(batch))
     }
 

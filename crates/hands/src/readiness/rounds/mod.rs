@@ -27,9 +27,10 @@ use tokio::time::{Instant, sleep_until};
 const ROUND: FixedTimer = FixedTimer::new("readiness-round", service::ROUND);
 /// A healthy address is probed once in this many rounds, which stays below `ufw limit` (six connections in 30 s).
 const HEALTHY_ROUNDS: u32 = 4;
-/// Addresses in one round. Each may cost an ARP request, and switches limit those.
+/// The most addresses that are probed in one round. Each may need an ARP request, which switches rate-limit.
 const ADDRESSES: usize = 4;
-/// Each round requests a status from the heart process, so it is lengthened by one `ROUND` per this many groups.
+/// The interval between probe rounds grows by one `ROUND` per this many groups, because each round requests the status
+/// of all groups.
 const GROUPS_PER_ROUND: usize = 100;
 /// Results expire when this many probes in a row are missing.
 const LIFETIME_PROBES: u32 = 3;
@@ -37,10 +38,10 @@ const LIFETIME_PROBES: u32 = 3;
 const YOUNG: Duration = Duration::from_secs(10);
 /// The time that a started service has to open its ports, unless `start=` sets another.
 const LISTENS_WITHIN: Duration = Duration::from_secs(60);
-/// This many results with all their ports fit one datagram.
+/// How many probe messages are sent in one datagram. This many fit even if each lists the maximum number of ports.
 const MESSAGES_PER_DATAGRAM: usize = 2;
 
-/// The state of the periodic task.
+/// The state of the periodic task that runs the service probes and standby checks.
 pub struct ProbeRounds {
     readiness: Readiness,
     runners: BTreeMap<GroupId, Arc<GroupRunner>>,
@@ -101,7 +102,7 @@ impl ProbeRounds {
         if let ClusterResponse::Status(status) = answer.await.ok()? { status.hands.then_some(status) } else { None }
     }
 
-    /// Tells each address where its group runs.
+    /// Updates each service address's probe state with the node on which its group runs.
     fn follow(&self, status: &ClusterStatus) {
         let cycle = u32::try_from(self.services.len().div_ceil(ADDRESSES)).unwrap_or(1).max(HEALTHY_ROUNDS);
         let lifetime = self.length.max(service::ROUND) * cycle * LIFETIME_PROBES;
@@ -140,7 +141,8 @@ impl ProbeRounds {
         self.readiness.evidence.lock().standby = standby;
     }
 
-    /// The addresses whose turn it is, among those that this node serves (`here`) or that its peers do.
+    /// Returns the service addresses that are due in this round: those on this node if `here` is set, otherwise those
+    /// on its peers.
     fn due(&self, here: bool) -> Vec<IpAddr> {
         let evidence = self.readiness.evidence.lock();
         let mut due: Vec<_> = evidence.addresses.values().filter(|address| address.due <= self.number).collect();
@@ -155,7 +157,8 @@ impl ProbeRounds {
 
     /// Probes the due addresses that run on peers, and returns the results to send.
     async fn probe(&self, status: &ClusterStatus) -> Vec<ProbeMessage> {
-        // A peer whose heartbeats are late may be dead. That is a failover, and no fault of the service.
+        // Do not probe a peer whose heartbeats are late. It may be dead, which calls for a failover and is not a fault
+        // of the service.
         let late = self.keepalive * 2 + service::ROUND / 2;
         let is_punctual = |peer: &&NodeStatus| peer.last_beat_ms.is_some_and(|ms| Duration::from_millis(ms) < late);
         let mut probes = JoinSet::new();
@@ -164,7 +167,8 @@ impl ProbeRounds {
             let Some(address) = evidence.addresses.get_mut(&ip) else { continue };
             let peer = address.run.as_ref().and_then(|run| active_node(status, &run.active));
             let Some(peer) = peer.filter(is_punctual) else { continue };
-            // A network whose heartbeats have stopped is reported as a dead link.
+            // Do not probe over an interface whose heartbeats have stopped, because that is already reported as a dead
+            // link.
             let is_dead = |name: &str| peer.links.iter().any(|link| !link.up && *link.link.0 == *name);
             address.due = self.next_turn(false);
             let probe = match ServiceProbe::of(&address.spec, &self.services) {
@@ -234,7 +238,8 @@ impl ProbeRounds {
     }
 
     fn send(&self, status: &ClusterStatus, messages: &[ProbeMessage]) {
-        // A peer without a version is a Heartbeat, or too old to ignore unknown messages.
+        // Skip peers that report no version: they run Linux-HA Heartbeat, or a Systole too old to ignore unknown
+        // messages.
         let listens = |node: &&NodeStatus| !node.me && node.state == NodeState::Active && node.version.is_some();
         for peer in status.nodes.iter().filter(listens) {
             let peer = PeerSender { nodes: vec![peer.name.clone()], ..self.readiness.peers.clone() };
@@ -253,7 +258,8 @@ fn is_maintained(group: &GroupStatus, status: &ClusterStatus) -> bool {
     status.maintenance.as_ref().is_some_and(|pause| pause.groups.is_empty() || pause.groups.contains(&group.key))
 }
 
-/// The one node that serves the group, and for how long it has.
+/// Returns the group's active node and how long the group has run there. Returns `None` in maintenance, or without
+/// exactly one active node.
 fn steady_service<'a>(group: &'a GroupStatus, status: &ClusterStatus) -> Option<(&'a NodeName, Duration)> {
     if group.owners.len() != 1 || is_maintained(group, status) {
         return None;

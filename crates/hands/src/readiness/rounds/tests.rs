@@ -38,7 +38,7 @@ impl ProbingStandby {
         ProbingStandby { rounds, reports, finding: None }
     }
 
-    /// Probes `count` times, and returns the finding that `status` would show.
+    /// Probes `count` times, and returns the problem that `systole status` would show.
     async fn probe(&mut self, count: u32) -> Option<&str> {
         for _ in 0..count {
             self.rounds.number += u64::from(HEALTHY_ROUNDS);
@@ -55,7 +55,7 @@ impl ProbingStandby {
         self.finding.as_deref()
     }
 
-    /// Records that the service answered the peer while it ran on this node.
+    /// Records that the service address answered the peer's probe at a time when the group ran on this node.
     fn learn_from_peer(&self) {
         let readiness = &self.rounds.readiness;
         for address in readiness.evidence.lock().addresses.values_mut() {

@@ -33,8 +33,8 @@ const UNITS: [(&str, &str); 5] = [
 /// The path at which units can run this test executable.
 const DRIVER: &str = "/usr/local/bin/driver";
 
-/// `ours` is ordered like Systole's unit. `managed` is empty with PartOf servers, like Debian's postgresql.service. The
-/// test executable plays the hands process, which stops its services because its own unit is stopping.
+/// Units for testing that Systole can stop a service while its own unit is stopping. `ours` runs this test executable
+/// in Systole's place. `managed` has no process but `PartOf=` servers, like Debian's postgresql.service.
 const HANDING_OVER: [(&str, &str); 5] = [
     ("all.target", "[Unit]\nDefaultDependencies=no\nBefore=ours.service managed.service\n"),
     (
@@ -267,7 +267,7 @@ async fn watchdog_timeout_is_a_failure_but_automatic_restart_is_not() {
     returning.act(AgentAction::Start, &limits).await.unwrap();
     let watched = watch(&returning).await;
     kill_and_await_restart(&systemd, &returning).await;
-    // A watch that had taken the kill for the end would give that as its reason.
+    // If monitoring had treated the earlier kill as a failure, it would report the kill instead of this stop.
     assert!(systemd.run(&["systemctl", "stop", "returns"]).status.success());
     assert_eq!(end_of(watched).await, "returns.service was stopped outside Systole");
 }
@@ -297,7 +297,7 @@ async fn unmet_condition_fails_the_start() {
 
 #[tokio::test]
 async fn a_unit_that_systemd_starts_again_and_again_has_failed() {
-    // Without systemd's own limit of starts.
+    // Disable systemd's start rate limit, so that only Systole's restart limit applies.
     let unit = "[Unit]\nDefaultDependencies=no\nStartLimitIntervalSec=0\n\
                 [Service]\nType=exec\nRestart=always\nRestartSec=100ms\nExecStart=/bin/sleep infinity\n";
     let systemd = boot(&[("loops.service", unit)]);
@@ -380,7 +380,7 @@ async fn inactive_unit_is_loaded_once_for_its_status() {
             SystemdUnit::new("plain", bus.clone()).status(&ActionTimeouts::default()).await,
             AgentStatus::Stopped
         );
-        // Its answer comes after all signals about the other unit.
+        // systemd replies to this query only after it has sent all earlier signals.
         UnitTree::of(&bus, "crash.service").await
     };
     let (_, seen) = super::bus::while_draining(&mut forgotten, status).await;

@@ -5,7 +5,7 @@ use crate::services::ServiceActivity;
 use std::sync::Mutex;
 use tokio::task::JoinHandle;
 
-/// As Debian's postgresql.service; its servers are units of their own.
+/// A service without a process whose servers are separate units, like Debian's postgresql.service.
 const UMBRELLA: &str = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n";
 const SERVER: &str = "[Service]\nType=exec\nExecStart=/bin/sleep infinity\n";
 /// Imitates Debian's postgresql@.service with unreadable data. It ignores the exit code of its start command.
@@ -151,7 +151,7 @@ async fn an_umbrella(fixture: &SystemdFixture) {
     assert_eq!(fixture.state("base").await, AgentStatus::Stopped);
     fixture.start("base").await.unwrap();
     assert_eq!(fixture.state("base").await, AgentStatus::Running);
-    // systemd calls the umbrella stopped a second before its server is.
+    // systemd reports the parent unit `base` as stopped a second before its server `base@one` has stopped.
     fixture.stop("base").await;
     assert_eq!(fixture.state("base@one").await, AgentStatus::Stopped);
     assert_eq!(fixture.state("base").await, AgentStatus::Stopped);
@@ -217,7 +217,7 @@ async fn hung_unit(fixture: &SystemdFixture) {
     let why = watched.end().await;
     assert_eq!(reported.lock().unwrap().last(), Some(&Some(ServiceActivity::InTransition("deactivating".to_owned()))));
     assert!(why.starts_with("hangs.service has been deactivating for 0 s, which Systole did not request"), "{why}");
-    // systemd would wait for ever.
+    // The stop must kill the hung unit, because systemd itself would wait for it for ever.
     hangs.act(AgentAction::Stop, &ActionTimeouts::default()).await.unwrap();
     assert_eq!(fixture.state("hangs").await, AgentStatus::Stopped);
 }

@@ -20,7 +20,8 @@ pub struct Throwaway {
 }
 
 impl Throwaway {
-    /// Boots with these files, each with its text, and these programs, each at a path inside.
+    /// Boots a private systemd. `files` are pairs of name and content; `programs` are pairs of a path in its root and
+    /// the executable to put there.
     pub fn boot(files: &[(&str, &str)], programs: &[(&str, &Path)]) -> Throwaway {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         systole_lab::require_program("/lib/systemd/systemd");
@@ -60,19 +61,19 @@ impl Throwaway {
             // During set-up the script has other children, which still see the host's root.
             let text = std::fs::read_to_string(&children).unwrap_or_default();
             self.systemd = text.trim().parse().unwrap_or_default();
-            // The socket is there a moment before anybody listens on it.
+            // Try to connect, because the D-Bus socket file exists a moment before it accepts connections.
             let listens = || std::os::unix::net::UnixStream::connect(self.path("/run/dbus/system_bus_socket")).is_ok();
             self.path("/etc/systemd/system/test.target").exists() && listens()
         });
         assert!(booted, "the throw-away systemd has no bus");
     }
 
-    /// A path inside, seen from outside.
+    /// Translates a path in the private systemd's root into a path that the test process can open.
     pub fn path(&self, inside: &str) -> PathBuf {
         PathBuf::from(format!("/proc/{}/root{inside}", self.systemd))
     }
 
-    /// Runs a program inside to its end.
+    /// Runs a command in the private systemd's namespaces, and waits for its output.
     pub fn run(&self, words: &[&str]) -> Output {
         let target = self.systemd.to_string();
         let mut command = Command::new("nsenter");

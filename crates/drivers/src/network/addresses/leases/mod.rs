@@ -12,8 +12,8 @@ use systole_sys::wait::monotonic_ns;
 use tests::monotonic_ns;
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// A grant may arrive this late without losing a whole second of kernel lifetime. `Timing::address_lifetime_s` allows
-/// for it.
+/// A lease renewal may arrive this late before the address's kernel lifetime is rounded down by a whole second.
+/// `Timing::address_lifetime_s` allows for this slack.
 const SLACK_NS: u64 = 300_000_000;
 
 /// The leases of this node's service addresses.
@@ -21,8 +21,8 @@ const SLACK_NS: u64 = 300_000_000;
 pub struct AddressLeases {
     /// The length of a lease, or `None` if addresses do not expire.
     lifetime_s: Option<u32>,
-    /// The time of the last grant, or `None` for an adopted address without one. An address without an entry may be
-    /// added, because a start job implies a grant.
+    /// When each address's lease was last granted, or `None` for an address left by the daemon's previous run and not
+    /// yet renewed. An address without an entry may be added, because a start job implies a lease.
     granted_ns: BTreeMap<IpAddr, Option<u64>>,
     /// The end of leases that are extended for maintenance. They hold even if the heart process exits.
     extended_ns: BTreeMap<IpAddr, u64>,
@@ -31,23 +31,25 @@ pub struct AddressLeases {
 }
 
 impl AddressLeases {
-    /// Starts without any grants.
+    /// Creates an empty set of leases. Addresses do not expire if `lifetime_s` is `None`.
     pub fn new(lifetime_s: Option<u32>) -> AddressLeases {
         AddressLeases { lifetime_s, ..AddressLeases::default() }
     }
 
-    /// Records a grant, unless a newer one is known.
+    /// Records that the lease of `ip` was granted at `since_ns`, unless a later grant is known.
     pub fn grant(&mut self, ip: IpAddr, since_ns: u64) {
         let granted = self.granted_ns.entry(ip).or_default();
         *granted = Some(since_ns).max(*granted);
     }
 
-    /// Replaces all earlier extensions. The kernel learns of it with the next renewal.
+    /// Extends the leases of `specs` until `until_ns` for maintenance, replacing all earlier extensions. The kernel
+    /// lifetimes change at the next renewal.
     pub fn extend(&mut self, specs: &[AddressSpec], until_ns: u64) {
         self.extended_ns = specs.iter().map(|spec| (spec.ip, until_ns)).collect();
     }
 
-    /// Records an address from an earlier incarnation. Its lifetime may not be extended before the first grant.
+    /// Records an address left by the daemon's previous run. Its lifetime may not be extended until a lease is granted
+    /// for it.
     pub fn adopt(&mut self, ip: IpAddr) {
         self.granted_ns.entry(ip).or_default();
     }

@@ -15,7 +15,8 @@ pub fn monotonic_ns() -> u64 {
     STOPPED_AT_NS.get().unwrap_or_else(systole_sys::wait::monotonic_ns)
 }
 
-/// A lease of two seconds that was granted this long ago. The clock stops, because the tests compare whole seconds.
+/// Returns a two-second lease that was granted `ago_ms` ago. Also freezes the clock, because the tests compare whole
+/// seconds.
 fn granted(ago_ms: u64) -> AddressLeases {
     STOPPED_AT_NS.set(Some(1000 * SECOND_NS));
     let mut leases = AddressLeases::new(Some(2));

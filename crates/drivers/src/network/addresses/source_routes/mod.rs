@@ -32,7 +32,7 @@ impl SourceRoutes {
         SourceRoutes { known: Vec::new(), run_dir: None, reporter }
     }
 
-    /// Loads the routes of the previous incarnation, and restores those whose source address has disappeared.
+    /// Loads the routes saved by the daemon's previous run, and restores those whose source address has disappeared.
     pub fn recover(&mut self, run_dir: &Path) {
         let messages: Vec<Vec<u8>> =
             state::load_runtime(self.run_dir.insert(run_dir.to_owned()), FILE).unwrap_or_default();
@@ -92,7 +92,7 @@ impl SourceRoutes {
         }
     }
 
-    /// The known routes from these addresses, and all others.
+    /// Splits the known routes into those whose source address is in `ips`, and the rest.
     fn split(&self, ips: &BTreeSet<IpAddr>) -> (Vec<SourceRoute>, Vec<SourceRoute>) {
         self.known.iter().cloned().partition(|route| ips.contains(&route.source.into()))
     }

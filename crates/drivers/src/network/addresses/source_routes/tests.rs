@@ -11,7 +11,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 const DEFAULT: &str = "default via 10.9.0.2 dev left";
 const NEIGHBOURS: &str = "10.9.0.0/24 dev left proto kernel scope link src 10.9.0.1";
 
-/// Starts an incarnation that recovers the routes of the previous one.
+/// Simulates a daemon start, which recovers the routes that the previous run saved in `run_dir`.
 fn incarnation(run_dir: &Path) -> (ServiceNetwork, UnboundedReceiver<TaskReport>) {
     let (network, reports) = node(None);
     network.addresses.lock().source_routes.recover(run_dir);

@@ -22,14 +22,16 @@ const READ_WITHIN: Duration = Duration::from_secs(1);
 /// Writes addresses, and tracks which removals and expiries to expect.
 #[derive(Debug)]
 pub struct AddressWriter {
-    /// Removals by this program whose event has not come yet.
+    /// For each address, the number of Systole's own removals whose netlink event has not arrived yet.
     pub removals: BTreeMap<IpAddr, u32>,
     /// For each address, the end of its kernel lifetime and the time of its last late renewal.
     ends: BTreeMap<IpAddr, (Instant, Option<Instant>)>,
-    /// Addresses whose lifetime was refused, and the list of them that was reported last.
+    /// Addresses that were made permanent because the kernel refused their lifetime, and the last reported list of such
+    /// addresses.
     permanent: BTreeMap<IpAddr, PermanentAddress>,
     reported: Vec<PermanentAddress>,
-    /// Linux refuses no lifetime except zero, so a test lowers this to see a refusal.
+    /// The upper limit on address lifetimes. A test sets it to zero, the only lifetime that Linux refuses, to provoke
+    /// that error.
     longest_s: u32,
     reporter: NetworkReporter,
 }
@@ -64,7 +66,7 @@ impl AddressWriter {
                 }
             }
         }
-        // An address that was present already has another lifetime, or none.
+        // Renew the addresses that were already present, because they still have their old lifetime, or none.
         added.and(lifetime_s.map_or(Ok(()), |seconds| self.renew(&present, seconds)))
     }
 

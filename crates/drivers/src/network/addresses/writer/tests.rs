@@ -55,7 +55,7 @@ fn an_address_whose_lifetime_is_refused_is_held_without_one_until_it_is_taken() 
             network.addresses.lock().renew(&specs, monotonic_ns());
             assert!(!ends());
             assert_eq!(next(&mut reports).await.0.len(), 1);
-            // Releasing the address clears the finding.
+            // Releasing the address removes it from the reported list of permanent addresses.
             network.release(&specs).unwrap();
             assert_eq!(next(&mut reports).await, (vec![], vec![]));
         }

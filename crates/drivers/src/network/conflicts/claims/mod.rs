@@ -10,15 +10,18 @@ use systole_types::Event;
 
 /// An address is defended at most once in this time (RFC 5227, DEFEND_INTERVAL).
 const DEFEND: Duration = Duration::from_secs(10);
-/// A claim is reported after this time, when it is known whether its sender is a proxy.
+/// Another host's claim to a service address is reported only after this time, by which an ARP proxy has been
+/// recognised.
 const SETTLED: Duration = Duration::from_secs(1);
-/// It must also have been repeated after this time: a peer that wakes from a pause claims the address once, and then lets go.
+/// Another host's claim to a service address is reported only if it is repeated after this time. A peer that wakes from
+/// a pause claims the address once and then releases it.
 const REPEATED_AFTER: Duration = Duration::from_millis(700);
-/// A claim that is not repeated, although the address is requested each second, is forgotten after this time.
+/// Another host's claim to a service address is forgotten after this time, unless the host repeats it when probed each
+/// second.
 const UNCONFIRMED: Duration = Duration::from_secs(4);
 /// A conflict ends after this much silence, during which the address is probed several times.
 const OVER: Duration = Duration::from_secs(70);
-/// A host stops counting as an ARP proxy after this long without answering for a decoy.
+/// A host stops counting as an ARP proxy after this long without answering for a decoy (a random unused address).
 const PROXY_OVER: Duration = Duration::from_secs(600);
 /// The limit on tracked conflicts. More would add no useful information.
 const CLAIMS_MAX: usize = 64;
@@ -39,10 +42,10 @@ pub struct ConflictTracker {
     pub suspects: ProxySuspects,
     /// The conflicts by address and MAC, each with its interface index.
     claims: BTreeMap<(IpAddr, Mac), Sighting<u32>>,
-    /// Proxies that have claimed a held address. Other proxies disturb nobody.
+    /// ARP proxies that have answered for one of this node's service addresses. Other proxies do no harm.
     proxies: BTreeSet<Mac>,
     defended: BTreeMap<IpAddr, Instant>,
-    /// Held addresses whose pings a host does not answer.
+    /// This node's service addresses from which pings get no reply, each with the host that was pinged.
     unanswered: BTreeMap<IpAddr, Sighting<Ipv4Addr>>,
 }
 
@@ -59,8 +62,8 @@ impl ConflictTracker {
         defend
     }
 
-    /// Records that a host answers this node but not a held address. Returns true the second time, when an announcement
-    /// has not helped.
+    /// Records that `host` answers pings from this node's own address, but not from the service address `ip`. Returns
+    /// true from the second time on, when announcing the address has not helped.
     pub fn record_unanswered(&mut self, ip: IpAddr, host: Ipv4Addr, now: Instant) -> bool {
         let before = self.unanswered.remove(&ip);
         let first = before.as_ref().map_or(now, |before| before.first);
@@ -68,7 +71,8 @@ impl ConflictTracker {
         before.is_some_and(|before| !before.reported)
     }
 
-    /// Records that a host answers a held address. Returns whether that resolves a reported problem.
+    /// Records that a ping from the service address `ip` was answered. Returns whether that resolves a reported
+    /// problem.
     pub fn record_answered(&mut self, ip: IpAddr) -> bool {
         self.unanswered.remove(&ip).is_some_and(|before| before.reported)
     }
@@ -85,7 +89,7 @@ impl ConflictTracker {
         self.claims.keys().any(|(claimed, _)| *claimed == ip)
     }
 
-    /// Whether a claim on the address must be repeated before it is reported.
+    /// Whether another host has claimed the address, but must repeat its claim before a conflict is reported.
     pub fn is_unconfirmed(&self, ip: IpAddr) -> bool {
         self.claims.iter().any(|((claimed, _), claim)| *claimed == ip && !claim.reported)
     }

@@ -76,7 +76,8 @@ fn arp_proxy_is_reported_but_is_no_conflict() {
     let at = |s| start + Duration::from_secs(s);
     tracker.record(ip(7), MAC, 3, at(0));
     tracker.suspects.record(MAC, ip(100), at(0));
-    // A single decoy may belong to an unknown host.
+    // Answering for one decoy (a presumably unused address) does not make a host an ARP proxy, because it may really
+    // own that address.
     assert_eq!(events(&mut tracker, at(0)), []);
     tracker.suspects.record(MAC, ip(101), at(0));
     assert_eq!(events(&mut tracker, at(1)), [("all on eth3 02:00:00:00:00:01".to_owned(), false)]);

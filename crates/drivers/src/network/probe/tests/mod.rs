@@ -68,7 +68,8 @@ fn networks_that_drop_questions_hide_nobody() {
         other.run("ip addr add 10.9.0.50/24 dev right");
         assert!(matches!(probes.probe(&specs, SPAN).await, AddressProbeResult::Held(_)), "asked from 10.9.0.1");
         other.run(DROP_QUESTIONS);
-        // Without a known neighbour there is no reference host, so the silence is trusted.
+        // Without a known neighbour the probe cannot test whether ARP is filtered, so it takes no reply to mean a free
+        // address.
         ip("neigh flush dev left");
         assert_eq!(probes.probe(&specs, SPAN).await, AddressProbeResult::Silent);
         let mac = other.run("ip -o link show right | sed 's/.*ether \\([^ ]*\\).*/\\1/'");
@@ -80,7 +81,7 @@ fn networks_that_drop_questions_hide_nobody() {
     });
 }
 
-/// ARP frames that came to the right end of the cable.
+/// An nftables rule that counts the ARP frames arriving at the veth end `right`.
 const COUNT: &str = "nft 'add table netdev seen; \
     add chain netdev seen in { type filter hook ingress device right priority -1; }; add rule netdev seen in meta protocol arp counter'";
 
@@ -94,7 +95,7 @@ fn counted() -> u64 {
 fn several_groups_asked_at_once_stay_below_the_limit_of_a_port() {
     for count in [2, 5, 7] {
         in_private_network(move || async move {
-            // Both ends are here, so what leaves one is heard at the other.
+            // Both ends of the veth pair are in this namespace, so frames sent on one end can be observed on the other.
             veth_pair();
             let _time = VirtualTime::start();
             let (network, _) = node(None);
@@ -145,7 +146,8 @@ fn rate_limited_probe_still_sends_one_request_with_intent() {
 #[test]
 fn another_interface_of_this_machine_on_the_same_network_is_nobody_else() {
     in_private_network(|| async {
-        // Both ends are here, and the kernel answers on either for what any of them has.
+        // Both ends of the veth pair are in this namespace, and the kernel answers ARP on either end for the addresses
+        // of both.
         veth_pair();
         let _time = VirtualTime::start();
         ip("addr add 10.9.0.50/24 dev left");
@@ -201,7 +203,7 @@ fn address_that_expires_during_the_service_check_is_free() {
             ("true", 0.0, "true", true),
             ("true", 1.5, "true", true),
             (LOSE, 0.5, "true", false),
-            // One silent round may be a network that was slow.
+            // One unanswered probe does not prove that the address is gone, because the network may have been slow.
             (LOSE, 1.5, ADD, true),
         ] {
             other.run(&format!("{LOSE} 2>&-; {ADD}"));
@@ -217,7 +219,7 @@ fn address_that_expires_during_the_service_check_is_free() {
     });
 }
 
-/// Another machine at the other end of the cable.
+/// Returns the veth end `right` with a foreign MAC address, so that its frames seem to come from another machine.
 fn beyond() -> Interface {
     let right = systole_sys::netlink::Netlink::open().unwrap().interface("right").unwrap();
     Interface { mac: Some([2, 0, 0, 0, 0, 9]), ..right }

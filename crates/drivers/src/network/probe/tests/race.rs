@@ -112,11 +112,12 @@ fn taken(groups: u8, heard: usize, first: bool, stall: Duration) -> [usize; 2] {
         let mut machine = RacingNode::new(groups, "left");
         both.wait().await;
         machine.run_probes().await;
-        // To a process that was stopped, its clock seems to jump.
+        // Simulate a stall by advancing the clock, because a paused process sees its clock jump.
         tokio::time::advance(stall).await;
         tokio::time::sleep(Duration::from_millis(10)).await;
         let ours = takes_in_turn(&machine, first, &both).await;
-        // The other clock must not wait for this one while this thread blocks.
+        // Release this thread's virtual clock, so that the other node's clock does not wait for it during the blocking
+        // `join`.
         drop(time);
         tokio::task::yield_now().await;
         sender.send([ours, later.join().unwrap()]).unwrap();
@@ -124,7 +125,8 @@ fn taken(groups: u8, heard: usize, first: bool, stall: Duration) -> [usize; 2] {
     receiver.recv().unwrap()
 }
 
-/// This holds under the ARP rate limit, and even if one node missed all requests of the other.
+/// When two nodes race, each group is taken by only one of them, even under the ARP rate limit and if one node missed
+/// all requests of the other.
 #[test]
 fn of_two_that_take_many_groups_each_is_taken_once() {
     for (groups, heard, first) in [(5, 1, true), (5, 2, false), (5, 2, true), (9, 1, false), (40, 1, true)] {

@@ -32,8 +32,8 @@ struct RouteMonitor {
     subnets: BTreeMap<Subnet, Option<LostRoute>>,
 }
 
-/// Checks after each event and each second: an interface that goes down takes its routes along without an event. Routes have a
-/// subscription of their own, so that a router's full table cannot overrun the events of addresses.
+/// Checks the routes after each route event, and every second because an interface that goes down loses its routes
+/// without an event. Uses its own netlink socket, so that a large routing table cannot crowd out address events.
 pub async fn watch(addresses: Locked<HeldAddresses>) {
     let reporter = addresses.lock().reporter.clone();
     let events = NetlinkWatch::routes().and_then(|events| Ok((ReadReadiness::at(&events)?, events)));
@@ -110,7 +110,8 @@ impl RouteMonitor {
         }
     }
 
-    /// Puts the route to a subnet back, or says once why that fails. `ip` is the first of the held `ips` there.
+    /// Restores the route to a subnet, or logs once why it cannot. `ips` are this node's service addresses in the
+    /// subnet, and `ip` is the first.
     fn restore(&mut self, addresses: &mut HeldAddresses, subnet: Subnet, ip: Ipv4Addr, ips: &[Ipv4Addr], now: Instant) {
         let Subnet { index, first, prefix } = subnet;
         let kind = Interference::Route(subnet);
@@ -147,7 +148,8 @@ fn held_subnets(addresses: &mut HeldAddresses) -> BTreeMap<Subnet, Vec<Ipv4Addr>
     let leased: Vec<IpAddr> = addresses.held.keys().copied().filter(|ip| addresses.leases.may_add(*ip)).collect();
     let mut subnets = BTreeMap::<Subnet, Vec<Ipv4Addr>>::new();
     for place in addresses.places(&leased).unwrap_or_default() {
-        // Smaller networks have no neighbours, or one that may be anything.
+        // Skip /32 and /31 networks: the first has no neighbours, and nothing can be assumed about the second's only
+        // neighbour.
         if let (IpAddr::V4(ip), prefix @ 1..=30) = (place.ip, place.prefix) {
             let first = Ipv4Addr::from_bits(ip.to_bits() & (u32::MAX << (32 - prefix)));
             subnets.entry(Subnet { index: place.index, first, prefix }).or_default().push(ip);
@@ -164,8 +166,8 @@ fn subnet_route(Subnet { first, prefix, .. }: Subnet, ip: Ipv4Addr) -> Result<Op
     next_hops.find(|next_hop| *next_hop != Ok(Some(NextHop::Here))).unwrap_or(Ok(Some(NextHop::Here)))
 }
 
-/// The primary address of a subnet, and whether it has `noprefixroute`. `None` if the interface is down, since its routes come back
-/// with it. `None` also if `ip` is gone or in a VRF, whose tables are not ours to fill.
+/// Returns the primary address of a subnet, and whether it has `noprefixroute`. Returns `None` if the interface is down
+/// (its routes return with it), or if `ip` is gone or in a VRF, whose routes Systole does not manage.
 fn primary(subnet: Subnet, ip: Ipv4Addr) -> Option<(Ipv4Addr, bool)> {
     netlink(|netlink| netlink.next_hop(None, ip)).ok()?.filter(|next_hop| *next_hop == NextHop::Here)?;
     let snapshot = kernel::snapshot().ok()?;

@@ -115,7 +115,7 @@ fn what_cannot_be_put_back_is_named_once_and_what_never_was_there_is_left_so() {
         assert_eq!(check(), []);
         assert!(ip("route show dev left").starts_with("10.9.0.0/24 proto kernel scope link src 10.9.0.1"));
         assert_eq!(logged(&mut reports).len(), 1);
-        // The routes of an interface come back with it.
+        // An interface that is down needs no repair, because the kernel restores its routes when it comes up.
         ip("link set left down");
         assert_eq!(check(), []);
         ip("link set left up");
@@ -136,7 +136,7 @@ fn what_cannot_be_put_back_is_named_once_and_what_never_was_there_is_left_so() {
         network.release(&specs).unwrap();
         assert_eq!(check(), [], "nobody's address");
         logged(&mut reports);
-        // Rules that predate the address are assumed to be intentional.
+        // Routing rules that existed before the service address was added are assumed to be intentional.
         network.take(&specs).await.unwrap();
         assert_eq!((check(), logged(&mut reports)), (vec![], vec![]));
     });

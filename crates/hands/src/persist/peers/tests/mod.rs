@@ -106,7 +106,7 @@ fn full_disk_is_reported_before_a_write_is_needed() {
         until("the files", || state.join("life").exists() && state.join("hb_uuid").exists()).await;
         let fill = state.join("fill");
         std::fs::write(&fill, [0; 65_536]).unwrap_err();
-        // An unchanged value still triggers a check.
+        // Saving the unchanged generation number still triggers a check for disk space.
         persister.remember(5);
         let text = next_report(&mut reports).await;
         assert!(text.contains("No space left on device") && text.contains("Free disk space"), "{text}");
