@@ -188,7 +188,7 @@ impl FrameWriter {
         let mut first = 20usize;
         for digit in digits.iter_mut().rev() {
             *digit = b'0'.wrapping_add((rest % 10) as u8);
-            rest = rest / 10;
+            rest /= 10;
             first = first.saturating_sub(1);
             if rest == 0 {
                 break;

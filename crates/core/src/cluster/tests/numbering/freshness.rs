@@ -67,7 +67,7 @@ fn a_replay_from_before_our_start_brings_no_link_up_when_its_peer_is_there() {
 fn deferred_message_keeps_its_link_up() {
     let mut b = LegacyFixture::joined();
     b.pass(secs(8));
-    // Skip so many sequence numbers that only a heartbeat would be accepted.
+    // Skip enough sequence numbers that only a heartbeat would be accepted.
     b.number += 300;
     b.peer_sends(MessageBody::ReqNodes);
     for _ in 0..8 {
