@@ -42,5 +42,10 @@ sleep 45
 mapfile -t processes < <(pgrep --full callgrind)
 kill -ALRM "${processes[@]}"
 pidwait --full callgrind || true
-# Replace the hashes in the symbols, which change with every build.
-sed -nE 's/^fn=(_ZN.*17h)[0-9a-f]{16}E.*/\1/p; /^fn=_R/{s/^fn=(\w+).*/\1/; s/Cs[[:alnum:]]+_/Cs*_/g; p}' /mnt/profile.* | LC_ALL=C sort -u
+sed -n "s/^fn=\([^']*\).*/\1/p" /mnt/profile.* >/mnt/executed
+nm --defined-only /mnt/systoled >/mnt/symbols
+# Identical functions share one address, and their section may be named after any of them. The hashes in a symbol change with every
+# build, so they are removed.
+awk 'pass == 1 { executed[$0] } pass == 2 && ($3 in executed) { used[$1] } pass == 3 && ($1 in used) { print $3 }' \
+    pass=1 /mnt/executed pass=2 /mnt/symbols pass=3 /mnt/symbols |
+    sed -E 's/17h[0-9a-f]{16}E.*/17h/; /^_R/s/Cs[[:alnum:]]+_/Cs*_/g' | LC_ALL=C sort -u
