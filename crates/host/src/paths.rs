@@ -29,7 +29,8 @@ impl Paths {
         self.config_dir.clone().unwrap_or_else(|| effective_directory(CONFIG_DIRS.map(Path::new)).to_owned())
     }
 
-    /// Returns the ignored files in the other default directory that differ from the effective ones.
+    /// Returns the configuration files in the unused default directory (/etc/ha.d or /etc/heartbeat) that differ from
+    /// the files in use.
     pub fn unread(&self) -> Vec<PathBuf> {
         if self.config_dir.is_some() { Vec::new() } else { unread(CONFIG_DIRS.map(Path::new)) }
     }

@@ -1,4 +1,5 @@
-//! Rate limiters. The caller supplies the time. Findings need none, because they are deduplicated by key.
+//! Rate limiters, to which the caller supplies the time. Lasting problems (findings) need no limiter, because they are
+//! deduplicated by key.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

@@ -53,7 +53,7 @@ fn options() -> Result<FailoverOptions> {
         Some(word) => PathBuf::from(word.trim_start_matches("into=")),
         None => built.join("failover"),
     };
-    // A copy of the program keeps a resumed comparison on the same build.
+    // `program=` names a saved copy of the executable, so that a resumed comparison measures the same build.
     let program = take(&mut words, |word| word.starts_with("program="));
     let program = program.as_deref().map_or(env!("CARGO_BIN_EXE_systole"), |word| word.trim_start_matches("program="));
     let document = place.join(format!("{form}.md"));

@@ -52,7 +52,7 @@ const CHAPTERS: [(&str, Chapter); 7] = [
 ];
 
 fn main() -> ExitCode {
-    // cargo bench adds --bench; what is left are names of chapters.
+    // Ignore the `--bench` that cargo adds. The remaining arguments name the benchmarks to run.
     let wanted: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with("--")).collect();
     let stop = match StopSignal::on_signals() {
         Ok(stop) => stop,

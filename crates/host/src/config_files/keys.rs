@@ -24,7 +24,7 @@ pub enum KeyFileError {
 pub struct NodeKeys {
     pub keys: KeyRing,
     pub protection: Option<KeySummary>,
-    /// Set if the fallback copy for the next start could not be saved.
+    /// Set if the copy of authkeys, which the next start can fall back to, could not be saved.
     pub save_error: Option<crate::state::SaveError>,
 }
 
@@ -40,7 +40,8 @@ pub fn of_node(path: &Path, state_dir: &Path) -> Result<NodeKeys, KeyFileError> 
     Ok(NodeKeys { keys, protection: read.protection(), save_error })
 }
 
-/// Reads keys for decoding captures. The mode and owner of the file are not checked, because it does not run a node.
+/// Reads keys for decoding captured heartbeats. The file's mode and owner are not checked, because no node will run
+/// with these keys.
 ///
 /// # Errors
 /// Fails if the file is unreadable or invalid.

@@ -21,7 +21,8 @@ pub struct LoadedConfig {
     pub fallback_reason: Option<String>,
 }
 
-/// The result of loading. The diagnostics describe the configuration directory, even if the fallback is used.
+/// The result of loading the configuration. The diagnostics describe the current files, even if the last valid ones are
+/// used instead.
 #[derive(Debug)]
 pub struct LoadOutcome {
     pub diagnostics: Vec<Diagnostic>,
@@ -41,7 +42,8 @@ pub enum LoadError {
 pub fn load(paths: &Paths) -> LoadOutcome {
     let sources = host_facts::sources(paths);
     let (found, files) = parse_sources(paths, sources.clone());
-    // An administrator who removed all three files wants no node here.
+    // Do not fall back to the saved configuration if all three files were removed: the administrator wants no node
+    // here.
     let is_configured = paths.config_dir.is_some() || paths.missing_configuration().is_none();
     let files = files.or_else(|why| {
         if !is_configured {
@@ -93,7 +95,7 @@ fn as_accepted(paths: &Paths, name: &str, file: Source) -> Option<Source> {
     Some(Ok(SourceFile { path, text: text.into(), mode: 0o600, uid: rustix::process::geteuid().as_raw() }))
 }
 
-/// Explains to the operator why the fallback is used.
+/// Explains to the operator why the node uses its last valid configuration instead of the current files.
 fn explain_fallback(found: &[Diagnostic], why: &LoadError, paths: &Paths) -> String {
     let errors: Vec<&Diagnostic> = found.iter().filter(|found| found.severity == Severity::Error).collect();
     // Prefer an error with a line number: a missing directive is usually caused by a misspelt line.

@@ -46,7 +46,7 @@ pub enum LinkError {
     RouteTable(io::Error),
     #[error("this node has no default route")]
     NoDefaultRoute,
-    /// The link does not need to be reopened.
+    /// The peer's host name still resolves to the same address, so the link does not need to be reopened.
     #[error("the address of the peer has not changed")]
     AddressUnchanged,
     #[error(transparent)]
@@ -114,7 +114,7 @@ pub struct LinkStateChange {
 }
 
 impl LinkSet {
-    /// Creates the links, all closed. The event is signalled when an attempt to open one finishes.
+    /// Creates the links, all closed. `wake_event` is signalled when an attempt to open a link finishes.
     pub fn new(configuration: &Configuration, fallback: ResolverFallback, wake_event: WakeEvent) -> LinkSet {
         let slot = |m: &LinkConfig| LinkSlot {
             config: m.clone(),
@@ -138,7 +138,7 @@ impl LinkSet {
         }
     }
 
-    /// Descriptors to wait for, with the number to give back to [`LinkSet::receive`].
+    /// Returns the file descriptors to poll, each with the link index to pass to [`LinkSet::receive`].
     pub fn readable(&self) -> impl Iterator<Item = (usize, BorrowedFd<'_>)> {
         self.slots.iter().enumerate().filter_map(|(i, s)| match &s.transport {
             LinkTransport::Udp(link) if link.receives() => Some((i, link.as_fd())),
@@ -259,12 +259,12 @@ impl LinkSet {
         self.slots.iter().all(|s| !matches!(&s.transport, LinkTransport::Serial(transport) if !transport.is_empty()))
     }
 
-    /// Returns the time of the next retry.
+    /// Returns the earliest time at which a closed link or a blocked serial write must be retried.
     pub fn next_wake_ns(&self, now_ns: u64) -> Option<u64> {
         let wake = |s: &LinkSlot| match &s.transport {
             LinkTransport::Closed => Some(s.retry_at_ns),
             LinkTransport::Serial(transport) => transport.next_retry_ns(now_ns),
-            // A file descriptor wakes the loop for these.
+            // Links in these states need no timer, because a file descriptor wakes the event loop.
             LinkTransport::Opening(_) | LinkTransport::Udp(_) => None,
         };
         self.slots.iter().filter_map(wake).min()

@@ -17,7 +17,7 @@ const RETRY_NS: u64 = 2_000_000_000;
 const RESOLVE_INTERVAL_NS: u64 = 60_000_000_000;
 
 impl LinkSet {
-    /// Starts opening the closed links that are due, and collects those that have finished.
+    /// Starts opening the closed links whose retry time has come, and collects the results of finished attempts.
     pub fn open_due(&mut self, now_ns: u64) -> Vec<LinkStateChange> {
         (0..self.slots.len()).filter_map(|index| self.open(index, now_ns)).collect()
     }
@@ -183,7 +183,8 @@ fn open_transport(
     services: &[IpAddr],
     fallback: &ResolverFallback,
 ) -> Result<LinkTransport, LinkError> {
-    // The stored address comes first, as a silent name server takes many seconds. The name is looked up once the link is open.
+    // Prefer the host's saved address, because an unresponsive name server blocks for many seconds. The name is
+    // resolved once the link is open.
     let address = |host: &str, v6| {
         let stored = if host.parse::<IpAddr>().is_ok() { None } else { fallback.address(host, v6) };
         stored.map_or_else(|| resolve::look_up(host, v6, fallback), Ok)

@@ -4,8 +4,8 @@ use super::{LinkSet, LinkSlot, LinkTransport};
 use systole_types::{LinkName, PowerSignal};
 
 impl LinkSet {
-    /// Returns the changes since the last call. Call it last in a loop iteration, because a link that has hung up soon
-    /// reopens.
+    /// Returns the changes in the peer's power state since the last call. Call this last in an event loop iteration,
+    /// because a serial link that has hung up soon reopens.
     pub fn power_changes(&mut self) -> Vec<(LinkName, PowerSignal)> {
         let changed = |slot: &mut LinkSlot| {
             let power = power_signal(&slot.transport, slot.power)?;
@@ -18,7 +18,7 @@ impl LinkSet {
 fn power_signal(transport: &LinkTransport, before: Option<PowerSignal>) -> Option<PowerSignal> {
     match (transport, before) {
         (LinkTransport::Serial(transport), _) if transport.reports_power() => Some(PowerSignal::On),
-        // The state stays lost until the peer sends on the link again.
+        // The peer's power counts as lost until the peer sends on the serial link again.
         (LinkTransport::Serial(_), Some(PowerSignal::Lost)) => Some(PowerSignal::Lost),
         (LinkTransport::Serial(_), _) => Some(PowerSignal::Unreported),
         (_, Some(PowerSignal::On)) => Some(PowerSignal::Lost),

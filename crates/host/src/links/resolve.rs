@@ -31,7 +31,8 @@ impl ResolverFallback {
     }
 }
 
-/// All addresses of a host; none if it is not known. Blocks, and may start `getent`, so it is not for heart.
+/// Returns all addresses of a host, or none if it is unknown. Blocks and may run `getent`, so the real-time heart
+/// process must not call it.
 pub fn addresses(host: &str) -> Vec<IpAddr> {
     (host, 0).to_socket_addrs().map_or_else(|_| getent(host), |found| found.map(|address| address.ip()).collect())
 }
@@ -106,7 +107,7 @@ pub fn gateway() -> Result<Ipv4Addr, LinkError> {
     best.map(|(_, router)| router).ok_or(LinkError::NoDefaultRoute)
 }
 
-/// The router of the default route of IPv6 over that interface.
+/// Returns the router of the IPv6 default route on `interface`.
 pub fn gateway6(interface: &str) -> Option<Ipv6Addr> {
     let table = BufReader::new(File::open("/proc/thread-self/net/ipv6_route").ok()?);
     let routes = table.lines().map_while(Result::ok).filter_map(|line| default_route6(&line, interface));

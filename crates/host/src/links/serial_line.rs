@@ -6,8 +6,8 @@ use std::os::fd::{AsFd, BorrowedFd};
 use systole_sys::serial::SerialLink;
 use systole_wire::{DecodeError, ReceivedMessage, TextStream, WireSession};
 
-/// The limit on the kernel's queue, in transmission time. A heartbeat that waits here instead can still be replaced by
-/// a newer one.
+/// The limit on the kernel's send queue, in transmission time. It is short because a heartbeat can be replaced by a
+/// newer one only until it is passed to the kernel.
 const QUEUE_MS: u32 = 50;
 /// The polling interval while the queue is full.
 const POLL_INTERVAL_NS: u64 = 20_000_000;
@@ -39,13 +39,13 @@ pub struct SerialTransport {
     written: usize,
     waiting: VecDeque<Vec<u8>>,
     beat: Option<Vec<u8>>,
-    /// `QUEUE_MS` in bytes.
+    /// The limit on the kernel's send queue: `QUEUE_MS` converted to bytes at this link's speed.
     queue_max: usize,
     blocked_since_ns: Option<u64>,
     stuck: bool,
 }
 
-/// The state change that a flush detected.
+/// Whether a serial link became stuck or recovered while its send queue was being written.
 #[derive(Debug)]
 pub enum FlowChange {
     /// No change.

@@ -30,7 +30,7 @@ fn sockets_on_one_interface_form_one_link() {
     assert_eq!((last_change("lo").open, last_change("lo").why.as_str()), (true, both));
     let none = last_change("no-such-card");
     assert!(!none.open && none.why.matches(" does not work: ").count() == 2, "{}", none.why);
-    // One of two that fails leaves the link open, and is named.
+    // If one of the link's two sockets fails, the link stays open and the message names the failed socket.
     let change = link_set.failed(1, "gone".into());
     assert_eq!((change.open, change.why), (true, format!("{both} does not work: gone")));
     assert!(!link_set.failed(0, "gone too".into()).open);

@@ -24,7 +24,7 @@ pub struct WitnessEndpoint {
     pub name: NodeName,
     pub host: String,
     port: u16,
-    /// The interface of the first broadcast link, used if the name does not resolve.
+    /// The interface of the first broadcast link, used to reach the witness if its host name does not resolve.
     device: Option<String>,
     services: Vec<IpAddr>,
 }

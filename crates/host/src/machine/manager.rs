@@ -24,7 +24,8 @@ impl ServiceManager {
         (exists("/run/openrc/softlevel") && exists("/etc/init.d/systoled")).then_some(ServiceManager::OpenRc)
     }
 
-    /// Returns the service manager that started the daemon `pid`. Only that manager can stop it without a restart.
+    /// Returns the service manager that started the daemon `pid`. If the daemon is stopped in any other way, that
+    /// manager restarts it.
     pub fn of(pid: u32) -> Option<ServiceManager> {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
         if groups.lines().any(|line| line.rsplit('/').next() == Some(UNIT)) {

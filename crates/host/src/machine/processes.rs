@@ -114,7 +114,7 @@ pub fn process_snapshot() -> BTreeSet<(i32, u64)> {
 #[derive(Debug, Default)]
 pub struct OrphanProcesses {
     living: Vec<ProcessStat>,
-    /// At least one such process was found initially.
+    /// True if the initial scan found at least one orphaned process.
     pub any: bool,
 }
 

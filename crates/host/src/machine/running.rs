@@ -68,7 +68,8 @@ fn holders(locks: &str, inode: u64) -> impl Iterator<Item = u32> {
     })
 }
 
-/// Checks the process name too, because another file system may use the same inode number.
+/// Returns whether the process name is Systole's. The lock's inode number is not enough, because another file system
+/// may use the same one.
 fn is_ours(pid: u32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name.starts_with("systole"))
 }
@@ -138,10 +139,11 @@ mod tests {
     #[test]
     fn without_accepted_copies_files_written_after_the_start_of_the_process_are_changed() {
         let began = began(std::process::id()).unwrap();
-        // Both figures of /proc are rounded down to a hundredth of a second.
+        // /proc rounds both the uptime and the process's start time down to a hundredth of a second.
         assert!(began < SystemTime::now() + Duration::from_millis(10));
         let directory = tempfile::tempdir().unwrap();
-        // The start time is computed again at each call, and moves by as much as that call is delayed.
+        // Use a wide margin: each call recomputes the process's start time, and a delay during the call shifts the
+        // result.
         let minute = Duration::from_secs(60);
         for (name, written) in [("ha.cf", began + minute), ("haresources", began - minute)] {
             fs::File::create(directory.path().join(name)).unwrap().set_modified(written).unwrap();

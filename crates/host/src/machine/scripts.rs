@@ -15,8 +15,8 @@ pub fn lacks_status_action(path: &Path) -> bool {
     read.is_ok_and(|length| length as u64 <= LONGEST) && text_lacks_status(&text)
 }
 
-/// Returns whether the header declares a replica script. Probing with a replica verb instead might start an ordinary
-/// script's service.
+/// Returns whether the script's header declares that it manages replicated data. Finding out by running a replica
+/// action might start an ordinary script's service.
 pub fn is_replica_script(path: &Path) -> bool {
     declares(path, b"# systole: copy")
 }

@@ -9,7 +9,7 @@ const AUTHKEYS: &str = "authkeys";
 /// The file with the machine id of the host that saved the copies, to detect a cloned disk.
 const MACHINE: &str = "machine";
 
-/// Returns the directory of the copies.
+/// Returns the directory that holds the copy of the last valid configuration.
 pub fn directory(state_dir: &Path) -> PathBuf {
     state_dir.join("accepted")
 }
@@ -111,7 +111,7 @@ mod tests {
             fs::write(directory(root.path()).join(MACHINE), "0123").unwrap();
             assert_eq!(text(root.path(), "ha.cf"), None, "a copied disk");
         }
-        // An earlier version wrote no such file.
+        // Earlier versions saved no machine id. Their copies must still be accepted.
         fs::remove_file(directory(root.path()).join(MACHINE)).unwrap();
         assert!(text(root.path(), "ha.cf").is_some());
     }

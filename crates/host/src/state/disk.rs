@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// The size limit of a state file.
 pub const LENGTH_MAX: u64 = 256 * 1024;
 
-/// One directory. Names are plain file names in it; every error is the file system's.
+/// File operations within one directory. Names are plain file names, and all errors come from the file system.
 pub trait StateDisk {
     /// A file that is being written.
     type File;

@@ -12,7 +12,8 @@ use systole_types::{Generation, QuorumRecord, Uuid};
 /// Two random UUIDs differ in about 64 bits. A difference this small means that one is a damaged copy of the other.
 const DAMAGED_BITS_MAX: u32 = 8;
 
-/// A parsed file: its value, or its damage, or neither if it is missing.
+/// The result of parsing a state file: its value, or a description of the damage. Both are `None` if the file is
+/// missing.
 pub(super) struct ParsedFile<T> {
     pub value: Option<T>,
     pub damage: Option<String>,
@@ -35,8 +36,8 @@ pub(super) fn read_parsed<D: StateDisk, T>(
     }
 }
 
-/// Returns the identity with the next generation and the peers' state, and any warnings. The path is the directory to
-/// name in warnings, `now_s` is Unix time in seconds, and `fresh` generates a UUID.
+/// Returns this node's identity (UUID, next generation number and stored peer state) and any warnings. `directory` is
+/// named in warnings, `now_s` is Unix time in seconds, and `fresh` generates a UUID.
 ///
 /// # Errors
 /// Fails only if `fresh` fails.
@@ -51,7 +52,7 @@ pub fn load<D: StateDisk>(
     let number = read_parsed(store, GENERATION, formats::generation);
     let (found, damage) = peers::load(store);
     let agreed = read_parsed(store, rule::RULE, rule::parse);
-    // If the peers are stored but no quorum rule is, this node has never agreed to one.
+    // A node that has stored peers but no stored quorum mode has never agreed on a quorum mode with them.
     let never = agreed.damage.is_none() && !found.is_empty();
     let records = read_parsed(store, grants::GRANTS_FILE, grants::records);
     let identity = NodeIdentity {

@@ -4,8 +4,8 @@ use super::formats::{verify_checksum, with_checksum};
 use systole_types::message::beat::{MAINTENANCE_GROUPS_MAX, MAINTENANCE_REASON_MAX};
 use systole_types::{GroupId, MaintenanceRecord};
 
-/// Formats one line: number, time of writing, end, latest end of any earlier record (all Unix milliseconds), groups or
-/// `-`, reason and checksum. Returns an empty string if both ends have passed.
+/// Formats a maintenance record as one line: its number, three Unix times in milliseconds (now, its end, the latest end
+/// of any earlier record), groups or `-`, reason and checksum. Returns an empty string if both end times have passed.
 pub fn text(record: &MaintenanceRecord, now_ms: u64) -> String {
     if record.left_ms.max(record.echo_ms) == 0 {
         return String::new();

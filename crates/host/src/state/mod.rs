@@ -50,8 +50,8 @@ pub enum SaveError {
     File(&'static str, io::Error),
 }
 
-/// The process that writes. Each has its own temporary file, because a new heart process may overlap the previous hands
-/// process.
+/// The process that writes a state file. Each has its own temporary file, because processes of the old and the new
+/// daemon may overlap during a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriterProcess {
     Heart,

@@ -15,11 +15,11 @@ pub enum InjectedFault {
     Nothing,
     /// The power fails before this call.
     PowerCut(usize),
-    /// The call with the first number fails, and the power fails before the call with the second.
+    /// `Once(a, b)`: disk call number `a` returns an error, and the power fails before call number `b`.
     Once(usize, usize),
     /// Every call from this one on fails.
     Dead(usize),
-    /// Every call that needs room fails.
+    /// Every call that needs disk space fails.
     Full,
 }
 
@@ -50,7 +50,7 @@ struct ModelState {
     calls: usize,
 }
 
-/// The disk as the program sees it, from a start or a power cut on.
+/// A simulated disk as the program sees it during one run, which begins at a start or after a power failure.
 #[derive(Debug)]
 pub struct DiskModel {
     before: DiskImage,
@@ -70,7 +70,7 @@ impl DiskModel {
         DiskModel { before: image.clone(), fault, ignores_sync: false, state }
     }
 
-    /// Calls so far.
+    /// Returns the number of disk operations so far.
     pub fn calls(&self) -> usize {
         self.state.borrow().calls
     }
@@ -218,7 +218,8 @@ impl StateDisk for &DiskModel {
         Ok(())
     }
 
-    /// The two entries change independently, which is worse than any real file system.
+    /// After a power failure, the changes to the old and the new name survive independently, which is worse than on any
+    /// real file system.
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut state = self.call(false)?;
         let file = state.file(from)?;

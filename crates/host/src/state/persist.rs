@@ -12,7 +12,7 @@ pub struct PersistentState {
     pub uuid: Uuid,
     /// The current generation.
     pub generation: Generation,
-    /// The peers' sequence numbers received by this incarnation.
+    /// The sequence numbers received from the peers during this run of the daemon.
     pub peers: StoredPeers,
 }
 
@@ -86,7 +86,8 @@ fn save_peers<D: StateDisk>(
         return Ok(());
     }
     if damage.is_some() {
-        // The damaged file is kept only for inspection; the numbers matter more.
+        // Ignore a failure to keep the damaged file, which is only for inspection. Saving the sequence numbers matters
+        // more.
         let _ = store.set_aside(PEERS);
     }
     store.replace(PEERS, peers::text(&wanted).as_bytes())?;

@@ -6,8 +6,8 @@ use systole_types::vote::{NodeIndex, QuorumRecord};
 /// The file name.
 pub const RULE: &str = "rule";
 
-/// Formats one line: the rule's number, the witness store's mark or `-`, the index of a node that was left to run alone
-/// or `-`, and the checksum.
+/// Formats the agreed quorum mode as one line: its number, the witness store's ID or `-`, the index of a node that was
+/// left to run alone or `-`, and the checksum.
 pub fn text(QuorumRecord { number, store, spares }: QuorumRecord) -> String {
     let field = |value: Option<u32>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
     with_checksum(&format!("{number} {} {}", field(store), field(spares.map(|index| index.0.into()))))

@@ -29,7 +29,7 @@ pub struct FailoverOptions {
     pub short: bool,
     /// Names of the products, profiles and scenarios to run. If none of a kind is named, all of that kind run.
     pub only: Vec<String>,
-    /// Runs of each case; by default the plan's.
+    /// The number of runs of each benchmark case. `None` uses the numbers in plan.rs.
     pub runs: Option<u32>,
     /// The raw results, as JSON lines. Runs that are already in this file are not repeated.
     pub results: PathBuf,

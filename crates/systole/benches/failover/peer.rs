@@ -11,7 +11,7 @@ mod keepalived;
 mod pacemaker;
 mod systole;
 
-/// One product on one node. Its processes die with the node.
+/// A benchmarked failover product, such as keepalived, on one lab node. Its processes die with the node.
 pub trait Product: Debug {
     /// Writes the configuration. The node is powered on, and nothing runs yet.
     ///
@@ -70,7 +70,7 @@ pub fn product(setup: &PairSetup) -> Box<dyn Product> {
     }
 }
 
-/// Returns a message if a program that `peer` needs is not installed.
+/// Returns a message if a program that the product `peer` needs is not installed.
 pub fn missing(peer: ProductKind) -> Option<String> {
     let files: &[&str] = match peer {
         ProductKind::Systole | ProductKind::SystoleWarm => &[],

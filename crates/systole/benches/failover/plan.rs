@@ -19,7 +19,7 @@ const SHORT: &[(&str, u32, u64)] = &[
 /// The estimated time to start both nodes and wait until they are healthy, in seconds.
 const START: u64 = 20;
 
-/// One case and its set-up.
+/// A benchmark case (scenario, profile and product) and the set-up of the nodes that run it.
 #[derive(Debug, Clone)]
 pub struct PlannedCase {
     pub case: BenchmarkCase,
@@ -36,7 +36,8 @@ impl PlannedCase {
         self.runs.saturating_sub(u32::try_from(results.done(&self.case)).unwrap_or(u32::MAX))
     }
 
-    /// Returns the stage of this case. Timed cases run first, then the parallel ones of each profile.
+    /// Returns the sort key that groups cases into stages. Cases that must run alone come first, then the parallel ones
+    /// of each timer profile.
     fn stage(&self) -> (Parallelism, Option<TimerProfile>) {
         let company = self.parallelism();
         (company, (company == Parallelism::Others).then_some(self.setup.profile))
@@ -94,13 +95,14 @@ pub fn plan(options: &FailoverOptions) -> Result<Vec<PlannedCase>> {
     if plan.is_empty() {
         bail!("this selection leaves nothing to run");
     }
-    // Group timed cases by set-up, so that each pair is started once. The sort is stable, so parallel cases stay in
-    // scenario order, and all products run the same scenario at the same time.
+    // Group the cases that run alone by set-up, so that each pair of nodes is started once. The sort is stable, so
+    // parallel cases stay in scenario order, and all products run the same scenario at the same time.
     plan.sort_by_key(|planned| (planned.stage(), planned.stage().1.is_none().then_some(planned.setup)));
     Ok(plan)
 }
 
-/// Returns a case of the short comparison, if it has this one. Every product gets a single Ethernet link.
+/// Plans this combination of scenario, product and profile, if the short comparison includes it. Every product gets a
+/// single Ethernet link.
 fn short_case(scenario: &'static BenchmarkScenario, peer: ProductKind, profile: TimerProfile) -> Option<PlannedCase> {
     let &(word, runs, run_seconds) = SHORT.iter().find(|(word, ..)| *word == scenario.name)?;
     let included = match (profile, peer) {
@@ -127,7 +129,8 @@ fn short_case(scenario: &'static BenchmarkScenario, peer: ProductKind, profile: 
     Some(PlannedCase { case, setup, scenario, runs, run_seconds })
 }
 
-/// Returns a case of the whole comparison, if the scenario applies. Quick timed cases run three times.
+/// Plans a case of the full comparison, if the scenario applies to this product and profile. Quick cases that run alone
+/// get three runs.
 fn whole_case(scenario: &'static BenchmarkScenario, peer: ProductKind, profile: TimerProfile) -> Option<PlannedCase> {
     let setup = scenario.setup(peer, profile)?;
     let run_seconds = scenario.seconds(&setup);
@@ -153,14 +156,15 @@ pub fn cores() -> usize {
 pub fn parallel_labs(company: Parallelism, profile: Option<TimerProfile>, cores: usize) -> usize {
     let labs = match (company, profile) {
         (Parallelism::Alone, _) => 1,
-        // A heartbeat that a busy core delays by 20 ms would count against its product.
+        // Run only one lab per core: a heartbeat that a busy core delays by 20 ms would unfairly worsen the product's
+        // result.
         (Parallelism::Scripts, _) | (_, Some(TimerProfile::Fast)) => cores,
         (Parallelism::Others, _) => cores * 5 / 2,
     };
     labs.clamp(1, ProductKind::ALL.len())
 }
 
-/// Takes the first waiting case that fits the worker's current set-up `own`, or else the first of all.
+/// Takes the first waiting case that can reuse the worker's current set-up `own`, or else the first waiting case.
 pub fn next<'p>(waiting: &mut Vec<&'p PlannedCase>, own: Option<PairSetup>) -> Option<&'p PlannedCase> {
     let place = waiting.iter().position(|planned| Some(planned.setup) == own).unwrap_or(0);
     (place < waiting.len()).then(|| waiting.remove(place))

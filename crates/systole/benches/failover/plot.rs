@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 const LEFT: f64 = 280.0;
 const LONGEST: f64 = 560.0;
 const BAR: f64 = 13.0;
-/// Powers of ten on a scale.
+/// The number of powers of ten that the logarithmic axis spans.
 const DECADES: f64 = 5.0;
 
 /// The quantity that one plot shows.
@@ -29,7 +29,7 @@ const KINDS: [PlotKind; 4] = [
     PlotKind { value: "cut_to_last_s", title: "from the power failure to the last address", unit: " s", least: 0.001 },
 ];
 
-/// One bar.
+/// One bar of a chart: a product's result in one scenario.
 struct PlotBar {
     name: String,
     colour: &'static str,
@@ -42,7 +42,7 @@ struct PlotBar {
     open: bool,
 }
 
-/// File name, title and drawing of each plot for which there is a value.
+/// Returns the file name, title and SVG text of each plot that has data.
 pub fn all(results: &ResultsFile) -> Vec<(String, String, String)> {
     let mut plots = Vec::new();
     for profile in TimerProfile::ALL {

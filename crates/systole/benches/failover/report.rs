@@ -67,7 +67,7 @@ fn preface(results: &ResultsFile) -> String {
     )
 }
 
-/// Formats the host's load average at the start of the runs of this kind.
+/// Formats the host's load average at the start of the runs that have this `parallelism`.
 fn load(results: &ResultsFile, parallelism: Parallelism) -> String {
     let of = |record: &&RunRecord| {
         scenario::find(&record.case.scenario).is_some_and(|found| found.parallelism(record.case.peer) == parallelism)
@@ -140,7 +140,8 @@ fn cell(scenario: &BenchmarkScenario, peer: ProductKind, profile: TimerProfile, 
         }
         "moves" => {
             add("moves", "moves", true);
-            // Under load, Apache's response time depends on the scheduler and on which process started it.
+            // Omit the outage in the `load` scenario, where Apache's response time depends on the scheduler and on
+            // which process started it.
             if scenario.name != "load" {
                 add("outage_s", "longest outage", true);
             }

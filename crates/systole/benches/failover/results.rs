@@ -16,7 +16,7 @@ pub struct BenchmarkCase {
     pub peer: ProductKind,
 }
 
-/// One run.
+/// The result of one run of a benchmark case.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RunRecord {
     #[serde(flatten)]
@@ -27,7 +27,7 @@ pub struct RunRecord {
     pub at: u64,
     /// The version of the product.
     pub version: String,
-    /// Load of the last minute when the run began.
+    /// The host's one-minute load average when the run began.
     pub load: f64,
     /// The measurements by name; each name ends with its unit. After an error, this is empty or has only [`UNSTABLE`].
     pub values: BTreeMap<String, f64>,
@@ -36,8 +36,8 @@ pub struct RunRecord {
     pub error: Option<String>,
 }
 
-/// The name of the value that records how long a product was awaited that never became stable. That counts as its
-/// result.
+/// The name of the measurement that records how long the benchmark waited in vain for a product to become stable. Such
+/// a run counts as completed.
 pub const UNSTABLE: &str = "restless_s";
 
 impl RunRecord {

@@ -1,4 +1,4 @@
-//! Two lab nodes that run one product, a client, and the waits that the scenarios share.
+//! The benchmark fixture: two lab nodes that run one product, an HTTP client, and helpers that wait for the service.
 
 use super::peer::{self, Product};
 use super::scenario::Parallelism;
@@ -156,7 +156,7 @@ impl ProductPair {
     }
 
     fn all_well(&mut self, from: Instant, why: &mut String) -> Result<Option<PairSide>> {
-        // Call this first, because it also loads Pacemaker's resources.
+        // Query readiness first, because `ready` also loads Pacemaker's resources.
         for ProductNode { product, node } in self.pair.both_mut() {
             if !product.ready(node)? {
                 *why = format!("{} is not ready", node.name());

@@ -15,10 +15,10 @@ mod idle;
 mod loss;
 mod many;
 
-/// What one run measured, by name with its unit at the end.
+/// The measurements of one run, by name. A name ends with its unit, as in `outage_s`.
 pub type Measurements = BTreeMap<String, f64>;
 
-/// Selects the length of fixed-time observations.
+/// Selects how long a scenario observes the nodes: briefly for the short comparison, or longer for the full one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ObservationLength {
     Short,
@@ -31,15 +31,17 @@ type ScenarioAction = fn(&mut ProductPair, PairSide, ObservationLength) -> Resul
 /// The work that may run in parallel with a scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Parallelism {
-    /// Nothing, because the scenario measures milliseconds or processor time.
+    /// Nothing may run in parallel, because the scenario measures milliseconds or processor time.
     Alone,
-    /// The labs of the other products, because the scenario mostly waits and measures counts or seconds.
+    /// The other products may be measured in parallel, because the scenario mostly waits and measures counts or
+    /// seconds.
     Others,
-    /// One equally busy lab for each core: the product runs a script for each address, which takes minutes.
+    /// One such scenario may run per core, because the product keeps a core busy for minutes by running a script for
+    /// each address.
     Scripts,
 }
 
-/// One scenario.
+/// A benchmark scenario: a fault to inject, the set-up that it needs, and how it is reported.
 #[derive(Debug, Clone, Copy)]
 pub struct BenchmarkScenario {
     /// The name on the command line and in the results.
@@ -53,7 +55,7 @@ pub struct BenchmarkScenario {
     needs: ScenarioNeeds,
     /// The estimated duration of one run.
     seconds: u64,
-    /// Further seconds at the tutorial's timings.
+    /// The extra seconds that a run takes with the slow timers of the `tutorial` profile.
     tutorial_seconds: u64,
 }
 
@@ -65,13 +67,14 @@ struct ScenarioNeeds {
     two_media: bool,
     failback: bool,
     ping: bool,
-    /// Starts with a week of statistics. Only Systole uses them, and not at the `fast` profile.
+    /// The nodes start with a week of recorded heartbeat statistics. Only Systole uses them, and not with the `fast`
+    /// profile.
     quiet_week: bool,
     more_addresses: usize,
     fastest: bool,
     /// Applies only to Systole.
     ours: bool,
-    /// Tests only the daemon, so a run with a warm Apache would add nothing.
+    /// The scenario tests only the daemon, so it skips the Systole variant that keeps Apache running on both nodes.
     daemon_alone: bool,
     /// The slowest profile to run. Slower ones would give the same result.
     from: TimerProfile,
@@ -97,10 +100,12 @@ const SERIAL: ScenarioNeeds = ScenarioNeeds { two_media: true, ..DAEMON };
 const PING: ScenarioNeeds = ScenarioNeeds { ping: true, from: TimerProfile::Default, ..SERIAL };
 const WEEK: ScenarioNeeds = ScenarioNeeds { quiet_week: true, ..SERIAL };
 const NO_BEATS: ScenarioNeeds = ScenarioNeeds { from: TimerProfile::Default, ..PLAIN };
-/// A warm Apache is monitored like a cold one, so it needs no run of its own.
+/// Apache is monitored in the same way whether it runs on one node or on both (`warm=yes`), so only the first variant
+/// is measured.
 const SERVICE: ScenarioNeeds = ScenarioNeeds { daemon_alone: true, ..NO_BEATS };
 const HOME: ScenarioNeeds = ScenarioNeeds { failback: true, from: TimerProfile::Fast, ..PLAIN };
-/// A pair that is stable at this profile is also stable at slower ones.
+/// Skips the profiles slower than the default, because a pair that is stable with the default timers is also stable
+/// with slower ones.
 const BUSY: ScenarioNeeds = ScenarioNeeds { from: TimerProfile::Default, ..DAEMON };
 
 const FAST: ScenarioNeeds = ScenarioNeeds { from: TimerProfile::Fast, ..DAEMON };
@@ -150,7 +155,8 @@ const fn watched(
     }
 }
 
-/// Defines a parallel scenario that counts moves for the time given by `loss::span`.
+/// Defines a packet loss scenario, which counts how often the service moves during `loss::span`. It runs for all
+/// products in parallel.
 const fn lossy(
     word: &'static str,
     title: &'static str,
@@ -204,7 +210,8 @@ pub const ALL: &[BenchmarkScenario] = &[
         ScenarioNeeds { ours: true, ..FAST },
         34,
     ),
-    // These only count moves, but they load every core, so they run alone.
+    // The load scenarios only count moves of the service, but they keep every core busy, so nothing may run in
+    // parallel.
     BenchmarkScenario {
         parallelism: Parallelism::Alone,
         ..lossy("load-loss", "busy, and 20 % lost on all links", loss::load_and_loss, FAST)
@@ -221,7 +228,7 @@ pub fn find(word: &str) -> Option<&'static BenchmarkScenario> {
 }
 
 impl BenchmarkScenario {
-    /// Returns what may run in parallel while `peer` is measured.
+    /// Returns what may run in parallel while this scenario measures the product `peer`.
     pub fn parallelism(&self, peer: ProductKind) -> Parallelism {
         if self.needs.more_addresses > 0 && peer.runs_scripts() { Parallelism::Scripts } else { self.parallelism }
     }
@@ -262,7 +269,7 @@ impl BenchmarkScenario {
 fn count(fixture: &ProductPair, prefix: &str, from: Instant, until: Instant, values: &mut Measurements) -> Result<()> {
     let gap = fixture.pair.prober.query(|seen| match prefix {
         "" => seen.longest_gap(from, until),
-        // Do not attribute the fault's own outage to the repair.
+        // When measuring the phase after a repair, exclude the outage that the fault itself caused.
         _ => seen.longest_gap_after(from, until),
     });
     let failed = fixture.pair.prober.query(|seen| seen.failed(from, until));

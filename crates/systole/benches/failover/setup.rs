@@ -44,11 +44,11 @@ pub struct PairSetup {
     pub failback: bool,
     /// Whether there is a serial link in addition to Ethernet.
     pub serial: bool,
-    /// The client is a ping node: the node that reaches it serves.
+    /// Whether both nodes ping the client, so that the service runs on a node that can reach it.
     pub ping: bool,
-    /// A week without an incident is on record.
+    /// Whether the nodes start with statistics that show a week of punctual heartbeats.
     pub quiet_week: bool,
-    /// Addresses beside the service address.
+    /// The number of addresses in addition to the service address.
     pub more_addresses: usize,
 }
 
@@ -113,7 +113,7 @@ impl ProductKind {
         }
     }
 
-    /// Debian packages whose version the results name; none for ours.
+    /// Returns the Debian packages whose versions are recorded in the results. Empty for Systole.
     pub fn packages(self) -> &'static [&'static str] {
         match self {
             ProductKind::Systole | ProductKind::SystoleWarm => &[],

@@ -58,7 +58,7 @@ pub fn run(
 
 impl<'a> Workers<'a> {
     fn progress(&self) -> MutexGuard<'_, PlanProgress<'a>> {
-        // A panic elsewhere does not make the results wrong.
+        // Ignore a poisoned lock: a panic in another worker does not invalidate the results.
         self.progress.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
@@ -88,7 +88,7 @@ impl<'a> Workers<'a> {
             let lacking = planned.missing_runs(self.progress().results);
             for _ in 0..lacking {
                 if !self.one(planned, &mut fixture)? {
-                    // Skip to the next case. The next invocation retries this one.
+                    // The run failed, so skip to the next case. The next invocation of the benchmark retries this case.
                     break;
                 }
             }
@@ -164,7 +164,8 @@ impl RunStart {
         let (values, error) = match outcome {
             Ok(values) => (values, None),
             Err(error) => {
-                // Instability is a result for another product, but a bug in Systole.
+                // If another product never becomes stable, that is recorded as its result. For Systole it is a bug, and
+                // remains an error.
                 let unstable = if planned.case.peer.is_ours() { None } else { error.downcast_ref::<UnstablePair>() };
                 let values = unstable.map(|unstable| (UNSTABLE.to_owned(), unstable.within.as_secs_f64()));
                 (values.into_iter().collect(), Some(format!("{error:#}")))

@@ -46,7 +46,8 @@ pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
-/// Seconds from the first address to the last announcement, and from the claim to the last announcement.
+/// Performs one switchover. Returns the seconds until the last gratuitous ARP, counted from the first added address and
+/// from the heartbeat that reports the start.
 fn run(pair: &mut BenchmarkPair, count: u32) -> Result<(f64, f64)> {
     let owner = pair.settled()?;
     let first = FirstAddress::watch(pair.at(owner.other()).node.pid()?)?;
@@ -65,7 +66,7 @@ fn run(pair: &mut BenchmarkPair, count: u32) -> Result<(f64, f64)> {
     Ok((clock::seconds(first_ns, last_ns), clock::seconds(started_ns, last_ns)))
 }
 
-/// One entry of `count` addresses.
+/// Returns a haresources file with one group of `count` addresses.
 fn haresources(count: u32) -> String {
     let mut text = "alpha".to_owned();
     for number in 0..count {

@@ -93,7 +93,8 @@ fn work(pair: &mut BenchmarkPair) -> Result<u32> {
     Ok(moves)
 }
 
-/// Adds the median, p99.9 and worst lateness, and those of the reference thread.
+/// Adds the median, p99.9 and worst heartbeat lateness to the report, with the same figures for a reference thread that
+/// only sleeps.
 pub fn add(figures: &mut Figures, load: &str, part: &LatenessSamples) {
     let slots: usize = part.nodes.iter().map(Vec::len).sum();
     let method = format!(

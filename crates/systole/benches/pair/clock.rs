@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use systole_sys::wait::monotonic_ns;
 
-/// Converts an `Instant`.
+/// Converts an `Instant` to nanoseconds on `CLOCK_MONOTONIC`.
 pub fn of_instant(at: Instant) -> u64 {
     let now = Instant::now();
     let now_ns = monotonic_ns();

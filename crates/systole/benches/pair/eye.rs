@@ -26,7 +26,7 @@ const QUEUE: usize = 8 * 1024 * 1024;
 /// The content of a captured packet.
 #[derive(Debug, Clone, PartialEq)]
 pub enum PacketContent {
-    /// A heartbeat with its sender's claims, timestamped by the kernel.
+    /// A heartbeat with its sender's state for each group, timestamped by the kernel.
     Beat { from: String, claims: Vec<ClaimState> },
     /// A gratuitous ARP. It is timestamped when read, so slightly late.
     Announced { ip: Ipv4Addr },
@@ -120,7 +120,7 @@ impl SnifferState {
                 PollFd::from_borrowed_fd(beats.as_fd(), PollFlags::IN),
                 PollFd::from_borrowed_fd(arp.as_fd(), PollFlags::IN),
             ];
-            // A wait that fails would fail in the calls below as well.
+            // Ignore a `poll` error, because the same fault would make the receive calls below fail too.
             let _ = wait::poll(&mut fds, Some(Duration::from_millis(100)));
             let mut frame = [0_u8; 128];
             while let Ok((_, len)) = recv(arp, &mut frame, RecvFlags::DONTWAIT) {

@@ -20,7 +20,7 @@ pub enum FigureTarget {
     None,
 }
 
-/// One line of the table; `values` are in `unit`, one a run.
+/// One row of the results table. `values` has one measurement per run, in `unit`.
 #[derive(Debug, Clone)]
 pub struct Figure {
     pub what: String,
@@ -49,7 +49,7 @@ impl Figures {
         self.figures.push(figure);
     }
 
-    /// The table, under a line that says where it was measured.
+    /// Formats the results as a Markdown table, preceded by a line that describes the host.
     pub fn markdown(&self) -> String {
         let cores = std::thread::available_parallelism().map_or(0, usize::from);
         let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();

@@ -96,7 +96,7 @@ pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
-/// Seconds of outage.
+/// Moves the group once, and returns the outage in seconds.
 fn run(pair: &mut BenchmarkPair, trial: &MoveTrial) -> Result<f64> {
     let owner = pair.settled()?;
     let from = (trial.cause)(pair, owner)?;

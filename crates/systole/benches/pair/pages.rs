@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use systole_lab::{LabProcess, PairSide, StopSignal};
 
 const SPAN: Duration = Duration::from_secs(30);
-/// Two programs hold 250 streams each.
+/// The URL ranges for two `curl` processes, each of which keeps 250 event streams open.
 const PAGES: [&str; 2] = ["http://127.0.0.1:6940/events?[1-250]", "http://127.0.0.1:6940/events?[251-500]"];
 const SCRAPES: usize = 100;
 const TAKEOVERS: usize = 5;

@@ -8,7 +8,7 @@ use systole_lab::{DaemonNode, LabProcessInfo, Logs, PairOptions, PairSide, Statu
 
 /// One group with an address and a cold Apache, which runs only on the active node.
 pub const WEB: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n";
-/// The timers of the tutorial.
+/// The slow ha.cf timers of the classic Heartbeat tutorial.
 pub const TUTORIAL: &str = "keepalive 2\nwarntime 6\ndeadtime 10\ninitdead 60\n";
 pub const FAST: &str = "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 4\n";
 pub const FASTEST: &str = "keepalive 10ms\nwarntime 1\ndeadtime 2\ninitdead 4\n";
@@ -98,7 +98,7 @@ impl BenchmarkPair {
         lines.filter(|line| line["event"]["event"] == event).filter_map(|line| line["at_ms"].as_u64()).collect()
     }
 
-    /// The host's process ids of heart and hands.
+    /// Returns the PIDs of the daemon's two processes (heart and hands), as the host sees them.
     pub fn processes(&self, side: PairSide) -> Result<[u32; 2]> {
         let member = self.at(side);
         Ok([

@@ -69,7 +69,7 @@ fn run(pair: &mut BenchmarkPair) -> Result<FailoverTimes> {
     let cut = pair.at_mut(owner).node.power_cut()?;
     let page = pair.first_page(taker.name(), cut)?;
     let cut_ns = clock::of_instant(cut);
-    // The event precedes the start, but the hands process may write its log later.
+    // The peer is declared dead before the group starts, but the log line may be written later, so wait for it.
     let verdict_ns = pair.until("`peer_dead` in the standby's log", |_| {
         let stamps = pair.logged(taker, "peer_dead").into_iter().map(clock::of_log);
         Ok(stamps.filter(|at| *at > cut_ns).min())

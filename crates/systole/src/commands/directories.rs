@@ -34,7 +34,8 @@ pub fn of_daemon(paths: Paths) -> Paths {
     }
 }
 
-/// Returns the directories in the unit, which may have been edited since the daemon started.
+/// Returns the directories that the next daemon will use, from the systemd unit. The unit may have been edited since
+/// the running daemon started.
 pub fn of_next(paths: Paths) -> Paths {
     DaemonInvocation::by_unit().unwrap_or_default().fill(Paths { config_dir: None, ..paths })
 }
@@ -75,7 +76,7 @@ impl DaemonInvocation {
         let given =
             at.and_then(|at| self.arguments.get(at + 1).cloned()).or_else(|| self.arguments.iter().find_map(glued))?;
         if given.contains('$') {
-            // Only systemd can expand the variable.
+            // The path contains an environment variable, which only systemd can expand.
             return None;
         }
         let resolved = self.working_dir.join(given);

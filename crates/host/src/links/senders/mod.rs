@@ -19,7 +19,8 @@ struct PeerSource {
     addresses: BTreeSet<IpAddr>,
     /// The generation and sequence number of the newest frame on each link, by link index.
     newest: BTreeMap<usize, (Option<Generation>, Option<Sequence>)>,
-    /// When a rejected frame was last forwarded: from an unknown address, and from a known one.
+    /// When a rejected frame was last reported to the core: one time for unknown source addresses, and one for known
+    /// ones.
     passed_ns: [Option<u64>; 2],
 }
 
@@ -40,7 +41,7 @@ pub struct RejectedFrame {
 }
 
 impl PeerSources {
-    /// Creates the table. In a pair, it starts with the `ucast` addresses.
+    /// Creates the table of peer addresses. In a two-node cluster, it starts with the `ucast` addresses from ha.cf.
     pub fn new(configuration: &Configuration) -> PeerSources {
         let core = &configuration.core;
         let peers = core.nodes.iter().filter(|node| **node != core.me);
@@ -97,8 +98,8 @@ impl PeerSources {
         why: RejectReason,
         now_ns: u64,
     ) -> Option<RejectedFrame> {
-        // Several clusters may share a port: a sender with another name is somebody else, also at a known
-        // address.
+        // Match by node name: several clusters may share a port, so a frame with another name is not from the peer even
+        // if the address is the peer's.
         let sender = self.peers.iter_mut().find(|sender| claims_sender(bytes, &sender.node))?;
         let from_known_address = sender.addresses.contains(&from);
         sender.pass(why, from_known_address, now_ns, self.interval_ns)

@@ -1,4 +1,4 @@
-//! Tests of `senders`: names and addresses of refused frames.
+//! Tests how rejected frames are attributed to a peer by node name and source address.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;

@@ -55,7 +55,7 @@ fn leads_out(interface: &Path) -> bool {
     let lower = lower_interfaces(interface);
     let is_bridge = interface.join("bridge").exists();
     if lower.is_empty() {
-        // A container's end of a veth pair, or a tunnel.
+        // An interface with no hardware and no lower interface may be a container's end of a veth pair, or a tunnel.
         let carrier = fs::read_to_string(interface.join("carrier")).unwrap_or_default();
         return !is_bridge && carrier.trim() == "1";
     }

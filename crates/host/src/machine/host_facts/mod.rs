@@ -42,7 +42,7 @@ pub fn sources_in(directory: &Path) -> ConfigSources {
     ConfigSources { ha_cf: source("ha.cf"), haresources: source("haresources"), authkeys: source("authkeys") }
 }
 
-/// Returns host facts that contain only the host name and nodeinfo.
+/// Returns host facts that contain only the host name and the node name from the `nodeinfo` file.
 pub fn host_name_facts(directory: &Path) -> HostFacts {
     let uname = rustix::system::uname().nodename().to_string_lossy().into_owned();
     HostFacts { uname, nodeinfo: first_line(&directory.join("nodeinfo")), ..HostFacts::default() }

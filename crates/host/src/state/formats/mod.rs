@@ -3,7 +3,7 @@
 
 use systole_types::{Generation, Uuid};
 
-/// Width of the number in Heartbeat's file; a newline follows.
+/// The width of the number in Heartbeat's `hb_generation` file, excluding the newline.
 const GENERATION_COLUMNS: usize = 15;
 /// A larger generation must be corrupt, and would leave no room to increment.
 const GENERATION_MAX: u64 = u64::MAX >> 1;
@@ -53,14 +53,14 @@ pub fn verify_checksum(line: &str) -> Option<&str> {
     (format!("{:08x}", checksum(text.as_bytes())) == stored_checksum).then_some(text)
 }
 
-/// Decimal digits only: `parse` alone would take a sign.
+/// Parses a generation number. Accepts only decimal digits, whereas `parse` alone would accept a leading `+`.
 fn number(digits: &str) -> Option<Generation> {
     let plain = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
     let number = plain.then(|| digits.parse().ok()).flatten()?;
     (number <= GENERATION_MAX).then_some(Generation(number))
 }
 
-/// CRC-32 as in Ethernet and zlib: finds every damage of up to 32 neighbouring bits.
+/// Computes CRC-32 as in Ethernet and zlib, which detects any corruption within 32 consecutive bits.
 fn checksum(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(u32::MAX, |sum, byte| {
         (0..8).fold(sum ^ u32::from(*byte), |sum, _| if sum & 1 == 1 { (sum >> 1) ^ 0xedb8_8320 } else { sum >> 1 })

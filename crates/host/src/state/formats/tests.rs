@@ -1,4 +1,4 @@
-//! Tests round trips, bit flips and truncation of the three formats.
+//! Tests round trips, bit flips and truncation of the generation file, the UUID file and their backup.
 #![allow(clippy::unwrap_used)]
 
 use super::{

@@ -13,15 +13,16 @@ pub const FILE: &str = "silences";
 
 /// Days since 1970.
 pub type Day = u64;
-/// The observations by node and day.
+/// The observed heartbeat gaps, by node and day.
 pub type DailyGaps = BTreeMap<NodeName, BTreeMap<Day, ObservedGaps>>;
 
-/// The number of days that count, including today.
+/// The number of days for which heartbeat gaps are kept, including today.
 const DAYS: u64 = 7;
 /// The limit on names read from a file, which no real cluster reaches.
 const NAMES_MAX: usize = 256;
 
-/// The line with the keepalive has the form of a node's line, so that earlier versions skip it as an unknown node.
+/// The dummy node name on the line that stores the `keepalive` interval. Earlier versions skip that line as an unknown
+/// node.
 const KEEPALIVE: &str = "keepalive.invalid";
 
 /// Formats the line with the keepalive at which the gaps were measured. Each gap includes one such interval.

@@ -45,7 +45,7 @@ fn any_damage_of_any_one_file_loses_nothing_but_what_the_file_alone_knew() {
             let dir = quick_directory();
             write_image(dir.path(), &before);
             std::fs::write(dir.path().join(name), &bad).unwrap();
-            // Start with a useless clock and one damaged file.
+            // Start with one damaged file and the clock at zero, so that the generation must come from the disk.
             let (identity, warnings) = start(dir.path(), 0);
             assert_eq!(identity.uuid, OLD, "{name}, {what}: {warnings:?}");
             assert!(identity.generation > Generation(1000), "{name}, {what}: {warnings:?}");

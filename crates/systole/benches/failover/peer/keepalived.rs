@@ -13,7 +13,7 @@ use systole_lab::{ADDRESS, LabNode, LabProcess, NAMES};
 #[derive(Debug, Default)]
 pub struct Keepalived {
     daemon: Option<LabProcess>,
-    /// Each start writes a log of its own.
+    /// The number of starts so far, used to give each start its own log file.
     starts: u32,
 }
 
@@ -31,7 +31,7 @@ impl Product for Keepalived {
 
     fn ready(&mut self, _node: &LabNode) -> Result<bool> {
         let log = std::fs::read_to_string(alive(&mut self.daemon, "keepalived")?.log())?;
-        // The latest state must be neither the initial one nor FAULT.
+        // keepalived is ready once its last logged state is MASTER or BACKUP, rather than the initial state or FAULT.
         let last = log.lines().rev().find(|line| line.contains("Entering") && line.contains("STATE"));
         Ok(last.is_some_and(|line| line.contains("MASTER") || line.contains("BACKUP")))
     }

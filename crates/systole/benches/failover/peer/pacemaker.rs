@@ -17,14 +17,15 @@ const OWNED: &[&str] = &[
     "/var/log/pacemaker",
 ];
 
-/// Both daemons in the foreground.
+/// Pacemaker and Corosync, both running in the foreground on one node.
 #[derive(Debug, Default)]
 pub struct Pacemaker {
     // Fields are dropped in this order.
     pacemaker: Option<LabProcess>,
     corosync: Option<LabProcess>,
     starts: u32,
-    /// The CIB sections that still have to be loaded. The first node loads them for both.
+    /// The sections of Pacemaker's configuration (CIB) that still have to be loaded. The first node loads them for both
+    /// nodes.
     resources: Option<String>,
 }
 
@@ -64,7 +65,7 @@ impl Product for Pacemaker {
         }
         if let Some(text) = &self.resources {
             for (scope, part) in ["crm_config", "resources", "constraints"].into_iter().zip(text.lines()) {
-                // A thousand addresses are more than a command line takes.
+                // Pass the XML in a file, because a thousand addresses do not fit on a command line.
                 let file = format!("/etc/pacemaker/{scope}.xml");
                 node.write(&file, part, 0o644)?;
                 let words = ["cibadmin", "--replace", "--scope", scope, "--xml-file", &file];

@@ -11,7 +11,7 @@ use systole_lab::{ADDRESS, CLIENT, LabNode, LabProcess, NAMES, StatusJson};
 #[derive(Debug, Default)]
 pub struct Systole {
     daemon: Option<LabProcess>,
-    /// Each start writes a log of its own.
+    /// The number of starts so far, used to give each start its own log file.
     starts: u32,
     links: usize,
 }
@@ -58,7 +58,7 @@ impl Product for Systole {
     }
 }
 
-/// Writes the statistics of a week without incidents, which shorten the failure timeout.
+/// Writes statistics that show a week of punctual heartbeats, which let Systole declare its peer dead sooner.
 fn quiet_week(node: &LabNode, profile: TimerProfile) -> Result<()> {
     let day = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 86_400;
     let longest_ms = if profile == TimerProfile::Tutorial { 2_030 } else { 230 };
@@ -92,7 +92,7 @@ pub fn files(node: &LabNode, setup: &PairSetup) -> Result<()> {
     node.write("/etc/ha.d/ha.cf", &text, 0o644)?;
     let mut words = format!("{} IPaddr2::{ADDRESS}/24/eth0:0", NAMES[0]);
     for (number, address) in setup.extra_addresses().into_iter().enumerate() {
-        // Both products limit the length of a line.
+        // Systole and Heartbeat both limit the length of a line in haresources.
         if number % 100 == 99 {
             words.push_str(" \\\n   ");
         }

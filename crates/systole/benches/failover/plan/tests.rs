@@ -53,7 +53,7 @@ fn parallel_cases_run_by_profile_with_the_same_scenario_for_all_products() {
         [ProductKind::Systole, ProductKind::Heartbeat, ProductKind::Keepalived, ProductKind::Pacemaker]
     );
     assert!(first.iter().all(|planned| planned.scenario.name == "stopped-5"));
-    // Each worker keeps its own lab, whichever finishes first.
+    // Each worker is given a case with the set-up that it already has, whichever worker finishes first.
     for planned in first.iter().rev() {
         let second = next(&mut waiting, Some(planned.setup)).unwrap();
         assert_eq!((second.setup, second.scenario.name), (planned.setup, "loss-20"));

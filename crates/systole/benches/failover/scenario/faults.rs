@@ -18,7 +18,8 @@ pub fn power_cut(fixture: &mut ProductPair, owner: PairSide, _form: ObservationL
     arrived(fixture, at, owner.other(), LONG)
 }
 
-/// Cuts the power after a minute, because the learnt timeout applies only once both links have been up that long.
+/// Cuts the power after a minute, because Systole uses the shorter timeout learnt from heartbeat statistics only once
+/// both links have been up that long.
 pub fn after_a_minute(fixture: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     fixture.pair.idle(Duration::from_secs(65))?;
     power_cut(fixture, owner, form)

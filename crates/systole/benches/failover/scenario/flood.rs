@@ -9,8 +9,8 @@ use systole_lab::{PairSide, RogueHost};
 
 const A_SECOND: u64 = 10_000;
 
-/// Measures an idle node during the flood. Each packet is a real heartbeat with one bit flipped, so it needs the full
-/// check.
+/// Measures an idle node during a flood of forged packets. Each is a real heartbeat with one bit flipped, so rejecting
+/// it takes a full authentication check.
 pub fn flood(fixture: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     let rogue = fixture.pair.lab.rogue_host("192.168.1.66/24")?;
     let from = Instant::now();

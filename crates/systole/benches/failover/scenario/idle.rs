@@ -9,7 +9,7 @@ use systole_lab::PairSide;
 /// The clock tick in which /proc reports the processor time of exited children.
 const TICK_NS: u64 = 10_000_000;
 
-/// Measures the active node and the standby.
+/// Measures the idle processor time, memory and traffic of the active node and of the standby.
 pub fn idle(fixture: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     let span = Duration::from_secs(if form == ObservationLength::Whole { 30 } else { 10 });
     let machines = [("", owner), ("standby_", owner.other())];
@@ -66,7 +66,7 @@ fn busy(pids: &[u32]) -> u64 {
     children + pids.iter().flat_map(threads).map(|thread| of(&thread.path())).sum::<u64>()
 }
 
-/// Proportional share of memory, in KiB.
+/// Returns the total proportional set size (PSS) of these processes, in KiB.
 fn memory(pids: &[u32]) -> Result<f64> {
     let mut total = 0.0;
     for pid in pids {

@@ -61,7 +61,8 @@ fn lossy(
     if serial {
         let survives = 1.0 - f64::from(percent) / 100.0;
         let beat = if fixture.setup.peer.is_ours() { BEAT } else { OPEN_BEAT };
-        // One byte in `every` is damaged: exp(-beat / every) of the beats stay whole.
+        // If one byte in N is corrupted, a heartbeat of `beat` bytes survives with probability exp(-beat / N). Solve
+        // that for N.
         fixture.pair.cable.noise((beat / -survives.ln()) as u32);
     }
     let at = Instant::now();

@@ -4,8 +4,8 @@ use systole_config::{Configuration, Diagnostic, FileKind, Severity};
 use systole_drivers::executor::preflight;
 use systole_protocol::text::clean;
 
-/// Runs the check only as root. For other users, a service's configuration test fails on its private keys and log
-/// files.
+/// Tests whether this node could start its services. Does nothing unless run as root, because a service's configuration
+/// test needs access to its private keys and log files.
 pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
     if !rustix::process::geteuid().is_root() {
         return Vec::new();

@@ -89,7 +89,7 @@ fn failover_time(core: &ClusterSettings, group: &GroupSettings) -> Option<String
     fails_over.then(|| format!("          {}{condition}\n", detection::sentence(detection)))
 }
 
-/// Describes what a switchover of a warm group does to open connections.
+/// Describes what a switchover does to open connections, for a group with services that run on all nodes (`warm=yes`).
 fn switchover_effect(nodes: usize, resources: &[Resource]) -> String {
     let moved = |r: &&Resource| !matches!(r.kind, ResourceKind::Address | ResourceKind::MailTo);
     let why = match resources.iter().filter(moved).find(|r| r.options.warm != Some(true)) {

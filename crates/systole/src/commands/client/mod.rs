@@ -40,7 +40,8 @@ pub enum ClientError {
     Io(io::Error),
     #[error("refused: {0}")]
     Refused(String),
-    /// The hands process has no status. `silent` is true if the heart process is not responding.
+    /// The daemon responded but has no status. `silent` is true if its heart process, which produces the status, is not
+    /// responding.
     #[error("{why}")]
     NoStatus { why: String, silent: bool },
     #[error("the running daemon is an earlier version that does not support this request; run: systole restart")]
@@ -119,7 +120,7 @@ fn connected(paths: &Paths, timeout: Duration) -> Result<UnixStream, ClientError
         io::ErrorKind::WouldBlock => ClientError::Timeout { after: timeout },
         io::ErrorKind::PermissionDenied => ClientError::Forbidden { socket },
         _ => {
-            // An unconfigured node exits quietly at boot, so explain that here.
+            // Without a configuration the daemon exits quietly at boot, so name the missing configuration in the error.
             let error = paths.missing_configuration().map_or(error, |why| io::Error::new(io::ErrorKind::NotFound, why));
             ClientError::NoDaemon { socket, error }
         }

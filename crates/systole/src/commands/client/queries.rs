@@ -12,7 +12,8 @@ use systole_types::{ClusterRequest, ClusterResponse, NodeName};
 /// A request to the daemon.
 pub trait ControlQuery {
     type Answer;
-    /// The default timeout. The hands process waits 2 s for the heart process, so this only expires if it hangs itself.
+    /// The default timeout. The daemon gives up waiting for its heart process after 2 s, so this expires only if the
+    /// process that serves the socket hangs.
     const WITHIN: Duration = Duration::from_secs(5);
     fn wanted(self) -> RequestKind;
     fn read(response: ControlResponse) -> Option<Self::Answer>;
@@ -47,7 +48,7 @@ query!(StatusQuery -> StatusReport, 5 s, RequestKind::Ask(ClusterRequest::Status
 query!(StatusWithLevelQuery -> StatusReport, 5 s, RequestKind::Ask(ClusterRequest::Status), ExplainQuery::read, level: true);
 query!(ReadKeys -> String, 12 s, RequestKind::Want(HandsRequest::Keys), ClusterRequest::read);
 query!(Probes -> Vec<ProbedAddress>, 5 s, RequestKind::Want(HandsRequest::Probes), |response| response.probes);
-// These two are slow, because the peers send their data in many parts.
+// `History` and `Compare` have long timeouts, because the peers send their data in many parts.
 query!(History -> BTreeMap<NodeName, NodeHistory>, 60 s, RequestKind::Want(HandsRequest::History), |response| response.history);
 query!(Compare -> ConfigComparison, 60 s, RequestKind::Compare(true), |response| response.compared);
 // Recipients are notified in parallel, with a timeout of 30 s each.

@@ -1,7 +1,7 @@
 //! The directive defaults that `heartbeat -D` and `cl_status hbparameter` print. See systole-config for the defaults
 //! that the daemon uses.
 
-/// Directive, default as Heartbeat writes it, meaning.
+/// For each ha.cf directive: its name, its default in Heartbeat's notation, and a description.
 pub const DEFAULTS: [(&str, &str, &str); 24] = [
     ("cluster", "linux-ha", "name of the cluster; unused"),
     ("hopfudge", "1", "unused: frames are not passed on"),

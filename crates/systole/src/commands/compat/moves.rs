@@ -11,12 +11,12 @@ use systole_types::{ClusterRequest, GroupSelection};
 /// Longer than the three minutes after which the core reports a move as failed.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(200);
 
-/// Called as `hb_standby`.
+/// The entry point when the program is called as `hb_standby`.
 pub fn standby() -> ExitCode {
     run("hb_standby", |which| ClusterRequest::Standby { which })
 }
 
-/// Called as `hb_takeover`.
+/// The entry point when the program is called as `hb_takeover`.
 pub fn takeover() -> ExitCode {
     run("hb_takeover", |which| ClusterRequest::Takeover { which })
 }

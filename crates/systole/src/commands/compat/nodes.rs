@@ -10,7 +10,7 @@ use systole_types::NodeName;
 /// The steps that follow an edit of ha.cf.
 const THEN: &str = "on every node, run `systole check`, and restart the nodes one at a time";
 
-/// Called as `hb_addnode`.
+/// The entry point when the program is called as `hb_addnode`.
 pub fn add() -> ExitCode {
     answer("hb_addnode", "<node> <node> ...", 1, |words, known| {
         let new = words.iter().filter(|name| !known.contains(name)).map(NodeName::as_str).collect::<Vec<_>>();
@@ -22,7 +22,7 @@ pub fn add() -> ExitCode {
     })
 }
 
-/// Called as `hb_delnode`.
+/// The entry point when the program is called as `hb_delnode`.
 pub fn delete() -> ExitCode {
     answer("hb_delnode", "<node> <node> ...", 1, |words, known| {
         let unknown = words.iter().filter(|name| !known.contains(name)).map(NodeName::as_str).collect::<Vec<_>>();
@@ -37,7 +37,7 @@ pub fn delete() -> ExitCode {
     })
 }
 
-/// Called as `hb_setweight`.
+/// The entry point when the program is called as `hb_setweight`.
 pub fn set_weight() -> ExitCode {
     answer("hb_setweight", "<node> <weight>", 2, |_, _| {
         bail!(
@@ -47,7 +47,7 @@ pub fn set_weight() -> ExitCode {
     })
 }
 
-/// Called as `hb_setsite`.
+/// The entry point when the program is called as `hb_setsite`.
 pub fn set_site() -> ExitCode {
     answer("hb_setsite", "<node> <site>", 2, |_, _| {
         bail!("nothing was set: Systole does not support Heartbeat's node sites, so remove the call of hb_setsite")

@@ -12,7 +12,7 @@ use systole_sys::signals::{Signal, SignalPipe};
 use systole_sys::spawn::kill_group;
 use systole_sys::wait::{PollFd, PollFlags, poll};
 
-/// Heartbeat's status for "do not start me again".
+/// The exit status with which a program asks not to be restarted, as in Heartbeat.
 const MAGIC: u8 = 100;
 /// A program that exits within this time is restarted only after the same delay, to limit the load of a crash loop.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ struct RespawnOptions {
     program: Vec<String>,
 }
 
-/// Called as `cl_respawn`.
+/// The entry point when the program is called as `cl_respawn`.
 pub fn main() -> ExitCode {
     let args = super::arguments();
     if args.iter().take_while(|word| word.starts_with('-')).any(|word| matches!(word.as_str(), "-h" | "--help")) {

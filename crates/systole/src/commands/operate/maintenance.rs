@@ -13,7 +13,7 @@ use systole_protocol::time::{clock, ms, span};
 use systole_sys::wait::wall_ms;
 use systole_types::{ClusterRequest, ClusterStatus};
 
-/// Leaves room for the two seconds that the peers have to confirm the request.
+/// The timeout for a maintenance request. It exceeds the two seconds within which the peers must confirm the request.
 const WITHIN: Duration = Duration::from_secs(10);
 
 /// Arguments of `systole maintenance`.

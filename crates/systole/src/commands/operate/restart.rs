@@ -23,11 +23,12 @@ use systoled::witness::configs::PairConfigs;
 
 /// The key file, which a running daemon can reload without a restart.
 const KEYS: &str = "authkeys";
-/// The daemon responds within two seconds, and exits within ten more.
+/// How long to wait for the old daemon to exit. It responds within two seconds, and exits within ten more.
 const GONE_WITHIN: Duration = Duration::from_secs(12);
 /// How long the peers wait for the new daemon by default.
 const BACK_WITHIN: Duration = Duration::from_secs(30);
-/// Time for a few heartbeats. Peers refuse their own restart until they have received one from the new daemon.
+/// How long to wait until the peers have received a heartbeat from the new daemon. Until then, they refuse to restart
+/// themselves.
 const HEARD_WITHIN: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -193,7 +194,8 @@ fn is_standby_for(keys: &[String], paths: &Paths) -> bool {
         .all(|key| status_report.status.groups.iter().any(|group| group.key == *key && group.here == ClaimState::Idle))
 }
 
-/// Returns the unknown node name in a newly added fence line. Such lines that are already in use do not block a reload.
+/// Returns an unknown node name from a newly added fencing directive in ha.cf. Directives already in use are ignored,
+/// so that they do not block a reload.
 fn new_unknown_fence_node(now: &Paths, next: &Paths) -> Option<String> {
     let before = unknown_fence_nodes(&accepted::text(&now.state_dir, "ha.cf")?);
     let after = unknown_fence_nodes(&host_facts::sources(next).ha_cf.ok()?.text);
@@ -271,8 +273,8 @@ fn wait_until(timeout: Duration, condition: impl Fn() -> bool) -> bool {
     false
 }
 
-/// Returns true while a heart process holds its lock. That may already be the new daemon, so the caller's wait is
-/// limited.
+/// Returns true while a daemon holds the lock file. The holder may already be the new daemon, so callers must not wait
+/// for ever.
 fn heart_lives(paths: &Paths) -> bool {
     let Ok(file) = std::fs::OpenOptions::new().write(true).open(paths.run_dir.join("heart.lock")) else { return false };
     rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockShared).is_err()

@@ -131,7 +131,7 @@ fn act(request: ClusterRequest, wait: TimeoutArgs, paths: &Paths) -> ExitCode {
         }
     };
     report(std::thread::scope(|scope| {
-        // If no thread can be created, the request still goes ahead without the explanation.
+        // If no thread can be created, the request is still sent. Only the message that explains a delay is lost.
         let _ = std::thread::Builder::new().spawn_scoped(scope, explain);
         let answer = client.within(Duration::from_secs(wait.timeout.into())).request(request);
         drop(asking);

@@ -75,8 +75,8 @@ fn of(safeguards: &Safeguards, idle: &BTreeSet<LinkName>) -> Option<(RehearsedLe
     Some((level, proposal))
 }
 
-/// Derives the level from the configuration files, for a daemon on `node` that is too old to report it or has not yet
-/// done so.
+/// Derives the protection level from the configuration files, for when the daemon on `node` has not reported it yet or
+/// is too old to do so.
 ///
 /// # Errors
 /// The configuration is unreadable, differs from the daemon's, or has no working link.

@@ -102,7 +102,8 @@ fn rehearse(cluster: RehearsalCluster, word: Option<&str>, progress: &ProgressLi
     let results = cluster.singles(asked.collect(), jobs, progress.counted("single faults"));
     let whole = word.is_none().then(|| {
         let level = RehearsedLevel::of(cluster.plan(), &results);
-        // If the changed cluster would not start its services, there is nothing to propose.
+        // Propose a change that raises the protection level, unless the cluster would not start its services with that
+        // change.
         let proposal = {
             let _phase = progress.phase("ways to raise the level");
             proposal(cluster.plan(), &level, jobs).ok().flatten()
@@ -154,7 +155,7 @@ fn show(text: &str) -> ExitCode {
     output::print(text, 0)
 }
 
-/// One thread for each processor.
+/// Returns the number of simulation threads: one for each processor.
 fn jobs() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }

@@ -94,7 +94,8 @@ fn situation(cluster: &RehearsalCluster, words: &str, format: RehearsalFormat) -
     Ok(text)
 }
 
-/// The outcome of the run in the timeline, those of the runs that ended differently, and the figures of all runs.
+/// Describes a group's outcome in the simulated run that the timeline shows, then any different outcomes of other runs,
+/// and statistics over all runs.
 fn outcome(cluster: &RehearsalCluster, result: &IncidentResult, group: usize, shown: &GroupOutcome) -> String {
     let describe = |group_outcome: &GroupOutcome| clean(&describe_outcome(cluster.plan(), group_outcome), 400);
     let mut text = describe(shown);

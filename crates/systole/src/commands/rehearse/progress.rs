@@ -55,7 +55,8 @@ impl ProgressLine {
 }
 
 impl ProgressPhase<'_> {
-    /// A method, so that a closure that calls it owns the whole phase and not just its field.
+    /// Shows a progress line. This is a method so that a closure calling it captures the whole `ProgressPhase`, not
+    /// just its field.
     fn show(&self, line: &str) {
         self.0.show(line);
     }

@@ -10,7 +10,7 @@ use systole_sim::rehearse::{
     describe_outcome, span,
 };
 
-/// The number of pairs shown without `--pairs`.
+/// The number of two-fault combinations shown without `--pairs`.
 const PAIRS_SHOWN: usize = 10;
 const WITNESS: &str =
     "`#@ witness NAME` for a third host, or `#@ witness ssh:USER@HOST/DIRECTORY` for a directory on a NAS";
@@ -166,12 +166,12 @@ fn of_pairs(rehearsal: &Rehearsal, pairs: &[FaultPair], all: bool) -> String {
     text
 }
 
-/// Formats one of the delays between the two faults of a pair.
+/// Formats the simulated delay with index `number` between a first and a second fault.
 fn gap(rehearsal: &Rehearsal, number: usize) -> String {
     span(rehearsal.cluster.gaps_ms().get(number).copied().unwrap_or(0))
 }
 
-/// Describes the level, the risk that limits it, and how to raise it.
+/// Describes the protection level, the risk that limits it, and how to raise it.
 pub(super) fn of_level(level: &RehearsedLevel, proposal: Option<&LevelProposal>) -> String {
     let mut text = format!("Protection level {} of 4: {}.\n", level.number, level.means);
     let because = clean(&level.because, 1000);
@@ -194,7 +194,7 @@ pub(super) fn of_level(level: &RehearsedLevel, proposal: Option<&LevelProposal>)
     text
 }
 
-/// Words a proposal as an instruction.
+/// Formats a proposal for raising the protection level as an instruction to the operator.
 fn raise(LevelProposal { line, expire, level }: &LevelProposal) -> String {
     let second = |line| {
         format!(

@@ -74,7 +74,7 @@ fn the_json_is_one_object() {
     assert!(value.get("level").is_none(), "some faults alone give no level");
 }
 
-/// Everything that a whole rehearsal of a single node writes as its progress.
+/// Runs a full rehearsal of a single node, and returns its progress output.
 fn progress_written(output: fs::File, mut input: fs::File) -> String {
     let reader = std::thread::spawn(move || {
         let mut written = Vec::new();
@@ -190,7 +190,7 @@ fn the_level_in_force_follows_the_links() {
             "{line}"
         );
     }
-    // A dead node says nothing about the links to it.
+    // The links to a dead node do not count as failed, so the protection level does not drop.
     status.nodes.iter_mut().flat_map(|node| &mut node.links).for_each(|link| link.up = false);
     assert_eq!(found(&status).unwrap().now, None);
     // A link that failed before the node died still counts as failed.
@@ -288,7 +288,7 @@ fn check_and_rehearse_print_the_same_level_for_programs() {
     let found = rehearse(cluster, Some("silent eth0"), &ProgressLine::default());
     let level = RehearsedLevel::of(found.cluster.plan(), &found.results);
     let raise = LevelProposal { line: Some("bcast eth1".into()), expire: false, level: 2 };
-    // Only a rehearsal knows how long a split brain lasts.
+    // Exclude the reason from the comparison, because only the simulation knows how long a split brain lasts.
     checked["because"] = level.because.as_str().into();
     assert_eq!(checked, json::level(&level, Some(&raise)));
 }

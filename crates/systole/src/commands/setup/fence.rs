@@ -160,7 +160,7 @@ impl FenceTestRun<'_> {
         let mut signals = kinds.map(signal).into_iter().collect::<Result<Vec<_>, _>>()?;
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         let mut go_on = || {
-            // Signals arrive only while the runtime runs.
+            // Run the Tokio runtime briefly, because it delivers signals only while it runs.
             self.runtime.block_on(tokio::time::sleep(Duration::from_millis(100)));
             let interrupted = signals.iter_mut().any(|signal| signal.poll_recv(&mut context).is_ready());
             if interrupted { Err(anyhow!("interrupted")) } else { Ok(()) }
@@ -216,7 +216,7 @@ impl FenceTestRun<'_> {
         print_result(device, on.map(|message| format!("{node} {message}"))) && off
     }
 
-    /// Persists the result for the daemon. A test that has verified nothing leaves the previous result.
+    /// Saves a fence device's test result for the daemon. If the test verified nothing, the previous result is kept.
     fn record(&self, device: &FenceDriver, result: FenceTestResult) -> bool {
         let state_dir = &self.paths.state_dir;
         if result != FenceTestResult::Never

@@ -24,7 +24,7 @@ pub struct StatusStyle {
     pub verbose: bool,
 }
 
-/// Renders the verdict, the problems and all sections except the fence devices.
+/// Renders the cluster's overall health, its problems, and all sections except the fence devices.
 pub fn page(status_report: &StatusReport, problems: &[StatusProblem], style: StatusStyle) -> String {
     let status = &*status_report.status;
     let age_ms = status_report.age_ms;
@@ -194,7 +194,7 @@ pub fn describe_timeout(verdict: TimeoutReason) -> &'static str {
     }
 }
 
-/// Describes the host probe of a peer.
+/// Describes how this node pings a peer's host for fast failure detection (the host probe).
 fn describe_host_probe(host_probe: HostProbeStatus, verbose: bool) -> String {
     let by = match host_probe.answers {
         Some(HostProbeProtocol::Icmp) => "ICMP",

@@ -19,7 +19,7 @@ use systole_types::{ClaimState, ClusterStatus, Fitness, LeaderState, NodeName, U
 const FEW: usize = 6;
 /// Groups whose last changes are this close together may share a row, which shows the latest change.
 const TOGETHER_MS: u64 = 60_000;
-/// A step of a replica that has not changed for this long is shown with its age.
+/// If a replica reports the same progress step for this long, the status also shows how long the step has lasted.
 const STALLED_MS: u64 = 10_000;
 
 /// One or more groups in the same state.
@@ -30,7 +30,7 @@ struct GroupRow<'a> {
     notes: String,
 }
 
-/// Appends the section. `now_ms` is the time at which the status was taken.
+/// Appends the Groups section. `now_ms` is the time at which the status was taken.
 pub fn groups(
     out: &mut String,
     status: &ClusterStatus,
@@ -148,7 +148,7 @@ fn cells(group: &GroupStatus, status: &ClusterStatus, unready: bool) -> [TableCe
     [owner, plain(&home, DIM), here]
 }
 
-/// Appends a line with the state of the group's warm services on each node.
+/// Appends a line with each node's state of the group's warm services, which run on all nodes.
 fn warm(out: &mut String, group: &GroupStatus, status: &ClusterStatus, colour: bool) {
     let Some(warm) = &group.warm else { return };
     let mine = group.here.runs();
@@ -195,7 +195,8 @@ fn replica(out: &mut String, group: &GroupStatus, colour: bool) {
         paint("replica:", DIM, colour),
         replication.number
     );
-    // Blockers and risks are listed with the verdict.
+    // Show only the replica's progress steps and notes here. Its blockers and risks are listed at the top of the
+    // status.
     for detail in replication.details.iter().filter(|detail| matches!(detail.kind, DetailKind::Step | DetailKind::Note))
     {
         let stalled = detail.unchanged_ms.filter(|ms| *ms >= STALLED_MS);

@@ -13,7 +13,7 @@ pub enum RotationStep {
 }
 
 impl RotationStep {
-    /// Returns the node's step, or `None` if it does not have the new key.
+    /// Returns the rotation step that a node has reached, or `None` if it does not have the new key.
     pub fn of(keys: KeyUse, new: KeyId) -> Option<RotationStep> {
         match (keys.signs == new, keys.next == Some(new)) {
             (false, false) => None,

@@ -15,7 +15,8 @@ use systole_protocol::{
 };
 use systole_types::{ClusterResponse, ClusterStatus};
 
-/// The status of the heart process, together with the data that the hands process adds.
+/// The daemon's full status response: the cluster status from its heart process, and the local details that its hands
+/// process adds.
 #[derive(Debug, Clone)]
 pub struct StatusReport {
     pub status: Box<ClusterStatus>,
@@ -158,7 +159,7 @@ pub struct StatusJson<'a> {
     address_conflicts: Vec<AddressConflict>,
     /// Routes that have disappeared from this node.
     lost_routes: Vec<LostRoute>,
-    /// All other findings on this node.
+    /// The remaining unresolved problems on this node, which have no field of their own.
     findings: Vec<Finding>,
     /// The fence devices for the peers.
     fences: &'a [FenceDeviceStatus],

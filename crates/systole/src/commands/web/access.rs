@@ -6,7 +6,7 @@ use hyper::{HeaderMap, Uri};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-/// A shorter token could be guessed.
+/// The minimum length of the access token. A shorter one could be guessed.
 const SHORTEST: usize = 16;
 const LONGEST: usize = 256;
 /// The cookie that stores the token, so that it appears only in the first URL.
@@ -67,7 +67,7 @@ impl AccessPolicy {
         let token = match self {
             AccessPolicy::Token(token) => token,
             AccessPolicy::Local(names) if is_this_machine(headers, names) => return AccessDecision::Allow,
-            // Otherwise another website could read the status through DNS rebinding.
+            // Reject unknown Host headers, or another website could read the status through DNS rebinding.
             AccessPolicy::Local(_) => {
                 return AccessDecision::Refused(
                     "unknown Host header: configure your proxy to send Host: localhost, or allow the name with: \
@@ -75,7 +75,7 @@ impl AccessPolicy {
                 );
             }
         };
-        // The token form needs the stylesheet.
+        // Serve the stylesheet without a token, because the form that asks for the token needs it.
         if uri.path() == "/page.css" {
             return AccessDecision::Allow;
         }

@@ -1,4 +1,5 @@
-//! Caches the view for all open pages, so that the load on the daemon and its peer does not grow with their number.
+//! Caches the status page's content for all browsers, so that the load on the daemon and its peer does not grow with
+//! the number of open pages.
 
 use super::node_links::{self, NodePageLink};
 use super::{snapshot, view};
@@ -13,15 +14,16 @@ use systole_host::paths::Paths;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout};
 
-/// A view is shared for this long.
+/// How long the cached content of the status page is reused.
 const FRESH: Duration = Duration::from_millis(250);
-/// The minimum and maximum refresh intervals of slow data. The peer rate-limits history requests.
+/// The minimum and maximum refresh intervals of data that is slow to fetch, such as the history. The peer rate-limits
+/// history requests.
 const SOONEST: Duration = Duration::from_secs(5);
 const LATEST: Duration = Duration::from_secs(30);
-/// How long a view waits for slow data before it uses the previous value.
+/// How long a page update waits for a background fetch before it uses the previous value.
 const GRACE: Duration = Duration::from_millis(50);
 
-/// The latest view, and the slow data that it is built from.
+/// The latest content of the status page, and those of its inputs that are fetched in the background.
 #[derive(Debug, Default)]
 pub struct ViewCache {
     view: Option<(Instant, Bytes)>,

@@ -236,7 +236,7 @@ impl MetricsWriter {
 
     fn line(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         let label = |(name, value): &(&str, &str)| {
-            // Group names are user input.
+            // Escape label values, because they include group names that users choose.
             let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
             format!("{name}=\"{value}\"")
         };

@@ -1,4 +1,5 @@
-//! Finds the URL of each node's status page. The browser offers them when its own node or the service address is down.
+//! Finds the URL of each node's status page. An open page offers these links when the node or service address that it
+//! was loaded from is down.
 
 use crate::commands::status::StatusReport;
 use serde::Serialize;

@@ -54,7 +54,7 @@ pub struct WebServer {
 pub struct StreamPacer(Mutex<()>);
 
 impl StreamPacer {
-    /// Waits for the next time slot.
+    /// Waits until the calling event stream may write, which is `STREAM_SPACING` after the previous one.
     pub async fn next(&self) {
         let _mine = self.0.lock().await;
         tokio::time::sleep(STREAM_SPACING).await;
@@ -184,8 +184,8 @@ impl WebServer {
         snapshots
     }
 
-    /// Polls the daemon once for all event streams, and only while one is open. Changing ages alone do not trigger an
-    /// update.
+    /// Polls the daemon on behalf of all event streams, and only while one is open. A status in which only elapsed
+    /// times have changed does not trigger an update.
     async fn watch(self: Arc<Self>) {
         let mut known = Value::Null;
         let mut sent_at = tokio::time::Instant::now();

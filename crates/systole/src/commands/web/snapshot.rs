@@ -11,7 +11,7 @@ use systole_types::GroupId;
 
 /// The timeout for the daemon. It is longer in unit tests, whose mock daemon may be starved of CPU time.
 const WITHIN: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 1 });
-/// The number of decisions in a snapshot.
+/// The number of the daemon's latest decisions about groups that a status snapshot includes.
 const EVENTS: usize = 10;
 
 /// A decision about a group on this node.
@@ -81,7 +81,7 @@ pub fn without_ages(snapshot: &Value) -> Value {
     match snapshot {
         Value::Object(fields) => {
             let moving = |key: &str| (key.ends_with("_ms") && key != "at_ms") || matches!(key, "watched_s" | "silence");
-            // These messages contain durations.
+            // Remove the digits from problem messages, because they contain durations that keep changing.
             let still = |(key, value): (&String, &Value)| match &**key {
                 "troubles" => (key.clone(), Value::from(value.to_string().replace(|c: char| c.is_ascii_digit(), ""))),
                 _ => (key.clone(), without_ages(value)),

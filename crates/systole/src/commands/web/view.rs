@@ -54,7 +54,7 @@ pub struct ViewMessage {
     text: String,
 }
 
-/// A node, a group or a safeguard.
+/// One row of the status page: a node, a group, or a safeguard such as a fence device.
 #[derive(Debug, Serialize)]
 pub struct ViewRow {
     pub name: String,

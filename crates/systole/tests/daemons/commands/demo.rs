@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// This check may fail on a busy machine, because the demo's client times out after 250 ms. Its step still aborts
-/// unless 200 consecutive requests eventually succeed.
+/// The one check of the demo that may fail on a busy machine, because the demo's client times out after 250 ms. The
+/// demo still aborts unless 200 consecutive requests eventually succeed.
 const NO_SLOW_ANSWER: &str = "200 requests in a row";
 
 fn command(tmp: &Path) -> Command {
@@ -48,7 +48,8 @@ fn table(out: &str) -> Vec<[&str; 6]> {
     cells.map(|cells| cells.try_into().unwrap()).collect()
 }
 
-/// Each step is carried out, each check holds, and the address is never on two nodes. Only the demo's time limits may be missed.
+/// The demo must complete every step and pass its checks, and the address must never be on two nodes. Only its time
+/// limits may be missed.
 #[test]
 fn every_step_of_the_tutorial_works() {
     let _turn = systole_lab::TestPermit::take();
@@ -79,7 +80,7 @@ fn an_interrupted_demo_leaves_nothing() {
         let tmp = tempfile::tempdir().unwrap();
         let mut child = demo(tmp.path(), line);
         kill_process(Pid::from_raw(i32::try_from(child.id()).unwrap()).unwrap(), signal).unwrap();
-        // Keeps the pipe open until the end, as a terminal does.
+        // The demo's output pipe stays open until the demo exits, as a terminal would.
         let status = child.wait().unwrap();
         assert_eq!(status.code(), Some(130), "{signal:?} at {line}");
         assert_eq!(std::fs::read_dir(tmp.path()).unwrap().count(), 0, "{signal:?} at {line}");

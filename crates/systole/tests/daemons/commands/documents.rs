@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// Pages that show all three files.
+/// The manual pages that show a complete configuration: ha.cf, haresources and authkeys.
 const WHOLE: [&str; 2] = ["docs/tutoriel.fr.md", "docs/migrating.md"];
 const FILES: [&str; 3] = ["ha.cf", "haresources", "authkeys"];
 /// Only commands of these programs are checked.
@@ -52,7 +52,7 @@ pub fn blocks(text: &str, word: &str) -> Vec<String> {
     found
 }
 
-/// The lines of shell blocks that call this program, as words.
+/// Returns the lines of a page's shell blocks that call `systole` or `systoled`, split into words.
 fn commands(text: &str) -> Vec<Vec<String>> {
     let lines = blocks(text, "sh").concat();
     let words = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<String>>();
@@ -90,7 +90,7 @@ fn parses(words: &[String]) -> Result<(), String> {
     }
     let output = systole(&arguments);
     let printed = String::from_utf8_lossy(&output.stderr).into_owned();
-    // 101 is a panic.
+    // Exit status 101 means that the program panicked.
     if output.status.code().is_some_and(|code| code != 101) && !printed.contains("For more information, try '--help'") {
         Ok(())
     } else {

@@ -8,7 +8,7 @@ use systole_lab::{LabOutput, LegacyHeartbeat};
 /// The directory of Systole's tools. The full path is needed because Heartbeat's may be installed too.
 const OURS: &str = "/opt/systole/bin";
 
-/// Exit status, standard output, standard error.
+/// Runs one of Systole's Heartbeat-compatible tools. Returns its exit status, standard output and standard error.
 fn run_tool(member: &TestNode, line: &str) -> (Option<i32>, String, String) {
     let line = format!("{OURS}/{line}");
     let ended: LabOutput = member.node.run(&line.split_whitespace().collect::<Vec<_>>()).unwrap();
@@ -89,7 +89,8 @@ fn check_frozen_daemon(pair: &mut TestPair) {
     pair.alpha.daemon().signal(Signal::CONT).unwrap();
     pair.wait_until_serving("alpha");
 
-    // A hung hands process is replaced, and its pending request fails with an error.
+    // If the hands process, which serves the control socket, hangs, the daemon replaces it and the tool's pending
+    // request fails.
     for (tool, code) in [("cl_status hbstatus", 13), ("hb_standby", 1)] {
         let hands = pair.alpha.hands()[0];
         assert!(signal(&[hands], Signal::STOP));
@@ -194,7 +195,7 @@ fn cl_respawn_restarts_until_the_magic_exit_status() {
     assert_eq!(left.out, "again\nagain\n", "two runs, and the file with the process id is gone");
     assert!(ended.err.contains("sh exited (exit status: 100); restarting it"), "{}", ended.err);
 
-    // On SIGTERM it stops its child as well.
+    // On SIGTERM, `cl_respawn` also stops the program that it runs.
     let mut respawn = pair.alpha.node.spawn("respawn", &["/opt/systole/bin/cl_respawn", "sleep", "1000"]).unwrap();
     let sleeps = |pair: &TestPair| pair.alpha.node.processes().unwrap().iter().any(|p| p.command_line == "sleep 1000");
     pair.wait("the program to run", |pair| Ok(sleeps(pair)));
@@ -210,7 +211,8 @@ fn rc_d_scripts_run_when_the_peer_changes_state() {
     let mut pair = pair("on", HARESOURCES);
     let script = "#!/bin/sh\necho \"$1 $HA_t $HA_src $HA_st $HA_OSTATUS $HA_CURHOST\" >>/var/log/hook\n";
     write(&pair.alpha.node, "rc.d/status", script, 0o755);
-    // Heartbeat's own script would start a dead node's groups behind Systole's back.
+    // Heartbeat's stock `rc.d/status` script must not be run: it would start a dead node's groups without Systole's
+    // knowledge.
     write(&pair.beta.node, "rc.d/status", "#!/bin/sh\ntouch /var/log/hook\n/bin/mach_down $HA_src\n", 0o755);
     let checked = pair.alpha.systole(&["check"]);
     assert!(checked.out.contains("rc.d/status: runs when a peer's state changes"), "{}", checked.out);
@@ -218,7 +220,8 @@ fn rc_d_scripts_run_when_the_peer_changes_state() {
     assert!(checked.out.contains("rc.d/status: not run: it calls mach_down"), "{}", checked.out);
 
     pair.up();
-    // The local state varies, because either node may receive the other's heartbeat first.
+    // The script may see different states of the local node, because either node may receive the other's heartbeat
+    // first.
     let heard = |pair: &TestPair, state: &str, own: &[&str]| {
         let text = std::fs::read_to_string(pair.alpha.node.disk("/var/log/hook")).unwrap_or_default();
         let wanted = |own: &&str| text.lines().any(|line| line == format!("status status beta {state} {own} alpha"));
@@ -296,7 +299,7 @@ fn cl_status_output_matches_heartbeat() {
         assert_eq!((code, out), theirs(&pair, line), "cl_status {line}: {error}");
     }
     LegacyHeartbeat::on(&pair.alpha.node).stop().unwrap();
-    // Both down.
+    // Compare the answers again with both Heartbeat and Systole stopped.
     pair.beta.daemon().signal(Signal::TERM).unwrap();
     pair.beta.daemon().wait(Duration::from_secs(60)).unwrap().expect("a clean stop");
     for line in ["hbstatus", "rscstatus", "nodestatus", "hbparameter -p keepalive", "nonsense"] {

@@ -15,7 +15,7 @@ fn began(member: &TestNode) -> Option<(Instant, Instant)> {
     Some((asked - age, Instant::now() - age))
 }
 
-/// Waits until that node dates the present period no earlier than `earliest`, and before the later event `before`.
+/// Waits until `member` reports that the group's current uptime or outage began between `earliest` and `before`.
 fn wait_for_period_start(pair: &TestPair, member: &TestNode, earliest: Instant, before: Instant) {
     let rounding = Duration::from_millis(500);
     pair.wait("the true beginning", |_| {
@@ -49,7 +49,7 @@ fn uptime_survives_a_restart_and_reaches_a_joining_node() {
     assert!(!page.contains("IPaddr2") && !verbose.contains("IPaddr2"), "{page}{verbose}");
 }
 
-/// Waits until `status` has these words, and gives the page.
+/// Waits until the output of `systole status` contains `words`, and returns that output.
 pub fn wait_for_status(pair: &TestPair, member: &TestNode, words: &str) -> String {
     let mut page = String::new();
     pair.wait(words, |_| {
@@ -75,7 +75,8 @@ fn a_node_that_starts_alone_says_what_it_waits_for_and_need_not_wait() {
     assert_eq!(pair.beta.systole(&["takeover", "--now"]).out, "shop runs on beta\n");
     pair.wait_until_serving("beta");
 
-    // Here the operator is wrong: beta is up, and only its heartbeats are lost.
+    // Simulate an operator who wrongly believes that beta is off: beta is up, but a different port hides its
+    // heartbeats.
     let from = Instant::now();
     pair.edit(|ha_cf| ha_cf.replace("udpport 694", "udpport 695"));
     pair.alpha.start();
@@ -87,7 +88,8 @@ fn a_node_that_starts_alone_says_what_it_waits_for_and_need_not_wait() {
     pair.assert_undisturbed("beta", from);
 }
 
-/// Each start succeeds. While /run/broken exists, the third check after a start fails.
+/// A resource script that always starts successfully. While /run/broken exists, the third health check after a start
+/// fails.
 const FLAKY: &str = "#!/bin/sh\ncase $1 in\nstart) : >/run/flaky ;;\nstop) rm -f /run/flaky ;;\n\
                      status) [ -e /run/broken ] && [ -s /run/flaky ] && [ $(wc -l </run/flaky) -ge 2 ] && rm /run/flaky\n\
                      [ -e /run/flaky ] && echo >>/run/flaky && echo running || echo stopped ;;\nesac\n";
@@ -152,7 +154,8 @@ fn fifty_groups_fit_a_screen_and_their_takeover_a_few_lines() {
 #[test]
 fn unresponsive_web_server_degrades_the_status_without_failover() {
     let mut pair = pair("off", &format!("{HARESOURCES}#@ apache2: monitor=200ms timeout=3s\n"));
-    // Longer than two timeouts, after which a server that has not run at all is restarted.
+    // Tolerate a slow web server for longer than two check timeouts, which is when a completely frozen server would be
+    // restarted.
     pair.set_timer("web-server-slow", Duration::from_secs(7));
     pair.up();
     wait_until_monitored(&pair, &pair.alpha);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 const KEY: &str = "IPaddr2::192.168.1.236/24/eth0:0";
 
-/// The newest decision of that kind.
+/// Returns the newest decision of the kind `what` that `systole why` reports for the group `key`.
 fn decision(member: &TestNode, key: &str, what: &str) -> Value {
     let reported: Value = serde_json::from_str(&member.systole(&["why", key, "--json"]).out).unwrap_or_default();
     let all = reported["groups"][0]["decisions"].as_array().cloned().unwrap_or_default();
@@ -29,7 +29,7 @@ fn answered(member: &TestNode, key: &str) -> bool {
     names(&decision(member, key, "taken")).iter().any(|name| name == "answered")
 }
 
-/// The age of the last heartbeat of alpha on beta, while alpha counts as alive.
+/// Returns how long ago beta received alpha's last heartbeat, or `None` if beta no longer considers alpha alive.
 fn silence(pair: &TestPair) -> Option<Duration> {
     let alpha = pair.beta.status().node("alpha");
     if alpha.state == "active" { alpha.last_beat_ms.map(Duration::from_millis) } else { None }
@@ -58,7 +58,8 @@ fn failover_stages_are_reported_in_order() {
     assert!(at(&taken, "verdict") >= 400.0, "no sooner than the host probe allows: {taken:#}");
     let sum = taken["verdict_to_answer_ms"].as_f64().unwrap() + at(&taken, "verdict");
     assert!((sum - at(&taken, "answered")).abs() < 0.01, "{taken:#}");
-    // The times count from the last heartbeat, and lie between the moments at which the test saw the states before and after.
+    // Reported times count from alpha's last heartbeat. Each must lie between the test's own observations just before
+    // and just after that stage.
     let reported = |stage| Duration::from_secs_f64(at(&taken, stage) / 1000.0);
     let rounding = Duration::from_millis(2);
     assert!(survived <= reported("verdict") + rounding, "alive after {survived:?}\n{taken:#}");
@@ -77,7 +78,8 @@ fn failover_stages_are_reported_in_order() {
     let unknown = pair.beta.systole(&["why", "web"]);
     assert!(unknown.code() == Some(1) && unknown.err.contains("the groups are 192.168.1.236"), "{}", unknown.err);
 
-    // The record survives a crash of the hands process once it is on disk. Writes are delayed to batch them.
+    // A recorded decision survives a crash of the hands process only once it is on disk. Wait for that, because writes
+    // are batched.
     pair.wait("the decision on disk", |pair| {
         Ok(pair.beta.node.sh("grep -q answered /run/systole/decisions")?.code() == Some(0))
     });
@@ -112,7 +114,8 @@ fn switchover_is_reported_on_both_nodes() {
 fn groups_start_in_parallel_and_addresses_are_batched() {
     let more = "alpha 192.168.1.237/24/eth0 both::one\nalpha 192.168.1.238/24/eth0 both::two\n";
     let mut pair = pair("off", &format!("{HARESOURCES}{more}"));
-    // Each start waits until the other one has begun: one after the other they would wait for ever.
+    // Each of the two resources finishes starting only once the other has begun, so they would deadlock unless started
+    // in parallel.
     let script = "#!/bin/sh\ncase $2 in\n\
         start) touch /run/begun.$1; until [ -e /run/begun.one -a -e /run/begun.two ]; do sleep 0.01; done; touch /run/$1 ;;\n\
         stop) rm -f /run/$1 /run/begun.$1 ;;\n\

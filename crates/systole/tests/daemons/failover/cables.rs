@@ -44,8 +44,8 @@ fn a_power_cut_is_answered_at_once() {
     pair.wait("the cable to report it", |pair| Ok(power(pair, "beta") == "lost"));
 }
 
-/// Checks that alpha stays active and is not declared dead for another second, five times as long as the probe after a
-/// lost signal. See scenarios/null-modem-pulled* for longer periods.
+/// Checks that alpha stays active and is not declared dead for another second, five times as long as beta probes alpha
+/// after losing a cable's signal. See scenarios/null-modem-pulled* for longer periods.
 fn nothing_follows(pair: &TestPair, from: Instant) {
     pair.wait_until_serving("alpha");
     pair.assert_undisturbed("alpha", from);

@@ -3,12 +3,13 @@ use crate::pair::{HARESOURCES, kill, pair_with_links, signal};
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// Four times the silence after which a closed port counts.
+/// Four times as long as heartbeats must be missing before "port unreachable" counts as evidence that the peer is dead.
 const ENOUGH: Duration = Duration::from_millis(1500);
 
 #[test]
 fn a_machine_that_is_back_without_its_daemon_is_not_waited_for() {
-    // Neither deadtime nor the expiry of the address comes in time for the test.
+    // Use a deadtime so long that the test would time out if the failover waited for deadtime or for the address to
+    // expire.
     let link_config = "ucast eth0 192.168.1.1\nucast eth0 192.168.1.2\n";
     let mut pair = pair_with_links(link_config, "off", HARESOURCES).with_times(120, 120);
     pair.up();

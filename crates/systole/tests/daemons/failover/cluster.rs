@@ -6,7 +6,7 @@ use crate::pair::{
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, Signal, pidfd_getfd, pidfd_open};
 use std::time::{Duration, Instant};
 
-/// No process at all.
+/// An empty list of PIDs, for asserting that no process runs.
 const NONE: [u32; 0] = [];
 
 #[test]
@@ -66,7 +66,7 @@ fn one_node_serves_after_a_stalled_active_node_resumes() {
 
 #[test]
 fn unplugging_the_only_link_of_the_active_node_causes_failover() {
-    // A failover that waited for initdead would come too late for the test.
+    // Make initdead so long that the test would time out if the failover waited for it.
     let mut pair = pair_with_links("bcast eth0\n", "off", HARESOURCES).with_times(5, 600);
     pair.up();
     let from = pair.alpha.node.unplug().unwrap();
@@ -126,7 +126,8 @@ fn killed_hands_process_is_replaced_without_an_outage() {
     let apache = pair.alpha.apache_main();
     let hands = pair.alpha.hands();
     assert_eq!(hands.len(), 1, "{:?}", pair.alpha.node.processes());
-    // Keep the bridge socket open, like a child process that is stuck loading from a hung disk.
+    // Keep the socket between the daemon's two processes open, as a child process would that is stuck loading from a
+    // hung disk.
     let pid = Pid::from_raw(i32::try_from(hands[0]).unwrap()).unwrap();
     let running = pidfd_open(pid, PidfdFlags::empty()).unwrap();
     let _bridge = pidfd_getfd(running, 0, PidfdGetfdFlags::empty()).unwrap();
@@ -145,7 +146,8 @@ fn hands_process_has_its_own_name_and_keeps_its_command_line() {
     let mut pair = relaxed_pair("on", HARESOURCES);
     pair.up();
     let processes = pair.alpha.node.processes().unwrap();
-    // A child between fork and exec has the same command line, but the name of the thread that started it.
+    // Check the process name too: a child between fork and exec has its parent's command line, but is named after the
+    // thread that started it.
     let found =
         processes.iter().any(|process| process.name == "systole-hands" && process.command_line == "systole hands");
     assert!(found, "{processes:?}");
@@ -237,7 +239,8 @@ fn a_group_that_cannot_start_at_home_goes_to_the_peer_and_stays_there() {
     pair.wait_until_serving("beta");
     let tried = attempts(&pair);
     assert!(tried > 0, "alpha is its home and had to try first\n{}", pair.logs());
-    // See scenarios/start-fails-at-home for longer periods.
+    // The group must stay on beta, with no further start attempts. See scenarios/start-fails-at-home for longer
+    // periods.
     assert_eq!(pair.alpha.live_status().group().fitness, "failed");
     pair.wait_until_serving("beta");
     assert_eq!(attempts(&pair), tried, "it wanders\n{}", pair.logs());

@@ -25,7 +25,7 @@ fn one_link(deadtime_s: u32) -> TestPair {
     pair
 }
 
-/// Pauses alpha until beta is starting the group and `is_long_enough`.
+/// Pauses alpha until beta is starting the group and `is_long_enough` returns true.
 fn pause_cancels_the_failover(pair: &TestPair, is_long_enough: impl Fn(&TestPair) -> bool) {
     let apache = pair.alpha.apache_main();
     pair.beta.sh("touch /run/slow");

@@ -8,7 +8,8 @@ use systole_lab::status::GroupJson;
 const FILTER: &str = "nft 'add table ip wrong; add chain ip wrong in { type filter hook input priority 0; }; \
                       add rule ip wrong in udp dport 694 drop'";
 
-/// The address has to outlast a stall: the peer would take it as soon as it expired.
+/// Returns a pair with a long deadtime, so that the service address does not expire if the test host stalls. The peer
+/// would take over an expired address at once.
 fn filtered_pair(auto_failback: &str) -> TestPair {
     pair(auto_failback, HARESOURCES).with_times(7, 60)
 }
@@ -82,7 +83,7 @@ fn dropped_arp_probes_cause_no_split_brain() {
     filtered_on(pair, |_| ());
 }
 
-/// The last numbers of the service addresses that a machine has.
+/// Returns the last octet of each service address that a machine has.
 fn held(member: &TestNode) -> BTreeSet<u8> {
     let report = member.sh("ip -o -4 addr show dev eth0");
     let numbers =

@@ -74,9 +74,11 @@ fn paused_active_node_fails_over() {
 
 #[test]
 fn the_gap_of_a_pause_outlives_a_restart() {
-    // A gap is remembered only if it is shorter than deadtime.
+    // Use a long deadtime, because the standby learns from a pause of its peer only if the pause is shorter than
+    // deadtime.
     let mut pair = probing_pair("keepalive 2\ndeadtime 30\ninitdead 60\n", LINKS, "icmp");
-    // The standby then tolerates twice this gap: far more than the short pause below, however late that ends.
+    // After this first pause of alpha, the standby tolerates pauses twice as long. That covers the short pause below,
+    // even if it ends late.
     paused(&pair, |from| {
         pair.wait("beta to declare alpha dead", |pair| Ok(pair.beta.peer_state("alpha") == "dead"));
         pair.idle(Duration::from_secs(3).saturating_sub(from.elapsed())).unwrap();

@@ -8,7 +8,8 @@ use systole_wire::encode_net;
 
 const NONE: [u32; 0] = [];
 
-/// A node that has never understood its peer decides after initdead.
+/// Returns a pair with a short initdead, which is how long a node waits if it has never received a valid heartbeat from
+/// its peer.
 fn impatient_pair() -> TestPair {
     pair("on", HARESOURCES).with_times(6, 6)
 }
@@ -51,7 +52,7 @@ fn two_nodes_with_different_keys_never_both_serve_and_each_says_so() {
     pair.wait_for_log(won, "arrive on");
     pair.assert_single_holder(from);
 
-    // Fixing the key moves nothing.
+    // Correcting the wrong key in authkeys must not move the group.
     let repaired = Instant::now();
     let lost = if winner == "alpha" { &mut pair.beta } else { &mut pair.alpha };
     lost.stop();

@@ -7,7 +7,8 @@ const DEAF: &str = "nft 'add table ip noping; add chain ip noping in { type filt
 
 fn watched() -> TestPair {
     systole_lab::require_program("nft");
-    // A failback waits for two deadtimes, so deadtime is short, and the address must not depend on it.
+    // Keep deadtime short, because a failback waits for two deadtimes. Turn off address expiry, whose timeout would be
+    // short too.
     pair("on", HARESOURCES).with_line("ping 192.168.1.100\ndeadping 2\n#@ expire off")
 }
 
@@ -48,7 +49,8 @@ fn ping_node_lost_by_both_nodes_moves_nothing() {
     pair.up();
     pair.wait("both to reach it", |pair| Ok(reaches(&pair.alpha) && reaches(&pair.beta)));
     let from = Instant::now();
-    // One rule on the switch, so that both lose it at the same moment. Longer spans: scenarios/ping-lost-by-both-or-briefly.
+    // Block the ping node on the switch, so that both nodes lose it at the same moment. See
+    // scenarios/ping-lost-by-both-or-briefly for longer periods.
     let rules = "add table bridge noping; add chain bridge noping in { type filter hook forward priority 0; }; \
                  add rule bridge noping in ip saddr 192.168.1.100 icmp type echo-reply drop";
     let on_switch = |rules: &str| pair.lab.on_switch(&["nft", rules]).unwrap().ok(rules).unwrap();
@@ -72,7 +74,7 @@ fn an_address_that_a_host_does_not_know_is_named_and_the_gateway_is_asked_for_it
     pair.up();
     pair.wait("both to reach the gateway", |pair| Ok(reaches(&pair.alpha) && reaches(&pair.beta)));
     let from = Instant::now();
-    // A static ARP entry, which announcements cannot change.
+    // Give the client a wrong static ARP entry for the service address, which gratuitous ARP cannot correct.
     pair.client.run("ip neigh replace 192.168.1.236 lladdr 02:00:00:00:00:99 dev eth0 nud permanent").unwrap();
     pair.wait("alpha to say that its address is not answered", |pair| Ok(unanswered(&pair.alpha)));
     let findings = pair.alpha.cli_status()["troubles"].to_string();

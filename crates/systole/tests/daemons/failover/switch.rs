@@ -7,7 +7,7 @@ use systole_lab::LabClient;
 
 /// Returns a running pair and its router. Both nodes probe the router and the client.
 fn with_router() -> (TestPair, LabClient) {
-    // A move that waited for deadtime would come too late for the test.
+    // Make deadtime so long that the test would time out if the move waited for it.
     let mut pair = pair("off", HARESOURCES).with_times(120, 120);
     let router = pair.lab.client("192.168.1.254/24").unwrap();
     for member in pair.both_mut() {
@@ -17,7 +17,8 @@ fn with_router() -> (TestPair, LabClient) {
     (pair, router)
 }
 
-/// Waits until both nodes know which of them the neighbours answer: that is all that a move is decided by.
+/// Waits until both nodes know whether alpha and beta get replies from neighbouring machines. That alone decides
+/// whether the group moves.
 fn compared(pair: &TestPair, alpha: bool, beta: bool) {
     let answered = |member: &TestNode, peer: usize| {
         crate::support::control_socket::status(&member.node)["nodes"][peer]["apart"]["answered"].take()
@@ -27,7 +28,7 @@ fn compared(pair: &TestPair, alpha: bool, beta: bool) {
     });
 }
 
-/// Five heartbeats take twice as long as a difference at the router has to last.
+/// Waits for five heartbeats. That is twice as long as only one node must reach the router before the group moves.
 fn five_heartbeats(pair: &TestPair, link: &str) {
     (0..5).for_each(|_| pair.wait_for_heartbeat(link));
 }
@@ -70,7 +71,8 @@ fn nothing_moves_where_no_move_would_help() {
     pair.alpha.node.silence(true).unwrap();
     compared(&pair, false, false);
     five_heartbeats(&pair, "/dev/ttyS0");
-    // Alpha first, and beta only when alpha is answered again: otherwise beta would be ahead for a moment.
+    // Reconnect alpha, and wait until it gets replies before reconnecting beta. Otherwise beta could briefly have the
+    // better connectivity.
     pair.alpha.node.silence(false).unwrap();
     compared(&pair, true, false);
     pair.beta.node.silence(false).unwrap();

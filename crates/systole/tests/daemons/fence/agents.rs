@@ -66,7 +66,8 @@ fn a_node_that_sbd_has_switched_off_is_not_said_to_be_on_again() {
     require_program("fence_sbd");
     let (pair, _pi) =
         pair_and_third_host(RELAXED_TIMES, "#@ fence beta fence_sbd plug=beta devices=/dev/slots sbd_path=/var/sbd");
-    // The agent only checks that its device is a block device. This sbd keeps the slot in a file.
+    // The fence agent only checks that its device is a block device, so a mock `sbd` can keep the node's message slot
+    // in a file.
     let sbd = "#!/bin/sh\ncase $3 in\ndump) echo 'Timeout (msgwait)  : 1' ;;\nlist) echo \"0 beta $(cat /var/slot)\" ;;\n\
                message) echo \"$5\" >/var/slot ;;\nesac\n";
     pair.write("/var/sbd", sbd, 0o755);

@@ -1,4 +1,4 @@
-//! Fence lines that are accepted but give no protection, and the handling of their secrets.
+//! Tests `#@ fence` settings that are accepted but give no protection, and the handling of their secrets.
 
 use crate::pair::{CLIENT, HARESOURCES, TestPair, pair_with, relaxed_pair};
 use crate::support::http::{MockHttpServer, response};
@@ -58,7 +58,8 @@ fn fences_give_no_level_4_to_a_database_on_local_disks() {
     assert_command(&pair.alpha, &["check"], 1, "`mariadb` is not replicated");
 }
 
-/// The device's request timeout is longer than the test's.
+/// A hung fence device must be reported while its request is still pending: the request's timeout is longer than the
+/// test's.
 #[test]
 fn a_device_that_hangs_shows_before_its_request_times_out() {
     let mut pair = relaxed_pair("off", HARESOURCES).with_line(&line("beta", 2)).with_times(4, 60);

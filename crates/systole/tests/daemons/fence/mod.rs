@@ -24,11 +24,11 @@ struct Rack {
     dark: bool,
     /// The switching operations so far, such as `alpha/off`.
     switched: Vec<String>,
-    /// The plug that is labelled beta feeds another machine. The value says whether that one is on.
+    /// If set, the plug labelled beta powers another machine, and the value says whether that machine is on.
     wrong_plug: Option<bool>,
     /// Beta starts its daemon once it has had power for [`BOOT`].
     boots: bool,
-    /// The account may read the state, and may not switch.
+    /// If true, the power strip allows reading a plug's state, but refuses to switch it.
     read_only: bool,
     powered_at: Instant,
 }
@@ -62,7 +62,7 @@ impl Rack {
         }
     }
 
-    /// Alpha serves, and each node has tested the plug of the other.
+    /// Returns a running pair in which alpha is active, and each node has tested the other's plug on the power strip.
     fn up() -> Rack {
         Rack::new().started()
     }
@@ -162,7 +162,7 @@ fn frozen_active_node_is_fenced_before_failover_and_does_not_fence_back() {
     split(&rack.pair);
     rack.pair.alpha.start();
     rack.wait("alpha to give beta up", |rack| rack.pair.alpha.peer_state("beta") == "dead");
-    // See scenarios/fence-nobody-shoots-back for longer periods.
+    // Alpha must not fence beta in return. See scenarios/fence-nobody-shoots-back for longer periods.
     rack.wait("its refusal to fence", |rack| {
         rack.pair.alpha.why().contains("does not fence a peer that it has had no contact with")
     });
@@ -246,7 +246,7 @@ fn broken_device_shows_in_status_and_passes_its_test_after_repair() {
     assert!(checked.contains("they raise the protection level for shared disks only"), "{checked}");
     let (code, output) = rack.systole("fence test beta --yes");
     assert!(code == Some(0) && output.contains("its heartbeats have stopped"), "{output}");
-    // The daemon of alpha may have switched it off too, because it fell silent.
+    // Alpha's daemon may also have powered beta off, because beta's heartbeats stopped during the fence test.
     assert!(rack.switched[0] == "beta/off" && rack.switched.contains(&"beta/on".to_owned()), "{:?}", rack.switched);
 
     let reported = rack

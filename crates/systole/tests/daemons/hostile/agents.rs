@@ -1,4 +1,5 @@
-//! Isolation of resource scripts, and access control on the control socket: F4, F17, F18, F19.
+//! Tests the isolation of resource scripts, and access control on the control socket (faults F4 and F17 to F19 in
+//! hostile/README.md).
 
 use super::frames::{beat_of, next, sha1, signed};
 use crate::pair::{TestPair, pair, write};
@@ -69,8 +70,8 @@ fn nothing_of_a_frame_and_no_descriptor_reaches_an_agent() {
         assert!(!env.contains("evil"), "{env}");
         assert!(env.lines().any(|line| line == "HA_FUNCS=/etc/ha.d/shellfuncs"), "{env}");
         assert!(fds.lines().any(|line| line.starts_with("255 ")), "no descriptor was listed: {fds}");
-        // Standard input, output and error; 255 is the script itself, which bash reads. Every program here
-        // inherits what the test's parent left open, so a plain one shows those descriptors.
+        // The script may have only descriptors 0 to 2 open, and 255, from which bash reads the script. Ignore
+        // descriptors that a plain shell also has, which are inherited from the test's parent.
         let plain = member.node.sh("find /proc/$$/fd -type l -printf '%f %l\\n'").unwrap().out;
         for line in fds.lines().filter(|line| !plain.lines().any(|other| other == *line)) {
             let (number, what) = line.split_once(' ').unwrap();

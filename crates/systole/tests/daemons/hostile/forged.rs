@@ -1,4 +1,4 @@
-//! Forged frames with a valid signature: F6, F7, F8, F9, F10, F21.
+//! Tests forged frames with a valid signature (faults F6 to F10 and F21 in hostile/README.md).
 
 use super::frames::{beat_of, beats_since, crc, next, sha1, signed};
 use super::malformed::{open_pair, open_pair_over};
@@ -85,7 +85,7 @@ fn a_goodbye_in_the_name_of_a_node_that_goes_on_is_not_believed() {
 
 #[test]
 fn a_sender_does_not_say_how_long_it_may_be_silent() {
-    // Fast failure detection would find the power cut whatever the deadtime is.
+    // Turn off fast failure detection, which would detect the power cut regardless of the deadtime under test.
     let (mut pair, rogue) = open_pair_over(&format!("#@ fastdead off\n{LINKS}"));
     let keys = crc(1);
     let quiet_period = QuietPeriod::from_now(&pair);
@@ -102,7 +102,7 @@ fn a_sender_does_not_say_how_long_it_may_be_silent() {
         wait_for_heartbeats(&pair, &rogue, &keys);
         quiet_period.holds(&pair, "alpha", &format!("a deadtime of {asked} ms"));
     }
-    // Sent after the power cut, so that no genuine heartbeat replaces it.
+    // Send the forged heartbeat after the power cut, so that no genuine heartbeat supersedes it.
     let last = asking_for(100_000_000, 10);
     let cut = pair.alpha.power_cut();
     rogue.broadcast(&last).unwrap();
@@ -150,8 +150,8 @@ fn a_leftover_crc_lets_nobody_in() {
 #[test]
 fn node_that_lost_its_generation_and_clock_rejoins() {
     let mut pair = pair("off", HARESOURCES);
-    // Simulate a clock that was years ahead. Without this file, the next generation is derived from the clock and is
-    // lower.
+    // Store the generation number of a clock that was years ahead. Once this file is lost, the next generation comes
+    // from the real clock and is lower.
     let file = pair.beta.node.disk("/var/lib/heartbeat/hb_generation");
     std::fs::write(&file, format!("{:>15}\n", 4_000_000_000_u64)).unwrap();
     pair.up();

@@ -58,7 +58,7 @@ pub fn beats_since(rogue: &RogueHost, node: &str, keys: &KeyRing, from: Instant)
     heard.filter(|m| m.from.as_str() == node && matches!(m.body, MessageBody::Status { .. })).count()
 }
 
-/// The same sender's next message with another body.
+/// Forges a message from the sender of `of`, with this `body` and a sequence number that is `step` higher.
 pub fn next(of: &Message, step: u64, body: MessageBody) -> Message {
     let sequence = of.sequence.map(|n| Sequence(n.0 + step));
     let to = Some(NodeName::new(if of.from.as_str() == "alpha" { "beta" } else { "alpha" }).unwrap());
@@ -102,7 +102,7 @@ fn field(kind: &str, name: &str, value: &str) -> Vec<u8> {
     format!("{}:{inner},", inner.len()).into_bytes()
 }
 
-/// The fields of a valid beat, with `front` put before them.
+/// Returns the encoded fields of a valid heartbeat, preceded by `front`.
 fn beat_with(front: &[u8]) -> Vec<u8> {
     let names = [("t", "status"), ("src", "alpha"), ("seq", "1"), ("hg", "1"), ("ts", "6ab13b80"), ("st", "active")];
     let fields: Vec<u8> = names.iter().flat_map(|(name, value)| field("0", name, value)).collect();

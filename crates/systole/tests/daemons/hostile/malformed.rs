@@ -1,4 +1,4 @@
-//! Malformed frames, invalid node names and floods: F1, F2, F5, F14, F15.
+//! Tests malformed frames, invalid node names and floods (faults F1, F2, F5, F14 and F15 in hostile/README.md).
 
 use super::frames::{address, beat_of, beats_since, crc, damaged, frame, net, next, signed};
 use super::quiet_period::QuietPeriod;
@@ -13,7 +13,7 @@ pub fn open_pair() -> (TestPair, RogueHost) {
     open_pair_over(LINKS)
 }
 
-/// An [`open_pair`] with these lines for its links.
+/// Starts a pair with a forgeable crc key and the ha.cf links in `link_config`, and an attacker's machine.
 pub fn open_pair_over(link_config: &str) -> (TestPair, RogueHost) {
     let mut pair = pair_with_links(link_config, "off", HARESOURCES);
     pair.write("authkeys", "auth 1\n1 crc\n", 0o600);
@@ -27,7 +27,7 @@ fn frames_that_are_none_are_counted_and_move_nothing() {
     let (pair, rogue) = open_pair();
     let quiet_period = QuietPeriod::from_now(&pair);
     let all = damaged();
-    // One reason at a time: all of them at once may overflow the receive buffer.
+    // Send the frames for one rejection reason at a time, because all of them at once may overflow the receive buffer.
     for (reason, frames) in &all {
         for bytes in frames {
             rogue.broadcast(bytes).unwrap();
@@ -36,7 +36,7 @@ fn frames_that_are_none_are_counted_and_move_nothing() {
         pair.wait(&format!("{reason} in the log"), |pair| Ok(quiet_period.refused(pair, reason).0 > 0));
     }
     quiet_period.holds(&pair, "alpha", "damaged datagrams");
-    // On the serial line too, where one damaged frame must not swallow the next good one.
+    // Send the malformed frames on the serial link too, where they must not cause the next valid frame to be lost.
     let quiet = QuietPeriod::from_now(&pair);
     for (_, frames) in &all {
         for bytes in frames {
@@ -128,7 +128,7 @@ fn flood() -> (TestPair, QuietPeriod) {
     quiet_period.holds(&pair, "alpha", "a flood");
     let lines = quiet_period.lines(&pair);
     assert!(!lines.iter().any(|line| line.contains("eth0 dead")), "{lines:?}");
-    // The log is limited per ten seconds.
+    // Each node logs a rejection reason at most once in ten seconds.
     let windows = 1 + quiet_period.from.elapsed().as_secs() as usize / 10;
     for reason in ["bad-signature", "malformed"] {
         let (_, logged) = quiet_period.refused(&pair, reason);

@@ -39,7 +39,8 @@ impl QuietPeriod {
         }
     }
 
-    /// No heartbeat was later than warntime. This bounds the wall clock, so it is for benchmarks on a quiet machine.
+    /// Asserts that no heartbeat was later than warntime. This depends on real timing, so use it only in benchmarks on
+    /// an idle machine.
     pub fn no_heartbeat_was_late(&self, pair: &TestPair) {
         assert!(!self.lines(pair).iter().any(|line| line.contains("Late heartbeat")), "{}", pair.logs());
     }

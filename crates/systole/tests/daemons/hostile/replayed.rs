@@ -1,4 +1,4 @@
-//! Replays of recorded frames with valid sha1 signatures: F11, F12, F13.
+//! Tests replays of recorded frames with valid sha1 signatures (faults F11 to F13 in hostile/README.md).
 
 use super::frames::{beats_since, read, sha1};
 use super::quiet_period::QuietPeriod;
@@ -22,7 +22,7 @@ fn recorded(mut pair: TestPair) -> (TestPair, RogueHost) {
     (pair, rogue)
 }
 
-/// Returns the frames of one incarnation of a node, in order.
+/// Returns, in order, the frames that `node` sent during the daemon run with this generation number.
 fn frames_of_generation(node: &str, generation: Generation, heard: &[CapturedDatagram]) -> Vec<Vec<u8>> {
     let of_it = |datagram: &&CapturedDatagram| {
         read(&datagram.bytes, &sha1(1)).is_some_and(|m| m.from.as_str() == node && m.generation == Some(generation))
@@ -139,7 +139,7 @@ fn never_delivered(mut pair: TestPair, rogue: &RogueHost) {
 #[test]
 fn a_recording_convinces_no_booting_node() {
     let pair = pair("on", HARESOURCES);
-    // The active node is unheard while the standby boots, which must take less than deadtime.
+    // Raise deadtime above the standby's boot time, because the active node's heartbeats are blocked during that boot.
     pair.edit(|ha_cf| ha_cf.replace("deadtime 2\ninitdead 4", "deadtime 8\ninitdead 8"));
     let (mut pair, rogue) = recorded(pair);
     let from = Instant::now();

@@ -48,7 +48,7 @@ fn blocks(page: &str) -> Vec<CodeBlock> {
     found
 }
 
-/// The program under test as a package, with the units and the scripts of the real one.
+/// Builds a Debian package of the program under test, with the units and scripts of the released package.
 fn package(directory: &Path, version: &str) -> PathBuf {
     let root = directory.join("root");
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging");
@@ -98,7 +98,7 @@ fn machine(number: usize, package: &Path, nas: &Path) -> Throwaway {
     let files: Vec<_> = files.into_iter().chain(journal.iter().map(|(path, text)| (&**path, text.as_str()))).collect();
     let booted = Throwaway::boot(&files, &[(&format!("/srv/{PACKAGE}"), package), ("/mnt/nas", nas)]);
     let name = NAMES[number];
-    // Removing that file skips the slow indexing of man pages.
+    // Removing man-db's `auto-update` file skips the slow indexing of man pages.
     let new = format!(
         "rm -f /var/lib/man-db/auto-update; hostname {name}; echo {name} >/etc/hostname
          printf '127.0.0.1 localhost\n127.0.1.1 {name}\n' >/etc/hosts; dpkg --purge heartbeat
@@ -154,7 +154,7 @@ struct ManualLab {
 
 impl ManualLab {
     fn new() -> ManualLab {
-        // apt must find them installed: the machines reach no mirror.
+        // These programs must already be installed, because apt on the test machines cannot reach a mirror.
         ["strip", "dpkg-deb", "apache2", "curl"].into_iter().for_each(systole_lab::require_program);
         let directory = tempfile::tempdir().unwrap();
         let package = package(directory.path(), "0.1.0-1");

@@ -53,7 +53,7 @@ fn the_french_tutorial() {
     fixture.serves("beta");
 }
 
-/// Downloads the package of Heartbeat from the mirror of this host.
+/// Migrates from Heartbeat to Systole and back. Downloads Heartbeat's package from the test host's apt mirror.
 #[test]
 #[ignore = "make test-manual"]
 fn from_heartbeat_and_back() {
@@ -78,7 +78,7 @@ fn from_heartbeat_and_back() {
         [ha_cf, haresources, authkeys].into_iter().for_each(|file| fixture.enter(number, file));
         // Restore this file of resource-agents, which was deleted with /etc/ha.d.
         std::fs::copy("/etc/ha.d/shellfuncs", fixture.machines[number].path("/etc/ha.d/shellfuncs")).unwrap();
-        // Without a mailer Heartbeat starts nothing of that group.
+        // Remove `MailTo`: without a mail program, Heartbeat would start none of the group's resources.
         fixture.run_until(number, "sed -i 's/ MailTo::root//' /etc/ha.d/haresources", None);
         fixture.run_until(
             number,

@@ -27,7 +27,7 @@ pub struct CapturedDatagram {
     pub bytes: Vec<u8>,
 }
 
-/// Captures until dropped.
+/// A packet capture on the lab's switch, which runs until it is dropped.
 pub struct FrameCapture {
     seen: Arc<Mutex<Vec<CapturedDatagram>>>,
     ending: Arc<AtomicBool>,
@@ -86,8 +86,8 @@ impl FrameCapture {
         newest.elapsed().unwrap_or_default()
     }
 
-    /// Returns true until each side's latest switchover message is `done`. Slow scripts can cause long pauses in
-    /// between. Each side is checked separately, because messages may arrive over the serial link first.
+    /// Returns true while a switchover is in progress: until each node's latest switchover message is `done`, which
+    /// slow scripts can delay. Each node is checked separately, because messages may arrive over the serial link first.
     pub fn hands_over(&self, keys: &KeyRing) -> bool {
         let seen = self.seen.lock().unwrap();
         let mut heard = BTreeSet::new();

@@ -18,7 +18,7 @@ fn content(member: &TestNode, name: &str) -> String {
     member.sh(&format!("cat {STATE}/{name} 2>/dev/null | base64; true"))
 }
 
-/// Zero while there is none.
+/// Returns the node's stored generation number, or zero if there is none.
 fn generation(member: &TestNode) -> u64 {
     member.sh(&format!("cat {STATE}/hb_generation 2>/dev/null; true")).trim().parse().unwrap_or(0)
 }

@@ -148,7 +148,7 @@ fn a_planned_restart_is_finished_by_the_unit_and_leaves_the_service_alone() {
     let unit = |name: &str| property(&systemd, "systoled", name);
     run_ok(&systemd, "chmod 600 /etc/ha.d/authkeys");
     run_ok(&systemd, "systemctl start systoled");
-    // Alone it begins after initdead.
+    // Without a peer, the node starts its group after initdead.
     wait_for_property(&systemd, "haproxy", "ActiveState", "active");
 
     let first = property(&systemd, "haproxy", "InvocationID");

@@ -160,7 +160,7 @@ fn dadfailed_address_is_added_again_and_the_conflict_reported() {
     let from = Instant::now();
     assert_eq!(gamma.sh("ip addr add fd09::7/64 dev eth0 nodad").unwrap().code(), Some(0));
     let afresh = "printf 'addr del fd09::7/64 dev eth0\\naddr add fd09::7/64 dev eth0\\n' | ip -batch -";
-    // The hands process would put it back in between.
+    // Suspend the daemon's hands process, which would restore the address between its removal and its re-addition.
     let hands = pair.alpha.hands();
     assert!(signal(&hands, Signal::STOP));
     pair.alpha.sh(afresh);

@@ -67,7 +67,7 @@ fn an_rclone_mount_answers_from_its_cache_and_never_counts() {
     pair.wait("the server", |_| Ok(pi.sh("ss -Hltn").contains(":8080 ")));
     let _mounts = pair.both().map(|member| {
         let process = mount(&pair, member, &format!("rclone mount :webdav: --webdav-url http://{THIRD}:8080 /var/nas"));
-        // One node alone cannot tell.
+        // The setup succeeds, because one node alone cannot detect that the mount serves cached data.
         assert_command(member, &["witness", "setup"], 0, "");
         process
     });

@@ -25,7 +25,8 @@ fn with_directory() -> (TestPair, TestNode, LabProcess) {
     (pair, pi, sshd)
 }
 
-/// A released version reports no evidence, so for that the rule must do.
+/// Waits until both nodes use majority quorum and report a healthy witness. Released versions report only the quorum
+/// mode.
 pub fn wait_until_verified(pair: &TestPair) {
     wait_for_quorum_rule(pair, "majority");
     let is_healthy = |member: &TestNode| {

@@ -118,7 +118,7 @@ fn a_store_that_checks_first_and_writes_later_fails_the_test() {
             written.lock().unwrap().retain(|path| request.method != "DELETE" || *path != request.path);
             return request.forward(MINIO);
         }
-        // The time between its check and its write.
+        // Imitate a store that pauses between checking that an object is absent and writing it.
         std::thread::sleep(Duration::from_millis(500));
         request.forward(MINIO)?;
         written.lock().unwrap().insert(request.path.clone());

@@ -119,7 +119,7 @@ struct UnitFiles {
     masked: BTreeSet<String>,
 }
 
-/// Unit files; one that is masked (a link to /dev/null) in an earlier directory hides those of later ones.
+/// Lists the systemd unit files. A masked unit (a link to /dev/null) hides units of the same name in later directories.
 fn units<'a>(directories: impl IntoIterator<Item = &'a Path>) -> UnitFiles {
     let mut seen: BTreeMap<String, Option<bool>> = BTreeMap::new();
     let suffixes = ["service", "socket", "target", "mount", "timer", "path"];
@@ -209,7 +209,8 @@ mod tests {
         assert_eq!((usable, masked), (["apache2.service".to_owned()].into(), ["masked.service".to_owned()].into()));
     }
 
-    /// Managed services must be disabled, and `systemctl disable` removes aliases, as for Debian's redis-server.
+    /// Services that Systole manages must be disabled, but `systemctl disable` removes alias links such as Debian's
+    /// `redis.service`. The alias must still be found.
     #[test]
     fn alias_of_a_disabled_unit_is_found() {
         let root = tempfile::tempdir().unwrap();

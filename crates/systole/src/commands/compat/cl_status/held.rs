@@ -20,7 +20,8 @@ pub fn held(status: &ClusterStatus) -> &'static str {
         (GroupSetState::Whole, GroupSetState::Whole) | (GroupSetState::Empty, GroupSetState::Whole) => "all",
         (GroupSetState::Free, GroupSetState::Whole) => "foreign",
         (GroupSetState::Whole, GroupSetState::Free) => "local",
-        // All groups are local and run here, so both words apply. Heartbeat reports `all` if no peer is alive.
+        // All groups have this home node and run here, so both `local` and `all` apply. Heartbeat reports `all` if no
+        // peer is alive.
         (GroupSetState::Whole, GroupSetState::Empty) => {
             let alive = |state| matches!(state, NodeState::Up | NodeState::Active);
             if status.nodes.iter().any(|node| !node.me && alive(node.state)) { "local" } else { "all" }
@@ -32,7 +33,7 @@ pub fn held(status: &ClusterStatus) -> &'static str {
 enum GroupSetState {
     /// The set has no groups.
     Empty,
-    /// None of its groups runs here.
+    /// No group of the set runs on this node.
     Free,
     Part,
     Whole,

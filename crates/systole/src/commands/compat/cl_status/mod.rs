@@ -12,13 +12,13 @@ use std::io::Write;
 use std::process::ExitCode;
 use systole_types::ClusterStatus;
 
-/// A negative answer, or no daemon.
+/// The exit status for a negative answer, or if no daemon is running.
 const NO: u8 = 1;
-/// An invalid sub-command or parameter.
+/// The exit status for an invalid sub-command or parameter.
 const BAD_PARAMETER: u8 = 11;
-/// No answer in time.
+/// The exit status if the daemon does not answer in time.
 const TIMEOUT: u8 = 12;
-/// Any other error.
+/// The exit status for any other error.
 const OTHER: u8 = 13;
 
 const USAGE: &str = "\
@@ -141,7 +141,7 @@ impl ToolArguments {
     }
 }
 
-/// Called as `cl_status`.
+/// The entry point when the program is called as `cl_status`.
 pub fn main() -> ExitCode {
     let arguments = super::arguments();
     let output = evaluate(&arguments, || super::status(&super::paths()), || parameter::file(&super::paths()));

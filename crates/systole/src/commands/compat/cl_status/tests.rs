@@ -200,13 +200,14 @@ fn rscstatus_reflects_the_running_groups() {
         (&[("a", Idle), ("b", Running)], healthy, "foreign"),
         (&[("a", Running), ("b", Running)], healthy, "all"),
         (&[("a", Idle), ("b", Want)], healthy, "none"),
-        // One of two groups failed or was moved manually, which Heartbeat has no word for.
+        // Only one of two groups with the same home node runs here, as after a failure or a manual move. Heartbeat has
+        // no status for that.
         (&[("a", Running), ("a", Idle), ("b", Running)], healthy, "transition"),
         (&[("a", Running), ("b", Running), ("b", Idle)], healthy, "transition"),
         (&[("a", Starting)], healthy, "transition"),
         (&[("a", Running), ("b", Stopping)], healthy, "transition"),
         (&[("a", Blocked), ("b", Idle)], healthy, "local"),
-        // There are only local groups, or only foreign ones.
+        // All groups have the same home node: either this node or the peer.
         (&[("a", Running)], healthy, "local"),
         (&[("a", Running)], dead, "all"),
         (&[("b", Running)], dead, "all"),

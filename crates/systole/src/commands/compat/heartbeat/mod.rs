@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use systole_host::machine::running;
 use systole_host::paths::Paths;
 
-/// Wrong arguments.
+/// The exit status for invalid arguments.
 const USAGE_ERROR: u8 = 2;
 /// The exit status of `-s` when the daemon is not running, as init scripts expect.
 const NOT_RUNNING: u8 = 3;
@@ -38,7 +38,7 @@ enum HeartbeatAction {
     Version,
 }
 
-/// Called as `heartbeat`.
+/// The entry point when the program is called as `heartbeat`.
 pub fn main() -> ExitCode {
     let args = super::arguments();
     if args.first().is_some_and(|word| word == start::DETACHED) {

@@ -10,11 +10,11 @@ use systole_wire::{
     DecodeError, FRAME_MAX, FieldValue, Frame, KeyRing, TextStream, decode_datagram, decode_net, sealed,
 };
 
-/// Every frame was accepted.
+/// The exit status if every frame was accepted.
 pub const ALL_ACCEPTED: u8 = 0;
-/// At least one frame was rejected.
+/// The exit status if at least one frame was rejected.
 pub const SOME_REJECTED: u8 = 1;
-/// A file could not be read, or the output not be written.
+/// The exit status if a file could not be read, or the output could not be written.
 pub const UNREADABLE: u8 = 2;
 
 /// The size limit of a capture, so that a wrong file name cannot exhaust memory.
@@ -111,7 +111,7 @@ fn read(file: &Path) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Writes the lines of one file; false when a frame was rejected.
+/// Writes one JSON line for each frame in a capture file. Returns false if any frame was rejected.
 fn decode_file(
     file: &str,
     bytes: &[u8],
@@ -174,7 +174,8 @@ fn write_line(file: &str, result: Result<&Frame, DecodeError>, out: &mut dyn Wri
     out.write_all(b"\n")
 }
 
-/// The fields in wire order: text as a string, binary as `{"b64": ...}`, text that is no UTF-8 as `{"text_b64": ...}`.
+/// Returns a frame's fields in their original order: text as a string, binary as `{"b64": ...}`, and invalid UTF-8 as
+/// `{"text_b64": ...}`.
 fn fields(frame: &Frame) -> Vec<(&str, serde_json::Value)> {
     let value = |value: FieldValue<'_>| match value {
         FieldValue::Binary(bytes) => serde_json::json!({ "b64": STANDARD.encode(bytes) }),

@@ -63,7 +63,8 @@ pub fn newest(histories: &NodeHistories, last: Option<u32>) -> Vec<MergedEvent<'
 
 fn page(histories: &NodeHistories, lines: &[MergedEvent<'_>]) -> String {
     let width = histories.keys().map(|node| node.as_str().chars().count()).max().unwrap_or_default();
-    // Events ordered by timestamp are only marked if the clocks differ.
+    // An event whose position rests only on its timestamp is marked in the output, but only if the nodes' clocks
+    // differ.
     let differs = |history| matches!(history, &NodeHistory::Received { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS);
     let clocks_differ = histories.values().any(differs);
     let mut text = String::new();

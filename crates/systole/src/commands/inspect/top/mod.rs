@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 use systole_host::paths::Paths;
 use systole_protocol::exit;
 
-/// Longer than the 2 s that the hands process waits for the heart process.
+/// The timeout of a status query. It exceeds the 2 s for which the daemon itself waits for its heart process to supply
+/// the status.
 const WITHIN: Duration = Duration::from_secs(3);
 /// The size assumed for a terminal that does not report one.
 const DEFAULT_SIZE: (usize, usize) = (80, 24);
@@ -69,8 +70,8 @@ fn status_text(paths: &Paths) -> String {
     }
 }
 
-/// Draws the verdict and, below it, the remaining lines from the scroll position `first`, which is clamped. Returns how
-/// many of those lines fit.
+/// Draws the first line (the cluster's health) and, below it, the remaining lines from the scroll position `first`,
+/// which is clamped. Returns how many of the remaining lines fit.
 fn draw(text: &str, first: &mut usize) -> usize {
     let (columns, rows) = terminal::size().unwrap_or(DEFAULT_SIZE);
     let text = terminal::wrap(text, columns);

@@ -36,7 +36,8 @@ pub fn group(
     let me = &status.node;
     let name = group.name.as_ref().filter(|name| !group.key.contains(*name));
     let key = clean(&name.map_or_else(|| group.key.clone(), |name| format!("{} ({name})", group.key)), 400);
-    // `since_ms` is reset when the daemon restarts, so the period may be longer.
+    // Use the group's recorded period where it applies: it may be longer than `since_ms`, which is reset when the
+    // daemon restarts.
     let period = group.period.as_ref().filter(|period| period.on.as_ref() == Some(me) || !group.here.is_held());
     let why =
         if is_unready_standby(group, findings) { "this node is the standby, but is not ready" } else { &group.why };
@@ -78,8 +79,8 @@ pub fn group(
     out
 }
 
-/// Explains why the failure was not detected sooner. A permanent reason of the group takes precedence over a temporary
-/// one.
+/// Explains why the peer's failure was not detected sooner. A reason that always applies to this group takes precedence
+/// over a temporary one.
 fn timeout_reason(limit: TimeoutReason, group: &GroupStatus) -> String {
     let passes = matches!(
         limit,
@@ -167,7 +168,7 @@ fn describe_stage(stage: &DecisionStage, record: &DecisionRecord) -> String {
     }
 }
 
-/// `on 2026-12-17 at 16:40:01`, local time.
+/// Formats a Unix time in milliseconds as local time, such as `on 2026-12-17 at 16:40:01`.
 fn moment(at_ms: u64) -> String {
     let at = LocalTimestamp::at(at_ms);
     format!("on {} at {}", at.date(), at.time())

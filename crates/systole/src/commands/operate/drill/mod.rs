@@ -53,7 +53,7 @@ fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8> {
         bail!("refused: only root may run a drill; run this with sudo");
     }
     let mut drill = DrillRun::new(paths);
-    // First undo the move of an interrupted drill, even if this one is then refused.
+    // First move back any group that an interrupted drill left on its standby, even if the new drill is then refused.
     let mut journal = None;
     if !arguments.dry_run {
         let opened = DrillJournal::open(&paths.run_dir).context("refused: cannot open the drill's state file")?;
@@ -121,7 +121,8 @@ fn plan(status_report: &StatusReport, wanted: Option<&str>) -> Result<Vec<DrillS
     };
     let keys: Vec<&str> = status.groups.iter().map(|group| group.key.as_str()).collect();
     let key = wanted.map(|word| resolve_group(word, &keys, &status_report.group_aliases));
-    // A group that follows a leader cannot be moved on request.
+    // By default, skip groups that run wherever a service's elected leader is (`follow=`), because they cannot be moved
+    // on request.
     let tried = |group: &&GroupStatus| key.as_ref().map_or(group.follows.is_none(), |key| *key == group.key);
     let chosen: Vec<_> = status.groups.iter().filter(tried).collect();
     if chosen.is_empty() && key.is_none() {

@@ -12,9 +12,9 @@ use systole_protocol::{ProbeOutcome, ProbedAddress};
 use systole_sys::signals::{Signal, SignalPipe};
 use systole_types::{ClusterRequest, NodeName};
 
-/// A database may take minutes to start.
+/// The timeout for moving a group. It is long because a database may take minutes to start.
 const MOVES_WITHIN: Duration = Duration::from_secs(1200);
-/// How long the move back is retried, which covers a restart of the daemon.
+/// How long to retry moving a group back to its original node. This is long enough to cover a restart of the daemon.
 const BACK_WITHIN: Duration = Duration::from_secs(180);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// The timeout and the polling interval for the result of the service probe.
@@ -115,7 +115,8 @@ impl DrillRun<'_> {
             if self.signals.as_mut().is_some_and(|signals| signals.next().is_some()) {
                 return Some("the drill was interrupted before the service probe had a result".to_owned());
             }
-            // A daemon of an earlier version refuses the request.
+            // A daemon of an earlier version refuses the `Probes` request, so treat an error as if no address were
+            // probed.
             let all = ControlClient::of(self.paths).request(Probes).unwrap_or_default();
             match all.into_iter().filter(|address| address.group == step.group).map(outcome).max() {
                 None => {
@@ -131,7 +132,8 @@ impl DrillRun<'_> {
                     deadline = Instant::now() + PROBED_WITHIN;
                     refusal = Some(clean(&why, 1000));
                 }
-                // The daemon has counted the start as failed.
+                // The probe was refused and is now pending again, which means that the daemon has counted the group's
+                // start as failed.
                 Some(ProbeOutcome::Pending) if refusal.is_some() => return refusal,
                 Some(ProbeOutcome::Pending) => {}
             }

@@ -61,7 +61,8 @@ fn print_progress(text: &str) {
 }
 
 impl RotationRun<'_> {
-    /// Performs step 1, unless it is already done, and returns the new key.
+    /// Performs step 1 of the rotation (making this node accept the new key), unless it is already done. Returns the
+    /// new key.
     fn begin(&self, arguments: &KeysArgs) -> Result<AuthKey> {
         let handed = arguments.join.then(read_key_from_stdin).transpose()?;
         let status = self.client.request(StatusQuery)?.status;
@@ -165,8 +166,8 @@ fn read_key_from_stdin() -> Result<AuthKey> {
     KeyRotation::parse_key_line(&line).map_err(|why| anyhow!("invalid key line: {why}. Nothing was changed"))
 }
 
-/// Returns the reason why a rotation cannot start. A joining node may discard its own pending key, as long as no node
-/// signs with it.
+/// Returns the reason why a key rotation cannot start. With `--join`, a node may discard the new key of its own
+/// unfinished rotation, as long as no node signs with that key.
 fn refusal_reason(status: &ClusterStatus, joins: bool) -> Option<String> {
     let pending = status.nodes.iter().find(|node| node.me).and_then(|node| node.keys?.next);
     let of = |node: &NodeStatus| {

@@ -24,7 +24,8 @@ use systole_types::{ClusterRequest, NodeName};
 /// returned, because it would let both sides of a partition write.
 const OUTDATED: u8 = 4;
 const FENCED: u8 = 7;
-/// Longer than the daemon's own timeout for this request.
+/// How long DRBD's `fence-peer` handler waits for the daemon's response. This exceeds the daemon's own timeout for the
+/// request.
 const HANDLER_WITHIN: Duration = Duration::from_secs(600);
 const CHECK_WITHIN: Duration = Duration::from_secs(10);
 
@@ -102,7 +103,7 @@ enum ReplicaError {
     NoSuchNode(String),
 }
 
-/// One replica of haresources.
+/// A replicated database or disk that is configured in haresources.
 struct ConfiguredReplica<'a> {
     group: &'a ResourceGroup,
     script: ReplicaScript,
@@ -152,8 +153,8 @@ fn select<'a>(
     Ok(replicas)
 }
 
-/// Returns the single selected replica, if its script supports protocol 2. Other scripts might report success for an
-/// unknown verb.
+/// Returns the single selected replica, if its script supports version 2 of the script protocol. Other scripts might
+/// report success for an action that they do not know.
 fn only<'a>(
     replicas: &'a [ConfiguredReplica<'a>],
     verb: &'static str,
@@ -169,7 +170,7 @@ fn only<'a>(
 }
 
 impl ConfiguredReplica<'_> {
-    /// Runs a verb on this terminal, without a timeout.
+    /// Runs an action of the replica script, such as `rebuild`, on this terminal and without a timeout.
     fn run(&self, verb: &'static str, variables: &[(&str, &str)]) -> Result<(), ReplicaError> {
         let call = self.script.call(verb, None, Duration::ZERO);
         let mut command = std::process::Command::new(&call.program);
@@ -186,11 +187,12 @@ impl ConfiguredReplica<'_> {
         }
     }
 
-    /// Runs the script's `check` verb and returns its output as paragraphs of lines.
+    /// Runs the replica script's `check` action, and returns its output as paragraphs of lines.
     fn check(&self) -> Vec<Vec<String>> {
         let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
         let ended = runtime.block_on(self.script.call("check", None, CHECK_WITHIN).run(&ProcessLock::default()));
-        // The verb is optional, and some scripts exit with 1 when they find a problem.
+        // Use the output only after exit status 0 or 1: the `check` action is optional, and some scripts exit with 1
+        // when they find a problem.
         let ended = ended.ok().filter(|ended| matches!(ended.status.code(), Some(0 | 1)));
         let message = ended.map(|ended| ended.output.text()).unwrap_or_default();
         let lines = |paragraph: &str| -> Vec<String> {
@@ -219,7 +221,8 @@ fn setup(
     Ok(())
 }
 
-/// Derives a secret that is the same on both nodes and does not reveal the key.
+/// Derives a secret for the replica scripts from the active key in authkeys. It is the same on both nodes, and does not
+/// reveal the key.
 fn secret(keys: &AuthKeys) -> String {
     let key = keys.active_key().map(|key| key.secret()).filter(|secret| !secret.is_empty());
     let digest = key.map(|key| Sha256::new().chain_update(b"systole copy setup\0").chain_update(key).finalize());

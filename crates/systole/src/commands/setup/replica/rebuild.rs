@@ -1,5 +1,6 @@
-//! `systole replica rebuild`. The script only disconnects the replica and marks its data. Once the primary has the
-//! write grant, the daemon replaces the data through a normal `rejoin`, so a half-copied replica is never promoted.
+//! `systole replica rebuild`. The replica script only disconnects the replica and marks its data for replacement. Once
+//! the primary may write alone, the daemon replaces the data with the normal `rejoin` action, so a half-copied replica
+//! is never promoted.
 
 use super::{ConfiguredReplica, ReplicaError};
 use crate::commands::client::{ControlClient, StatusQuery};
@@ -10,9 +11,10 @@ use systole_types::replication::DetailKind;
 use systole_types::status::ReplicationStatus;
 
 const POLL: Duration = Duration::from_millis(100);
-/// The command stops waiting after this time without a step or a connection.
+/// The command stops waiting if the replica neither reports a rebuild step nor is connected for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// Each attempt can take hours, so the command reports the error rather than wait for more of them.
+/// The number of failed rebuild attempts after which the command reports the error. It is low because each attempt can
+/// take hours.
 const ATTEMPTS: u32 = 3;
 
 pub(super) fn run(replica: &ConfiguredReplica, secret: &str, paths: &Paths) -> Result<(), ReplicaError> {

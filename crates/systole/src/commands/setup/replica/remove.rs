@@ -1,4 +1,4 @@
-//! `systole replica remove`: determines which node has every commit, then runs the script's `remove` verb.
+//! `systole replica remove`: determines which node has every commit, then runs the replica script's `remove` action.
 //!
 //! The record of the write grant is kept: the witness remembers its term numbers, so a later setup must not restart
 //! them at 1.

@@ -20,11 +20,11 @@ const STRICT_MODES: &str = "An SSH server ignores that file if others can write 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StoreAccess {
     Fully,
-    /// Through the forced command of an earlier version.
+    /// Through an SSH forced command that an earlier version of Systole installed.
     ByOldCommand,
 }
 
-/// Why the key could not be installed.
+/// Why this node's SSH key could not be installed on the witness store's server.
 enum NotInstalled {
     NoLogin,
     NoShell,
@@ -34,7 +34,7 @@ pub(super) fn run(witness: &WitnessConfig, configuration: &Configuration) -> Res
     let WitnessConfig::Store(location) = witness else { return Ok(()) };
     match (location, reach(location, configuration)) {
         (_, Ok(StoreAccess::Fully)) => Ok(()),
-        // The mount hangs, and would hang this process too.
+        // The directory's mount hangs, so trying to create the directory would hang this process too.
         (StoreLocation::Dir { .. }, Err(StoreError::Timeout(_))) => Ok(()),
         // Do not create parent directories: if they are missing, the share is probably not mounted.
         (StoreLocation::Dir { path }, _) => match std::fs::create_dir(path) {
@@ -66,7 +66,7 @@ fn authorize(ssh: &Ssh, path: &str, location: &StoreLocation, configuration: &Co
     // The SSH servers of some routers do not support `restrict`.
     let restrictions = "no-port-forwarding,no-agent-forwarding,no-X11-forwarding,no-pty";
     let line = format!("command=\"{}\",{restrictions} {public_key}\n", Ssh::command(path));
-    // Record the host key first: the line may have been installed manually, so that nothing else is missing.
+    // Record the server's host key first. If the `authorized_keys` line was installed manually, nothing else is needed.
     let known =
         ["BatchMode=yes", "StrictHostKeyChecking=accept-new", "PreferredAuthentications=none", "LogLevel=ERROR"];
     let _ = Command::new("ssh").args(ssh.arguments(&known)).arg("true").stdin(Stdio::null()).output();
@@ -115,7 +115,7 @@ fn public_key(ssh: &Ssh, configuration: &Configuration) -> Result<String> {
     keygen(&["-y"])
 }
 
-/// Installs the line over SSH, using the operator's password or agent.
+/// Adds `line` to the server's `authorized_keys`, logging in with the operator's password or SSH agent.
 fn install(ssh: &Ssh, public_key: &str, line: &str) -> Result<(), NotInstalled> {
     println!(
         "Logging in to {} once, to add this key to .ssh/authorized_keys. The key can only create numbered \
@@ -135,7 +135,7 @@ fn install(ssh: &Ssh, public_key: &str, line: &str) -> Result<(), NotInstalled> 
     let batch = if stdin().is_terminal() { "BatchMode=no" } else { "BatchMode=yes" };
     let child = Command::new("ssh").args(ssh.arguments(&[batch])).arg(script).stdin(Stdio::piped()).spawn();
     let mut child = child.map_err(|_| NotInstalled::NoLogin)?;
-    // A failed login closes the pipe, and the exit status says so.
+    // Ignore a write error: a failed login closes the pipe, and is detected from the exit status of `ssh`.
     let _ = child.stdin.take().map(|mut input| input.write_all(line.as_bytes()));
     match child.wait().ok().and_then(|status| status.code()) {
         Some(0) => Ok(()),

@@ -43,7 +43,7 @@ fn page(
     super::detailed::page(&status_report, problems, StatusStyle { colour, verbose: true })
 }
 
-/// Makes the group follow a leader other than this node.
+/// Changes the sample group to one that runs where its service's leader is (`follow=`), with this node not the leader.
 fn follows(status: &mut ClusterStatus, lead: LeaderState, owner: Option<&str>) {
     let group = &mut status.groups[0];
     group.owners = owner.map(|owner| NodeName::new(owner).unwrap()).into_iter().collect();
@@ -79,7 +79,7 @@ fn group_whose_address_answers_is_not_reported_down() {
     assert!(!text.contains("not running"), "{text}");
 }
 
-/// A warm service that is down on beta and unchecked on this node.
+/// Returns the status of a service that should run on all nodes, but is down on beta and unchecked on this node.
 fn cold() -> WarmStatus {
     WarmStatus { here: WarmState::Unknown, others: vec![(NodeName::new("beta").unwrap(), false)] }
 }

@@ -1,4 +1,4 @@
-//! Warm services on the page.
+//! Tests how the detailed status shows warm services, which run on all nodes.
 
 use super::*;
 

@@ -20,7 +20,7 @@ struct AlertTimeline {
     silent: [u64; 2],
 }
 
-/// The metrics of one node at that moment.
+/// Returns the metrics that one simulated node reports at the time `now`.
 fn scrape(timeline: AlertTimeline, pair: usize, node: usize, now: u64) -> String {
     let mut status = samples::status();
     let names = ["a", "b"].map(|name| NodeName::new(&format!("{name}{pair}")).unwrap());
@@ -35,13 +35,14 @@ fn scrape(timeline: AlertTimeline, pair: usize, node: usize, now: u64) -> String
     let since = owner.map_or(timeline.until, |at| [0, timeline.from][at]);
     group.owners = owner.iter().map(|at| names[*at].clone()).collect();
     group.here = if serves[node] { ClaimState::Running } else { ClaimState::Idle };
-    // The daemon answers later than Prometheus stamps the sample.
+    // Add 900 ms, because the daemon answers after Prometheus has taken the sample's timestamp.
     group.since_ms = (now - since) * 1000 + 900;
     group.period = Some(UptimePeriod { on: group.owners.first().cloned(), for_ms: group.since_ms, exact: true });
     crate::commands::web::metrics::text(&report_of(status))
 }
 
-/// The series of one pair, whose second node is scraped `offset` after the first.
+/// Returns the Prometheus time series of one pair of nodes. The second node is scraped `offset` seconds after the
+/// first.
 fn series(timeline: AlertTimeline, pair: usize, interval: u64, offset: u64) -> Vec<Value> {
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (node, first) in [(0, 0), (1, offset)] {

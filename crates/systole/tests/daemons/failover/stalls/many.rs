@@ -8,9 +8,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The requests of each browser in a second.
+/// The number of HTTP requests that each client sends per second.
 const PAGES: u32 = 50;
-/// After this many failures there is enough to look at.
+/// The run ends early after this many failures, which are enough for debugging.
 const FAILURES_MAX: usize = 5;
 
 /// An avoidable outage this long is not a failure, but its logs are kept.
@@ -23,7 +23,7 @@ pub struct StallRun {
     pub first: u32,
     pub count: u32,
     pub pairs: u32,
-    /// In whole seconds.
+    /// The `deadtime` for ha.cf, which must be a whole number of seconds.
     pub deadtime: Duration,
 }
 
@@ -47,7 +47,7 @@ struct StallStatistics {
     rest: Duration,
 }
 
-/// A further check of each stop's figures.
+/// An additional check that is applied to the measurements of each stall.
 type StallCheck<'a> = &'a (dyn Fn(&StallPlan, &StallResult) -> anyhow::Result<()> + Sync);
 
 /// Runs all stalls, and panics with the numbers of those that failed.
@@ -120,7 +120,8 @@ fn next(order: &StallRun, tally: &Mutex<StallTally>) -> Option<u32> {
     Some(order.first + tally.given - 1)
 }
 
-/// Where STALLS_KEEP names a directory, what the machines of a failure or a long outage have written is copied there.
+/// Copies the machines' files to the directory in `STALLS_KEEP`, if that is set. Called after a failure or a long
+/// outage.
 fn keep(pair: Option<&TestPair>, number: u32) {
     if let (Some(pair), Some(directory)) = (pair, std::env::var_os("STALLS_KEEP")) {
         let to = std::path::Path::new(&directory).join(format!("stop-{number}"));
@@ -133,7 +134,7 @@ fn keep(pair: Option<&TestPair>, number: u32) {
     }
 }
 
-/// Sleeps 10 ms at a time, and notes the most by which that was too long.
+/// Sleeps for 10 ms repeatedly, and records the worst wake-up delay.
 fn lateness(tally: &Mutex<StallTally>) {
     loop {
         let before = Instant::now();

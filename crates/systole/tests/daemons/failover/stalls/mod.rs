@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use systole_lab::{LabProcess, TestPermit};
 use usage::Usage;
 
-/// With this deadtime, an address outlives its heart process by three seconds.
+/// With this deadtime, a service address expires three seconds after the daemon stops renewing it.
 const DEADTIME: Duration = Duration::from_secs(5);
 
 /// Writes a history of punctual heartbeats, which enables failure detection before deadtime.
@@ -119,7 +119,7 @@ fn starved_for(mut pair: TestPair, span: Duration) {
     }
 }
 
-/// A pair with the times of `#@ profile fast`: dead after 30 ms.
+/// Returns a pair with the timers of `#@ profile fast`, which declare a silent peer dead after 30 ms.
 fn fast() -> TestPair {
     let pair = pair("on", HARESOURCES);
     let text =
@@ -148,7 +148,8 @@ fn starved_cores_move_nothing_for_an_hour_at_the_fast_profile() {
     starved_for(fast(), Duration::from_secs(number("STARVED_FAST", 3600)));
 }
 
-/// Takes more than a minute: links must have been up for so long.
+/// This test takes more than a minute, because failure detection before deadtime requires links that have been up that
+/// long.
 #[test]
 #[ignore = "make stalls"]
 fn punctual_heartbeat_history_allows_failover_before_deadtime() {

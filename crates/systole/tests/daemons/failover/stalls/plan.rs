@@ -31,7 +31,7 @@ impl SeededRng {
         (self.next() >> 11) as f64 / (1_u64 << 53) as f64
     }
 
-    /// From 0.2 to 30 s, each order of magnitude as likely as any other.
+    /// Returns a random duration from 0.2 to 30 s, uniform on a logarithmic scale.
     fn span(&mut self) -> Duration {
         Duration::from_secs_f64(SPAN_MIN * (SPAN_MAX / SPAN_MIN).powf(self.share()))
     }
@@ -50,7 +50,7 @@ pub enum StalledProcess {
     Both,
 }
 
-/// From `begin` to `end` after the start, these processes of one node stand still.
+/// A freeze of daemon processes on one node. `begin` and `end` are offsets from the start of the stall.
 #[derive(Debug, Clone, Copy)]
 pub struct Standstill {
     pub who: StalledNode,
@@ -59,7 +59,7 @@ pub struct Standstill {
     pub end: Duration,
 }
 
-/// One node, or both: at once, or one some time after the other.
+/// The freezes that make up one stall: of one node, of both at once, or of both with a delay between them.
 #[derive(Debug)]
 pub struct StallPlan(pub Vec<Standstill>);
 
@@ -92,7 +92,7 @@ impl StallPlan {
         StallPlan(stops)
     }
 
-    /// Which kind it is, for the table.
+    /// Describes which nodes stall, as a label for the summary table.
     pub fn kind(&self) -> &'static str {
         match &self.0[..] {
             [one] if one.who == StalledNode::Owner => "the owner",
@@ -102,7 +102,7 @@ impl StallPlan {
         }
     }
 
-    /// For how long no node could serve.
+    /// Returns how long both nodes are frozen at the same time, so that neither can serve.
     pub fn both_frozen(&self) -> Duration {
         let begin = self.0.iter().map(|stop| stop.begin).max().unwrap();
         let end = self.0.iter().map(|stop| stop.end).min().unwrap();

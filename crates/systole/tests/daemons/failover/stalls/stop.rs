@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// A longer gap between responses counts as an outage.
 const INTERRUPTION: Duration = Duration::from_millis(500);
 
-/// Beyond deadtime, for the start of the service and a busy machine.
+/// How far an outage may exceed deadtime, to allow for the start of the service and a busy machine.
 const LEEWAY: Duration = Duration::from_secs(5);
 
 /// The measurements of one stall.
@@ -25,7 +25,7 @@ pub struct StallResult {
 }
 
 impl StallResult {
-    /// The limits on outages. They hold on a machine that has nothing else to do.
+    /// Checks the length and number of outages against limits that assume an otherwise idle machine.
     pub fn check_limits(&self, plan: &StallPlan, deadtime: Duration) -> anyhow::Result<()> {
         anyhow::ensure!(self.avoidable_outage < deadtime + LEEWAY, "no page for {:?}", self.outages);
         anyhow::ensure!(self.outages.len() <= plan.0.len(), "lost more than once: {:?}", self.outages);
@@ -101,7 +101,7 @@ fn processes(member: &mut TestNode, part: StalledProcess) -> Vec<OwnedFd> {
     let heart = (part != StalledProcess::Hands).then(|| member.daemon().pid());
     let all = hands.into_iter().chain(heart);
     let open = |pid: u32| pidfd_open(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), PidfdFlags::empty());
-    // Hands may have ended since it was found.
+    // Skip a process that has exited since it was listed, as the hands process may have.
     all.filter_map(|pid| open(pid).ok()).collect()
 }
 

@@ -34,7 +34,7 @@ impl Usage {
         }
     }
 
-    /// Is it no more than `before`, apart from the slack of memory?
+    /// Returns whether all counts equal those in `before`, and memory has grown by at most `MEMORY_SLACK_KIB`.
     pub fn is_as(&self, before: &Usage) -> bool {
         let same = |usage: &Usage| (usage.processes, usage.files, usage.threads, usage.states);
         same(self) == same(before) && self.memory_kib <= before.memory_kib + MEMORY_SLACK_KIB

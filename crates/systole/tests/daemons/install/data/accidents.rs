@@ -12,14 +12,16 @@ fn with_daemons(scenario: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
 }
 
 impl PostgresNode<'_> {
-    /// Damages the data of this primary. The peer must take over with these rows, and this node must become its replica.
+    /// Runs the script `damage` on this primary. The peer must take over with exactly `rows`, and this node must become
+    /// its replica.
     #[track_caller]
     fn fails_over_after(self, damage: &str, cause: &str, rows: &str) {
-        // Maintenance keeps the daemon from acting on a half-finished script.
+        // Run the `damage` script in maintenance mode, so that the daemon does not react before the script has
+        // finished.
         self.until("driver fit", "\ncomplete");
         self.sh(&format!("systole maintenance on; {damage}; systole maintenance off"));
         self.peer().serves("one", rows);
-        // A node that has failed lately counts as serving only after a trial period.
+        // Wait for exit status 1 (degraded): a node that failed recently counts as serving only after a trial period.
         self.until("systole status || code=$?; [[ $code = 1 ]]", cause);
         self.sh("systole cleanup; rm -rf $DATA.aside-*");
         let status = self.until("systole status", "");

@@ -8,7 +8,7 @@ use super::{NAMES, Throwaway, eventually};
 use std::path::Path;
 use std::time::Duration;
 
-/// One machine with its cluster `VERSION/main`.
+/// One test machine with its PostgreSQL instance, which Debian names `VERSION/main`.
 #[derive(Clone, Copy)]
 struct PostgresNode<'a> {
     machines: &'a [Throwaway; 2],
@@ -88,7 +88,7 @@ impl PostgresNode<'_> {
             last = self.attempt(script);
             let came = last.0 == 0 && last.1.contains(text);
             if !came {
-                // Each attempt starts several processes.
+                // Pause between attempts to limit the load, because each attempt starts several processes.
                 std::thread::sleep(Duration::from_millis(200));
             }
             came
@@ -120,7 +120,8 @@ impl PostgresNode<'_> {
         };
         let target = self.machines[self.number].path(&format!("/usr/lib/postgresql/{}", self.version));
         assert!(std::process::Command::new("cp").arg("-aT").args([&prefix, &target]).status().unwrap().success());
-        // The path of its time zones is compiled in.
+        // Also mount conda's PostgreSQL at its original path, because the location of its time zone files is compiled
+        // in.
         self.sh(&format!(
             r#"path='{}'; mkdir -p "$path"; mount --bind /usr/lib/postgresql/$V "$path"
             while [ -n "$path" ]; do chmod o+x "$path"; path=${{path%/*}}; done"#,

@@ -8,7 +8,8 @@ const PAGE: &str = include_str!("../../../../../../docs/postgresql.md");
 /// The last release whose driver was a shell script.
 const SCRIPT_RELEASE: &str = "2f61f0ea";
 
-/// Makes apt offer a later version of the installed server package, with Debian's maintainer scripts and a marked program.
+/// A script that makes apt offer a later version of the installed PostgreSQL package, with Debian's maintainer scripts
+/// and a recognisably changed `postgres` executable.
 const OFFER_UPGRADE: &str = r#"package=postgresql-$V; mkdir -p repository tree/DEBIAN
     dpkg -L $package | grep ^/ | tar -c --no-recursion --ignore-failed-read -T - 2>/dev/null | tar -x -C tree
     printf next >>tree$BIN/postgres
@@ -21,7 +22,7 @@ const OFFER_UPGRADE: &str = r#"package=postgresql-$V; mkdir -p repository tree/D
     rm -rf /etc/apt/sources.list.d/* /usr/sbin/policy-rc.d
     echo 'deb [trusted=yes] file:/srv/repository ./' >/etc/apt/sources.list; apt-get update"#;
 
-/// Returns the commands below a heading, for that version of PostgreSQL.
+/// Returns the commands below a heading of docs/postgresql.md, adapted to this PostgreSQL `version`.
 pub(super) fn recipe(heading: &str, version: u32) -> Vec<CodeBlock> {
     let (_, rest) = PAGE.split_once(&format!("# {heading}\n")).unwrap();
     blocks(&rest.split("\n##").next().unwrap().replace("15", &version.to_string()))
@@ -102,7 +103,7 @@ fn basic_story(version: u32) {
     let [alpha, beta] = installed(&fixture, version);
     set_up(&fixture, [alpha, beta], true);
     alpha.switches_over("two", "alpha one two");
-    // As an upgrade of its package does, on the standby.
+    // Restart PostgreSQL on the standby, as a package upgrade does.
     alpha.sh("systemctl restart $UNIT");
     beta.serves("up", "alpha one two up");
     beta.attempt("ip link set eth0 down; systemctl kill -s STOP systoled $UNIT");
@@ -216,7 +217,7 @@ fn the_recipe_for_a_major_upgrade_works() {
     let [alpha, beta] = PostgresNode::both(&fixture.machines, 18);
     for node in [alpha, beta] {
         node.install_from_conda();
-        // Debian's own programs have this default compiled in.
+        // Configure the socket directory that Debian's own PostgreSQL builds have compiled in.
         node.sh("echo \"unix_socket_directories = '/var/run/postgresql'\" >>/etc/postgresql-common/createcluster.conf");
     }
     fixture.run_blocks(&recipe("Leave Systole", version));
@@ -239,7 +240,7 @@ fn a_pair_that_the_shell_script_set_up_is_upgraded_node_by_node() {
     let [alpha, beta] = installed(&fixture, version);
     for machine in &fixture.machines {
         std::fs::copy(program, machine.path("/usr/bin/systole")).unwrap();
-        // In that release the daemon is a link to `systole`.
+        // In the old release under test, `systoled` is a link to `systole`.
         assert!(machine.run(&["ln", "-sf", "../bin/systole", "/usr/sbin/systoled"]).status.success());
         std::fs::write(machine.path("/usr/lib/systole/resource.d/postgresql-replica"), &script.stdout).unwrap();
     }
@@ -260,7 +261,8 @@ fn a_pair_that_the_shell_script_set_up_is_upgraded_node_by_node() {
     alpha.serves("b", "a alpha b");
     assert_eq!(alpha.sh("postmaster"), server);
     alpha.switches_over("c", "a alpha b c");
-    // The script hangs if it rewinds while its unit starts, which a stop that takes too long would lead to.
+    // Limit the unit's stop time. After a slow stop, the old shell driver would rewind while PostgreSQL's unit is
+    // starting, and hang.
     beta.sh("sql CHECKPOINT; mkdir -p /run/systemd/system/$UNIT.service.d
         printf '[Service]\nTimeoutStopSec=10\n' >/run/systemd/system/$UNIT.service.d/stop.conf; systemctl daemon-reload");
     beta.switches_over("d", "a alpha b c d");

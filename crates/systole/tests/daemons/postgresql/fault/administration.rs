@@ -11,7 +11,7 @@ pub enum AdminAction {
     RestartDatabase,
     RestartDaemon,
     SecondCluster,
-    /// With a restart. It stays in force, and alternates between two values.
+    /// Changes `max_connections` and restarts PostgreSQL. The change is not undone, and alternates between two values.
     ChangeMaxConnections,
     /// The peer's database is restarted meanwhile.
     TypoInSettings,

@@ -1,4 +1,5 @@
-//! `status` and `fit` report the truth about a server that is misconfigured, overloaded or hung.
+//! The PostgreSQL driver's `status` and `fit` actions must correctly report a server that is misconfigured, overloaded
+//! or hung.
 
 use super::with_pair;
 
@@ -40,7 +41,8 @@ fn settings_that_endanger_commits_are_reported_while_they_last() {
         alpha.sql("ALTER ROLE systole PASSWORD 'changed'");
         beta.reports("risk: the replica could not reconnect");
 
-        // The override stays while the primary is standalone, and never survives a start.
+        // An operator's override of `synchronous_standby_names` stays while the primary runs without its replica, but
+        // the driver's `start` undoes it.
         alpha.configure("synchronous_standby_names = ''");
         alpha.expect("driver alone; driver fit", 0, "risk: commits do not wait");
         alpha.expect("driver start; sql 'SHOW synchronous_standby_names'", 0, "ANY 1 (systole)");
@@ -100,7 +102,8 @@ fn no_server_is_started_while_dpkg_replaces_it() {
         let replace = "cp $BIN/postgres $BIN/new; mv $BIN/new $BIN/postgres";
         alpha.sh(replace);
         alpha.reports("risk: PostgreSQL was upgraded");
-        // The journal of a dpkg that has run the package's prerm.
+        // Simulate a package upgrade in progress, by writing the journal entry that dpkg leaves after running the
+        // package's `prerm`.
         alpha.sh("dpkg -s postgresql-$V | sed 's/ok installed/ok half-installed/' >/tmp/entry; mv /tmp/entry /var/lib/dpkg/updates/0000
             systemctl stop $UNIT; driver stop; (exec >/tmp/start 2>&1; driver start) &");
         alpha.until("cat /tmp/start", "waiting for the package upgrade");

@@ -1,4 +1,5 @@
-//! The PostgreSQL driver under systemd. Each test calls the verbs in the daemon's place, and so controls their order.
+//! Tests the PostgreSQL driver under systemd. No daemon runs: each test calls the driver's actions, such as `promote`,
+//! in the order that it needs.
 
 mod health;
 mod promotion;
@@ -12,7 +13,7 @@ use systole_lab::{Lab, StopSignal};
 
 const SCRIPT: &str = include_str!("../../../../../../../packaging/resource.d/postgresql-replica");
 
-/// Runs a test on two unconfigured clusters of that version.
+/// Runs a test on two machines with this PostgreSQL `version`, before replication is set up.
 fn with_version(version: u32, scenario: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
     let files = [
         ("/etc/systemd/system/postgresql@.service.d/test.conf", ALONE),
@@ -53,7 +54,7 @@ fn pair(alpha: PostgresNode<'_>, beta: PostgresNode<'_>) {
 }
 
 impl PostgresNode<'_> {
-    /// Adds lines after all includes, where they override Systole's, and reloads.
+    /// Appends lines to postgresql.conf, where they override Systole's included settings, and reloads the server.
     fn configure(self, lines: &str) {
         self.sh(&format!("cat >>$ETC/postgresql.conf <<'END'\n{lines}\nEND\nkill -HUP $(postmaster)"));
     }
@@ -63,7 +64,7 @@ impl PostgresNode<'_> {
         self.until("driver fit", text)
     }
 
-    /// Waits until `fit` says in sync, with no risk and no blocker.
+    /// Waits until the driver's `fit` action reports that the replica is in sync, with no `risk:` or `blocker:` line.
     #[track_caller]
     fn is_healthy(self) {
         self.until("fit=$(driver fit); echo \"$fit\"; [[ $fit != *risk:* && $fit != *blocker:* ]]", "\ncomplete");
@@ -88,13 +89,13 @@ impl PostgresNode<'_> {
         self.expect("driver start; driver alone; driver status", 0, "running");
     }
 
-    /// Leaves the server as a power cut would.
+    /// Kills PostgreSQL and removes the driver's runtime files, as a power cut would.
     fn crash(self) {
         self.sh("systemctl kill -s KILL $UNIT || true; rm -f /run/postgresql-replica-*");
         self.until("! pgrep -x postgres && systemctl stop $UNIT", "");
     }
 
-    /// Crashes with that number of commits that the replica has not received.
+    /// Crashes the primary after `commits` transactions that the replica has not received.
     fn crash_ahead(self, commits: u32) {
         self.sh(&format!(
             "ip route add blackhole 192.168.1.{peer}

@@ -1,4 +1,4 @@
-//! A replica names whatever holds up its replay, and a failover overcomes it without losing a row.
+//! A replica must report whatever delays its WAL replay, and a failover must still succeed without losing a row.
 
 use super::{PostgresNode, pair, with_pair, with_version};
 

@@ -1,4 +1,5 @@
-//! A returning node follows, rewinds or rebuilds, and discards no commit on the way.
+//! A returning node becomes a replica by resuming replication, by rewinding, or by copying all data. No commit may be
+//! lost.
 
 use super::super::recipes::recipe;
 use super::{PostgresNode, pair, with_clusters, with_pair};
@@ -17,7 +18,7 @@ pub(super) fn rewinds(primary: PostgresNode<'_>) {
     primary.sh("grep -rq ahead $DATA.diverged");
 }
 
-/// Dumps what was set aside, by the manual's recipe.
+/// Dumps the old data directory that the driver kept when the node rejoined, using the commands from the manual.
 fn dump_aside(node: PostgresNode<'_>) -> String {
     node.sh(&recipe("Read data that were set aside", node.version)[0].text);
     node.sh("cat ~/aside.sql")
@@ -26,7 +27,7 @@ fn dump_aside(node: PostgresNode<'_>) -> String {
 #[test]
 fn an_old_primary_rewinds_and_a_replica_that_is_ahead_is_set_aside() {
     with_pair(|alpha, beta| {
-        // More WAL since the last checkpoint than a replica may miss.
+        // Lower the limit on WAL kept for a replica, so that the WAL since the last checkpoint can exceed it.
         for node in [alpha, beta] {
             node.sh("sed -i 's/= 1GB/= 32MB/' $ETC/conf.d/systole.conf; kill -HUP $(postmaster)");
         }
@@ -35,7 +36,7 @@ fn an_old_primary_rewinds_and_a_replica_that_is_ahead_is_set_aside() {
         alpha.sh("sed -i 's/= 32MB/= 1GB/' $ETC/conf.d/systole.conf; kill -HUP $(postmaster)");
         rewinds(alpha);
 
-        // The primary's disk forgets its last writes.
+        // Copy the primary's data now, to simulate later that its disk has lost the last writes.
         beta.sh("systemctl kill -s STOP $UNIT; cp -a $DATA /var/lib/postgresql/earlier; systemctl kill -s CONT $UNIT");
         beta.insert("committed");
         beta.crash();
@@ -107,7 +108,8 @@ fn a_rebuild_keeps_tablespaces_and_a_linked_wal_directory_in_place() {
         };
         has_layout(beta);
 
-        // More commits than sessions: they cannot all have been waiting for the replica.
+        // Crash with more unreplicated commits than there can be sessions. They cannot all have been waiting for the
+        // replica, so the old data must be kept.
         alpha.crash_ahead(200);
         beta.takes_over();
         assert!(alpha.rejoins().contains("aside: "));
@@ -140,7 +142,7 @@ fn data_that_do_not_recover_are_replaced_but_a_bad_configuration_is_only_reporte
         beta.sh("rm $DATA/pg_wal/0*");
         assert!(beta.rejoins().contains("aside: "));
 
-        // The peer insists on TLS, and the data directory is gone.
+        // Test a rejoin in which the primary requires TLS and the replica has lost its data directory.
         alpha.sh("pg openssl req -x509 -nodes -newkey rsa:2048 -subj /CN=alpha -keyout $ETC/key -out $ETC/cert
             sed -i '1s/^host /hostssl /' $ETC/pg_hba.conf
             printf '%s\n' 'ssl = on' \"ssl_cert_file = '$ETC/cert'\" \"ssl_key_file = '$ETC/key'\" >$ETC/conf.d/tls.conf; driver alone");

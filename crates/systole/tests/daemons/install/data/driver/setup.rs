@@ -1,4 +1,5 @@
-//! `setup` checks first, undoes a failure, and keeps the primary writable.
+//! The PostgreSQL driver's `setup` action checks its preconditions, rolls back after a failure, and keeps the primary
+//! writable.
 
 use super::{pair, with_clusters};
 
@@ -41,7 +42,8 @@ fn setup_names_what_it_cannot_handle_and_changes_nothing() {
         beta.expect("driver setup", 1, "alpha (192.168.1.1 port 5432): Connection refused");
         assert_eq!(beta.sh(&state), before);
 
-        // A failure that no check foresees.
+        // Cause a failure that the checks of `setup` cannot predict: the unit refuses to start once Systole's settings
+        // exist.
         let before = alpha.sh(STATE);
         alpha.sh(r#"printf '[Service]\nExecStartPre=test ! -e %s\n' $ETC/conf.d/systole.conf >/etc/systemd/system/postgresql@.service.d/x.conf
             systemctl daemon-reload"#);

@@ -17,7 +17,7 @@ fn differences_are_reported(alpha: PostgresNode<'_>, beta: PostgresNode<'_>) {
     beta.until("driver check", "only the primary preloads auto_explain");
     beta.sh(preload);
 
-    // Neither the missing library nor the other libc matters until a database uses it.
+    // Remove a library on the replica, and fake another libc version. Neither matters until a database depends on it.
     beta.sh(r#"mv $BIN/../lib/hstore.so /srv
         echo 'const char *gnu_get_libc_version(void) { return "9.9"; }' | cc -shared -fPIC -x c -o /usr/lib/version.so -
         echo "LD_PRELOAD = '/usr/lib/version.so'" >>$ETC/environment; systemctl restart $UNIT"#);
