@@ -11,7 +11,7 @@ use systole_types::replication::DetailKind;
 use systole_types::status::ReplicationStatus;
 
 const POLL: Duration = Duration::from_millis(100);
-/// The command stops waiting if the replica neither reports a rebuild step nor is connected for this long.
+/// The command stops waiting if the replica reports neither a rebuild step nor data left to fetch for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of failed rebuild attempts after which the command reports the error. It is low because each attempt can
 /// take hours.
