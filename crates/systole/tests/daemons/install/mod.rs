@@ -50,7 +50,7 @@ fn blocks(page: &str) -> Vec<CodeBlock> {
     found
 }
 
-/// The program under test as a package, with the units and the scripts of the real one.
+/// Builds a Debian package of the program under test, with the units and scripts of the released package.
 fn package(directory: &Path, version: &str) -> PathBuf {
     let root = directory.join("root");
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging");
@@ -159,7 +159,7 @@ struct ManualLab {
 
 impl ManualLab {
     fn new() -> ManualLab {
-        // apt must find them installed: the machines reach no mirror.
+        // These programs must already be installed, because apt on the test machines cannot reach a mirror.
         ["strip", "dpkg-deb", "apache2", "curl"].into_iter().for_each(systole_lab::require_program);
         let directory = tempfile::tempdir().unwrap();
         let package = package(directory.path(), "0.1.0-1");
