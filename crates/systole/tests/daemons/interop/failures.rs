@@ -1,4 +1,5 @@
-//! Failures in a mixed pair: power, processes, partitions, and lost connectivity with ipfail.
+//! Failures in a pair that mixes Heartbeat and Systole: power cuts, killed processes, partitions, and lost connectivity
+//! with ipfail.
 
 use super::files::InteropConfig;
 use super::member::DaemonKind;
@@ -29,7 +30,8 @@ fn power(kinds: Kinds, auto_failback: &'static str, end: &str) {
     pair.up();
     pair.wait_until_quiet();
     if kinds.1 == DaemonKind::Systole {
-        // The signal of the null-modem counts only if the last heartbeat on the network was not overdue.
+        // Systole takes a dropped signal on the serial cable as a power failure only if the last network heartbeat was
+        // not overdue.
         pair.wait("a fresh heartbeat", |pair| {
             pair.beta.status().node("alpha").link("eth0").last_beat_ms.is_some_and(|age| age < 100)
         });
@@ -38,7 +40,8 @@ fn power(kinds: Kinds, auto_failback: &'static str, end: &str) {
     pair.alpha.power_cut();
     pair.wait_for_response("beta", from);
     if kinds.1 == DaemonKind::Systole {
-        // The failover did not wait for deadtime, whichever daemon ran there.
+        // Beta detected the power cut on the serial cable without waiting for deadtime, whether alpha ran Heartbeat or
+        // Systole.
         pair.wait("the null-modem as the ground of the failover", |pair| {
             pair.beta.log().contains("alpha has lost power: the signal on /dev/ttyS0 dropped")
         });
@@ -133,7 +136,7 @@ pub fn partition(kinds: Kinds) {
     pair.wait("one holder", |pair| pair.holders.now().unwrap().len() == 1);
     pair.wait_until_quiet();
     let winner = match kinds {
-        // Both restart; the home node starts cold.
+        // Both Heartbeats restart after the split brain, and the group then starts on its home node, alpha.
         (DaemonKind::Heartbeat, DaemonKind::Heartbeat) => "alpha".to_owned(),
         (DaemonKind::Systole, DaemonKind::Heartbeat) => "alpha".to_owned(),
         (DaemonKind::Heartbeat, DaemonKind::Systole) => "beta".to_owned(),
@@ -190,19 +193,19 @@ pub fn ipfail_with_carrier(kinds: Kinds) {
     pair.wait_until_quiet();
     pair.alpha.node.silence(false).unwrap();
     pair.wait("alpha to reach it again", |pair| pair.alpha.peer_state(PING) == "ping");
-    // With `auto_failback off`, this shows that the group never moved.
+    // Failback is off, so if alpha serves now, the group has never moved.
     pair.wait_until_serving("alpha");
     pair.assert_single_holder(from);
     pair.done(CUT);
 }
 
-/// An action on a machine, which returns when it happened.
+/// An action on a lab machine, such as unplugging its cable. Returns the time of the action.
 type MachineAction = fn(&mut LabNode) -> anyhow::Result<Instant>;
 
 /// The host outside the cluster that is pinged.
 const PING: &str = "192.168.1.100";
 
-/// A pair in service that sees its ping node.
+/// Returns a running pair whose nodes both reach the ping node, a host that they ping to test their connectivity.
 fn watched(kinds: Kinds) -> InteropPair {
     let files = InteropConfig {
         more: "keepalive 500ms\nwarntime 2\ndeadtime 4\ninitdead 10\ndeadping 4\nping 192.168.1.100\n\

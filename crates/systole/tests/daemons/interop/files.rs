@@ -1,4 +1,4 @@
-//! The configuration of a mixed pair, which is the same on both nodes.
+//! The configuration files for the Heartbeat interoperability tests. Both nodes get the same files.
 
 use crate::pair::write;
 use systole_lab::LabNode;
@@ -7,7 +7,7 @@ use systole_wire::{DigestMethod, KeyRing};
 pub const ONE_GROUP: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n";
 pub const TWO_GROUPS: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\nbeta IPaddr2::192.168.1.237/24/eth0:1\n";
 
-/// The links of the tutorial.
+/// The ha.cf lines for the heartbeat links that the tutorial uses: broadcast and a serial cable.
 pub const BCAST_SERIAL: &str = "bcast eth0\nserial /dev/ttyS0\n";
 
 const SECRET: &str = "a-secret-of-the-test";

@@ -1,4 +1,5 @@
-//! Forming a mixed pair: both nodes become active, all links come up, and the tools work.
+//! Starting a pair that mixes Heartbeat and Systole: both nodes join, all links come up, and the command-line tools
+//! work.
 
 use super::files::InteropConfig;
 use super::member::{DaemonKind, InteropNode};
@@ -23,7 +24,7 @@ pub fn join(kinds: Kinds, files: &InteropConfig, links: &[&str]) {
     let from = Instant::now();
     for (member, other) in [(&pair.alpha, "beta"), (&pair.beta, "alpha")] {
         answers(member, other, links);
-        // Heartbeat reports `local` even if no group has it as its home node.
+        // Heartbeat's `cl_status rscstatus` prints `local` even on a node that is not the home node of any group.
         pair.wait(&format!("{} to hold its half", member.name()), |_| {
             member.holds().is_none_or(|held| held == "local")
         });
@@ -37,7 +38,8 @@ pub fn join(kinds: Kinds, files: &InteropConfig, links: &[&str]) {
     pair.done(&[]);
 }
 
-/// Heartbeat ignores the request of `systole diff`, without a warning or a move.
+/// When `systole diff` queries a peer that runs Heartbeat, the peer ignores the query: it logs no warning and moves no
+/// group.
 pub fn compared(kinds: Kinds) {
     let mut pair = pair(kinds, &InteropConfig::default());
     pair.up();

@@ -1,4 +1,4 @@
-//! One node of a mixed pair, with a common interface for Heartbeat and Systole.
+//! One node in the interoperability tests, controlled in the same way whether it runs Heartbeat or Systole.
 
 use crate::pair::wraps;
 use rustix::process::Signal;

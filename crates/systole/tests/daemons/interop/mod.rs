@@ -12,8 +12,8 @@ mod replacement;
 mod sequence_numbers;
 mod soak;
 
-/// Defines the four tests of a scenario. `cargo test` runs the mixed cases of `short` scenarios, and none of `long`
-/// ones.
+/// Defines four tests per scenario, one for each pairing of Heartbeat and Systole. Plain `cargo test` runs only the two
+/// mixed pairings, and only for scenarios marked `short`.
 macro_rules! scenarios {
     ($(short $module:ident :: $name:ident;)*) => {
         $(mod $name {
@@ -85,7 +85,7 @@ scenarios! {
     long media::bcast_serial_sha1;
 }
 
-/// For half an hour, or as long as `SYSTOLE_SOAK_SECONDS` says.
+/// The soak tests, which run for `SYSTOLE_SOAK_SECONDS` seconds, or half an hour by default.
 mod half_an_hour {
     scenarios!(one original_and_ours, soak::soak, Heartbeat, Systole, #[ignore = "make soak"]);
     scenarios!(one ours_and_original, soak::soak, Systole, Heartbeat, #[ignore = "make soak"]);

@@ -1,14 +1,17 @@
-//! Switchovers in a mixed pair: standby and takeover with every selector, clean stops, and two groups.
+//! Switchovers between Heartbeat and Systole: the `standby` and `takeover` commands, clean stops, and clusters with two
+//! groups.
 
 use super::files::{InteropConfig, TWO_GROUPS};
 use super::member::{DaemonKind, InteropNode};
 use super::pair::{InteropPair, Kinds, pair};
 use std::time::Instant;
 
-/// The node that runs a command, the command, its selector, and the node that is active afterwards.
+/// The node that runs a command, the command, its group selector (such as `all`), and the node that is active
+/// afterwards.
 type SwitchoverStep = (&'static str, fn(&InteropNode, &str), &'static str, &'static str);
 
-/// Uses each selector from both sides. Selectors are relative to the node that runs the command.
+/// Runs switchovers from both nodes with each group selector, such as `local` or `foreign`. A selector is relative to
+/// the node that runs the command.
 pub fn words(kinds: Kinds) {
     let mut pair = pair(kinds, &InteropConfig { auto_failback: "off", ..InteropConfig::default() });
     let from = Instant::now();

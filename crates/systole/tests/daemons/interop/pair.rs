@@ -20,7 +20,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 pub type Kinds = (DaemonKind, DaemonKind);
 
 pub struct InteropPair {
-    // Dropped in this order.
+    // The order of the fields matters, because they are dropped in that order.
     pub second: Arc<AddressMonitor>,
     pub capture: FrameCapture,
     inner: crate::pair::TestPair<InteropNode>,
@@ -67,7 +67,7 @@ impl InteropPair {
         self.wait_until_serving("alpha");
     }
 
-    /// Waits until each sees the other active.
+    /// Waits until each node reports its peer as `active`.
     pub fn wait_until_joined(&self) {
         self.wait("both to see each other active", |pair| {
             pair.alpha.peer_state("beta") == "active" && pair.beta.peer_state("alpha") == "active"
@@ -127,7 +127,7 @@ impl InteropPair {
         assert!(age > since, "Apache was restarted {age:?} ago\n{}", self.logs());
     }
 
-    /// No two machines have held an address at once since `from`.
+    /// Asserts that the two nodes have never held the same service address at once since `from`.
     pub fn assert_single_holder(&self, from: Instant) {
         for holders in [&self.holders, &self.second] {
             assert_eq!(holders.split_brain_time(from, Instant::now()).unwrap(), Duration::ZERO, "{}", self.logs());

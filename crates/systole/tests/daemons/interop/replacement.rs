@@ -24,7 +24,7 @@ fn no_outage_of_a_replacement_lasts_a_deadtime() {
     }
 }
 
-/// Returns the longest outage.
+/// Replaces the daemon on one node after the other, and returns the longest outage that the client saw.
 fn replace_daemons(kinds: Kinds) -> Duration {
     let (old, new) = kinds;
     let mut pair = pair((old, old), &InteropConfig::default());
@@ -79,7 +79,7 @@ fn change(pair: &mut InteropPair, name: &str, new: DaemonKind) {
     pair.wait_until_quiet();
 }
 
-/// The nodes whose pages the client saw, in order.
+/// Returns the nodes that have answered the client's HTTP requests since `from`, in order.
 fn moves(pair: &InteropPair, from: Instant) -> Vec<String> {
     pair.prober.query(|seen| {
         let good =

@@ -1,4 +1,4 @@
-//! Sequence numbers in a mixed pair: lost messages are retransmitted, and all are acknowledged.
+//! Sequence numbers between Heartbeat and Systole: lost messages are retransmitted, and every message is acknowledged.
 
 use super::files::InteropConfig;
 use super::joining::join;
@@ -28,7 +28,7 @@ pub fn losses(kinds: Kinds) {
     if kinds != (DaemonKind::Systole, DaemonKind::Systole) {
         pair.wait("holes filled on both sides", |pair| filled(&pair.alpha) && filled(&pair.beta));
     }
-    // This would overflow Heartbeat's queue if the acknowledgements stopped.
+    // Wait for enough frames to overflow Heartbeat's retransmission queue if its peer had stopped acknowledging them.
     let start = pair.capture.frames().len();
     pair.wait("800 frames", |pair| pair.capture.frames().len() > start + 800);
     for member in [&pair.alpha, &pair.beta] {
@@ -46,8 +46,8 @@ pub fn serial_alone(kinds: Kinds) {
     join(kinds, &InteropConfig { media: "serial /dev/ttyS0\n", ..InteropConfig::default() }, &["/dev/ttyS0"]);
 }
 
-/// The standby is killed and restarted within deadtime. The peer recognises the new incarnation and answers its startup
-/// requests.
+/// The standby's daemon is killed and restarted within deadtime. The active node recognises the restart and answers the
+/// new daemon's startup requests.
 pub fn restarted_at_once(kinds: Kinds) {
     let mut pair = pair(kinds, &InteropConfig::default());
     pair.up();

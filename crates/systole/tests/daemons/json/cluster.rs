@@ -1,4 +1,5 @@
-//! A lab pair with JSON logs, which samples the program's outputs once they show a given state.
+//! A two-node test cluster that collects samples of Systole's JSON outputs, each taken once the output shows an
+//! expected state.
 
 use super::shape::flatten;
 use super::{Outputs, parse, program};
@@ -12,13 +13,15 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 use systole_lab::{LabPair, MachineSpec, PairOptions, PairSide, StopSignal, TestPermit};
 
-/// Generous, because it only guards against hangs.
+/// The timeout for every wait. It is generous, because it only guards against hangs.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// The HTTP server on the client. `/hook` accepts notifications, `/state` is a power switch that is on, and the rest fails.
+/// A mock HTTP server on the client machine. `/hook` accepts notifications, `/state` imitates a power switch that is
+/// on, and all other paths fail.
 pub const SERVER: &str = "http://192.168.1.100:8080";
 const PORT: u16 = 8080;
 pub const AUTHKEYS: &str = "auth 1\n1 sha1 a-secret-of-the-test\n2 sha1 the-second-key-of-the-test\n";
-/// `mock::NAME` is a service that obeys the files `/var/NAME.slow`, `.broken` and `.stuck`.
+/// The script of the service `mock::NAME`. Its start waits while `/var/NAME.slow` exists and fails if
+/// `/var/NAME.broken` does. Its stop fails if `/var/NAME.stuck` exists.
 const MOCK: &str = r#"#!/bin/sh
 case $2 in
 start) while [ -e "/var/$1.slow" ]; do sleep 0.1; done; [ ! -e "/var/$1.broken" ] && touch "/run/$1.runs" ;;
@@ -30,13 +33,14 @@ esac
 pub struct SampledCluster {
     pub pair: LabPair<TestNode>,
     server: TcpListener,
-    /// The bodies that `/hook` has received.
+    /// The JSON notifications that the daemons have posted to the mock webhook.
     pub posted: RefCell<Vec<Value>>,
     outputs: RefCell<Outputs>,
     _turn: TestPermit,
 }
 
-/// Tests a condition: `PATH` needs a value other than null there, `PATH=JSON` that value, and `!` negates either.
+/// Tests a condition on flattened JSON. `PATH` requires a non-null value at that path, `PATH=JSON` requires the given
+/// value, and a leading `!` negates either.
 fn holds(condition: &str, values: &[(String, &Value)]) -> bool {
     if let Some(negated) = condition.strip_prefix('!') {
         return !holds(negated, values);
@@ -98,14 +102,14 @@ impl SampledCluster {
         TestNode::new(node)
     }
 
-    /// Waits until one of the `candidates` meets all conditions, which blanks separate, and returns it.
-    /// The HTTP server answers only during this call.
+    /// Polls `candidates` until one of its values meets all the space-separated `conditions`, and returns that value.
+    /// The mock HTTP server answers requests only during this call.
     #[track_caller]
     pub fn wait(&self, conditions: &str, mut candidates: impl FnMut() -> Vec<Value>) -> Value {
         let mut last = Value::Null;
         let found = self.pair.until(conditions, |_| {
             while let Ok((stream, _)) = self.server.accept() {
-                // A client that has given up will ask again.
+                // Ignore errors: an HTTP client that has timed out will repeat its request.
                 let _ = self.serve(&stream);
             }
             Ok(candidates().into_iter().find(|value| {
@@ -144,13 +148,13 @@ impl SampledCluster {
         self.wait(conditions, || run().iter().map(|out| parse(out)).collect())
     }
 
-    /// Samples the whole output of a command.
+    /// Waits until the JSON output of `command` meets `conditions`, and keeps the whole output as a sample.
     #[track_caller]
     pub fn sample(&self, side: PairSide, command: &'static str, conditions: &str) {
         self.sample_parts(side, command, &[""], conditions);
     }
 
-    /// Samples these paths of the output of a command.
+    /// Waits until the JSON output of `command` meets `conditions`, and keeps only the key paths in `parts` as samples.
     #[track_caller]
     pub fn sample_parts(&self, side: PairSide, command: &'static str, parts: &[&'static str], conditions: &str) {
         let value = self.poll(self.pair.at(side), command, conditions);
@@ -159,13 +163,14 @@ impl SampledCluster {
         }
     }
 
-    /// Samples the first log line that meets the conditions. Other lines may be there by timing alone.
+    /// Keeps the first JSON log line that meets `conditions` as a sample. The other lines are ignored, because they
+    /// vary with timing.
     #[track_caller]
     pub fn sample_log(&self, side: PairSide, conditions: &str) {
         self.add("daemon-log", self.wait(conditions, || json_lines(&self.pair.at(side).daemon_log(), "")));
     }
 
-    /// Samples the first log line of each of these events, which blanks separate.
+    /// Keeps the first JSON log line of each event as a sample. `events` is a space-separated list of event names.
     #[track_caller]
     pub fn sample_events(&self, side: PairSide, events: &str) {
         for event in events.split_whitespace() {

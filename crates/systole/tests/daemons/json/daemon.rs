@@ -1,5 +1,5 @@
-//! Scenarios with real daemons. The first samples every output in full; the others add parts that only appear with a
-//! feature or a failure. A sample's conditions must pin down everything in it that could depend on timing.
+//! Collects samples of JSON output from real daemons. The first test samples every output in full; the others add keys
+//! that appear only with a feature or a failure. Each sample must wait for all of its values that depend on timing.
 
 use super::cluster::{SERVER, SampledCluster, json_lines, start};
 use super::parse;
@@ -8,9 +8,9 @@ use systole_lab::PairSide::{Alpha, Beta};
 use systole_lab::{LabProcess, PairSide, require_program};
 
 const SHOP: &str = "alpha 192.168.1.236/24/eth0 mock::shop\n#@ name=shop\n";
-/// A stall of the machine must not count as the death of a node.
+/// Disables fast failure detection, so that a brief pause of the test machine does not get a node declared dead.
 const DEADTIME_ONLY: &str = "#@ fastdead off\n";
-/// Every link is up, and both nodes have sent their version and their keys.
+/// Conditions on the status JSON: every link is up, and each node's version and key information have arrived.
 const JOINED: &str = "nodes[].hears_us=true !nodes[].links[].up=false !nodes[].version=null !nodes[].keys=null";
 const RUNNING: &str = r#"groups[].here="running" groups[].period.on"#;
 const WEB: &str = "http://127.0.0.1:6940";
@@ -19,7 +19,7 @@ fn start_both(cluster: &mut SampledCluster) {
     cluster.pair.both_mut().into_iter().for_each(start);
 }
 
-/// Waits until a node reports this state, without taking a sample.
+/// Waits until the node's `status --json` meets `conditions`, without keeping the output as a sample.
 #[track_caller]
 fn reach(cluster: &SampledCluster, side: PairSide, conditions: &str) {
     cluster.poll(cluster.pair.at(side), "status", conditions);
@@ -175,7 +175,8 @@ fn an_address_conflict_a_partition_and_a_restart() {
     let keys = format!("{JOINED} {RUNNING} nodes[].keys.next protection.open");
     cluster.sample_parts(Alpha, "status", &["nodes[].keys", "protection"], &keys);
 
-    // The client uses the service address, so its ARP request for an unused address shows the conflict.
+    // Cause an address conflict: the client takes the service address too, and sends an ARP request from it that alpha
+    // sees.
     cluster.pair.client.run("ip address add 192.168.1.236/32 dev eth0").unwrap();
     cluster.pair.client.run("curl -sm 0.5 --interface 192.168.1.236 http://192.168.1.99/").unwrap_err();
     cluster.sample_parts(Alpha, "status", &["rivals"], "rivals[].address");
@@ -197,7 +198,8 @@ fn an_address_conflict_a_partition_and_a_restart() {
     cluster.verify();
 }
 
-/// A replica whose `fit` prints `/var/fit`. Without that file, `fit` and `rejoin` fail.
+/// A mock replica script. Its `fit` action (the replication state) prints `/var/fit`; without that file, `fit` and
+/// `rejoin` fail.
 const REPLICA: &str = r#"#!/bin/sh
 # systole: copy
 case $1 in
@@ -249,7 +251,7 @@ fn a_replica_with_a_witness() {
     cluster.sample_parts(Alpha, "status", &["voices.voices[].trouble"], pair_rule);
     start(&mut pi);
     [Alpha, Beta].into_iter().for_each(|side| reach(&cluster, side, quorum));
-    // The witness excludes a node only when its peer has a group to take over.
+    // Wait until beta runs a group: the witness votes a failed node out only if its peer has a group to take over.
     cluster.poll(&cluster.pair.beta, "why mock::web", r#"groups[].here="running""#);
     cluster.pair.beta.power_cut();
     cluster.sample_parts(Alpha, "status", &["voices.voices[].out"], "voices.voices[].out");

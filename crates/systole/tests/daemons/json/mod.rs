@@ -14,10 +14,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use store::ShapeStore;
 
-/// Names a program that the scenarios run instead of this build, to record the shapes that its version lacks.
+/// The environment variable that names another `systole` executable to run instead of this build. The tests then record
+/// the JSON keys and types of that version, where they are not recorded yet.
 const RECORD: &str = "SYSTOLE_RECORD_JSON";
 const THIS_BUILD: &str = env!("CARGO_BIN_EXE_systole");
-/// One name for each test, to check that every recorded file is still in use.
+/// The names of all JSON test scenarios, used to check that every recorded file still belongs to a test.
 const SCENARIOS: [&str; 10] =
     ["check", "decode", "plan", "rehearse", "pair", "services", "network", "partition", "replica", "fence"];
 
@@ -42,7 +43,8 @@ fn parse(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("invalid JSON ({error}): {text}"))
 }
 
-/// The samples that one scenario has collected, by the name of the output. That name begins with the command.
+/// The JSON samples that one test has collected, by output name. A name begins with its command, as in
+/// `check-diagnostic`.
 struct Outputs {
     scenario: &'static str,
     samples: BTreeMap<&'static str, Vec<JsonSample>>,
@@ -58,7 +60,7 @@ impl Outputs {
         self.add_part(output, "", value);
     }
 
-    /// Adds only what lies at or below the path `part`, for a state in which the rest depends on timing.
+    /// Adds a JSON sample of which only the subtree at the path `part` is compared, because the rest depends on timing.
     fn add_part(&mut self, output: &'static str, part: &'static str, value: Value) {
         self.samples.entry(output).or_default().push(JsonSample { value, part });
     }
@@ -90,7 +92,7 @@ fn json_commands(parent: &Value, prefix: &str, found: &mut BTreeSet<String>) {
 #[test]
 fn every_command_that_offers_json_has_a_recorded_shape() {
     let definitions = parse(&stdout(THIS_BUILD.as_ref(), &["definitions"]));
-    // The second program, systoled, is `systole daemon`.
+    // Search only the first executable, `systole`. The second, `systoled`, is the same as `systole daemon`.
     let mut commands = BTreeSet::new();
     json_commands(&definitions["commands"][0], "", &mut commands);
     for known in ["status", "check", "decode", "daemon"] {

@@ -1,11 +1,12 @@
-//! Stores recorded shapes as `VERSION/OUTPUT.SCENARIO.txt`, using the version that the recorded program prints.
+//! Stores the shape (key paths and types) of each JSON output as `VERSION/OUTPUT.SCENARIO.txt`, under the version that
+//! produced it.
 
 use super::shape::{JsonSample, JsonShape};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The shapes of one scenario, by the name of the output.
+/// The key paths and types of each JSON output of one test scenario, by output name.
 pub type Shapes = BTreeMap<&'static str, JsonShape>;
 
 pub struct ShapeStore {
@@ -41,7 +42,8 @@ impl ShapeStore {
         entries(&self.root).iter().flat_map(|version| entries(version)).map(file).collect()
     }
 
-    /// Writes the files that this version lacks. An existing file is never replaced: it holds what a release promised.
+    /// Writes the JSON shapes that are not yet recorded for `version`. An existing file is never replaced, because
+    /// later versions must stay compatible with it.
     pub fn record(&self, version: &str, scenario: &str, shapes: &Shapes) {
         let directory = self.root.join(version);
         fs::create_dir_all(&directory).unwrap();

@@ -1,4 +1,5 @@
-//! Recordings of a real pair replay to the same decisions, across a failover, a failback, a switchover and a crash.
+//! Replaying the recorded inputs of real daemons reproduces their decisions, across a failover, a failback, a
+//! switchover and a crash.
 use crate::pair::{HARESOURCES, kill, relaxed_pair};
 use std::path::PathBuf;
 use std::process::Command;

@@ -4,7 +4,7 @@ use crate::pair::{HARESOURCES, TestPair, relaxed_pair, write};
 use std::time::Instant;
 use systole_lab::PairSide;
 
-/// The three steps of docs/security.md, on one node after the other.
+/// Changes the authentication key in the three steps that docs/security.md describes, on one node after the other.
 #[test]
 fn keys_are_changed_while_both_nodes_beat_on() {
     let mut pair = relaxed_pair("on", HARESOURCES);
@@ -26,7 +26,7 @@ fn keys_are_changed_while_both_nodes_beat_on() {
             assert!(member.systole(&["status", "--verbose"]).out.contains(proves), "{output:?}");
         }
     }
-    // Keys that others could read are not taken.
+    // A reload is refused if other users can read the authkeys file.
     write(&pair.alpha.node, "authkeys", &format!("auth 2\n{new}"), 0o644);
     let output = pair.alpha.systole(&["reload"]);
     assert!(output.code() == Some(1) && output.err.contains("authkeys"), "{output:?}");
@@ -37,7 +37,8 @@ fn keys_are_changed_while_both_nodes_beat_on() {
     assert!(!output.contains("refused (") && !output.contains("Late heartbeat"), "{output}");
 }
 
-/// After a reboot the node would use the edited files, or fail to start.
+/// Configuration files that were edited but not reloaded are reported as a problem: after a reboot the node would use
+/// them, or fail to start.
 #[test]
 fn changed_files_are_a_finding_until_reloaded() {
     let mut pair = relaxed_pair("on", HARESOURCES);

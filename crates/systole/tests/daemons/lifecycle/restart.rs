@@ -1,14 +1,16 @@
-//! A daemon that is killed or restarted, and returns within the address lifetime, moves nothing.
+//! Killing or restarting a daemon causes no failover, provided that it is back before the kernel expires the service
+//! address.
 use crate::pair::{HARESOURCES, Lifetime, TIMEOUT, TestPair, pair, relaxed_pair, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// A lifetime of 13 s, which is enough to start a daemon on a busy machine.
+/// Returns a pair whose service address expires after 13 s without renewal, which is enough to restart a daemon on a
+/// busy machine.
 fn slow_pair() -> TestPair {
     pair("on", HARESOURCES).with_times(15, 60)
 }
 
-/// `systole restart` on alpha; its daemon is gone afterwards.
+/// Runs `systole restart` on alpha and waits for the daemon to exit. Does not start a new daemon.
 fn restart(pair: &mut TestPair, within: &str) {
     let output = pair.when_ready(&pair.alpha, &["restart", "--within", within]);
     assert!(output.out.contains(&format!("beta waits up to {within} s")), "{output:?}");
@@ -65,7 +67,7 @@ fn restarted_node_releases_a_group_that_failed_over() {
     let from = Instant::now();
     pair.alpha.kill_daemon();
     pair.wait_for_response("beta", from);
-    // Somebody puts the address back with a lifetime, as if it had never gone.
+    // Add the service address to alpha again by hand, so that the next daemon finds it as if it had never expired.
     pair.alpha.node.silence(true).unwrap();
     pair.alpha
         .node
@@ -81,14 +83,15 @@ fn restarted_node_releases_a_group_that_failed_over() {
     pair.wait_until_both_active();
 }
 
-/// The tutorial's promise for an upgrade: not one request is lost, for longer than deadtime without a daemon.
-/// `usual` waits until the next daemon has given the address its usual lifetime.
+/// Asserts that a planned restart loses no client request, even if the daemon is down for longer than deadtime. `usual`
+/// must wait until the new daemon has reset the service address to its normal lifetime.
 fn nothing_is_missed(mut pair: TestPair, usual: impl FnOnce(&TestPair)) {
     pair.up();
     let from = pair.use_tolerant_client();
     let apache = pair.alpha.apache_main();
     restart(&mut pair, "60");
-    // Longer than deadtime, and over before beta stops waiting.
+    // During the restart, the service address must outlast deadtime, but expire before beta stops waiting and takes
+    // over.
     pair.wait("the lifetime for the restart", |pair| Ok(matches!(pair.alpha.lifetime(), Lifetime::Seconds(11..=57))));
     let status = pair.beta.systole(&["status", "--verbose"]);
     assert!(status.out.contains("restarting, back within"), "{status:?}");
@@ -116,7 +119,7 @@ fn planned_restart_longer_than_deadtime_loses_no_request() {
     });
 }
 
-/// A permanent address gets a lifetime during the restart, and becomes permanent again once it is adopted.
+/// A permanent service address gets an expiry time during the restart, and the new daemon makes it permanent again.
 #[test]
 fn where_addresses_do_not_expire_a_planned_restart_keeps_them_too() {
     nothing_is_missed(relaxed_pair("on", HARESOURCES).with_line("#@ expire off"), |pair| {
@@ -126,7 +129,8 @@ fn where_addresses_do_not_expire_a_planned_restart_keeps_them_too() {
 
 #[test]
 fn group_fails_over_when_a_planned_restart_times_out() {
-    // A failover that waited for initdead would come too late for the test. The exact moment: scenarios/restart-never-comes-back.
+    // Initdead is 600 s, so the test times out if the failover waits for it. scenarios/restart-never-comes-back checks
+    // the exact timing.
     let mut pair = pair("on", HARESOURCES).with_times(5, 600);
     pair.up();
     let from = Instant::now();

@@ -6,12 +6,13 @@ use crate::lifecycle::unit::{
 };
 
 const HARESOURCES: &str = "throwaway IPaddr2::192.168.1.50/24/eth0:0 systemd:haproxy.service\n";
-/// What `systemctl edit` writes.
+/// A unit override, as `systemctl edit` writes it, that moves the configuration directory to /srv/ha.
 const ELSEWHERE: &str = "[Service]\nExecStart=\nExecStart=/usr/sbin/systoled --log syslog --config-dir /srv/ha\n";
-/// The machine comes up with the node enabled.
+/// A systemd drop-in that starts `systoled` at boot, as if its unit were enabled.
 const ENABLED: &str = "[Unit]\nWants=systoled.service\n";
 
-/// The address lasts long enough for a planned restart on a busy machine.
+/// An ha.cf with a long deadtime, so that the service address does not expire during a planned restart on a busy
+/// machine.
 const PATIENT: &str = "keepalive 200ms\nwarntime 6\ndeadtime 12\ninitdead 12\nbcast eth0\nauto_failback on\n\
                        logfile /var/log/ha-log\nnode throwaway other\n";
 
@@ -76,7 +77,8 @@ fn a_unit_that_names_another_directory_starts_there_and_all_commands_follow_it()
         "{text}"
     );
 
-    // The default directory is still empty. The next start would fail, so the restart is refused.
+    // Without the unit override, the next daemon would find no configuration in /etc/ha.d, so `systole restart`
+    // refuses.
     run_ok(&systemd, "rm /etc/systemd/system/systoled.service.d/override.conf");
     run_ok(&systemd, "systemctl daemon-reload");
     let (code, text) = shown(&systemd, "systole restart");

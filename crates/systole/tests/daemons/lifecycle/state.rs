@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 const STATE: &str = "/var/lib/heartbeat";
 const FILES: [&str; 4] = ["hb_generation", "hb_uuid", "life", "peers"];
 
-/// Its daemons look at their state directory each second.
+/// Returns a pair whose daemons check their state directory every second.
 fn pair() -> TestPair {
     let mut pair = relaxed_pair("off", HARESOURCES);
     pair.set_timer("state-check", Duration::from_secs(1));
@@ -47,7 +47,7 @@ fn full_or_read_only_state_directory_does_not_block_service() {
     assert_eq!(moved.code(), Some(0), "{}{}", moved.err, pair.logs());
     pair.wait_until_serving("beta");
     pair.assert_single_holder(from);
-    // Freeing space is enough, without a restart.
+    // Once the state directories are writable again, the daemons write their files without being restarted.
     pair.alpha.sh(&format!("rm {STATE}/fill; mount -o remount,size=1m {STATE}"));
     pair.beta.sh(&format!("mount -o remount,rw {STATE}"));
     pair.wait("all files of both", |pair| {
@@ -83,7 +83,8 @@ fn a_directory_that_is_removed_or_set_back_under_a_running_node_is_written_again
     pair.alpha.sh(&format!("rm {STATE}/life; printf '%15d\\n' 900 >{STATE}/hb_generation"));
     pair.wait("the generation in force", |pair| Ok(generation(&pair.alpha) == first));
     pair.assert_undisturbed("alpha", from);
-    // After a restart without state, the generation still grows because it is based on the clock.
+    // The generation number must grow with every daemon start. It does so even if the state is deleted, because it is
+    // based on the clock.
     pair.beta.stop();
     let last = generation(&pair.beta);
     assert!(last > 0, "{}", pair.logs());

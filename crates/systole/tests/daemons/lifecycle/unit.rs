@@ -11,10 +11,11 @@ pub const HA_CF: &str = "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 4\nud
 
 pub const AUTHKEYS: &str = "auth 1\n1 sha1 a-secret-of-the-test\n";
 
-/// Drops the default dependencies. The stop timeout is below Systole's own 60 s, so a stop that waits for that fails.
+/// A drop-in for systoled.service that removes the default dependencies. Its stop timeout is below Systole's own 60 s
+/// timeout, so a stop that runs into Systole's timeout fails.
 const DROP_IN: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nStandardError=append:/run/said\nTimeoutStopSec=40\n";
 
-/// What the resources of the tests run.
+/// A dummy systemd service for Systole to manage as a resource.
 const MANAGED: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=exec\nExecStart=/bin/sleep infinity\n";
 
 pub fn boot() -> Throwaway {
@@ -25,7 +26,7 @@ pub fn boot_with(ha_cf: &str, haresources: &str) -> Throwaway {
     boot_with_files(ha_cf, haresources, &[])
 }
 
-/// Boots with further files.
+/// Boots a test systemd with Systole's configuration and the additional files in `others`.
 pub fn boot_with_files(ha_cf: &str, haresources: &str, others: &[(&str, &str)]) -> Throwaway {
     let files = [("/etc/ha.d/ha.cf", ha_cf), ("/etc/ha.d/haresources", haresources), ("/etc/ha.d/authkeys", AUTHKEYS)];
     let systemd = boot_without_files(&[&files[..], others].concat());
@@ -33,7 +34,8 @@ pub fn boot_with_files(ha_cf: &str, haresources: &str, others: &[(&str, &str)]) 
     systemd
 }
 
-/// The unit, and a service to be managed.
+/// Boots a test systemd with the packaged unit, a dummy service and the files in `others`, but no default Systole
+/// configuration.
 pub fn boot_without_files(others: &[(&str, &str)]) -> Throwaway {
     let files = [
         ("/etc/systemd/system/systoled.service", include_str!("../../../../../packaging/systoled.service")),
@@ -152,7 +154,8 @@ fn a_planned_restart_is_finished_by_the_unit_and_leaves_the_service_alone() {
     wait_for_property(&systemd, "haproxy", "ActiveState", "active");
 
     let first = property(&systemd, "haproxy", "InvocationID");
-    // The first two commands wait for the new daemon. `systemctl reload` cannot, because systemd starts it.
+    // `systole restart` and `systole reload` wait for the new daemon. `systemctl reload` cannot, because systemd itself
+    // starts that daemon.
     for (times, how) in [(1, "systole restart"), (2, "systole reload"), (3, "systemctl reload systoled")] {
         let before = unit("MainPID");
         run_ok(&systemd, how);
@@ -189,7 +192,7 @@ fn stop_and_reboot_do_not_deadlock_on_a_script_that_calls_systemctl() {
     let systemd = boot_with_files(HA_CF, "throwaway proxy\n", &files);
     run_ok(&systemd, "chmod 600 /etc/ha.d/authkeys");
     run_ok(&systemd, "chmod 755 /etc/ha.d/resource.d/proxy");
-    // The first is what an administrator types, the second what systemd does when the machine goes down.
+    // Stop the daemon in two ways: as an administrator does, and as systemd does during a reboot.
     for how in ["systemctl stop systoled", "systemctl start --job-mode=replace-irreversibly reboot.target"] {
         run_ok(&systemd, "systemctl start systoled");
         wait_for_property(&systemd, "haproxy", "ActiveState", "active");
@@ -201,7 +204,7 @@ fn stop_and_reboot_do_not_deadlock_on_a_script_that_calls_systemctl() {
     }
 }
 
-/// The other node, with a network of its own, and services that a shutdown stops as it stops ours.
+/// A systemd unit that runs the peer node's daemon, with its own network namespace, host name and directories.
 const OTHER: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nStandardOutput=append:/run/other\nKillMode=process\n\
     ExecStart=/usr/bin/unshare --net --uts /bin/sh -c 'hostname other; until ip link show eth0; do sleep 0.05; done; \
     ip link set lo up; ip addr add 192.168.1.2/24 brd + dev eth0; ip link set eth0 up; \
@@ -305,7 +308,7 @@ fn status_page_listens_as_configured_and_runs_unprivileged() {
     let user = run(&systemd, &format!("stat -c %u /proc/{}", property(&systemd, "systole-web", "MainPID"))).stdout;
     assert_ne!(String::from_utf8(user).unwrap().trim().parse::<u32>().unwrap(), 0);
 
-    // Both nodes have the same file, so one of the two addresses is never here.
+    // Both nodes share one ha.cf, so one of the two listening addresses always belongs to the other node.
     write("#@ web 192.168.1.1:6942 192.168.1.2:6942\n");
     run_ok(&systemd, "systole reload");
     assert!(

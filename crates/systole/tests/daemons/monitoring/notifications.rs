@@ -11,7 +11,8 @@ const SCRIPT: &str = "#!/bin/sh\nprintf '%s\\n===\\n' \"$HA_TEXT\" >>/var/notice
 /// How long a node waits for its peer to send a notification that both could send.
 const HEAD_START: Duration = Duration::from_secs(4);
 
-/// Installs the script that collects notifications, and shortens their delays. hands/src/notify/tests/mod.rs has the real ones in virtual time.
+/// Installs the script that collects notifications, and shortens their delays. hands/src/notify/tests/mod.rs tests the
+/// real delays.
 pub fn collect_notifications(pair: &mut TestPair) {
     pair.write("rc.d/notice", SCRIPT, 0o755);
     pair.set_timer("notification-head-start", HEAD_START);
@@ -42,7 +43,8 @@ fn titles(pair: &TestPair) -> Vec<String> {
 
 /// Starts a pair with one group named shop, and discards the notification of its start.
 fn shop(link_config: &str, failback: &str) -> TestPair {
-    // A preflight check would report a broken Apache in the middle of another story.
+    // Delay the standby's preflight check by an hour, or it would add a notification of its own when a test breaks
+    // Apache.
     shop_with_preflight(link_config, failback, Duration::from_secs(3600))
 }
 
@@ -126,7 +128,8 @@ fn failure_on_both_nodes_notifies_once_and_again_on_recovery() {
     [&pair.alpha, &pair.beta].into_iter().for_each(break_apache);
     signal(&pair.alpha.apache(), Signal::KILL);
     wait_for_notification(&pair, "shop is down: ");
-    // Both nodes try again meanwhile, and the one that left the notification to its peer decides whether to send it too.
+    // Allow time for a duplicate notification: both nodes keep trying to start Apache, and the node that has not
+    // notified decides whether it must.
     pair.idle(2 * HEAD_START).unwrap();
     assert_eq!(titles(&pair).len(), 1, "{:?}", titles(&pair));
     [&pair.alpha, &pair.beta].into_iter().for_each(repair_apache);

@@ -7,7 +7,7 @@ use crate::witness::{RELAXED_TIMES, THIRD, assert_command, pair_and_third_host};
 use std::process::Command;
 use systole_lab::{Minio, require_conda};
 
-/// Everything that curl is given is also written to /tmp/curl-input.
+/// Installs the old curl on a node, wrapped so that its input is also logged to /tmp/curl-input.
 fn install(member: &TestNode) {
     let script =
         "mkdir \"$0\" && cp -a --parents bin/curl lib/lib{curl,z,ssh2,ssl,crypto,*krb5*,k5crypto,com_err}.so* \"$0\"";

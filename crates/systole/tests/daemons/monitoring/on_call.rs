@@ -50,7 +50,8 @@ fn power_failure_gives_one_notification_and_a_merged_history() {
 const SLOW: &str = "#!/bin/sh\ncase $1 in\nstart) touch /run/begun; until [ -e /run/go ]; do sleep 0.05; done; touch /run/slow ;;\n\
                     stop) rm -f /run/slow /run/begun ;;\nstatus) [ -e /run/slow ] && echo running || echo stopped ;;\nesac\n";
 
-/// Waits until a drill may begin, and begins one on alpha that is killed while beta starts the group.
+/// Starts `systole drill` (a switchover test) on alpha once it is allowed, and kills the command while beta is starting
+/// the group.
 fn killed(pair: &mut TestPair) {
     pair.wait("a pair that may be tried", |pair| Ok(pair.alpha.systole(&["drill", "--dry-run"]).code() == Some(0)));
     pair.beta.sh("rm /run/go");
@@ -80,7 +81,7 @@ fn drill_restores_the_placement_even_if_killed() {
     assert!(pair.prober.query(|seen| seen.first(from, "beta")).is_some(), "beta never served");
     pair.wait_until_serving("alpha");
 
-    // The reader of its output goes away in the middle.
+    // Close the output pipe of `systole drill` midway, by piping it into `head`.
     pair.wait("a pair that may be tried", |pair| Ok(pair.alpha.systole(&["drill", "--dry-run"]).code() == Some(0)));
     let from = Instant::now();
     pair.alpha.node.sh("systole drill --yes | head -n 4").unwrap();
@@ -159,7 +160,7 @@ fn no_failover_happens_during_maintenance() {
     pair.wait("hands without heart", |pair| {
         Ok(pair.alpha.daemon_log().contains("Services keep running without the daemon"))
     });
-    // Longer than the lifetime of the address in the kernel, which follows from deadtime.
+    // Wait for longer than the kernel keeps a service address without renewal. That lifetime is derived from deadtime.
     pair.idle(2 * crate::pair::DEADTIME).unwrap();
     assert_eq!(pair.holders.now().unwrap(), ["alpha"], "{}", pair.logs());
     assert!(pair.alpha.apache().is_empty() && pair.beta.apache().is_empty(), "{}", pair.logs());

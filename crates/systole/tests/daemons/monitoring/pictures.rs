@@ -29,7 +29,8 @@ fn notices(pair: &TestPair) -> String {
         .join("---\n")
 }
 
-/// Waits until the first screen shows `says` and a notification contains `notified`, then saves both.
+/// Waits until the status page shows `says` without scrolling and a notification contains `notified`, then saves the
+/// page and the notifications.
 fn step(pair: &TestPair, browser: &Browser, name: &str, says: &[&str], notified: &str) {
     let begun = Instant::now();
     browser.shows(pair, says);

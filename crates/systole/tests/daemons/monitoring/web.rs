@@ -59,7 +59,8 @@ fn view_and_events_pass_each_proxy_with_the_lines_of_the_manual() {
             format!("defaults\n mode http\nfrontend in\n bind :8003\n default_backend systole\n{}\n", lines("HAProxy")),
         ),
     ];
-    // Without a daemon the events are short, and fill no buffer.
+    // Start no daemon, so that the server-sent events are too short to fill a proxy's buffer: a proxy that buffers them
+    // fails the test.
     let pair = pair("off", HARESOURCES);
     let node = &pair.alpha.node;
     let _page = node.spawn("web", &["systole", "web"]).unwrap();

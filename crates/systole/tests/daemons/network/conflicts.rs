@@ -67,14 +67,15 @@ fn prober() -> NeighbourSocket {
     NeighbourSocket::on(&Netlink::open().unwrap().interface("eth0").unwrap(), false).unwrap()
 }
 
-/// Counts the announcements of the service address that reach a machine. A round has two frames.
+/// Counts the ARP announcements of the service address that reach a machine. Each announcement consists of two frames.
 struct Announcements {
     socket: NeighbourSocket,
     frames: usize,
 }
 
 impl Announcements {
-    /// `bystander` never asks for the address, so it gets no replies that would be counted.
+    /// Starts counting on `bystander`, which must never send ARP requests for the service address: the replies would be
+    /// counted too.
     fn at(bystander: &LabNode) -> Announcements {
         Announcements { socket: in_network(bystander.pid().unwrap(), prober), frames: 0 }
     }
@@ -152,7 +153,8 @@ fn arp_probe_finds_a_silent_address_conflict() {
 #[test]
 fn dadfailed_address_is_added_again_and_the_conflict_reported() {
     let group = "alpha IPaddr2::192.168.1.236/24/eth0:0 IPv6addr::fd09::7/64/eth0 apache2\n";
-    // The kernel deletes an expiring address that fails detection, which would be repaired as an ordinary removal.
+    // Disable address expiry. The kernel deletes an expiring address that fails duplicate address detection, so the
+    // daemon would see an ordinary removal instead of a conflict.
     let mut pair = relaxed_pair("on", group).with_line("#@ expire off");
     let gamma = third(&pair);
     pair.up();
@@ -160,7 +162,8 @@ fn dadfailed_address_is_added_again_and_the_conflict_reported() {
     let from = Instant::now();
     assert_eq!(gamma.sh("ip addr add fd09::7/64 dev eth0 nodad").unwrap().code(), Some(0));
     let afresh = "printf 'addr del fd09::7/64 dev eth0\\naddr add fd09::7/64 dev eth0\\n' | ip -batch -";
-    // Suspend the daemon's hands process, which would restore the address between its removal and its re-addition.
+    // Suspend the daemon's resource-managing (hands) process, or it would restore the deleted address before the test
+    // adds it again.
     let hands = pair.alpha.hands();
     assert!(signal(&hands, Signal::STOP));
     pair.alpha.sh(afresh);
@@ -183,7 +186,7 @@ fn dadfailed_address_is_added_again_and_the_conflict_reported() {
 
 #[test]
 fn proxy_arp_is_reported_and_does_not_block_a_failover() {
-    // A failover that waited for initdead would come too late for the test.
+    // Initdead is 600 s, so the test times out if the failover waits for it.
     let mut pair = pair("on", HARESOURCES).with_times(5, 600);
     let gamma = third(&pair);
     let mac = mac_of(&gamma);

@@ -1,31 +1,33 @@
-//! Switchovers of a warm group with real daemons and Apache: no client loses a connection.
+//! Switchovers in which Apache runs on both nodes (`warm=yes`) and only the address moves: no client loses a
+//! connection.
 use crate::pair::{ADDRESS, TIMEOUT, TestPair, pair};
 use rustix::process::Signal;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 use systole_lab::{Download, HttpProber, require_program};
 
-/// Lasts for 150 s at the pace of the slow client.
+/// The size in bytes of the test file, which takes the slow client 150 s to download.
 const SIZE: usize = 30_000_000;
 
-/// One group has an address of either family.
+/// A resource group with both an IPv4 and an IPv6 service address.
 const GROUP: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 IPv6addr::fd00::236/64/eth0 apache2\n#@ warm=yes\n";
 const SIX: Ipv6Addr = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 0x236);
 
 /// Lists the routes and rules that the previously active node keeps while it drains connections.
 const LEFT: &str = "ip route show table local proto 115 && ip -6 route show table local proto 115 && nft list tables";
 
-/// Starts a warm pair in which each node serves a different large file.
+/// Starts a pair with Apache running on both nodes, each serving a different large file.
 fn warm_pair() -> TestPair {
-    // The old active node answers this probe from user space for IPv6, which a busy machine delays beyond the usual 30 ms.
-    // Not much longer, because each move waits for up to two thirds of it for each address family.
+    // In a switchover, the new active node probes for the old one, whose IPv6 reply comes from user space and can miss
+    // the default 30 ms on a busy machine. Keep the timeout modest: each move waits up to two thirds of it per address
+    // family.
     warm_pair_probing_for(Duration::from_millis(1200))
 }
 
 fn warm_pair_probing_for(span: Duration) -> TestPair {
     require_program("nft");
-    // The busy client loads the machine, so use timeouts that neither expire an address nor declare the hands process
-    // hung.
+    // The test client loads the machine. Use long timeouts, so that no service address expires and no daemon process is
+    // declared hung.
     let mut pair = pair("on", GROUP).with_times(20, 60);
     pair.set_timer("handover-probe", span);
     pair.client.run("ip address add fd00::100/64 dev eth0 nodad").unwrap();
@@ -141,7 +143,7 @@ fn flush_neighbours_while_draining(address: IpAddr) {
     let moved = Instant::now();
     // Keep incomplete entries, because flushing them drops the packets that wait for resolution.
     let forget = "ip neighbour flush dev eth0 nud reachable nud stale nud delay nud probe";
-    // Few rounds: the new active node forwards the download for a minute only.
+    // Flush only five times, because the new active node forwards the download to the old one for just a minute.
     for _ in 0..5 {
         pair.alpha.sh(forget);
         pair.client.run(forget).unwrap();
@@ -161,7 +163,7 @@ fn flush_neighbours_while_draining(address: IpAddr) {
     nothing_lost(&pair, &prober, repeated);
     pair.assert_single_holder(from);
     assert!(!pair.logs().contains("also answers"), "{}", pair.logs());
-    // Draining ends with the last connection.
+    // Once its last connection has closed, alpha removes the routes and rules that it kept for draining.
     pair.wait("the end of it", |pair| Ok(pair.alpha.sh(LEFT).is_empty()));
 }
 

@@ -3,7 +3,7 @@
 use crate::pair::{HARESOURCES, TestPair, pair_with_links};
 use crate::witness::{THIRD, TIMES, pair_and_third_host};
 
-/// The nodes name each other by a name that only /etc/hosts could resolve.
+/// Returns a pair whose unicast link addresses the peer by host name, with /etc/hosts as the only resolver.
 fn pair_by_name() -> TestPair {
     let pair = pair_with_links("ucast eth0 peer.test\n", "on", HARESOURCES);
     for member in pair.both() {

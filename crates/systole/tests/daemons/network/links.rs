@@ -3,7 +3,8 @@ use crate::pair::{HARESOURCES, TestNode, TestPair, pair_with_links};
 use std::time::Instant;
 use systole_lab::status::LocalLinkJson;
 
-/// Uses a deadtime that lets the addresses survive a stall, but still detects a dead link quickly.
+/// Returns a pair with the given links. Its 5 s deadtime lets service addresses survive a brief pause of the test
+/// machine, but still detects a dead link quickly.
 fn over(link_config: &str, auto_failback: &str, haresources: &str) -> TestPair {
     pair_with_links(link_config, auto_failback, haresources).with_times(5, 60)
 }
@@ -12,7 +13,7 @@ fn medium(member: &TestNode, link: &str) -> Option<LocalLinkJson> {
     member.live_status().media.into_iter().find(|medium| medium.link == link)
 }
 
-/// Starts both and waits until each hears the other on `link`.
+/// Starts both daemons and waits until each receives the other's heartbeats on `link`.
 fn meet(pair: &mut TestPair, link: &str) {
     for (member, address) in [(&pair.alpha, "fd00::1/64"), (&pair.beta, "fd00::2/64")] {
         member
@@ -136,7 +137,7 @@ fn a_stuck_serial_line_delays_no_beat_elsewhere() {
     pair.wait("and to be heard", |pair| Ok(pair.beta.link_up("alpha", "/dev/ttyS0")));
 }
 
-/// Returns true if both nodes report this state for all ping nodes.
+/// Returns true if both nodes report every ping node as reachable or, if `alive` is false, as unreachable.
 fn reached(pair: &TestPair, alive: bool) -> bool {
     let all = [&pair.alpha, &pair.beta].map(|member| member.status().pings);
     all.iter().all(|pings| pings.len() == 2 && pings.iter().all(|ping| ping.alive == alive))

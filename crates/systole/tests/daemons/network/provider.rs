@@ -12,16 +12,19 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 const FLOATING: &str = "203.0.113.10";
-/// The provider's numbers for the two servers. One begins like the other.
+/// The provider's IDs for the two servers. One is a prefix of the other, to catch a script that matches only part of an
+/// ID.
 const ALPHA: u64 = 42;
 const BETA: u64 = 421;
 
-/// The provider's router, which is the client of the lab, and its API.
+/// A mock hosting provider: an API that assigns the floating address, and a router, played by the test's client
+/// machine.
 #[derive(Default)]
 struct Provider {
     router: u32,
     server: Option<u64>,
-    /// The next assignment is refused, as while another one is under way.
+    /// Whether the API refuses the next request to assign the floating address, as if another assignment were in
+    /// progress.
     locked: bool,
     /// While the API is down: the number of requests that it has failed.
     down: Option<u32>,
@@ -90,7 +93,7 @@ impl Provider {
     }
 }
 
-/// A pair with the files of the page. Only the API's host differs.
+/// Returns a pair set up with the script and settings from docs/providers.md, with the API's URL pointing at the mock.
 fn rented() -> TestPair {
     systole_lab::require_program("curl");
     let page = document("docs/providers.md");
@@ -124,7 +127,8 @@ fn the_script_of_the_manual_keeps_the_route_with_the_group() {
     pair.wait_for_response("alpha", Instant::now());
     provider().down = None;
 
-    // A split brain can leave the route with the node that yields.
+    // Route the floating address to the standby, as can happen after a split brain. The active node must take the route
+    // back.
     provider().assign(BETA);
     pair.wait("alpha to take the route back", |_| Ok(provider().server == Some(ALPHA)));
     pair.wait_for_response("alpha", Instant::now());

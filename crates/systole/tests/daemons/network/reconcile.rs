@@ -69,7 +69,7 @@ fn lost_routes_are_named_and_that_of_the_address_is_put_back() {
     let mut pair = relaxed_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
-    // The client is a neighbour: without that route it gets no page.
+    // The flush also removes the route to the local subnet, without which alpha cannot answer the client.
     pair.alpha.sh("ip route flush dev eth0");
     let findings = |pair: &TestPair| pair.alpha.cli_status()["troubles"].to_string();
     pair.wait("alpha to name the default route", |pair| {

@@ -14,13 +14,13 @@ pub enum Lifetime {
 }
 
 impl TestPair {
-    /// Waits for a log line. The hands process writes it some time after its effect can be seen.
+    /// Waits until the node's log contains `text`. A line may be written some time after the event that it describes.
     #[track_caller]
     pub fn wait_for_log(&self, member: &TestNode, text: &str) {
         self.wait(&format!("{} to log {text:?}", member.name()), |_| Ok(member.daemon_log().contains(text)));
     }
 
-    /// Waits until the reason for the first group's state on that node contains `text`.
+    /// Waits until the status of `member` explains the state of its first group with a reason that contains `text`.
     #[track_caller]
     pub fn wait_for_reason(&self, member: &TestNode, text: &str) {
         self.wait(&format!("{} to give the reason {text:?}", member.name()), |_| Ok(member.why().contains(text)));
@@ -38,7 +38,8 @@ impl TestPair {
         healthy.unwrap_or_else(|error| panic!("{last}\n{error:#}"));
     }
 
-    /// Waits until that node has finished the start of the first group. Until then the node that ran it before can cancel the failover.
+    /// Waits until `member` has finished starting its first group. Until then, the previously active node can cancel
+    /// the failover.
     #[track_caller]
     pub fn wait_until_started(&self, member: &TestNode) {
         self.wait(&format!("{} to finish its start", member.name()), |_| Ok(member.status().group().here == "running"));
@@ -71,7 +72,8 @@ impl TestPair {
         });
     }
 
-    /// Waits until that node renews the service address, and returns the seconds that are left then.
+    /// Waits until `member` renews the kernel's expiry time of the service address, and returns the new lifetime in
+    /// seconds.
     #[track_caller]
     pub fn wait_for_renewal(&self, member: &TestNode) -> u32 {
         let mut before = u32::MAX;
@@ -90,7 +92,8 @@ impl TestPair {
         holder
     }
 
-    /// The nodes that the address has moved to since `from`, in order. `active` held it then.
+    /// Returns the nodes that the service address has moved to since `from`, in order. `active` is the node that held
+    /// it at `from`.
     pub fn moves(&self, active: &str, from: Instant) -> Vec<String> {
         let gains = self.holders.changes(from).unwrap().into_iter().filter(|(_, gained)| *gained);
         let mut holders: Vec<String> = [active.to_owned()].into_iter().chain(gains.map(|(name, _)| name)).collect();
@@ -98,8 +101,8 @@ impl TestPair {
         holders.split_off(1)
     }
 
-    /// Replaces the client by one that waits for slow answers, so that only a refused or broken request fails. Returns the moment
-    /// for [`TestPair::assert_uninterrupted`].
+    /// Replaces the HTTP client with one that waits for slow answers, so that only a refused or broken request fails.
+    /// Returns the start time to pass to [`TestPair::assert_uninterrupted`].
     pub fn use_tolerant_client(&mut self) -> Instant {
         self.prober =
             self.client.probe_with_timeout(ADDRESS, Duration::from_secs(1) / REQUESTS_PER_SECOND, TIMEOUT).unwrap();
@@ -126,7 +129,7 @@ impl TestPair {
     pub fn when_ready(&self, member: &TestNode, words: &[&str]) -> LabOutput {
         let answer = self.until(&format!("{} to be ready for {words:?}", member.name()), |_| {
             let done = member.systole(words);
-            // Released versions print "and try again".
+            // The messages of a busy node. Upgrade tests also run older releases, whose wording is "and try again".
             let busy = [
                 "then try again",
                 "and try again",
@@ -143,7 +146,8 @@ impl TestPair {
 }
 
 impl TestNode {
-    /// Waits until the daemon answers. An assertion on [`TestNode::status`] may see the empty status of one that is slow to do so.
+    /// Waits until the daemon answers, and returns its status. In contrast, [`TestNode::status`] returns an empty
+    /// status if the daemon is slow.
     #[track_caller]
     pub fn live_status(&self) -> StatusJson {
         self.until("the daemon to answer", || Some(self.status()).filter(|status| !status.nodes.is_empty()))
@@ -163,10 +167,12 @@ impl TestNode {
         main[0]
     }
 
-    /// Kills heart and hands, as the out-of-memory killer would: neither gets to release anything.
+    /// Kills both of the daemon's processes, as the out-of-memory killer would, so that neither can release any
+    /// resource.
     pub fn kill_daemon(&mut self) {
         let hands = self.hands();
-        // Stopped first: hands would react to the end of heart, and heart would replace a killed hands process.
+        // Suspend the child (hands) process first. Otherwise it would react to the death of the main process, or be
+        // replaced if it died first.
         assert!(signal(&hands, Signal::STOP), "no hands process\n{}", self.daemon_log());
         self.daemon().signal(Signal::KILL).unwrap();
         assert!(signal(&hands, Signal::KILL));

@@ -31,7 +31,7 @@ pub struct TestPair<M = TestNode> {
 pub struct TestNode {
     inner: systole_lab::DaemonNode,
     record: bool,
-    /// The value of `SYSTOLE_TEST_TIMERS` for its daemon.
+    /// The timer overrides that this node's daemon gets in the environment variable `SYSTOLE_TEST_TIMERS`.
     timers: String,
 }
 
@@ -63,8 +63,8 @@ pub fn pair(auto_failback: &str, haresources: &str) -> TestPair {
     pair_with_links(LINKS, auto_failback, haresources)
 }
 
-/// A pair for tests that do not wait for deadtime. Its addresses last 8 s; those of [`pair`] last a second, so a stall of the
-/// machine under the lab makes them expire.
+/// Returns a pair with a long deadtime, for tests that never wait for it. Its service addresses last 8 s without
+/// renewal; those of [`pair`] last 1 s, and can expire when the test machine pauses.
 pub fn relaxed_pair(auto_failback: &str, haresources: &str) -> TestPair {
     pair(auto_failback, haresources).with_times(10, 60)
 }
@@ -81,7 +81,8 @@ pub fn pair_with(ha_cf: &str) -> TestPair {
     TestPair::new(Some(TestPermit::take()), TIMEOUT, |node| configured_node(node, ha_cf, HARESOURCES))
 }
 
-/// Creates one of several pairs for a test that runs alone, with `second` client requests per second.
+/// Creates a pair without taking a `TestPermit`, for a test that runs several pairs itself. `second` is the client's
+/// requests per second.
 pub fn one_of_many(auto_failback: &str, haresources: &str, second: u32) -> TestPair {
     let mut pair =
         TestPair::new(None, TIMEOUT, |node| configured_node(node, &ha_cf(LINKS, auto_failback), haresources));
@@ -127,13 +128,14 @@ impl TestPair {
         });
     }
 
-    /// Enables or disables recording for daemons that are started later.
+    /// Sets whether daemons that are started after this call record their inputs and outputs for replay.
     pub fn record(&mut self, on: bool) {
         self.alpha.record = on;
         self.beta.record = on;
     }
 
-    /// Sets a fixed timer (see `systole_host::timer`) for the daemons that are started after this call.
+    /// Overrides the length of a built-in timer (see `systole_host::timer`) for the daemons that are started after this
+    /// call.
     pub fn set_timer(&mut self, name: &str, length: Duration) {
         for member in self.both_mut() {
             member.timers += &format!("{name}={},", length.as_millis());
@@ -228,7 +230,7 @@ impl<M: Logs> TestPair<M> {
         self.assert_single_holder(from);
         let changes = self.holders.changes(from).unwrap();
         assert!(!changes.iter().any(|(name, gained)| *gained && name != who), "{changes:?}\n{}", self.logs());
-        // A stall may just have made a short-lived address expire.
+        // Wait instead of asserting: a pause of the test machine may have let the service address expire for a moment.
         self.wait(&format!("{who} to hold the address alone"), |pair| Ok(pair.holders.now()? == [who]));
     }
 
@@ -304,7 +306,7 @@ impl TestNode {
         self.status().group().why
     }
 
-    /// Are the warm services of the first group ready for it?
+    /// Returns whether the first group's warm services, which run on the standby too, are ready on this node.
     pub fn ready(&self) -> bool {
         let group = self.status().group();
         group.is_warm() && group.fitness == "fit"
@@ -315,7 +317,8 @@ impl TestNode {
         StatusJson::read(&control_socket::status(&self.node)).unwrap()
     }
 
-    /// Returns the output of `systole status --json`, which adds findings and the protection level.
+    /// Returns the output of `systole status --json`: the daemon's raw status, plus current problems and the protection
+    /// level.
     pub fn cli_status(&self) -> serde_json::Value {
         serde_json::from_str(&self.systole(&["status", "--json"]).out).unwrap_or_default()
     }
@@ -325,7 +328,7 @@ impl TestNode {
         self.node.pids(LabProcessInfo::is_apache).unwrap()
     }
 
-    /// Returns the pid of the hands process, if it is running.
+    /// Returns the pid of the daemon's hands process, which starts and stops resources, if it is running.
     pub fn hands(&self) -> Vec<u32> {
         self.node.pids(LabProcessInfo::is_hands).unwrap()
     }

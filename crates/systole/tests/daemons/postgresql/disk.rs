@@ -7,13 +7,13 @@ use std::process::Command;
 use std::time::Instant;
 use systole_lab::{require_program, skip};
 
-/// `EXT4_IOC_SHUTDOWN`, without a last write of data or journal.
+/// Perl code that imitates a power cut: it calls `EXT4_IOC_SHUTDOWN` without flushing the data or the journal.
 const SHUT_DOWN: &str = "ioctl(STDIN, 0x8004587d, my $how = pack('I', 2)) or die $!";
 
 /// The space that docs/postgresql.md requires for an hour of failovers. With `discard`, only used blocks take memory.
 const SIZE: u64 = 6 << 30;
 
-/// A loop device. The kernel takes it away with its last user, however the test ends.
+/// A disk on a loop device. The kernel removes the device when its last user closes it, however the test ends.
 pub struct LoopDisk {
     device: File,
     place: &'static str,
@@ -62,17 +62,18 @@ impl LoopDisk {
         let mounted = File::open(format!("/proc/{}/root{}", member.node.pid().unwrap(), self.place)).unwrap();
         member.power_cut();
         let cut = Instant::now();
-        // The daemon's launcher is frozen with it, and would keep the dead file system mounted.
+        // Drop the process that launched the daemon: it is frozen along with the node, and would keep the file system
+        // mounted.
         member.daemon = None;
         run(Command::new("perl").args(["-e", SHUT_DOWN]).stdin(mounted));
         cut
     }
 
-    /// Leaves no block free, not even for root; or gives them back.
+    /// Fills the disk completely, including the blocks reserved for root. Frees the space again if `full` is false.
     pub fn fill(&self, member: &TestNode, full: bool) {
         let file = format!("{}/filler", self.place);
         let fill = format!("fallocate -l {SIZE} {file}; cat /dev/zero >{file}.rest; true");
-        // Synced, or the next power cut would bring the filler back.
+        // Sync after deleting the filler file, or the next power cut would bring it back.
         member.sh(&if full { fill } else { format!("rm -f {file} {file}.rest; sync -f {}", self.place) });
     }
 }

@@ -50,7 +50,8 @@ struct Contender {
     name: &'static str,
     site: DatabaseSite,
     whole: bool,
-    /// The clients' longest wait in each fault that hit a healthy cluster and was not short.
+    /// The clients' longest wait for a commit in each injection of a fault. Omits faults that hit an unhealthy cluster
+    /// or were repaired early.
     waits: BTreeMap<DatabaseFault, Vec<Duration>>,
     turns: u32,
     persons: u32,
@@ -85,7 +86,8 @@ impl Contender {
             let load = std::fs::read_to_string("/proc/loadavg").unwrap();
             println!("{at:>5} s  {:<46} {output}  load {}{marks}", plan.fault, load.split(' ').next().unwrap());
             self.turns += 1;
-            // Print the logs immediately, because the final ones would not show the cause.
+            // Print the logs as soon as a row number is committed twice, because the log excerpts at the end of the run
+            // would not show the cause.
             if std::mem::replace(&mut twice, self.site.rows().duplicates()) != twice {
                 println!("{} has confirmed {twice} numbers twice\n{}", self.name, self.site.logs());
             }
@@ -98,7 +100,8 @@ impl Contender {
         let one = plan.fault;
         let machine = one.machine(&self.site);
         if self.name == SYSTOLE && one == DatabaseFault(DatabaseFaultKind::PowerCut, FaultTarget::Writer) {
-            // Short outages that the peer has survived raise this timeout, up to deadtime.
+            // Print the current timeout of fast failure detection. It grows, up to deadtime, with short outages that a
+            // node has survived.
             let status = crate::support::control_socket::status(&self.site.at(1 - machine).node);
             println!("         fast failure detection: {}", status["nodes"][machine]["silence"]["pulse"]);
         }
@@ -134,7 +137,8 @@ impl Contender {
     fn heal(&mut self) {
         for attempt in 0..3 {
             let from = Instant::now();
-            // The reported health may predate the fault, so it has to hold for a while.
+            // A healthy status may date from before the fault, so require the cluster to stay healthy for eight polling
+            // intervals.
             let holds = || self.is_healthy(from) && !within(8 * POLL_INTERVAL, || !self.is_healthy(from));
             if within(HEALING, holds) {
                 return;

@@ -84,7 +84,8 @@ fn killed_primary_is_detected_between_status_checks() {
     serves_all(&site, site.primary());
     timed(&site, "server of the writer killed", killed);
 
-    // A server that is there and does not answer, as while it dies.
+    // Remove PostgreSQL's socket to imitate a dying server, which still runs but does not answer. It must be reported
+    // as stopped.
     let asked = "rm /run/postgresql/.s.PGSQL.5432; /etc/ha.d/resource.d/postgresql-replica status 2>&1; true";
     assert_eq!(site.at(1 - site.primary()).sh(asked), "stopped\n");
 }
@@ -133,7 +134,7 @@ fn stale_replica_is_promoted_only_by_force_and_lost_data_are_set_aside() {
     let aside = site.at(ALPHA).sh("ls -d /var/lib/postgresql/*/main.aside-*");
     let report = site.at(ALPHA).systole(&["status"]).out.split_whitespace().collect::<String>();
     assert!(report.contains(aside.trim()), "{report}");
-    // The operator can read the data that was set aside.
+    // Alpha's old data directory was kept as `main.aside-*`, and an operator can still read the lost rows from it.
     let look = format!(
         "cd {aside}printf 'local all all trust' >pg_hba.conf; touch postgresql.conf pg_ident.conf; rm standby.signal; \
          echo 'select count(*) from orders where n = {last}' | \

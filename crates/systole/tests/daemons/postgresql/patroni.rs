@@ -6,7 +6,8 @@ use systole_lab::NAMES;
 
 pub struct Patroni;
 
-/// `ttl` and `loop_wait` are the least that Patroni 4 allows. It gives a silent standby up as soon as Systole's script does.
+/// Returns Patroni's configuration, with the lowest `ttl` and `loop_wait` that Patroni 4 allows. The timeout for an
+/// unresponsive standby is the same as under Systole.
 fn patroni_yml(machine: usize) -> String {
     let name = NAMES[machine];
     let ip = node_address(machine);
@@ -75,7 +76,8 @@ impl ClusterManager for Patroni {
     fn set_up(&self, site: &mut DatabaseSite) {
         for machine in [ALPHA, BETA] {
             site.operator_writes(machine, "/etc/patroni.yml", &patroni_yml(machine));
-            // The clients' access rule is not counted as set-up for either product.
+            // Grant the test clients access. This line is left out of the count of set-up lines, for Patroni as for
+            // Systole.
             site.at(machine).sh("echo '    - host all postgres 192.168.1.100/32 trust' >>/etc/patroni.yml");
         }
         for machine in [THIRD, ALPHA, BETA] {
@@ -91,7 +93,7 @@ impl ClusterManager for Patroni {
         site.at(ALPHA).sh(&format!("psql '{both}' -c '{TABLE}'"));
     }
 
-    /// Both are started again when they end, as by a unit.
+    /// Starts etcd and, on the database nodes, Patroni. Each is restarted when it exits, as under systemd.
     fn boot(&self, site: &mut DatabaseSite, machine: usize) {
         let etcd = "set -a; . /etc/default/etcd; while :; do etcd --data-dir /var/lib/etcd; sleep 1; done";
         site.spawn(machine, "etcd", etcd);

@@ -18,7 +18,7 @@ use systole_lab::LabClient;
 pub const TABLE: &str = "create table orders (n bigint primary key, tag bigint)";
 /// After this long without a response, a client checks whether its query is still running.
 const RECHECK_AFTER: Duration = Duration::from_millis(100);
-/// Between two tries, and between the rows of a client that is not timed.
+/// The pause between connection attempts, and between the inserts of a client whose waiting times are not measured.
 const SLOWLY: Duration = Duration::from_millis(50);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -26,7 +26,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Copy)]
 pub struct ClientTarget {
     pub address: Ipv4Addr,
-    /// Whether the client writes at full speed and is timed. The other clients detect an illegitimate primary.
+    /// Whether the client writes at full speed and has its waiting times measured. Other clients serve only to detect a
+    /// second primary.
     pub timed: bool,
 }
 
@@ -83,7 +84,7 @@ impl Rows {
         self.book.confirmed.lock().unwrap()
     }
 
-    /// Returns whether a timed client has committed a row that it sent after `from`.
+    /// Returns whether a full-speed (`timed`) client has committed a row that it sent after `from`.
     pub fn committed_since(&self, from: Instant) -> bool {
         self.committed().iter().rev().take_while(|row| row.at > from).any(|row| row.way.timed && row.sent > from)
     }
@@ -97,7 +98,7 @@ impl Rows {
         times.windows(2).map(|pair| pair[0] - pair[1]).max().unwrap_or_default()
     }
 
-    /// How many of the rows confirmed so far the server at that address lacks.
+    /// Counts the committed rows that are missing from the server at `address`.
     pub fn missing(&self, address: Ipv4Addr) -> Result<usize> {
         let confirmed: Vec<String> = self.committed().iter().map(|row| format!("{} {}", row.number, row.tag)).collect();
         let timeout = 30 * QUERY_TIMEOUT;
@@ -126,7 +127,7 @@ impl CommitLog {
         !self.closed.load(Ordering::Relaxed)
     }
 
-    /// One connection, until it fails.
+    /// Opens one connection and inserts rows through it until it fails or the test ends.
     fn write(&self, way: ClientTarget) -> Result<()> {
         let name = format!("client {}", self.tags.fetch_add(1, Ordering::Relaxed));
         let commit = if number("CHAOS_ASYNC", 0) == 0 { "on" } else { "local" };
@@ -153,8 +154,8 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Waits while a response is possible, because a late one is a commit too. A second connection detects that the
-    /// address has moved, which would take TCP seconds.
+    /// Waits for a query's result as long as it can still arrive, because a late result is a commit too. A second
+    /// connection detects a move of the service address, which TCP would take seconds to notice.
     fn outcome(&self, session: &mut SqlSession, way: ClientTarget, name: &str) -> Result<Vec<String>> {
         let works = format!("select 1 from pg_stat_activity where application_name = '{name}' and state = 'active'");
         let mut forgotten = false;

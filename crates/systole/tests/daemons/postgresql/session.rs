@@ -4,13 +4,13 @@ use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
-/// A machine in the lab answers at once or never, so a client may try often.
+/// The connection timeout. It is short, because a test machine answers either at once or never.
 const CONNECT: Duration = Duration::from_millis(50);
 const GREETING: Duration = Duration::from_secs(2);
 
 pub struct SqlSession {
     stream: TcpStream,
-    /// What has come of the answer so far.
+    /// The bytes of the server's response that have been received but not yet parsed.
     input: Vec<u8>,
     rows: Vec<String>,
     error: Option<String>,
@@ -24,7 +24,7 @@ fn framed(kind: &[u8], body: &[u8]) -> Vec<u8> {
 }
 
 impl SqlSession {
-    /// `settings` are names and values, each ended by a zero.
+    /// Connects to PostgreSQL. `settings` holds alternating parameter names and values, each terminated by a NUL byte.
     pub fn open(address: Ipv4Addr, settings: &str) -> Result<SqlSession> {
         SqlSession::open_within(address, settings, CONNECT, GREETING)
     }

@@ -19,13 +19,13 @@ pub trait ClusterManager: Sync {
     /// Sets up a cluster with the test table. Every line that an operator would write goes through [`DatabaseSite::operator_writes`] or
     /// [`DatabaseSite::operator_runs`].
     fn set_up(&self, site: &mut DatabaseSite);
-    /// Starts what that machine starts when it boots.
+    /// Starts the programs that `machine` would run at boot.
     fn boot(&self, site: &mut DatabaseSite, machine: usize);
     /// Whether the manager reports that it could survive the loss of either node.
     fn is_healthy(&self, site: &DatabaseSite) -> bool;
     /// Returns the switchover command.
     fn switchover_command(&self, from: usize) -> String;
-    /// Applies the manual's fix for a replica that does not recover. Returns whether there is one.
+    /// Applies the documented fix for a replica that does not recover. Returns false if there is no fix to apply.
     fn repair(&self, _: &DatabaseSite) -> bool {
         false
     }
@@ -99,13 +99,13 @@ impl DatabaseSite {
         self.at(machine).node.write(path, text, 0o644).unwrap();
     }
 
-    /// Gives what the command printed.
+    /// Runs a set-up command, records it as a line that the operator had to type, and returns its output.
     pub fn operator_runs(&mut self, machine: usize, command: &str) -> String {
         self.lines.insert(command.to_owned());
         self.at(machine).sh(command)
     }
 
-    /// A program that runs on until the machine ends.
+    /// Starts a shell command in the background, where it runs until the machine is powered off.
     pub fn spawn(&mut self, machine: usize, name: &str, line: &str) {
         let process = self.at(machine).node.spawn(name, &["bash", "-c", line]).unwrap();
         self.programs.push((machine, process));
@@ -129,7 +129,8 @@ impl DatabaseSite {
         self.disks[machine].fill(self.at(machine), full);
     }
 
-    /// The machine that was the last to confirm a row at its own address.
+    /// Returns the node that most recently committed a row for a client connected to it directly, not through the
+    /// service address.
     pub fn primary(&self) -> usize {
         let confirmed = self.rows().committed();
         let mut machines =
@@ -156,7 +157,7 @@ impl DatabaseSite {
         self.wait_for_commits();
     }
 
-    /// The end of what every program and server has said.
+    /// Returns the last lines of each log, including those of PostgreSQL.
     pub fn logs(&self) -> String {
         let places = [ALPHA, BETA].map(|machine| self.at(machine).node.disk("/var/log/postgresql"));
         let places = places.into_iter().chain([self.pair.lab.directory().join("logs")]);

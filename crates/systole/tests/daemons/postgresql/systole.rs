@@ -13,11 +13,11 @@ const SCRIPT: &str = include_str!("../../../../../packaging/resource.d/postgresq
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Systole {
     Unwitnessed,
-    /// A directory that both nodes mount, which network faults do not affect.
+    /// The witness is a directory that both nodes mount, and that network faults do not affect.
     Mounted,
     /// Like `Mounted`, but PostgreSQL's status is polled only once an hour.
     HourlyMonitor,
-    /// A directory on the third host, reached over SSH.
+    /// The witness is a directory on the third host, reached over SSH.
     Nas,
 }
 
@@ -26,7 +26,7 @@ pub fn replica_status(site: &DatabaseSite, machine: usize) -> Value {
     control_socket::status(&site.at(machine).node)["groups"][0]["copy"].clone()
 }
 
-/// Runs as the user postgres on that machine.
+/// Runs `sql` as the user postgres on `machine`, and returns the output.
 pub fn psql(site: &DatabaseSite, machine: usize, sql: &str) -> String {
     site.at(machine).sh(&format!("setpriv --reuid=postgres psql -XAtq -c '{sql}'")).trim().to_owned()
 }
@@ -106,7 +106,7 @@ impl ClusterManager for Systole {
             return site.spawn(THIRD, "sshd", "mkdir /run/sshd; exec /usr/sbin/sshd -De -f /etc/sshd_config");
         }
         site.shared.iter().for_each(|shared| shared.mount(site.at(machine)));
-        // As Debian's unit does.
+        // Start PostgreSQL at boot, as Debian's systemd unit does.
         site.spawn(machine, "unit", &format!("pg_ctlcluster {} main start; exec sleep infinity", version()));
         site.at_mut(machine).start();
     }
@@ -114,7 +114,8 @@ impl ClusterManager for Systole {
     fn is_healthy(&self, site: &DatabaseSite) -> bool {
         site.pair.both().into_iter().map(|member| control_socket::status(&member.node)).all(|status| {
             let copy = &status["groups"][0]["copy"];
-            // Without a witness, the primary keeps the write grant.
+            // With a witness, neither node of a healthy pair may commit without its replica. Without one, the primary
+            // keeps that permission (`right`).
             let shared = status["voices"]["rule"] == "majority" && copy["right"].is_null();
             (shared || *self == Systole::Unwitnessed) && copy["complete"] == true && copy["agreed"] == true
         })

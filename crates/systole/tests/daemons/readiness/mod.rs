@@ -17,7 +17,7 @@ fn started(mut pair: TestPair) -> TestPair {
     pair
 }
 
-/// The number of addresses at which that port counts.
+/// Counts the service addresses for which the node's state file lists `port` as one that must be reachable.
 fn counting(member: &TestNode, port: u16) -> usize {
     let file = std::fs::read_to_string(member.node.disk("/var/lib/heartbeat/ports")).unwrap_or_default();
     file.matches(&format!("\"target\":{port},")).count()
@@ -53,7 +53,7 @@ fn filter(member: &TestNode, rule: &str) {
     ));
 }
 
-/// Waits until the first counter of that node's filter has seen this many more packets.
+/// Waits until the first counter in the node's nftables table `f` has grown by `more` packets.
 fn wait_for_packets(pair: &TestPair, member: &TestNode, more: u64) {
     let count = || {
         let rules = member.sh("nft list table inet f");

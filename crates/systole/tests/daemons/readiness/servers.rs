@@ -1,4 +1,5 @@
-//! The service probe against five real servers over IPv4 and IPv6: it finds their ports, and none of them logs it.
+//! Runs the service probe (the standby's reachability test) against five real servers over IPv4 and IPv6. It must find
+//! their ports without appearing in their logs.
 
 use super::{both_degraded, counting, filter, started, wait_for_packets, wait_until_counted};
 use crate::pair::relaxed_pair;
@@ -14,7 +15,7 @@ echo 'error_log /tmp/nginx.log info; events {} http { access_log /tmp/nginx.log;
 setpriv --reuid postgres "$PG/initdb" --no-sync -D /tmp/pg
 "#;
 
-/// Each server logs every connection that it accepts.
+/// A resource script that starts the test servers, each of which logs every connection that it accepts.
 const SCRIPT: &str = r#"#!/bin/sh
 case $1 in
 start)
@@ -30,7 +31,8 @@ status) if [ -e /run/servers ]; then echo running; else echo stopped; fi ;;
 esac
 "#;
 
-/// Without the requests of the lab's client and of the active node's own health check.
+/// A command that prints all server logs, except for requests from the test client and from the active node's own
+/// health check.
 const LOGS: &str = "cat /tmp/*.log /var/log/apache2/*.log | grep -v '^192.168.1.100 \\|^192.168.1.1 '";
 
 #[test]
@@ -51,7 +53,7 @@ fn the_probe_causes_no_log_line_in_apache_nginx_sshd_postgresql_or_mariadb() {
     assert_eq!(pair.alpha.sh(LOGS), before);
     assert_eq!(counting(&pair.beta, 22), 0, "the machine's own sshd is not the group's");
 
-    // The logs do show a completed connection.
+    // As a control, check that each server does log an ordinary connection from the standby.
     for (port, log) in
         PORTS.into_iter().zip(["/var/log/apache2/access", "/tmp/nginx", "/tmp/sshd", "/tmp/pg", "/tmp/maria"])
     {

@@ -16,7 +16,8 @@ fn a_failed_start_quotes_the_journal_in_status_why_and_the_notification() {
         ("/etc/systemd/system/apache2.service.d/test.conf", APACHE),
         ("/etc/apache2/conf-enabled/broken.conf", "Nonsense on\n"),
         ("/etc/ha.d/rc.d/notice", "#!/bin/sh\necho \"$HA_TEXT\" >>/run/notices\n"),
-        // The preflight check would name the same cause.
+        // Delay the preflight check by an hour. It would report the same error as the failed start that this test is
+        // about.
         (
             "/etc/systemd/system/systoled.service.d/timers.conf",
             "[Service]\nEnvironment=SYSTOLE_TEST_TIMERS=preflight-first=3600000,notification-after-start=0\n",

@@ -77,7 +77,7 @@ fn debian_services_are_monitored_by_their_real_state() {
     for (server, why) in [
         (cluster.as_str(), format!("postgresql: {cluster}.service exited").as_str()),
         ("shop", "shop: status reports that it is not running"),
-        // systemd restarts these itself.
+        // systemd itself restarts MariaDB and Redis, so no failure reason is expected from Systole.
         ("mariadb", ""),
         ("redis-server", ""),
     ] {
@@ -87,7 +87,7 @@ fn debian_services_are_monitored_by_their_real_state() {
         assert!(first != again && daemon_log(&systemd).contains(why), "{server}\n{}", daemon_log(&systemd));
     }
 
-    // Its daemon exits at once, which only the script's status reveals.
+    // The daemon of the service `club` exits at once, which only the `status` action of its init script reveals.
     wait_for_log("club failed here");
     let log = daemon_log(&systemd);
     for words in ["has no process left; retrying", "Resource group club could not be started here."] {
@@ -97,7 +97,8 @@ fn debian_services_are_monitored_by_their_real_state() {
     run_ok(&systemd, "systole cleanup club");
     ["club", "postgresql"].into_iter().for_each(serves);
 
-    // An unreadable data directory is a failure, even though the umbrella unit is active.
+    // PostgreSQL must count as failed if it cannot read its data directory, even though Debian's wrapper unit
+    // postgresql.service is active.
     run_ok(&systemd, &format!("chown root /var/lib/postgresql/{version}/main"));
     run_ok(&systemd, &format!("kill -KILL {}", pid(&systemd, &cluster)));
     wait_for_log("postgresql failed here");

@@ -5,7 +5,8 @@ use crate::pair::{TestNode, relaxed_pair, write};
 use systole_lab::LabOutput;
 
 const DRBD: &str = include_str!("../../../../../packaging/resource.d/drbd");
-/// Each `events2` consumes a line of `/var/states`, except the last one.
+/// A mock of the DRBD tools. Each `drbdsetup events2` prints and removes the first line of `/var/states`; the last line
+/// is never removed.
 const DRBD_TOOL: &str = r#"#!/bin/sh
 case "${0##*/} $*" in
 'drbdsetup events2'*) head -n 1 /var/states && sed -i '1{$!d}' /var/states ;;

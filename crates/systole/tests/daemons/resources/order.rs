@@ -81,11 +81,12 @@ fn routes(pair: &TestPair) -> Vec<String> {
     shown.lines().map(bare).collect()
 }
 
-/// Debian's own IPsrcaddr.
+/// Uses Debian's real `IPsrcaddr` script, which makes the service address the source address of the node's routes.
 #[test]
 fn routes_that_a_script_set_outlive_a_killed_daemon() {
     systole_lab::require_program("/etc/ha.d/resource.d/IPsrcaddr");
-    // The address has to outlast the script's stop, on a busy machine too.
+    // Use a long deadtime, so that the service address does not expire before `IPsrcaddr` has stopped, even on a busy
+    // machine.
     let mut pair = pair("off", "alpha 192.168.1.236 IPsrcaddr::192.168.1.236 apache2\n").with_times(15, 60);
     for member in [&pair.alpha, &pair.beta] {
         for (name, mode) in [("shellfuncs", 0o644), ("resource.d/hto-mapfuncs", 0o755), ("resource.d/IPsrcaddr", 0o755)]
@@ -99,13 +100,13 @@ fn routes_that_a_script_set_outlive_a_killed_daemon() {
     pair.up();
     let speaks = |pair: &TestPair| pair.alpha.node.run(&["ip", "route", "show", "default"]).unwrap().out;
     assert!(speaks(&pair).contains("src 192.168.1.236"), "{}\n{}", speaks(&pair), pair.logs());
-    // Kill only the heart process: the hands process stops the script and then releases the address.
+    // Kill only the daemon's main process. Its child (hands) process stops `IPsrcaddr` and then releases the address.
     signal(&[pair.alpha.daemon().pid()], Signal::KILL);
     pair.wait_until_serving("beta");
     pair.wait("hands to have ended", |pair| Ok(pair.alpha.hands().is_empty()));
     assert_eq!(routes(&pair), before, "{}", pair.logs());
     assert!(!pair.alpha.daemon_log().contains("was removed with its source address"), "{}", pair.alpha.daemon_log());
-    // Next, kill both processes.
+    // Repeat the test, this time killing both of the daemon's processes.
     pair.alpha.start();
     pair.wait_until_both_active();
     pair.wait("alpha to be fit", |pair| {
@@ -120,7 +121,7 @@ fn routes_that_a_script_set_outlive_a_killed_daemon() {
     assert_eq!(routes(&pair), Vec::<String>::new(), "this is what the kernel does");
     pair.alpha.start();
     pair.wait("the routes", |pair| Ok(routes(pair) == before));
-    // Its log comes a moment after.
+    // The daemon logs the restored route a moment after restoring it.
     let expected = "was removed with its source address 192.168.1.236; restored it";
     pair.wait("the log to say so", |pair| Ok(pair.alpha.daemon_log().contains(expected)));
 }
@@ -170,6 +171,7 @@ fn changed_group_restarts_only_the_affected_resources() {
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
     let shown = pair.alpha.node.run(&["ip", "address", "show", "dev", "eth0"]).unwrap().out;
     assert!(shown.contains("192.168.1.237/"), "{shown}");
-    // The peer still has the old haresources, in which the group has a different key.
+    // Alpha must serve without a break, although beta still has the old haresources and so identifies the group
+    // differently.
     pair.assert_uninterrupted("alpha", from);
 }

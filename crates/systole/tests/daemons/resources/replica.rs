@@ -2,7 +2,8 @@
 
 use crate::pair::{TestNode, TestPair, relaxed_pair, write};
 
-/// `fit` prints `/var/fit`. `rejoin` runs until that says `complete`.
+/// A mock replica script. Its `fit` action prints the replication state from `/var/fit`, and `rejoin` blocks until that
+/// file says `complete`.
 const SCRIPT: &str = r#"#!/bin/sh
 # systole: copy
 # systole: protocol 2
@@ -21,7 +22,7 @@ rebuild) echo unknown >/var/fit.new && mv /var/fit.new /var/fit ;;
 remove) echo "current=$HA_CURRENT" ;;
 esac
 "#;
-/// Its start waits while `/var/slow` exists, and then fails if `/var/broken` does.
+/// A mock service whose start waits while `/var/slow` exists, and then fails if `/var/broken` exists.
 const SERVICE: &str = r#"#!/bin/sh
 case $1 in
 start) while [ -e /var/slow ]; do sleep 0.1; done; if [ -e /var/broken ]; then echo 'no certificate'; exit 1; fi; touch /run/web ;;

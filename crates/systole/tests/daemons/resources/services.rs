@@ -12,8 +12,8 @@ fn health_checks(member: &TestNode, status: u16) -> usize {
     log.lines().filter(|line| line.contains("\"HEAD / ") && line.contains(&format!("\" {status} "))).count()
 }
 
-/// Waits until the daemon has read a good answer of Apache: before that, silence is no failure. Of three checks, at least one
-/// was sent after another one had ended.
+/// Waits until the daemon has seen Apache pass a health check, because unanswered checks are ignored until then. Three
+/// logged checks prove that the daemon has finished at least one.
 pub fn wait_until_monitored(pair: &TestPair, member: &TestNode) {
     pair.wait("three good health checks", |_| Ok(health_checks(member, 200) >= 3));
 }
@@ -29,14 +29,15 @@ fn count_in_log(member: &TestNode, what: &str) -> usize {
     member.daemon_log().matches(what).count()
 }
 
-/// Kills Apache as soon as it runs there, until it does not come back.
+/// Kills Apache on `member` and waits for its restart, `restarts` times. Then kills it once more, so that the group
+/// leaves the node.
 fn kills_it_until_it_leaves(pair: &TestPair, member: &TestNode, restarts: usize) {
     for count in 1..=restarts {
         let from = Instant::now();
         signal(&member.apache(), Signal::KILL);
         pair.wait_for_response(member.node.name(), from);
         let wanted = format!("restart {count} of {restarts}");
-        // Wait until it runs: killing it during its start would count as a failed start instead.
+        // Wait until Apache runs again: killing it during its start would count as a failed start instead of a crash.
         let runs = || member.status().group().here == "running";
         pair.wait(&wanted, |_| Ok(member.why().contains(&wanted) && runs()));
     }
@@ -77,7 +78,7 @@ fn an_apache_that_hangs_is_restarted() {
     pair.up();
     let from = Instant::now();
     wait_until_monitored(&pair, &pair.alpha);
-    // The main process first, so that it starts no worker that would go on answering.
+    // Freeze Apache's main process first, so that it cannot start a new worker that would keep answering.
     assert!(signal(&[pair.alpha.apache_main()], Signal::STOP));
     let before = pair.alpha.apache();
     assert!(signal(&before, Signal::STOP));
@@ -152,7 +153,7 @@ fn service_that_fails_on_both_nodes_recovers_after_the_fix() {
         Ok(pair.alpha.why().contains("next attempt on this node in")
             && pair.beta.why().contains("next attempt on this node in"))
     });
-    // Each attempt has the address for a moment.
+    // Wait instead of asserting, because each attempt to start the group briefly adds the service address.
     pair.wait("nobody to have the address", |pair| Ok(pair.holders.now()?.is_empty()));
     pair.wait("down to be told as down", |pair| Ok(pair.alpha.systole(&["status"]).code() == Some(2)));
     pair.wait("another attempt", |pair| {
@@ -165,14 +166,14 @@ fn service_that_fails_on_both_nodes_recovers_after_the_fix() {
     pair.assert_single_holder(from);
 }
 
-/// Kills Apache there, and whatever is started in its place, until a start has failed, or it has gone elsewhere for having
-/// failed too often.
+/// Keeps killing Apache on `member` until one of its starts fails, or until the group moves to `other` after too many
+/// failures.
 fn kills_it_with_its_successors(member: &TestNode, other: &TestNode) {
     let given_up =
         || count_in_log(member, "could not be started here") + count_in_log(other, "Acquiring resource group");
     let before = given_up();
     let begun = Instant::now();
-    // No pause: a start that is missed succeeds.
+    // Loop without sleeping, or Apache could complete its start between two kills.
     while given_up() == before {
         assert!(begun.elapsed() < Duration::from_secs(60), "no start failed\n{}", member.daemon_log());
         signal(&member.apache(), Signal::KILL);
@@ -194,7 +195,7 @@ fn fails_on_both_nodes_in_turn() -> Vec<Duration> {
         who = active_node(&pair);
         outages.push(outage(&pair, killed));
     }
-    // It has failed on both by now; the remaining node is good enough.
+    // Apache has now failed on both nodes. The standby must still take over when the active node loses power.
     let (holder, left) = if who == "alpha" { (&mut pair.alpha, "beta") } else { (&mut pair.beta, "alpha") };
     let cut = holder.power_cut();
     pair.wait_for_response(left, cut);
@@ -216,11 +217,11 @@ fn failures_on_both_nodes_cause_no_outage_of_nine_seconds() {
     let _alone = TestPermit::alone();
     let outages = fails_on_both_nodes_in_turn();
     println!("three failures and a power cut, outages: {outages:.3?}");
-    // The longest pause between two attempts is ten seconds.
+    // The daemon pauses for at most ten seconds between attempts to start a failed service.
     assert!(outages.iter().all(|outage| *outage < Duration::from_secs(9)), "{outages:?}");
 }
 
-/// A script of both machines in resource.d.
+/// Installs a resource script in resource.d on both nodes.
 fn script(pair: &TestPair, name: &str, text: &str) {
     pair.write(&format!("resource.d/{name}"), &format!("#!/bin/sh\n{text}\n"), 0o755);
 }
@@ -338,7 +339,7 @@ fn slow_status_calls_neither_overlap_nor_fail() {
     pair.wait("five more questions", |pair| Ok(lines(&pair.alpha, "/var/asked") >= asked + 5));
     assert_eq!(lines(&pair.alpha, "/var/two"), 0, "{}", pair.logs());
     pair.assert_undisturbed("alpha", from);
-    // Its failure is still detected.
+    // A failure of the service is still detected, despite its slow `status` action.
     pair.alpha.node.sh("rm /run/slow").unwrap();
     pair.wait("a restart", |pair| Ok(pair.alpha.why().contains("is not running; restart 1 of 3")));
     pair.wait_until_serving("alpha");

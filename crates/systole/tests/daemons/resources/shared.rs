@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use systole_lab::{HttpProber, PairSide};
 
 const OTHER: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 237);
-/// The second group uses a different name for the same server.
+/// The haresources lines of two groups that share one web server, under the names `apache2` and `apache`.
 const LINES: [&str; 2] =
     ["alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n", "beta IPaddr2::192.168.1.237/24/eth0:1 apache\n"];
 
@@ -18,7 +18,7 @@ fn shops() -> (TestPair, HttpProber) {
     (pair, other)
 }
 
-/// Waits until that machine has given every page of a second at the other address.
+/// Waits until node `who` has answered every request to the second group's address for one second.
 fn serves(pair: &TestPair, other: &HttpProber, who: &str) {
     let from = Instant::now();
     pair.wait(&format!("pages of {who} at {OTHER}"), |_| Ok(other.query(|seen| seen.steady(from, who, 50))));
@@ -41,7 +41,7 @@ fn failback_of_one_group_keeps_the_shared_server_running() {
     serves(&pair, &other, "beta");
     assert_eq!(pair.beta.apache_main(), server, "nobody has touched it\n{}", pair.logs());
     assert!(!pair.beta.daemon_log().contains("failed here"), "{}", pair.logs());
-    // The server stops with the last group.
+    // The shared Apache stops when the last group that uses it stops.
     pair.beta.stop();
     assert!(pair.beta.apache().is_empty(), "{}", pair.logs());
     serves(&pair, &other, "alpha");
@@ -65,7 +65,7 @@ fn shared_server_is_restarted_once_and_outlives_a_removed_group() {
     let starts = logged.lines().filter(|line| line.contains("Running apache") && line.ends_with(" start")).count();
     assert_eq!(starts, 2, "at first and once more\n{}", pair.logs());
     serves(&pair, &other, "beta");
-    // The replacement for a killed hands process has to rediscover which groups use the server.
+    // Kill the daemon's resource-managing (hands) process. Its replacement has to rediscover which groups share Apache.
     let hands = pair.beta.hands();
     kill(hands[0]);
     pair.wait("another hands", |pair| {

@@ -69,7 +69,8 @@ fn a_dead_service_on_the_standby_is_started_again_and_one_that_cannot_be_makes_i
         Ok(text.contains("beta: not running") && text.contains("3 failures on this node"))
     });
     pair.assert_undisturbed("alpha", from);
-    // With no active node, beta tries a start with the address, and releases it when that fails.
+    // While no node is active, beta adds the service address and tries to start its broken Apache, then releases the
+    // address again.
     pair.beta.break_apache(true);
     let cleaned = pair.beta.systole(&["cleanup"]);
     assert_eq!(cleaned.code(), Some(0), "{}{}", cleaned.out, cleaned.err);
@@ -105,7 +106,8 @@ fn shutdown_stops_the_warm_service_despite_a_failed_stop() {
 
 #[test]
 fn a_hung_service_on_the_standby_is_seen_there() {
-    // The timeout also applies to the healthy Apache on alpha, so it allows for a stall.
+    // The 3 s health check timeout also applies to the healthy Apache on alpha, so it must allow for a pause of the
+    // test machine.
     let pair = warm_pair("#@ apache2: monitor=1s timeout=3s check=http://192.168.1.236/\n");
     let from = Instant::now();
     let before = pair.beta.apache();
@@ -140,7 +142,7 @@ fn a_service_that_listens_on_the_service_address_alone_is_served_all_the_same() 
     pair.wait_for_response("beta", cut);
     pair.wait_until_serving("beta");
     pair.assert_single_holder(cut);
-    // Apply the suggested fix.
+    // Apply the fix that `systole status` suggested: let services bind to an address that the node does not hold.
     pair.alpha.node.power_on().unwrap();
     pair.alpha.sh("sysctl -w net.ipv4.ip_nonlocal_bind=1");
     pair.alpha.start();

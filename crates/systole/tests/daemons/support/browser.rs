@@ -9,7 +9,7 @@ pub const TOKEN: &str = "a-word-that-nobody-guesses";
 const FLAGS: &str = "--headless --disable-gpu --disable-quic --no-first-run --no-sandbox --disable-dev-shm-usage \
                      --disable-background-networking --disable-component-update --disable-sync --user-data-dir=/tmp/browser";
 
-/// Serves the page on all addresses of that node.
+/// Starts `systole web`, which serves the status page, on all addresses of `member`.
 pub fn serve(pair: &TestPair, member: &TestNode) -> LabProcess {
     require_program("curl");
     write(&member.node, "webtoken", TOKEN, 0o600);
@@ -87,7 +87,7 @@ impl Browser {
         self.devtools("Emulation.setEmulatedMedia", &link_config);
     }
 
-    /// The first screen as PNG.
+    /// Returns a PNG of the part of the page that is visible without scrolling.
     pub fn screenshot(&self) -> Vec<u8> {
         STANDARD.decode(self.devtools("Page.captureScreenshot", &json!({}))["data"].as_str().unwrap()).unwrap()
     }

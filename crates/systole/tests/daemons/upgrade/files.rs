@@ -4,7 +4,7 @@
 const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\nauto_failback on\nnode alpha beta\n";
 const WEB: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n";
 
-/// The times and profiles that stand above [`MEDIA`].
+/// Samples of timing and profile settings. Each is followed by [`MEDIA`] to form a complete ha.cf.
 const TIMES: [&str; 16] = [
     "",
     "deadtime 5\n",
@@ -24,7 +24,7 @@ const TIMES: [&str; 16] = [
     "#@ profile tutorial\ndeadtime 5\n",
 ];
 
-/// Further ha.cf with the usual haresources.
+/// Samples of complete ha.cf files, each tested with the haresources in `WEB`.
 const HEADS: [&str; 15] = [
     "bcast eth0\nnode lb1-udp alpha\n",
     "bcast eth0\nnode alpha beta\n#@? fence off\n",
@@ -43,7 +43,7 @@ const HEADS: [&str; 15] = [
     "bcast eth0\nnode alpha beta gamma\n",
 ];
 
-/// Further haresources with the usual ha.cf.
+/// Samples of haresources files, all tested with one plain ha.cf.
 const GROUPS: [&str; 17] = [
     "alpha 192.168.1.236\n#@? follow=later\n",
     "alpha 192.168.1.236 apache2\n#@ apache2: expect=Bienvenue\u{a0}!\n",

@@ -10,9 +10,9 @@ use std::path::Path;
 use std::time::Instant;
 use systole_lab::PairSide;
 
-/// Names the programs of the released versions, the first one first, with colons between them.
+/// The environment variable that lists the executables of the released versions, oldest first and separated by colons.
 const RELEASED: &str = "SYSTOLE_RELEASED";
-/// How many of the released versions, from the first, know neither witnesses nor encrypted heartbeats.
+/// The number of early releases that support neither witnesses nor encrypted heartbeats.
 const WITHOUT_WITNESS: usize = 2;
 const TODAY: &str = env!("CARGO_BIN_EXE_systole");
 const STATE: &str = "/var/lib/heartbeat";
@@ -121,7 +121,7 @@ fn rolling_upgrade(released: &str) {
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
 }
 
-/// Runs a failover, a failback, two switchovers and a shutdown on a mixed pair.
+/// Runs a failover, a failback, two switchovers and a shutdown on two nodes with different Systole versions.
 fn exercise_mixed_pair(alpha: &str, beta: &str) {
     let mut pair = pair("on", HARESOURCES).with_times(5, 60);
     install(&pair.alpha, alpha);
@@ -158,7 +158,7 @@ fn current_active_node_works_with_a_released_standby() {
     released().iter().for_each(|released| exercise_mixed_pair(TODAY, released));
 }
 
-/// These versions reject `#@ witness`, so only the upgraded node has it.
+/// The earliest releases reject the `#@ witness` setting, so only the upgraded node's ha.cf contains it.
 #[test]
 #[ignore = "make upgrade"]
 fn witness_is_ignored_if_the_peer_does_not_support_it() {
@@ -210,7 +210,8 @@ fn config_digest(member: &TestNode, program: &str) -> Option<u64> {
     summary["summary"]["configuration"]["core"]["digest"].as_u64()
 }
 
-/// Otherwise a node stays down after its upgrade, or a pair of two versions says that its files differ.
+/// If this build rejected an old configuration, a node would stay down after its upgrade. If it computed another
+/// digest, a half-upgraded pair would report that its files differ.
 #[test]
 #[ignore = "make upgrade"]
 fn files_that_a_released_version_accepts_are_accepted_and_mean_the_same() {
@@ -231,7 +232,7 @@ fn files_that_a_released_version_accepts_are_accepted_and_mean_the_same() {
         write(&pair.alpha.node, "ha.cf", &ha_cf, 0o644);
         write(&pair.alpha.node, "haresources", &haresources, 0o644);
         let today = config_digest(&pair.alpha, "systole");
-        // Where the released ones differ among themselves, the first counts.
+        // Releases may compute different digests, so compare with the oldest release that accepts the files.
         let first = programs.iter().find_map(|(released, place)| Some((released, config_digest(&pair.alpha, place)?)));
         if first.is_none() {
             refused_by_all.push(format!("{ha_cf}{haresources}"));

@@ -1,4 +1,4 @@
-//! A witness directory behind SSH that a released version has set up and used, through the upgrade of both nodes.
+//! A witness directory that an older release has set up over SSH keeps working while both nodes are upgraded.
 
 use super::{TODAY, WITHOUT_WITNESS, install, released, upgrade};
 use crate::pair::TestPair;

@@ -33,7 +33,7 @@ fn notification(pair: &TestPair, text: &str) -> String {
 #[test]
 fn the_first_notification_of_a_lost_quorum_names_the_outage_and_the_command() {
     let (mut pair, mut pi) = shop_with_witness();
-    // For beta, both are lost at the same moment.
+    // Disconnect beta during the two power cuts, so that it loses alpha and the witness at the same moment.
     pair.beta.node.silence(true).unwrap();
     pi.power_cut();
     pair.alpha.power_cut();

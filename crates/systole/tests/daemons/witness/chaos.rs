@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use systole_lab::{PairSide, TestPermit};
 
 const TIMES: &str = "keepalive 200ms\ndeadtime 4\ninitdead 8\n";
-/// Two deadtimes, within which a broken witness must show.
+/// The time within which `status` must report a broken witness: twice deadtime.
 const EVIDENCE_LIFETIME: Duration = Duration::from_secs(8);
-/// The time after the last fault in which a pair may become fine.
+/// How long the test waits for a healthy status after the last fault.
 const RECOVERY: Duration = Duration::from_secs(25);
 
 #[derive(Debug, Clone, Copy)]
@@ -36,7 +36,8 @@ impl PartialFault {
         }
     }
 
-    /// The nodes change the directory meanwhile, so a command may miss some of its files.
+    /// Injects the fault. Errors of `cp` and `rm` are ignored, because the nodes keep changing the files in the witness
+    /// directory.
     fn begin(self, pair: &TestPair, witness: &TestNode) {
         match self {
             PartialFault::FullDisk(side) => fill_state_directory(pair.at(side)),
@@ -70,7 +71,7 @@ fn side(rng: &mut SeededRng) -> PairSide {
     if rng.next().is_multiple_of(2) { PairSide::Alpha } else { PairSide::Beta }
 }
 
-/// Does `status` come to exit with 0 on both nodes for the lifetime of the evidence?
+/// Waits for `systole status` to stay healthy on both nodes for `EVIDENCE_LIFETIME`, and returns whether it did.
 fn becomes_fine(pair: &TestPair) -> bool {
     let begun = Instant::now();
     let mut fine_since = begun;
@@ -86,7 +87,8 @@ fn becomes_fine(pair: &TestPair) -> bool {
     true
 }
 
-/// Plays faults on a new pair. True if it was fine afterwards, and so had to survive the loss of a node.
+/// Injects random faults into a new pair. If its status is healthy afterwards, asserts that it survives the loss of a
+/// node and returns true.
 fn trial(rng: &mut SeededRng) -> bool {
     let (mut pair, witness) = pair_and_third_host(TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     let _sshd = directories::nas(&pair, &witness);
@@ -115,7 +117,7 @@ fn trial(rng: &mut SeededRng) -> bool {
     } else {
         pair.at(lost).node.silence(true).unwrap();
     }
-    // A survivor whose lease is not renewed stops only after a deadtime.
+    // Wait before checking: even if its lease is not renewed, the surviving node keeps serving for one deadtime.
     pair.idle(EVIDENCE_LIFETIME).unwrap();
     pair.wait_until_serving(if lost == PairSide::Alpha { "beta" } else { "alpha" });
     pair.assert_single_holder(from);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use systole_lab::TestPermit;
 
 const TIMES: [(&str, u64); 2] = [("keepalive 500ms", 3), ("keepalive 2", 10)];
-/// Rules of nftables on the third machine.
+/// The ways to make the witness or fence host unreachable, each as a name and its nftables rules.
 const FAULTS: [(&str, &str); 2] =
     [("refused", "meta l4proto tcp reject with tcp reset; reject;"), ("dropped", "drop;")];
 
@@ -27,7 +27,8 @@ fn last_answer(pair: &TestPair, pause: Duration) -> Instant {
     at
 }
 
-/// Breaks the third machine between two checks. The time counts from the start of that pause, which is the worst moment.
+/// Measures how soon `status` reports an unreachable witness or fence device. The time counts from its last answer,
+/// which is the worst case.
 fn measure<T>(kind: &str, set_up: impl Fn(&str) -> (TestPair, TestNode, T)) {
     let _alone = TestPermit::alone();
     for (keepalive, deadtime) in TIMES {
@@ -41,7 +42,8 @@ fn measure<T>(kind: &str, set_up: impl Fn(&str) -> (TestPair, TestNode, T)) {
                 let age = crate::support::control_socket::status(&pair.beta.node)["safeguards"][0]["age_ms"].as_u64();
                 Ok(age < std::mem::replace(&mut before, age))
             });
-            // Longer than the gaps between a check and its challenges.
+            // The silence that shows that a periodic check has ended. It exceeds the gaps between the check and its
+            // follow-up tests of the witness store.
             let pause_ms = match kind {
                 "machine" => 0,
                 "s3" => 10_000,

@@ -22,7 +22,7 @@ pub(super) fn account(pair: &TestPair, pi: &TestNode) {
     }
 }
 
-/// An OpenSSH server with that account.
+/// Creates the user ha on the witness host `pi`, and starts an OpenSSH server there.
 pub fn nas(pair: &TestPair, pi: &TestNode) -> LabProcess {
     account(pair, pi);
     sshd(pair, pi)
@@ -69,7 +69,8 @@ fn ssh_directory_is_set_up_by_one_command_and_prevents_split_brain() {
     pair.wait_for_response("alpha", cut);
 }
 
-/// This happens if the share is not mounted. Each directory would vote for its own node.
+/// If the network share is not mounted, each node has its own local witness directory, which would always vote for that
+/// node.
 #[test]
 fn unshared_directories_with_the_same_path_give_no_quorum() {
     let (mut pair, _pi) = pair_and_third_host(TIMES, "#@ witness dir:/var/nas");
@@ -84,7 +85,7 @@ fn unshared_directories_with_the_same_path_give_no_quorum() {
     assert!(quorum["rule"] == "pair" && quorum["lease_ms"].is_null(), "{quorum}");
 }
 
-/// `status` recommends `witness test` in exactly this situation.
+/// `status` recommends `systole witness test` when the witness's mount hangs, so that command must not hang too.
 #[test]
 fn the_commands_end_although_the_mount_hangs() {
     let disk = std::fs::File::options().read(true).write(true).open("/dev/fuse");

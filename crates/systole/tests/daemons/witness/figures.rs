@@ -1,4 +1,4 @@
-//! The figures of docs/witness.md. They are printed, and none is asserted.
+//! Measurements for docs/witness.md. The results are only printed, not asserted.
 
 use super::{KEYS, THIRD, directories, pair_and_third_host, set_partition, start_with_witness, wait_for_quorum_rule};
 use crate::pair::TestPair;
@@ -61,7 +61,7 @@ fn splits() {
     });
 }
 
-/// `SYSTOLE_PROGRAM` names an optimised program.
+/// Measures a witness that serves a thousand pairs. Set `SYSTOLE_PROGRAM` to the path of an optimised build.
 #[test]
 #[ignore = "make bench-lab"]
 fn a_thousand_pairs() {

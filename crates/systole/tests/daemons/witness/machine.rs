@@ -1,4 +1,5 @@
-//! The machine of a witness: it must be a third one, needs each new key, and forgets its state when the package is purged.
+//! Tests of the witness host: it must not be one of the nodes, needs each new key, and loses its state when the package
+//! is purged.
 
 use super::directories::nas;
 use super::readiness::wait_until_verified;
@@ -78,9 +79,9 @@ fn a_purge_leaves_no_quorum_rule_and_no_write_grant() {
     let (mut pair, _pi) = start_with_witness(TIMES, &format!("#@ witness pi {THIRD}"));
     pair.beta.stop();
     write(&pair.beta.node, "/var/postrm", &crate::commands::documents::document("packaging/hooks/postrm"), 0o755);
-    // The files of a node with replicas and fences, and of their witness.
+    // Add the state files that replicas, fencing and a witness would leave, to check that the purge removes them too.
     pair.beta.sh("cd /var/lib/heartbeat && test -s rule && touch rights fences book.0123abcd");
-    // Beside a Heartbeat the state directory is left alone.
+    // Hide any installed Heartbeat, because the purge keeps the state directory if Heartbeat is present.
     pair.beta
         .sh("for old in /usr/lib*/heartbeat; do [ ! -d $old ] || mount -t tmpfs none $old; done; /var/postrm purge");
     assert_eq!(pair.beta.sh("find /var/lib -path '*/heartbeat*'"), "");

@@ -22,9 +22,11 @@ use std::time::Instant;
 use systole_lab::MachineSpec;
 
 pub const TIMES: &str = "keepalive 200ms\ndeadtime 3\ninitdead 6\n";
-/// For stores that start several processes for each request, which is slow on a busy machine.
+/// Timing settings for witness stores whose driver starts several processes per request, which is slow on a busy
+/// machine.
 pub const STORE_TIMES: &str = "keepalive 500ms\ndeadtime 8\n";
-/// For tests that wait for no deadtime. `witness test` fails if a store is slower than a lease allows.
+/// Timing settings for tests that never wait for deadtime. A long deadtime keeps `witness test` from rejecting the
+/// store as too slow.
 pub const RELAXED_TIMES: &str = "keepalive 500ms\ndeadtime 30\n";
 const KEYS: &str = "auth 1\n1 sealed 3f9c1d7be2a04856b1f0c9d8e7a6b5c43f9c1d7be2a04856b1f0c9d8e7a6b5c4\n";
 pub const THIRD: &str = "192.168.1.3";
@@ -84,7 +86,7 @@ pub fn set_partition(pair: &TestPair, on: bool) {
 pub fn assert_no_split_brain(pair: &TestPair) {
     let from = Instant::now();
     set_partition(pair, true);
-    // In upgrade tests beta may run a released version, which prints "hears it".
+    // In upgrade tests, beta may run an older release, which prints "hears it" instead of "still sees it".
     pair.wait("beta to say why it waits", |pair| {
         let why = pair.beta.why();
         Ok(why.contains("still sees it") || why.contains("hears it"))
@@ -98,7 +100,7 @@ pub fn assert_no_split_brain(pair: &TestPair) {
     let cut = pair.alpha.node.silence(true).unwrap();
     pair.wait_for_response("beta", cut);
     pair.wait("alpha to stop its services", |pair| Ok(pair.alpha.apache().is_empty()));
-    // A released version prints "agrees".
+    // Older releases, which the upgrade tests run, print "agrees" instead of "confirmed by".
     let why = pair.beta.why();
     assert!(why.contains("confirmed by") || why.contains("agrees"), "{why}");
     pair.alpha.node.silence(false).unwrap();

@@ -51,7 +51,7 @@ fn a_write_that_a_mount_loses_without_an_error_is_noticed() {
     let (mut pair, pi, _processes) = with_sshfs(STORE_TIMES);
     pair.up();
     wait_until_verified(&pair);
-    // Hard-link the entries first, so that removing old ones frees no space.
+    // Fill the witness's disk. Hard-link its files first, so that the nodes free no space when they delete old ones.
     pi.sh("cp -al /var/share/ha /var/share/snapshot; cat /dev/zero >/var/share/film; true");
     wait_for_status(&pair, &pair.beta, 1, "data written to the witness store cannot be read back");
     wait_for_quorum_rule(&pair, "pair");

@@ -1,4 +1,4 @@
-//! Three nodes that all hold groups.
+//! Tests a three-node cluster in which every node can run resource groups.
 
 use super::{
     TIMES, assert_command, pair_and_third_host, quorum_status, set_partition, wait_for_quorum_rule, wait_for_status,

@@ -1,4 +1,4 @@
-//! A majority makes progress past a full disk and past a node without quorum, and an operator's override is obeyed.
+//! Neither a full disk nor a node without quorum may block the majority, and an operator's forced takeover is obeyed.
 
 use super::readiness::wait_until_verified;
 use super::{
@@ -11,7 +11,7 @@ use systole_lab::PairSide;
 
 const STATE: &str = "/var/lib/heartbeat";
 
-/// A replica whose peer never follows.
+/// A mock replica script that always reports the replication state `unknown`, as if the peer never replicated.
 const LONE_REPLICA: &str = "#!/bin/sh
 # systole: copy
 case $1 in
@@ -76,7 +76,8 @@ fn freeing_the_disk_of_the_surviving_node_stops_nothing() {
     assert!(!pair.beta.daemon_log().contains("Releasing resource group"), "{}", pair.logs());
 }
 
-/// Of two nodes that probe for an address, the one with the lower hardware address wins, so each is cut off once.
+/// If two nodes send ARP probes for one address, the lower MAC address wins. The test isolates each node in turn to
+/// cover both cases.
 #[test]
 fn the_arp_probes_of_a_node_without_quorum_do_not_hold_the_majority_back() {
     let (mut pair, mut pi) = pair_and_third_host(TIMES, &format!("#@ witness pi {THIRD}\n#@ fastdead off"));
@@ -111,7 +112,7 @@ fn a_witness_that_returns_does_not_stop_a_node_that_was_told_to_take_over() {
     pair.both().into_iter().for_each(|member| assert_command(member, &["witness", "setup"], 0, ""));
     pair.up();
     wait_until_verified(&pair);
-    // The newest number in the directory is then a vote against alpha.
+    // Fail over to beta first, so that the newest entry in the witness directory is a vote against alpha.
     let cut = pair.alpha.power_cut();
     pair.wait_for_response("beta", cut);
     pair.beta.power_cut();

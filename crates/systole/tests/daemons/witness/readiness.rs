@@ -1,4 +1,5 @@
-//! A quorum that is half broken: either the next failover works, or `status` says beforehand that it will not.
+//! When the witness or its connections partly fail, either the next failover works, or `status` warns beforehand that
+//! it will not.
 
 use super::directories::nas;
 use super::{

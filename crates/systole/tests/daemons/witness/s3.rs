@@ -1,4 +1,4 @@
-//! An object store as the witness: MinIO, and a proxy before it that plays the faults of other stores.
+//! Tests an S3 object store as the witness: MinIO, behind a proxy that imitates the faults of other stores.
 
 use super::readiness::wait_until_verified;
 use super::{
@@ -15,7 +15,8 @@ use systole_lab::Minio;
 pub(super) const MINIO: u16 = 9000;
 const PROXY: u16 = 8000;
 
-/// A pair that has the keys, and uses the store on that port of the third machine.
+/// Starts MinIO on the third machine, and returns a pair that has its access keys and uses `port` there as its S3
+/// witness.
 pub(super) fn with_store(times: &str, port: u16) -> (TestPair, TestNode, Minio) {
     let (pair, pi) = pair_and_third_host(times, &format!("#@ witness s3:http://{THIRD}:{port}/shop/ha"));
     let minio = Minio::start(pi.node.pid().unwrap()).unwrap();
@@ -29,7 +30,8 @@ fn proxy(pi: &TestNode, answer: impl Fn(&MockHttpRequest) -> Option<String> + Se
 
 /// Asserts that alpha serves without a break through `fault`, and for longer than a lease after it.
 fn outlasts(pair: &mut TestPair, fault: impl FnOnce(&mut TestPair)) {
-    // With fast failure detection a partition takes the address off until the store answers, however long the lease is.
+    // Disable fast failure detection. With it, a partition makes the active node withdraw its address until the witness
+    // store answers, however long its lease is.
     pair.edit(|text| format!("{text}#@ fastdead off\n"));
     pair.up();
     wait_until_verified(pair);
@@ -99,10 +101,11 @@ fn requests_to_a_failing_store_back_off() {
     pair.write("witness.s3", Minio::KEYS, 0o600);
     let store = proxy(&pi, |_| Some(response(503, "")));
     pair.alpha.start();
-    // The pauses double from 2 s. Two long ones in a row, because a stall of the machine makes one.
+    // The pauses between retries double, starting at 2 s. Require two long pauses in a row, because a busy machine
+    // could cause a single one.
     let pause = |from: &MockHttpRequest, to: &MockHttpRequest| to.at.saturating_duration_since(from.at).as_secs();
     let are_long = |three: &[MockHttpRequest]| pause(&three[0], &three[1]) >= 5 && pause(&three[1], &three[2]) >= 10;
-    // Each check sends several requests, of which one is a removal.
+    // Count the daemon's checks of the witness store by their DELETE requests: each check sends exactly one.
     let checks = || store.requests().into_iter().filter(|request| request.method == "DELETE").collect::<Vec<_>>();
     pair.wait("the first checks", |_| Ok(checks().len() > 2));
     pair.wait("longer pauses", |_| Ok(checks().windows(3).any(are_long)));

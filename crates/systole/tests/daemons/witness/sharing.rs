@@ -5,7 +5,8 @@ use super::{STORE_TIMES, wait_for_status};
 use crate::pair::{HARESOURCES, TestNode, TestPair, pair_with, write};
 use crate::postgresql::disk::LoopDisk;
 
-/// A pair that serves. Its machines are alpha and beta, whatever its nodes are called.
+/// Starts a pair with its witness directory on `disk`. `nodes` are the names in ha.cf; the test machines are still
+/// called alpha and beta.
 fn cluster(disk: &LoopDisk, nodes: [&str; 2]) -> TestPair {
     let lines = format!("bcast eth0\nauto_failback off\nnode {}\n#@ witness dir:/var/nas\n", nodes.join(" "));
     let mut pair = pair_with(&format!("{STORE_TIMES}{lines}"));

@@ -48,7 +48,8 @@ fn a_new_host_key_names_the_file_and_the_command_that_forgets_the_old_one() {
     assert_command(&pair.alpha, &["witness", "setup"], 0, WORKS);
 }
 
-/// Prepares the account with a line of shell. The person's login does not depend on the home directory, as with a password.
+/// Sets up the witness's SSH account and runs the shell line `preparation` on its host. The administrator's key is kept
+/// outside the home directory, so that it works like a password login.
 fn with_account(preparation: &str) -> (TestPair, TestNode, LabProcess) {
     let (pair, pi) = pair_and_third_host(RELAXED_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     account(&pair, &pi);
@@ -69,7 +70,7 @@ fn an_account_for_sftp_only_is_told_to_use_a_mount() {
 fn an_account_without_a_shell_is_named_as_the_cause() {
     let (pair, pi, _sshd) = with_account("sed -i '/^ha:/s|/bin/sh|/usr/sbin/nologin|' /etc/passwd");
     assert_command(&pair.alpha, &["witness", "setup"], 1, "the account needs a shell");
-    // The same after the key was installed by hand.
+    // `witness test` also reports the missing shell if the SSH key was installed by hand.
     pi.sh(&format!("echo '{}' >>/var/ha/.ssh/authorized_keys", pair.alpha.sh("cat /etc/ha.d/witness.key.pub")));
     assert_command(&pair.alpha, &["witness", "test"], 1, "the account needs a shell");
 }
@@ -86,7 +87,8 @@ fn a_home_that_all_may_write_is_named_with_its_fix_and_gets_one_line() {
     let fix = "chmod go-w ~ ~/.ssh ~/.ssh/authorized_keys";
     (0..2).for_each(|_| assert_command(&pair.alpha, &["witness", "setup"], 1, fix));
     assert_eq!(pi.sh("grep -c ^command= /var/ha/.ssh/authorized_keys"), "1\n");
-    // A person who logs in with a key is refused for the same cause.
+    // The world-writable home directory also makes sshd refuse the administrator's own key, and `witness setup`
+    // suggests the same fix.
     pi.sh("rm /etc/people");
     assert_command(&pair.alpha, &["witness", "setup"], 1, fix);
     pi.sh(&format!("HOME=/var/ha; {fix}"));
@@ -96,7 +98,7 @@ fn a_home_that_all_may_write_is_named_with_its_fix_and_gets_one_line() {
 #[test]
 fn setup_on_both_nodes_at_once_loses_no_key() {
     let (pair, pi, _sshd) = with_account("true");
-    // A slow server, so that the two edits overlap.
+    // Slow down `grep` on the SSH server, so that both nodes edit authorized_keys at the same time.
     pi.node.write("/var/bin/grep", "#!/bin/sh\n/bin/grep \"$@\" && sleep 2\n", 0o755).unwrap();
     pi.sh("mount --bind /var/bin /usr/local/bin");
     let before = pi.sh("cat /var/ha/.ssh/authorized_keys");

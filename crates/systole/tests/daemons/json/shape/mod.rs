@@ -6,9 +6,10 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Objects whose keys are user data.
+/// The names of JSON objects whose keys are user data rather than part of the format.
 const MAPS: [&str; 1] = ["names"];
-/// In a log line, the object whose keys depend on its tag. The tag has the same name.
+/// The key of the one log-line object whose fields vary by event type. The object holds that type under the same key:
+/// `event.event`.
 const TAGGED: &str = "event";
 const NULL: &str = "null";
 /// The type of a key that some objects lack. It makes `null` and a missing key two different things.
@@ -17,7 +18,7 @@ const TYPES: [&str; 8] = ["object", "array", "string", "integer", "float", "bool
 
 pub struct JsonSample {
     pub value: Value,
-    /// Only this path and those below it count. The empty path is the whole value.
+    /// The path of the subtree of the JSON value that is compared. The empty path selects the whole value.
     pub part: &'static str,
 }
 
@@ -117,7 +118,8 @@ impl JsonShape {
         JsonShape(text.lines().map(line).collect())
     }
 
-    /// Describes each path at which `current` breaks a reader of this shape.
+    /// Describes each key path at which the JSON structure `current` would break a program that expects the structure
+    /// `self`.
     ///
     /// A key may cease to be null or absent. If it was only ever seen as null, its type is unknown, and it only has to exist.
     pub fn breaks(&self, current: &JsonShape) -> Vec<String> {

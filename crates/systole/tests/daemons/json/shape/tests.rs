@@ -1,4 +1,5 @@
-//! The comparison of shapes finds each kind of incompatible change, and accepts the compatible ones.
+//! Tests that comparing two JSON shapes (key paths and types) finds each kind of incompatible change, and accepts
+//! compatible ones.
 
 use super::{JsonSample, JsonShape};
 use serde_json::{Value, json};
@@ -7,7 +8,8 @@ fn shape(value: Value) -> JsonShape {
     JsonShape::of(&[JsonSample { value, part: "" }])
 }
 
-/// Compares through the text form, as the scenarios do.
+/// Lists the incompatible changes from `recorded` to `current`. The recorded shape is printed and parsed first, as if
+/// read from a file.
 fn breaks(recorded: Value, current: Value) -> Vec<String> {
     JsonShape::parse(&shape(recorded).to_string()).breaks(&shape(current))
 }

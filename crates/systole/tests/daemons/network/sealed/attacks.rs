@@ -1,4 +1,4 @@
-//! Verifies the table in docs/security.md on a pair with encrypted heartbeats.
+//! Verifies that a pair with encrypted heartbeats withstands the attacks listed in docs/security.md.
 
 use super::{SECRET, SHORT, frames, sealed, steady};
 use crate::hostile::frames::{crc, next, read, sha1, signed};
@@ -63,7 +63,8 @@ fn changed_forged_and_open_frames_and_a_flood_of_them_move_nothing() {
             bad.push(genuine.iter().enumerate().map(|(at, byte)| byte ^ (u8::from(at == place) << 2)).collect());
         }
     }
-    // For longer than deadtime: a link that was drowned would be declared dead.
+    // Send invalid frames for longer than deadtime, so that the link would be declared dead if they crowded out the
+    // heartbeats.
     let flood = Instant::now();
     pair.wait("15 beats during the flood", |_| {
         bad.iter().try_for_each(|bytes| rogue.broadcast(bytes))?;
@@ -80,7 +81,7 @@ fn changed_forged_and_open_frames_and_a_flood_of_them_move_nothing() {
     }
     assert!(pair.alpha.systole(&["check"]).out.contains("open-key-refused"));
 
-    // Even with the right key, a single frame moves nothing.
+    // A single forged frame with a sequence number far ahead causes no failover, even if it has the right key.
     let genuine = whole(&rogue, "alpha", from);
     rogue.broadcast(&forged(&next(&genuine, u64::MAX / 2, genuine.body.clone()), SECRET)).unwrap();
     steady(&pair, &rogue, 12);
@@ -90,7 +91,7 @@ fn changed_forged_and_open_frames_and_a_flood_of_them_move_nothing() {
 #[test]
 fn replayed_encrypted_frames_affect_neither_running_nor_booting_nodes() {
     let from = Instant::now();
-    // Enable failback, so that a replayed home node would be given its group.
+    // Enable failback, so that the group would move if beta mistook alpha's replayed heartbeats for real ones.
     let (mut pair, rogue) = sealed(pair("on", HARESOURCES), "");
     pair.alpha.stop();
     pair.wait_for_response("beta", Instant::now());
@@ -113,7 +114,7 @@ fn replayed_encrypted_frames_affect_neither_running_nor_booting_nodes() {
         pair.wait_until_both_active();
         pair.wait_until_serving("alpha");
         pair.assert_undisturbed("alpha", quiet_period.from);
-        // Nor does the recording keep its dead sender alive, or get its group back.
+        // After alpha loses power, its replayed frames must neither make it appear alive nor cause a failback.
         let cut = pair.alpha.power_cut();
         pair.wait_for_response("beta", cut);
         let taken = Instant::now();
@@ -134,7 +135,7 @@ fn a_node_with_another_key_is_named_and_keeps_what_answers_for_its_address() {
     pair.wait("the cause and the ARP reply", |pair| {
         Ok(pair.beta.why().contains("different authentication key") && pair.beta.why().contains("answers for"))
     });
-    // The same key, as a program that writes capitals would show it.
+    // The correct key is also accepted in upper case.
     use_key(&SECRET.to_uppercase());
     pair.wait_until_both_active();
     pair.wait_until_serving("alpha");
@@ -147,7 +148,8 @@ fn a_node_that_is_behind_its_own_heartbeats_stops_using_its_nonces() {
     let from = Instant::now();
     let (pair, rogue) = sealed(crate::pair::relaxed_pair("off", HARESOURCES), "");
     steady(&pair, &rogue, 3);
-    // The random number in the header from which the keys of a run are derived.
+    // Reads the random session ID from the header of alpha's latest frame. Each run of the daemon derives its keys from
+    // that ID.
     let session = || frames(&rogue, "alpha", from).pop().unwrap()[5..13].to_vec();
     let before = session();
     let generation = pair.alpha.live_status().generation;
@@ -155,7 +157,7 @@ fn a_node_that_is_behind_its_own_heartbeats_stops_using_its_nonces() {
     let MessageBody::Status { beat: Some(beat), .. } = &mut ahead.body else { panic!("{ahead:?}") };
     std::sync::Arc::make_mut(beat).acks[0].sequence.0 += 10_000;
     pair.wait("alpha to notice", |pair| {
-        // The first number that beta has not used yet counts.
+        // Keep raising the forged frame's sequence number, because alpha accepts only one that beta has not used yet.
         ahead = next(&ahead, 2, ahead.body.clone());
         rogue.send_to(crate::hostile::frames::address("alpha"), &forged(&ahead, SECRET))?;
         Ok(pair.alpha.status().generation > generation)

@@ -24,7 +24,7 @@ fn frames(rogue: &RogueHost, node: &str, from: Instant) -> Vec<Vec<u8>> {
     rogue.received(from).into_iter().filter(|heard| heard.from.ip() == address(node)).map(|heard| heard.bytes).collect()
 }
 
-/// Waits until the last frames of both nodes were this many short beats in a row.
+/// Waits until the last `count` frames from each node were all heartbeats in the short format.
 fn steady(pair: &TestPair, rogue: &RogueHost, count: usize) {
     let from = Instant::now();
     let short = |node| frames(rogue, node, from).iter().rev().take_while(|bytes| bytes.len() < SHORT).count();
@@ -63,7 +63,7 @@ fn idle_nodes_with_fast_heartbeats_notice_commands_and_failures() {
     let files = "keepalive 20ms\nwarntime 1\ndeadtime 2\ninitdead 4\nbcast eth0\nauto_failback off\nnode alpha beta\n";
     let (mut pair, rogue) = sealed(pair_with(files), "");
     let from = Instant::now();
-    // Enough heartbeats for a node to start skipping wake-ups.
+    // Wait for 45 heartbeats, after which an idle daemon starts to wake up less often.
     steady(&pair, &rogue, 45);
     assert_eq!(pair.beta.systole(&["takeover"]).code(), Some(0), "{}", pair.logs());
     pair.wait_until_serving("beta");

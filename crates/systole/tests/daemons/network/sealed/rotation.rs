@@ -76,7 +76,8 @@ fn a_change_waits_for_the_other_node_and_survives_mistakes() {
     assert!(mistyped.code() == Some(1) && mistyped.err.contains("alpha has a different new key"), "{mistyped:?}");
     assert!(authkeys(&pair.beta).contains("auth 1\n"));
 
-    // Beta goes on to step 2 while no command runs on alpha, and a restart there changes nothing of that.
+    // Beta reaches step 2 of the key rotation while no command runs on alpha, and keeps that progress when its daemon
+    // restarts.
     let waits = join(line);
     assert!(waits.code() == Some(1) && waits.err.contains("alpha is a step behind"), "{waits:?}");
     pair.beta.stop();

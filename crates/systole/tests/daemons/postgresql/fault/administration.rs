@@ -13,11 +13,11 @@ pub enum AdminAction {
     SecondCluster,
     /// Changes `max_connections` and restarts PostgreSQL. The change is not undone, and alternates between two values.
     ChangeMaxConnections,
-    /// The peer's database is restarted meanwhile.
+    /// Adds a misspelt PostgreSQL setting on one node, and then restarts the database on its peer.
     TypoInSettings,
     ClearStandbyNames,
     FillConnections,
-    /// A switchover is tried meanwhile.
+    /// Pauses WAL replay on one node, and then requests a switchover to that node.
     PauseReplay,
     BaseBackup,
     Rebuild,
@@ -33,7 +33,8 @@ fn attempt(site: &DatabaseSite, machine: usize, line: &str) {
 }
 
 fn stop_daemon(site: &mut DatabaseSite, machine: usize) {
-    // If the machine has stood still, the `nsenter` that passes the exit status on is still stopped.
+    // Resume the daemon's `nsenter` wrapper, which passes on its exit status. An earlier freeze of the machine leaves
+    // it suspended.
     site.at_mut(machine).daemon().signal(Signal::CONT).unwrap();
     site.at_mut(machine).stop();
 }

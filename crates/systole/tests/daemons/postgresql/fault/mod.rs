@@ -15,9 +15,9 @@ pub enum DatabaseFaultKind {
     PowerCut,
     /// Both nodes lose power, and the target boots first.
     PowerCutOfBoth,
-    /// The peer runs standalone for a while and then fails too. The stale node boots first.
+    /// One node fails; its peer commits alone for a while and then fails too. The node with the stale data boots first.
     OneAfterTheOther,
-    /// The two do not reach each other. Clients and the third machine reach both.
+    /// The two nodes cannot reach each other, but the clients and the witness host reach both.
     Split,
     SilentPort,
     StandsStill,
@@ -37,7 +37,8 @@ pub enum FaultTarget {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DatabaseFault(pub DatabaseFaultKind, pub FaultTarget);
 
-/// The faults with their weights. Those in the results table are more frequent.
+/// Each fault with its target and its relative frequency. The faults whose timings are reported are injected more
+/// often.
 const ALL: [(DatabaseFaultKind, FaultTarget, u64); 30] = [
     (DatabaseFaultKind::PowerCut, FaultTarget::Writer, 4),
     (DatabaseFaultKind::PowerCut, FaultTarget::Standby, 3),
@@ -71,7 +72,7 @@ const ALL: [(DatabaseFaultKind, FaultTarget, u64); 30] = [
     (DatabaseFaultKind::Administration(AdminAction::Rebuild), FaultTarget::Standby, 1),
 ];
 
-/// How long a machine that comes back first is alone.
+/// The delay between booting the first node and the second, after both have lost power.
 const HEAD_START: Duration = Duration::from_secs(5);
 
 fn split(site: &DatabaseSite, on: &str) {
@@ -123,7 +124,7 @@ impl DatabaseFault {
         }
     }
 
-    /// Whether writes are possible before the repair.
+    /// Returns whether the database can accept writes while this fault lasts.
     pub fn leaves_a_writer(self) -> bool {
         self.0 != DatabaseFaultKind::PowerCutOfBoth
     }

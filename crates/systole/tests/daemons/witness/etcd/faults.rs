@@ -1,4 +1,4 @@
-//! One real member of etcd whose credentials, disk or content go wrong.
+//! Tests a real single-member etcd as the witness, with faults in its credentials, its disk or its data.
 
 use crate::pair::{TestNode, TestPair};
 use crate::witness::readiness::wait_until_verified;
@@ -11,7 +11,8 @@ const TEST: &[&str] = &["witness", "test"];
 const WORKS: &str = "answers in";
 const ETCDCTL: &str = "ETCDCTL_API=3 etcdctl --endpoints 127.0.0.1:2379 --dial-timeout 30s --command-timeout 30s";
 
-/// Nodes use `scheme`, and etcdctl a plain port on loopback. The data is in memory, where a busy disk does not slow it down.
+/// Starts etcd, which the nodes reach by `scheme` and etcdctl by plain HTTP on loopback. Its data is in memory, so a
+/// busy disk cannot slow it.
 fn start(pair: &TestPair, pi: &TestNode, scheme: &str, options: &str) -> LabProcess {
     ["etcd", "etcdctl", "curl"].into_iter().for_each(require_program);
     let url = format!("{scheme}://{THIRD}:2379");
@@ -35,7 +36,7 @@ fn etcdctl(pi: &TestNode, words: &str) -> String {
     pi.sh(&format!("{ETCDCTL} --user root:root {words}"))
 }
 
-/// The nodes log in as ha.
+/// Enables authentication in etcd, and makes the nodes log in as the user ha.
 fn enable_logins(pair: &TestPair, pi: &TestNode) {
     for words in super::ENABLE_LOGINS {
         etcdctl(pi, words);
@@ -127,7 +128,8 @@ fn a_full_etcd_shows_in_status_with_its_fix() {
 fn an_etcd_that_is_restored_from_a_snapshot_is_repaired_before_it_counts_again() {
     let (mut pair, pi, mut etcd) = with_etcd(STORE_TIMES, "");
     enable_logins(&pair, &pi);
-    // Also puts the tokens of the daemons far ahead of a restored etcd.
+    // `witness test` also advances etcd's state, so the daemons' login tokens will be far ahead of an etcd restored
+    // from the snapshot.
     assert_command(&pair.alpha, TEST, 0, WORKS);
     etcdctl(&pi, "snapshot save /var/snapshot");
     pair.up();
@@ -166,7 +168,7 @@ fn an_etcd_with_a_member_on_each_node_needs_its_third_member() {
     pair.up();
     wait_until_verified(&pair);
     pair.wait_until_healthy(&pair.beta);
-    // A firewall leaves beta only the member on alpha.
+    // Block beta's access to every etcd member except the one on alpha.
     let rule = "ip daddr != 192.168.1.1 tcp dport 2379 reject with tcp reset";
     pair.beta.sh(&format!("nft 'table ip wall {{ chain out {{ type filter hook output priority 0; {rule}; }}; }}'"));
     wait_for_status(&pair, &pair.beta, 1, "the witness is lost when alpha fails");

@@ -44,14 +44,14 @@ fn start(pi: &TestNode, member: usize) -> LabProcess {
     pi.node.spawn(&format!("etcd{member}"), &line.split(' ').collect::<Vec<_>>()).unwrap()
 }
 
-/// Starts the members, with a user who may write below the prefix only.
+/// Starts three etcd members, and creates a user who may write only below the witness's key prefix.
 fn cluster(pair: &TestPair, pi: &TestNode) -> [LabProcess; 3] {
     pi.sh(&format!(
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=etcd -addext subjectAltName=IP:{THIRD} \
          -keyout /etc/etcd.key -out /etc/etcd.crt"
     ));
     pair.write("etcd.crt", &pi.sh("cat /etc/etcd.crt"), 0o600);
-    // In memory, where a busy disk does not slow it down.
+    // Keep etcd's data in memory, so that a busy disk cannot slow etcd down.
     pi.sh("mkdir /var/etcd; mount -t tmpfs etcd /var/etcd");
     let members = MEMBERS.map(|member| start(pi, member));
     pair.wait("etcd", |_| Ok(pi.node.sh(&etcdctl("endpoint health"))?.code() == Some(0)));
