@@ -79,7 +79,9 @@ pub fn control(data: &[u8]) {
         assert_round_trip::<ControlResponse>(&line);
         let reply = match parse_request(&line).map(|request| request.wanted) {
             // Skip the requests that the daemon answers without involving the core.
-            Ok(RequestKind::Compare(_) | RequestKind::Explain(_) | RequestKind::Want(_)) => continue,
+            Ok(
+                RequestKind::Compare(_) | RequestKind::Explain(_) | RequestKind::Want(_) | RequestKind::Apply { .. },
+            ) => continue,
             Ok(RequestKind::Ask(request)) => match core::request(&mut node, request) {
                 Some(answer) => ControlReply { age_ms: 0, answer },
                 None => continue,

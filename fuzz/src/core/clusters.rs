@@ -80,7 +80,8 @@ fn group(bytes: &mut Unstructured<'_>, key: &str, nodes: &[NodeName]) -> Result<
     let interfaces = if bytes.ratio(1, 2)? { vec![LINKS[0].to_owned()] } else { Vec::new() };
     let probe = *bytes.choose(&[ArpProbeMode::On, ArpProbeMode::Warn, ArpProbeMode::Off])?;
     let follows = bytes.ratio(1, 8)?;
-    let replica = ReplicaSettings { id: GroupId::of_key(key), risk: bytes.ratio(1, 4)?, reports: bytes.arbitrary()? };
+    let replica =
+        ReplicaSettings { id: GroupId::of_key(key), grant_on_timeout: bytes.ratio(1, 4)?, reports: bytes.arbitrary()? };
     let replica = (nodes.len() == 2 && !follows && bytes.ratio(1, 3)?).then_some(replica);
     Ok(GroupSettings {
         id: GroupId::of_key(key),
@@ -93,6 +94,8 @@ fn group(bytes: &mut Unstructured<'_>, key: &str, nodes: &[NodeName]) -> Result<
         has_data: false,
         warm: false,
         follows,
+        has_checks: probe == ArpProbeMode::Warn && replica.is_none(),
+        has_hook: probe != ArpProbeMode::Off,
         replica,
     })
 }

@@ -60,6 +60,13 @@ pub fn input(bytes: Bytes<'_, '_>, cluster: &Cluster, checker: &mut OutputChecke
             let lead = *bytes.choose(&[LeaderState::Here, LeaderState::NotHere, LeaderState::Unclear])?;
             Input::LeaderChecked { group: group(bytes)?, lead, said: info(bytes)? }
         }
+        _ if bytes.ratio(1, 3)? => {
+            let failures = systole_types::node_check::CheckFailures {
+                needs: bytes.int_in_range(0..=1)?,
+                prefers: bytes.int_in_range(0..=2)?,
+            };
+            Input::NodeChecked { group: group(bytes)?, failures, reason: info(bytes)? }
+        }
         _ => Input::Stalled { for_ms: *bytes.choose(&[0, 1, 100, 250, 2_000, 60_000, u64::MAX])? },
     })
 }
@@ -305,7 +312,7 @@ fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
         neighbours: if bytes.ratio(3, 4)? { None } else { Some(neighbour_report(bytes)?) },
         maintenance: if bytes.ratio(7, 8)? { None } else { Some(maintenance_record(bytes)?) },
         vote: if bytes.ratio(1, 4)? { None } else { Some(vote(bytes)?) },
-        copies: replicas::announcements(bytes)?,
+        grants: replicas::announcements(bytes)?,
         replicas: replicas::reports(bytes)?,
         checks: Vec::new(),
         acks,
@@ -316,10 +323,10 @@ fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
 fn vote(bytes: Bytes<'_, '_>) -> Result<Vote> {
     let cause = *bytes.choose(&[ExclusionCause::Sign, ExclusionCause::Silence, ExclusionCause::Taken])?;
     let vote = Vote {
-        third: if bytes.ratio(7, 8)? { 7 } else { 0 },
+        quorum_digest: if bytes.ratio(7, 8)? { 7 } else { 0 },
         number: *bytes.choose(&[0, 1, 2, 2, 2, 3, 4, (1 << 60) - 1, u64::MAX])?,
-        reaches: bytes.arbitrary()?,
-        asks: bytes.arbitrary()?,
+        reaches_witness: bytes.arbitrary()?,
+        wants_reply: bytes.arbitrary()?,
         misses: bytes.arbitrary()?,
         missed: bytes.arbitrary()?,
         exclusion_request: node_index(bytes)?.map(|against| ExclusionRequest { against, cause }),
@@ -337,7 +344,7 @@ fn vote(bytes: Bytes<'_, '_>) -> Result<Vote> {
         isolated: has(0x40),
         disk_failed: has(0x20),
         challenge: has(0x10).then_some(StoreChallenge { number: vote.number, value: vote.withdrawal_ms }),
-        response: has(0x08).then_some(ChallengeResponse { value: vote.withdrawal_ms, passed: vote.reaches }),
+        response: has(0x08).then_some(ChallengeResponse { value: vote.withdrawal_ms, passed: vote.reaches_witness }),
         ..vote
     })
 }
