@@ -10,8 +10,8 @@ use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 pub(super) const WORD: &str = "name=";
 const LETTERS_MAX: usize = 64;
 
-/// Parses the name that starts in `first`. It ends at its closing quote, or before the next setting. After `#@?`, any
-/// word may be a setting of a newer version, so a name with spaces needs quotes.
+/// Parses the name that starts in `first`. It ends at its closing quote, or before the next setting. A line that
+/// begins with `#@?` may hold unknown settings, which look like more words of the name, so there spaces need quotes.
 pub(super) fn read<'w>(
     source: SourceText<'_>,
     first: &SettingToken,

@@ -14,7 +14,7 @@ pub const LENGTH_MAX: u64 = 256 * 1024;
 pub trait StateDisk {
     /// A file that is being written.
     type File;
-    /// Reads a whole file. Fails if it exceeds [`LENGTH_MAX`] or is not a regular file.
+    /// Reads a whole file. Fails if it exceeds `LENGTH_MAX` or is not a regular file.
     fn read(&self, name: &str) -> io::Result<Vec<u8>>;
     /// Creates a file. Fails if it exists.
     fn create(&self, name: &str) -> io::Result<Self::File>;

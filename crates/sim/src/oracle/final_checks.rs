@@ -62,8 +62,8 @@ pub(super) fn leave(world: &mut SimWorld, node: usize) -> Result<(), InvariantVi
     world.check_invariants()
 }
 
-/// Moves each application's leader off the node, because a group that must run with the leader could not otherwise be
-/// handed over.
+/// Makes each simulated application, such as Patroni, elect its primary on another node. A group with `follow=` runs
+/// where that primary is, and could not otherwise leave this node.
 fn step_down(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation> {
     let led: Vec<usize> = world.following().into_iter().filter(|group| world.leads(node, *group)).collect();
     for group in &led {
