@@ -9,6 +9,9 @@ use systole_keepalived::{Host, LocalHost, ReadError, VirtualAddress, virtual_add
 
 /// The files that keepalived reads without `-f`: that of a package, and that of a build from source.
 const DEFAULT_FILES: [&str; 2] = ["/etc/keepalived/keepalived.conf", "/usr/local/etc/keepalived/keepalived.conf"];
+/// The links with which systemd and OpenRC start keepalived at boot.
+const AUTOSTART_LINKS: [&str; 2] =
+    ["etc/systemd/system/multi-user.target.wants/keepalived.service", "etc/runlevels/default/keepalived"];
 /// The short options of keepalived that take a value.
 const SHORT_WITH_VALUE: &str = "fiSuprcbAs";
 
@@ -47,6 +50,21 @@ pub fn problems(addresses: &[IpAddr]) -> Vec<KeepalivedProblem> {
     problems
 }
 
+/// Returns those of `addresses` that keepalived will manage after the next boot, because its service is enabled.
+pub fn shared_after_boot(root: &Path, addresses: &[IpAddr]) -> Vec<VirtualAddress> {
+    if !AUTOSTART_LINKS.iter().any(|link| root.join(link).is_symlink()) {
+        return Vec::new();
+    }
+    let files = ProcessFiles { root: root.display().to_string() };
+    let configured = virtual_addresses(&files, Path::new(DEFAULT_FILES[0]), &default_config_id()).unwrap_or_default();
+    configured.into_iter().filter(|theirs| addresses.contains(&theirs.address)).collect()
+}
+
+/// The short host name, by which keepalived selects the `@` lines of its configuration.
+fn default_config_id() -> String {
+    rustix::system::uname().nodename().to_string_lossy().split('.').next().unwrap_or_default().to_owned()
+}
+
 fn is_local_keepalived(pid: i32) -> bool {
     let read = |name| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
     // Any user can give a process this name, and must not choose the files that we read.
@@ -67,9 +85,8 @@ fn addresses_of(pid: i32) -> Result<Vec<VirtualAddress>, ReadError> {
     let existing = || DEFAULT_FILES.into_iter().find(|file| files.resolve(Path::new(file)).exists());
     let file = options.file.or_else(existing).unwrap_or(DEFAULT_FILES[0]);
     let directory = fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default();
-    let host_name = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    let config_id = options.config_id.or(host_name.split('.').next()).unwrap_or_default();
-    virtual_addresses(&files, &directory.join(file), config_id)
+    let config_id = options.config_id.map_or_else(default_config_id, str::to_owned);
+    virtual_addresses(&files, &directory.join(file), &config_id)
 }
 
 /// The command-line options that determine which addresses a keepalived manages.
