@@ -19,7 +19,7 @@ pub mod agent;
 pub mod curl;
 pub mod executor;
 pub mod fence;
-mod group_checks;
+pub mod group_checks;
 pub mod lines;
 mod monitor;
 pub mod native;

@@ -39,7 +39,10 @@ impl Paths {
     /// Returns an error message if none of the configuration files exists.
     pub fn missing_configuration(&self) -> Option<String> {
         let directory = self.config();
-        let text = format!("no configuration in {}: create ha.cf, haresources and authkeys first", directory.display());
+        let text = format!(
+            "no configuration in {}: create ha.cf, haresources and authkeys first, for example with `systole init`",
+            directory.display()
+        );
         (!has_config_files(&directory)).then_some(text)
     }
 

@@ -3,6 +3,8 @@
 mod follow;
 mod node;
 
+pub use node::failure_of;
+
 use crate::task::Task;
 use crate::work::TaskReport;
 use std::time::Duration;

@@ -22,6 +22,12 @@ pub(super) fn start(group: &GroupSettings, checks: &[NodeCheck], reports: &Unbou
     checks.iter().enumerate().map(|(index, check)| Task::spawn(repeat(index, check.clone(), results.clone()))).collect()
 }
 
+/// Runs a check once, outside the daemon. Returns the reason if it fails.
+pub async fn failure_of(check: &NodeCheck) -> Option<String> {
+    let health_check = ServiceHealthCheck::of(&check.check, check.expect.as_ref())?;
+    run_check(&health_check, check.timeout, &ProcessLock::default()).await.map(|error| error.to_string())
+}
+
 async fn repeat(index: usize, check: NodeCheck, results: Locked<GroupResults>) {
     // The parser rejects the only kind that has no health check.
     let Some(health_check) = ServiceHealthCheck::of(&check.check, check.expect.as_ref()) else { return };

@@ -100,6 +100,22 @@ fn assert_in_order(text: &str, expected: &[&str]) {
 const ADD_MAIL: &str = "sed -i 's/$/ systemd:mail.service/' haresources";
 
 #[test]
+fn new_needs_check_must_pass_on_every_node_before_anything_is_installed() {
+    let pair = SystemdPair::start("");
+    for node in [ALPHA, BETA] {
+        pair.sh(node, r"printf '#!/bin/sh\ntest -e /run/ready\n' >ready; chmod 755 ready");
+    }
+    pair.sh(ALPHA, "touch /run/ready; echo '#@ needs=cmd=/etc/ha.d/ready' >>haresources");
+    for command in ["systole apply --dry-run", "systole apply"] {
+        pair.fails(ALPHA, command, &["beta", "a new `needs=` check fails"]);
+    }
+    pair.assert_runs_original_haresources(BETA);
+    pair.sh(BETA, "touch /run/ready");
+    pair.sh(ALPHA, "systole apply; systemctl is-active shop");
+    pair.sh(BETA, "grep needs= haresources");
+}
+
+#[test]
 fn edit_reaches_the_standby_first_and_keeps_services_and_per_node_lines() {
     let pair = SystemdPair::start("");
     let invocation = || pair.sh(ALPHA, "systemctl show shop -p InvocationID -p ActiveState");

@@ -5,13 +5,15 @@ use super::install::Installation;
 use super::transaction::Upload;
 use crate::commands::check;
 use crate::commands::operate::{changes, restart};
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use similar::{ChangeTag, TextDiff};
 use std::time::Duration;
+use systole_config::service_options::node_check::NodeCheckKind;
 use systole_config::{
     Configuration, LinkConfig, ParseResult, Resource, ResourceGroup, Severity, adapt_ha_cf, plain_text, redact_line,
 };
 use systole_drivers::executor::reload;
+use systole_drivers::group_checks;
 use systole_host::machine::manager::ServiceManager;
 use systole_host::machine::{host_facts, running};
 use systole_host::paths::Paths;
@@ -47,9 +49,11 @@ pub fn prepare(
     report.extend(diagnostics.iter().filter(|found| found.severity >= Severity::Warning).map(check::render));
     let is_valid = diagnostics.iter().all(|found| found.severity != Severity::Error);
     let configuration = configuration.filter(|_| is_valid).context("the configuration has errors")?;
-    if let Some(before) = parse(paths, &files, |change| &change.file.running).configuration {
-        ensure_nodes_stay_connected(&before, &configuration)?;
+    let before = parse(paths, &files, |change| &change.file.running).configuration;
+    if let Some(before) = &before {
+        ensure_nodes_stay_connected(before, &configuration)?;
     }
+    ensure_new_requirements_are_met(before.as_ref(), &configuration)?;
     let groups = reload::read(&paths.run_dir);
     ensure_resources_stay_in_their_groups(groups.as_deref().unwrap_or_default(), &configuration.groups)?;
     let work = changes::between(groups.as_deref(), &configuration.groups);
@@ -108,6 +112,29 @@ fn ensure_nodes_stay_connected(before: &Configuration, after: &Configuration) ->
         "every network link would change, which could partition the cluster; add the new link and apply, then remove \
          the old one and apply again"
     );
+    Ok(())
+}
+
+/// Runs each added or changed `needs=` check. A failing one would stop its group, or leave it without a standby.
+fn ensure_new_requirements_are_met(before: Option<&Configuration>, after: &Configuration) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    for (group, settings) in after.groups.iter().zip(&after.core.groups) {
+        if !settings.nodes.contains(&after.core.me) {
+            continue;
+        }
+        let earlier = before.and_then(|before| group.earlier(&before.groups));
+        for check in group.checks.iter().filter(|check| check.kind == NodeCheckKind::Needs) {
+            if earlier.is_none_or(|earlier| !earlier.checks.contains(check))
+                && let Some(reason) = runtime.block_on(group_checks::failure_of(check))
+            {
+                bail!(
+                    "a new `needs=` check fails, so this node could not run {}: {reason}. Correct the check, or first \
+                     set up what it tests",
+                    settings.label()
+                );
+            }
+        }
+    }
     Ok(())
 }
 

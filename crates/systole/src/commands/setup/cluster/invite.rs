@@ -25,7 +25,7 @@ fn invite(paths: &Paths) -> Result<String> {
     let status = ControlClient::of(paths).request(StatusQuery)?.status;
     ensure!(
         running::uses_current_configuration(paths) != Some(false),
-        "the configuration has changed since the daemon read it; first run on each node: systole reload"
+        "the configuration has changed since the daemon read it; first run `systole apply`, or on each node: systole reload"
     );
     let online = status.nodes.iter().filter(|node| !node.me && matches!(node.state, NodeState::Up | NodeState::Active));
     let online_peers = online.map(|node| node.name.clone()).collect();
