@@ -84,7 +84,8 @@ impl<'a> RuleContext<'a> {
         matches!(self.third_voter(), Some(ThirdVoter::Store { .. }))
     }
 
-    /// Whether this node uses the fields of [`Vote::extended`](systole_types::vote::Vote::extended).
+    /// Whether this node's quorum votes use the newer fields of
+    /// [`Vote::extended`](systole_types::vote::Vote::extended).
     pub(crate) fn uses_extended_votes(self) -> bool {
         self.settings.third.as_ref().is_some_and(|third| third.extended)
     }

@@ -182,8 +182,8 @@ impl Cluster {
         self.update_local_state();
     }
 
-    /// Updates maintenance and the lease, so that no group starts or keeps running on a permission that has expired.
-    /// Maintenance comes first, because it exempts groups from the lease.
+    /// Updates maintenance and the quorum lease (the time-limited permission to run groups), so that no group starts or
+    /// runs on an expired permission. Maintenance comes first, because it exempts groups from the lease.
     fn update_permissions(&mut self) {
         self.reconcile_maintenance();
         self.reconcile_quorum();
@@ -216,8 +216,8 @@ impl Cluster {
         }
     }
 
-    /// Requests the write grants, fencing and votes that this node needs for its groups. Replicas come before fencing,
-    /// because a pending write grant can be the reason to fence.
+    /// Requests what this node needs to run its groups: permission to write without a replica, fencing, and quorum
+    /// votes. Replicas come before fencing, because a pending request to write alone can be the reason to fence.
     fn request_permissions(&mut self) {
         self.reconcile_replicas();
         self.reconcile_fencing();
@@ -251,7 +251,8 @@ impl Cluster {
         self.settings.timing.deadtime()
     }
 
-    /// Returns this node's generation. It is raised if a peer has seen a higher one.
+    /// Returns this node's generation, a number that grows with each start. It is raised if a peer has seen a higher
+    /// one.
     pub fn generation(&self) -> Generation {
         self.incarnation.identity.generation
     }

@@ -1,4 +1,4 @@
-//! The queue of outputs. The guard checks each one before it leaves the core.
+//! The queue of the core's outputs. The guard, an independent safety check, can veto each one before it leaves.
 
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -31,7 +31,7 @@ impl OutputQueue {
         }
     }
 
-    /// Returns the next output that the guard allows.
+    /// Returns the next output that the guard, an independent safety check, does not veto.
     pub(crate) fn next(&mut self, now: Moment) -> Option<Output> {
         while let Some(output) = self.waiting.pop_front() {
             let Some(broken) = self.guard.check_output(&output) else { return Some(output) };

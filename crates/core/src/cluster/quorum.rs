@@ -30,7 +30,7 @@ impl Cluster {
             self.raise_generation_past(ack);
         }
         let identity = beat.vote.and_then(|vote| vote.store).map(|head| head.identity);
-        // The witness never revokes a write grant's term, so accept the term from a reply of any age.
+        // The witness never revokes its decision on which node may write alone, so accept it from a reply of any age.
         for grant in &beat.grants {
             self.on_witness_term(grant.replica, identity.map(|identity| (identity, grant.term)));
         }

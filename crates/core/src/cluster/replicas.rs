@@ -7,7 +7,7 @@ use systole_types::grant::{GrantRecord, GrantRecords, GrantTerm, ReplicaObservat
 use systole_types::names::GroupId;
 
 impl Cluster {
-    /// Updates the role and the grant record of each replica.
+    /// Updates each replica's role, and the record of which node may write without the other.
     pub(super) fn reconcile_replicas(&mut self) {
         if self.context().replicas().next().is_none() || self.clock.stalls.draining {
             return;
@@ -74,7 +74,7 @@ impl Cluster {
         }
     }
 
-    /// Sets how `takeover --now` overrides the write grant rules of each replica, until that command finishes.
+    /// Sets how `takeover --now` overrides the rules on which node may write alone, until that command finishes.
     pub(crate) fn set_grant_override(&mut self, grant_override: Option<GrantOverride>) {
         for replica in self.groups.iter_mut().filter_map(|group| group.replica.as_mut()) {
             replica.set_override(grant_override);

@@ -68,7 +68,8 @@ impl LocalNetwork {
     }
 }
 
-/// The time without carrier that `#@ fastdead` tolerates.
+/// How long a group stays on a node without carrier: the minimum failure timeout that the operator has set with `#@
+/// fastdead` in ha.cf, capped so that the group can stop before the peer's deadtime expires.
 fn carrier_tolerance(settings: &ClusterSettings) -> Duration {
     if !settings.continuity {
         return Duration::ZERO;

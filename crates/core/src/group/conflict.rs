@@ -1,7 +1,7 @@
 //! Resolves a split brain: two nodes run the same group and are in contact again.
 //!
-//! The higher epoch wins, so the node that should keep the group raises its epoch. Every released version then gives
-//! way, and the two never apply different rules (decision 45). See placement.rs for the comparison.
+//! The higher epoch (the group's start counter) wins, so the node that should keep the group raises its own. A peer of
+//! any version then gives way, as both apply the same rule (decision 45). See placement.rs for the comparison.
 
 use super::state::{ConflictStage, GroupConflict};
 use crate::clock::CoreClock;
@@ -25,8 +25,8 @@ const REPORTED_AFTER: Duration = Duration::from_secs(1);
 const REMOVED_WITHIN: Duration = Duration::from_millis(200);
 
 impl Cluster {
-    /// Raises the group's epoch if both nodes run the group and this node should keep it. Returns true while this node
-    /// still waits for the peer to acknowledge its heartbeats.
+    /// If both nodes run the group and this node should keep it, raises the group's epoch (start counter), since the
+    /// higher one wins. Returns true while this node still waits for the peer to acknowledge its heartbeats.
     pub(super) fn contest(&mut self, index: usize, fitness: Fitness) -> bool {
         self.open_conflict(index);
         let group = &self.groups[index];
@@ -52,8 +52,8 @@ impl Cluster {
         false
     }
 
-    /// Records a new conflict. Only the node that would lose may raise its epoch, and only once, so the two cannot
-    /// outbid each other.
+    /// Records that a peer runs the group too. The higher epoch (start counter) wins; only the node that would lose may
+    /// raise its epoch, and only once, so the two cannot outbid each other.
     fn open_conflict(&mut self, index: usize) {
         let group = &self.groups[index];
         let is_known = group.hold().is_none_or(|hold| hold.conflict.is_some());
@@ -112,7 +112,7 @@ impl Cluster {
     ) -> GroupConflict {
         let (group, Some(peer)) = (&self.groups[index], self.peers.get(node)) else { return conflict };
         let claim = peer.claim(group.settings.id).filter(|claim| claim.state.runs());
-        // If the peer's newest message is not a heartbeat, its claim may date from before the partition.
+        // If the peer's newest message is not a heartbeat, its reported group state may predate the partition.
         let is_fresh = peer.incarnation.beat_number == peer.incarnation.window.last();
         if let Some(claim) = claim
             && (is_fresh || !we_keep)
@@ -140,8 +140,8 @@ impl Cluster {
         self.emit(Event::SplitBrain { group: settings.id, key: settings.key.clone(), node: node.clone(), we_keep });
     }
 
-    /// Announces the service addresses. A suspended group is skipped: its addresses are announced when they are
-    /// restored.
+    /// Announces the service addresses to the network. Skipped while they are temporarily removed: they are announced
+    /// when they are restored.
     fn announce(&mut self, index: usize) {
         if !self.groups[index].is_suspended() {
             self.apply_step(index, GroupStep::job(JobKind::Announce));
@@ -150,8 +150,8 @@ impl Cluster {
 }
 
 impl ManagedGroup {
-    /// Returns whether a failover of this group can be cancelled. A start that has touched a disk or a replica cannot
-    /// be undone, and a leader is chosen by its application.
+    /// Returns whether a failover of this group can be cancelled. It cannot if the start touches a disk or a replica,
+    /// or if the application itself elects the node on which the group runs.
     pub(super) fn is_contestable(&self, settings: &ClusterSettings) -> bool {
         let has_data = self.settings.has_data || self.replica.is_some();
         settings.continuity && settings.is_pair() && !has_data && !self.settings.follows
@@ -176,8 +176,8 @@ impl ManagedGroup {
         was_short && is_home && cx.settings.failback != Failback::Off && !self.settings.warm
     }
 
-    /// Returns whether the group needs the peer's reply to end a conflict or a suspension. Heartbeats are then sent
-    /// faster, so that a lost one costs little time.
+    /// Returns whether the group needs the peer's reply to end a split brain or to get its addresses back. Heartbeats
+    /// are then sent faster, so that a lost one costs little time.
     pub(crate) fn awaits_peer(&self, clock: &CoreClock) -> bool {
         let conflict = self.hold().and_then(|hold| hold.conflict);
         self.is_suspended() || conflict.is_some_and(|conflict| clock.now.since(conflict.since) < REPORTED_AFTER)

@@ -1,4 +1,4 @@
-//! Turns a group's state transition into outputs: a job for the hands process, an event and a heartbeat.
+//! Turns a group's state transition into outputs: a job for the worker process, an event and a heartbeat.
 
 use crate::cluster::Cluster;
 use crate::group::GroupStep;
@@ -56,7 +56,8 @@ impl Cluster {
         }
     }
 
-    /// Emits the job and the event of a transition, if the guard allows it, and schedules an immediate heartbeat.
+    /// Emits the job and the event of a group's state change, unless the independent safety check (the guard) vetoes
+    /// it, and schedules an immediate heartbeat.
     pub(crate) fn apply_step(&mut self, index: usize, step: GroupStep) {
         let Some(group) = self.groups.get_mut(index) else { return };
         let id = group.settings.id;
@@ -88,7 +89,8 @@ impl Cluster {
         }
         if let Some(job) = job {
             self.incarnation.hands.next_job += 1;
-            // An announcement runs alongside the current job and changes no state, so it is not tracked.
+            // Announcing the addresses to the network runs alongside other jobs and changes no state, so it is not
+            // tracked.
             if job.kind != JobKind::Announce {
                 group.job = Some((job.id, job.kind));
             }

@@ -1,5 +1,5 @@
-//! Groups that follow an application's leader (`#@ follow=`). The hands process polls the leader check; its result
-//! decides where the group runs.
+//! Groups that must run on the node which a clustered application has elected as its leader, such as a database's
+//! primary (the setting `#@ follow=`). A periodic leader check asks the application whether that is this node.
 
 use super::{GroupState, ManagedGroup};
 use crate::clock::CoreClock;
@@ -11,33 +11,33 @@ use systole_types::names::GroupId;
 use systole_types::status::FollowStatus;
 use systole_types::time::Moment;
 
-/// If no peer is the application's leader, the leader check must report "not the leader" for this long before the group
-/// is stopped. An application that has just started reports that until it knows its role.
+/// How long a clustered application must deny being the elected primary here before its group is stopped, if no peer is
+/// the primary either. An application that has just started denies it until it knows its role.
 const NOT_LEADER_GRACE: Duration = Duration::from_secs(10);
 
-/// The latest result of a group's leader check on this node.
+/// The latest answer of a clustered application to whether this node is its elected leader (primary).
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct LeaderCheckState {
     pub(crate) lead: LeaderState,
     since: Moment,
-    /// The response of the leader check, for use in messages.
+    /// What the application answered when asked whether this node is its primary, for use in messages.
     response: String,
 }
 
 impl ManagedGroup {
-    /// Returns whether this node must not take the group, because it is not known to be the leader.
+    /// Returns whether the group must run on its application's elected primary, and this node is not known to be that.
     pub(super) fn lacks_lead(&self) -> bool {
         let here = matches!(self.state, GroupState::Held(_) | GroupState::Found(_));
         self.settings.follows && !here && self.following.lead != LeaderState::Here
     }
 
-    /// Returns the message for a group that waits for this node to become the leader.
+    /// Returns the status message for a group that waits until its application elects this node as leader (primary).
     pub(crate) fn awaits_lead(&self) -> Option<String> {
         self.lacks_lead().then(|| format!("waiting for this node to become the leader: {}", self.leader_response()))
     }
 
-    /// Returns the leader check's response if the group must leave this node. `another` means that a peer is the leader
-    /// and can take over. An unclear result alone never moves the group.
+    /// Returns the application's answer if the group must leave because this node is no longer its elected primary.
+    /// `another` means that a peer is the primary and can take over. An unclear answer alone never moves the group.
     pub(super) fn loses_lead(&self, another: bool, clock: &CoreClock) -> Option<String> {
         let goes = match self.following.lead {
             LeaderState::Here => false,
@@ -62,7 +62,7 @@ impl ManagedGroup {
 }
 
 impl Cluster {
-    /// Records a new result of the leader check.
+    /// Records a clustered application's latest answer to whether this node is its elected leader (primary).
     pub(crate) fn on_leader_check(&mut self, id: GroupId, lead: LeaderState, response: String) {
         let now = self.clock.now;
         let Some(group) = self.groups.iter_mut().find(|group| group.settings.id == id) else { return };

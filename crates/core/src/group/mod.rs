@@ -58,9 +58,9 @@ pub(crate) struct ManagedGroup {
     pub(crate) epochs: GroupEpochs,
     /// The group's failure history on this node.
     pub(crate) failures: FailureHistory,
-    /// The state of the group's warm services on this node.
+    /// The state on this node of the group's warm services, which also run on standbys.
     pub(crate) warm: WarmServices,
-    /// The result of the leader check, if the group follows a leader.
+    /// Whether the group's application has elected this node as its primary, if the group must run on that primary.
     #[serde(default)]
     pub(crate) following: LeaderCheckState,
     /// The replication state, if the group's data is replicated between the nodes.
@@ -86,17 +86,17 @@ pub(crate) enum MoveOrder {
 /// The epochs that this node knows for a group. The epoch increases each time a node takes the group.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct GroupEpochs {
-    /// This node's epoch while it runs the group; otherwise the highest one known.
+    /// The group's start counter (epoch): this node's value while it runs the group, otherwise the highest known.
     pub(crate) known: u64,
-    /// The epoch in which this node last ran the group, or 0 if it never did.
+    /// The group's start counter (epoch) when this node last ran it, or 0 if it never did.
     held: u64,
-    /// The highest epoch that any peer has announced.
+    /// The highest start counter (epoch) that any peer has announced for the group.
     pub(crate) heard: u64,
-    /// The epoch in which this node last gave the group up. A peer's release with this or a lower epoch is stale, and
-    /// does not allow a start.
+    /// The group's start counter (epoch) when this node last gave it up. A peer's handover with this or a lower value
+    /// is stale, and does not allow a start.
     pub(crate) released: Option<u64>,
-    /// The epoch in which this node stopped the group because it was cut off. The group returns here if no peer has
-    /// started it since.
+    /// The group's start counter (epoch) when this node stopped it on losing the network. The group returns here if no
+    /// peer has started it since.
     #[serde(default)]
     interrupted: Option<u64>,
 }
@@ -106,14 +106,14 @@ pub(crate) struct GroupEpochs {
 pub(crate) struct PeerObservations {
     /// The peers that crashed while running the group.
     pub(crate) crashes: CrashHistory,
-    /// The peers that already knew the group's epoch when this daemon started, and so have been up for longer.
+    /// The peers that already knew of earlier starts of the group when this daemon started, and so have run longer.
     pub(crate) longer_running: BTreeSet<NodeName>,
     /// The time since which the home node has been alive and able to run the group.
     pub(crate) home_fit_since: Option<Moment>,
     /// A failback was still pending when this node last stopped the group.
     #[serde(default)]
     failback_was_pending: bool,
-    /// The last peer that reported running the group, and its epoch.
+    /// The last peer that reported running the group, and the group's start counter (epoch) in that report.
     #[serde(default)]
     pub(crate) last_active: Option<(NodeName, u64)>,
     /// The time at which the active peer first reported that it was stopping the group.
@@ -169,7 +169,7 @@ impl ManagedGroup {
         self.state.claim()
     }
 
-    /// Records the epoch in a peer's heartbeat. The highest is kept, because heartbeats can arrive out of order.
+    /// Records the group's start counter from a peer's heartbeat. The highest is kept, as heartbeats can be reordered.
     pub(crate) fn record_epoch(&mut self, beat: &Beat) {
         let heard = beat.claim(self.settings.id).map_or(0, |claim| claim.epoch);
         self.epochs.heard = self.epochs.heard.max(heard);

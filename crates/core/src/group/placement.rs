@@ -137,7 +137,7 @@ pub(crate) fn is_release_obsolete(group: &ManagedGroup, fitness: Fitness, cluste
     release.no_carrier && (fitness == Fitness::Fit || to.is_some_and(unfit))
 }
 
-/// Returns a peer that also runs the group and wins the conflict, by a higher epoch or else by priority.
+/// Returns a peer that also runs the group and gets to keep it, by a higher epoch (start counter) or else by priority.
 ///
 /// Both sides compute the same winner: the node that started the group last, unless the other raises its epoch
 /// (conflict.rs).
@@ -265,8 +265,8 @@ fn chosen<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeN
 }
 
 /// Returns the node that stopped the group on losing the network, if no node has started it since. Such a peer is
-/// recognised by its request for the group (`Want`) in the same epoch. A peer of an older version ignores this rule,
-/// and gets the group if it has priority.
+/// recognised by asking for the group (`Want`) with an unchanged start counter. A peer of an older version ignores this
+/// rule, and gets the group if it has priority.
 fn last_active<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeName> {
     let peer =
         cluster.context().partner().filter(|peer| cluster.settings.continuity && !peer.incarnation.config_differs)?;
@@ -284,7 +284,7 @@ fn last_active<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a 
     group.others.last_active.as_ref().filter(|(_, ran_in)| wants && *ran_in == epoch && !was_here).map(|(node, _)| node)
 }
 
-/// Returns whether the node `name` is a candidate for the group.
+/// Returns whether the node `name` should be considered when choosing which node starts the group.
 ///
 /// A peer with a different configuration may expect another node to start the group. It counts only while it claims
 /// `Want`; if this node does too, priority decides.
@@ -302,7 +302,7 @@ fn is_candidate(name: &NodeName, group: &ManagedGroup, cluster: &Cluster) -> boo
 fn yields(group: &ManagedGroup, cluster: &Cluster) -> bool {
     let id = group.settings.id;
     let wants = |p: &Peer| p.claim(id).is_some_and(|c| c.state == ClaimState::Want && c.to.is_none());
-    // The peer must have acknowledged this incarnation, which rules out replayed heartbeats.
+    // The peer must have acknowledged a message sent since our daemon started, which rules out replayed heartbeats.
     let lives = |p: &Peer| p.is_fit(id) && p.has_acknowledged(cluster.context(), cluster.sender.first());
     let elder = |p: &Peer| group.others.longer_running.contains(&p.name) && !group.others.crashes.knows(&p.name);
     cluster.peers.values().any(|p| lives(p) && elder(p) && wants(p))

@@ -36,8 +36,8 @@ impl Cluster {
 
     pub(crate) fn job_done(&mut self, id: JobId, group: GroupId, outcome: JobOutcome) {
         let Some(index) = self.index_of(group) else { return };
-        // Stop a suspended group first: an inspection would report its addresses as missing, and cause them to be
-        // added.
+        // If the group's addresses were removed on purpose, stop the group first: an inspection would report them as
+        // missing, and cause them to be added.
         if self.groups[index].is_suspended() && self.groups[index].job.is_some_and(|(job, _)| job == id) {
             self.give_up_if_withheld(index);
         }
@@ -274,7 +274,7 @@ impl Cluster {
     }
 }
 
-/// Returns the fitness to announce in heartbeats.
+/// Returns whether this node can run the group, as announced in its heartbeats.
 ///
 /// This also reports `Unable` if a third node would block the start, because a group released to this node would
 /// then run nowhere.

@@ -95,11 +95,12 @@ pub(crate) struct GroupConflict {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ConflictStage {
-    /// The peer would win the conflict with its higher epoch, but this node may still raise its own epoch.
+    /// The peer would keep the group, having the higher epoch (start counter), but this node may still raise its own.
     Open,
-    /// This node has raised its epoch, and announces the addresses as soon as the peer has removed them.
+    /// This node has raised the group's epoch (start counter) to win the split brain, and announces the addresses as
+    /// soon as the peer has removed them.
     Raised,
-    /// This node no longer raises its epoch: the node with the higher epoch keeps the group.
+    /// The split brain is decided: the node with the higher epoch (start counter) keeps the group.
     Closed,
 }
 
@@ -207,19 +208,19 @@ impl GroupState {
     }
 }
 
-/// The state of a group's warm services on this node, and the time since which they have been running.
+/// The state on this node of a group's warm services, which also run on standbys, and since when they have run.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct WarmServices {
     pub(crate) state: WarmState,
     pub(crate) since: Option<Moment>,
-    /// The error of the last attempt to start the warm services without the service address.
+    /// The error of the last attempt to start the always-on (warm) services without the service address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) start_error: Option<String>,
 }
 
 impl WarmServices {
-    /// Marks the state as unknown, so that the services are started again. A restarted hands process does not monitor
-    /// them until then.
+    /// Marks the state of the always-on services as unknown, so that they are started again. A restarted worker process
+    /// does not monitor them until then.
     pub(crate) fn forget(&mut self) {
         self.state = WarmState::Unknown;
     }

@@ -16,7 +16,7 @@ pub(crate) enum StopReason {
     FewerPings { ours: u16, theirs: u16 },
     /// For long enough, neighbours on the service network have answered the peer but not this node.
     CutOff,
-    /// This node is no longer the application's leader. Contains the response of the leader check.
+    /// The group must run on its application's elected primary, which is no longer this node. Holds the check's output.
     NotLeader(String),
     /// This node is shutting down.
     Leaving,
@@ -24,7 +24,7 @@ pub(crate) enum StopReason {
     AddressesExpired,
     /// This node's quorum lease has expired.
     NoQuorum,
-    /// The peer holds the write grant for the group's data.
+    /// The peer has the exclusive permission to write the group's replicated data, so our copy may be stale.
     Outdated,
     /// A peer runs the group too, and wins the conflict.
     Conflict,

@@ -32,7 +32,7 @@ impl Cluster {
         self.suspend(index, cause, self.clock.now + CONFIRMED_WITHIN);
     }
 
-    /// Suspends a group. If it is already suspended, the original cause and deadline are kept.
+    /// Removes a group's addresses but leaves its services running. A repeat keeps the original cause and deadline.
     pub(super) fn suspend(&mut self, index: usize, cause: Interruption, until: Moment) {
         let first_after = Sequence(self.sender.last_sequence.0.saturating_add(1));
         match self.groups[index].hold_mut().map(|hold| &mut hold.suspension) {
@@ -45,8 +45,8 @@ impl Cluster {
         }
     }
 
-    /// Resumes or stops a suspended group once the outcome is known. `decision` is the placement that would apply
-    /// otherwise.
+    /// Resumes or stops a group that runs without its addresses, once it is known whether the peer has taken over.
+    /// `decision` is the placement that would apply otherwise.
     pub(super) fn reconcile_suspension(
         &mut self,
         index: usize,
@@ -87,7 +87,7 @@ impl Cluster {
         self.send_withheld();
     }
 
-    /// Sends the hands process the list of all groups whose addresses must be removed.
+    /// Sends the worker process the list of all groups whose addresses must be removed.
     pub(crate) fn send_withheld(&mut self) {
         let withheld =
             self.groups.iter().filter(|group| group.is_suspended() || self.quorum.withholds(group.settings.id));

@@ -36,7 +36,7 @@ impl ManagedGroup {
         }
     }
 
-    /// Takes the pending release out of the current state.
+    /// Removes and returns the record of which node a stopping or stopped group is being handed to.
     fn take_release(&mut self) -> GroupRelease {
         match &mut self.state {
             GroupState::Stopping { release, .. } | GroupState::Idle(release) => std::mem::take(release),
@@ -65,7 +65,7 @@ impl ManagedGroup {
         self.enter(GroupState::Idle(GroupRelease::default()), now, "this node is a standby");
     }
 
-    /// Starts the group in a new epoch, consuming the proof that the start is safe.
+    /// Starts the group and raises its start counter (epoch), consuming the proof that the start is safe.
     pub(crate) fn take(&mut self, proof: SafeToTake, highest_epoch: u64, hold: ActiveGroup, now: Moment) -> GroupStep {
         debug_assert_eq!(proof.group(), self.settings.id);
         let why = proof.why();
@@ -91,7 +91,7 @@ impl ManagedGroup {
     ) -> GroupStep {
         debug_assert_eq!(proof.group(), self.settings.id);
         let why = format!("kept running during a daemon restart: {}", proof.why());
-        // Adoption is not a new start, so the epoch is not incremented.
+        // Keeping a group that already runs is not a new start, so its start counter (epoch) is not incremented.
         self.epochs.known = self.epochs.known.max(highest_epoch);
         let in_part = self.leftover().is_some_and(|leftover| leftover.partial);
         let up = in_maintenance || !in_part;
@@ -116,7 +116,7 @@ impl ManagedGroup {
         GroupStep::job_and_event(self.stop_kind(), GroupChange::Releasing, why)
     }
 
-    /// Undoes a start that the guard has vetoed: returns to `Want`, or to `Stopping` if a stop is in progress.
+    /// Undoes a start vetoed by the independent safety check: returns to `Want`, or to `Stopping` during a stop.
     pub(super) fn hold_back(&mut self, why: &str, now: Moment) {
         let stopping = self.job.is_some_and(|(_, kind)| matches!(kind, JobKind::Stop | JobKind::Yield));
         self.epochs.known = self.epochs.known.saturating_sub(1);
@@ -137,8 +137,8 @@ impl ManagedGroup {
         let with = if reason.is_planned() { to.clone() } else { None };
         self.epochs.released = Some(self.epochs.known);
         self.order = self.order.take().filter(|order| *order == MoveOrder::Here);
-        // Name no successor if the peer may already run the group: a release to that peer could contradict a later
-        // release in the same epoch.
+        // Name no successor if the peer may already run the group: that handover could contradict a later one with the
+        // same start counter (epoch).
         let to = if reason.is_loss() { None } else { to };
         let release = GroupRelease { to, no_carrier: *reason == StopReason::NoCarrier };
         let in_order = self.has_addresses() && !reason.is_loss() && !self.is_suspended();
@@ -153,7 +153,7 @@ impl ManagedGroup {
     pub(crate) fn fail(&mut self, why: &str, successor: Option<NodeName>, now: Moment) -> GroupStep {
         let retries = self.settings.retries;
         let (count, again) = self.failures.note(&retries, self.explanation.since, now);
-        // The failed service may be a warm one. It must not count as ready if the group moves before the restart.
+        // The failed service may be one that standbys run too. It must not count as ready if the group moves first.
         self.warm.forget();
         let window = format_duration(retries.within);
         if again {
@@ -186,7 +186,7 @@ impl ManagedGroup {
             GroupState::Found(leftover) => leftover.partial = true,
             _ => {}
         }
-        // The failed service may be a warm one. It must not count as ready if the group is stopped later.
+        // The failed service may be one that standbys run too. It must not count as ready after the group stops.
         self.warm.forget();
         let why = format!("{why}; not restarted during maintenance");
         self.explanation.why.clone_from(&why);
@@ -214,8 +214,8 @@ impl ManagedGroup {
         GroupStep { job: Some(JobKind::Stop), ..self.stop(why, now) }
     }
 
-    /// Handles the result of an inspection, made when the hands process starts or because of maintenance. `in_maintenance`
-    /// means that maintenance is still on.
+    /// Handles the result of checking which of the group's resources run, done when the worker process starts or
+    /// because of maintenance. `in_maintenance` means that maintenance is still on.
     pub(super) fn on_inspected(&mut self, condition: GroupCondition, in_maintenance: bool, now: Moment) -> GroupStep {
         let was_inspection = self.job.take().is_some_and(|(_, kind)| kind == JobKind::Inspect);
         match (&self.state, condition) {
@@ -277,7 +277,7 @@ impl ManagedGroup {
         }
         let why = match self.state {
             GroupState::Uninspected => "the group's resources were left over from before the daemon started".into(),
-            // Resume the stop that the previous hands process began, and keep its reason.
+            // Resume the stop that the previous worker process began, and keep its reason.
             GroupState::Found(_) | GroupState::Stopping { .. } => std::mem::take(&mut self.explanation.why),
             GroupState::Blocked => "retrying the failed stop after the daemon's worker process restarted".into(),
             _ => "found running on this standby after the daemon's worker process restarted".to_owned(),

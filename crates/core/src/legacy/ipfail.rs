@@ -55,7 +55,8 @@ impl LegacyState {
     }
 }
 
-/// Answers a client status query. The peer's ipfail sends nothing until it knows that ipfail runs here too.
+/// Answers Heartbeat's query whether a client program runs here. The peer's connectivity monitor, ipfail, sends nothing
+/// until it knows that ipfail runs here too.
 pub(super) fn answer_client(
     settings: &ClusterSettings,
     from: &NodeName,

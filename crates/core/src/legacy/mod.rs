@@ -37,7 +37,7 @@ pub(crate) enum LegacyAction {
     /// Send a message to all nodes.
     Send(MessageBody),
     SendTo(NodeName, MessageBody),
-    /// Tell the peer's ipfail how many ping nodes this node reaches.
+    /// Tell the peer's ipfail (Heartbeat's connectivity monitor) how many ping nodes this node reaches.
     SendPingCount,
     /// Report a step of a handover from this node to the peer.
     ReportOwnStandby(LegacyGroupSet, StandbyStep),
@@ -96,7 +96,7 @@ pub(crate) struct LegacyState {
     groups: BTreeMap<GroupId, LegacyGroupState>,
     was_gone: bool,
     healing_until: Option<Moment>,
-    /// The incarnation of the peer that this state refers to.
+    /// The run of the peer's daemon that this state refers to.
     peer_generation: Option<Generation>,
     /// The sequence number of the latest resource report, so that a retransmitted older one is ignored.
     newest_report: Sequence,
@@ -131,7 +131,7 @@ impl LegacyState {
         };
     }
 
-    /// Records the peer's current incarnation.
+    /// Records which run (incarnation) of the peer's daemon is sending, to tell a restart from a healed partition.
     ///
     /// A restarted peer holds nothing until it reports otherwise. A peer that was declared dead and returns in the same
     /// incarnation was only partitioned, so it still holds whatever this node did not take (because its addresses kept

@@ -1,7 +1,7 @@
 //! The crash notice: a heartbeat that claims no group, followed by a shutdown notice.
 //!
-//! The hands process sends it after the heart process has died and all groups are stopped, so that the peers need not
-//! wait for deadtime.
+//! The worker process sends it after the heartbeat process has died and all groups are stopped, so that the peers need
+//! not wait for deadtime.
 
 use crate::cluster::Cluster;
 use crate::node::LifecycleStage;
@@ -11,8 +11,8 @@ use systole_types::message::{Message, MessageBody};
 use systole_types::names::Sequence;
 use systole_types::time::ms;
 
-/// How far ahead the prepared crash notice is numbered. Fewer messages than this are sent before the notice is rebuilt,
-/// yet a peer does not treat a sequence jump of this size as suspicious.
+/// How far ahead the messages prepared to announce a crash are numbered. Fewer messages than this are sent before they
+/// are rebuilt, yet a peer does not treat a sequence jump of this size as suspicious.
 const AHEAD: u64 = 64;
 
 impl Cluster {
@@ -33,7 +33,7 @@ impl Cluster {
         numbers.zip(bodies).map(|(number, body)| self.message(None, Some(number), body)).collect()
     }
 
-    /// The number of messages after which the crash notice must be rebuilt.
+    /// After this many sent messages, the notice prepared to tell the peers of a crash needs new sequence numbers.
     pub const CRASH_NOTICE_VALID_FOR: u64 = AHEAD / 4;
 }
 

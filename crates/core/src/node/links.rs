@@ -58,7 +58,7 @@ pub(crate) struct LocalLink {
     pub(super) losses: u8,
 }
 
-/// The interfaces on which the hands process probes neighbours, and the results for each.
+/// The interfaces on which other local hosts, such as the router, are being probed, and the results for each.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct NeighbourProbes {
     pub(super) interfaces: Vec<String>,
@@ -81,7 +81,7 @@ pub(super) enum Connectivity {
 }
 
 impl NeighbourProbes {
-    /// Discards the probes and their results, after a restart of the hands process or a stall.
+    /// Discards the probes and their results, after the worker process has restarted or this node was paused.
     pub(crate) fn forget(&mut self) {
         *self = NeighbourProbes::default();
     }

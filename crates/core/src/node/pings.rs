@@ -13,7 +13,7 @@ use systole_types::time::ms;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PingNodes {
     hosts: SmallMap<NodeName, PingNodeState>,
-    /// A ping node has died, and the new count has not yet been sent to a legacy peer's ipfail.
+    /// A ping node has died, and the new count has not yet been sent to a legacy peer's connectivity monitor (ipfail).
     pub(crate) changed: bool,
 }
 

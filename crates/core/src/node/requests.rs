@@ -24,7 +24,7 @@ pub(crate) struct OperatorRequests {
 pub(crate) struct PendingMove {
     pub(crate) id: RequestId,
     pub(crate) direction: MoveDirection,
-    /// The index of each group, and its epoch when the request arrived.
+    /// The index of each group to move, and its start counter (epoch) when the request arrived.
     pub(crate) groups: Vec<(usize, u64)>,
     pub(crate) deadline: Moment,
     /// The last time that any of the groups was starting or stopping. That extends the deadline, as jobs have their own

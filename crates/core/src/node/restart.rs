@@ -36,7 +36,8 @@ pub(crate) fn lifetime_s(wait: Duration) -> u32 {
 
 /// The minimum address lifetime if no peer is reachable, so that the next daemon still finds the addresses.
 ///
-/// ARP probes stop a partitioned peer from taking over. With `#@ probe off`, such a restart is refused instead.
+/// A partitioned peer does not take over while they answer its ARP probes. If ha.cf disables those (`#@ probe off`),
+/// such a restart is refused instead.
 const NEXT_COMES_WITHIN_S: u32 = 5;
 
 fn seconds(span: Duration) -> String {

@@ -19,7 +19,7 @@ const OTHERS_MAX: usize = 64;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct HeartbeatSender {
-    /// The sequence number preceding the first one of this incarnation.
+    /// The sequence number preceding the first message of this run of the daemon.
     pub(crate) before_first: Sequence,
     /// The newest sequence number sent.
     pub(crate) last_sequence: Sequence,
@@ -57,7 +57,7 @@ impl HeartbeatSender {
         }
     }
 
-    /// Restarts the sequence numbers for a new generation. The heartbeat schedule is unchanged.
+    /// Restarts the sequence numbers, as if the daemon had restarted. The heartbeat schedule is unchanged.
     pub(crate) fn begin_incarnation(&mut self, before_first: Sequence) {
         self.before_first = before_first;
         self.last_sequence = before_first;
@@ -93,7 +93,7 @@ impl HeartbeatSender {
                 | Event::MediumOpen { .. }
                 | Event::PeerDead { .. }
                 | Event::PeerRestarting { .. }
-                // Our heartbeat acknowledges the generation that we know, so that the peer can raise its own above it.
+                // Our heartbeat tells the peer its highest start counter that we know, so that it can exceed that.
                 | Event::OldGeneration { .. }
                 // The split brain lasts until the losing node receives our heartbeat.
                 | Event::SplitBrain { .. }

@@ -82,7 +82,8 @@ impl Cluster {
         self.persist_peers();
     }
 
-    /// The configuration digest for our heartbeats. If a peer sends the former digest, so do we: it may know no other.
+    /// The hash of the configuration for our heartbeats. If a peer sends the hash as earlier versions computed it, so
+    /// do we: that peer may know no other.
     pub fn announced_digest(&self) -> u32 {
         let beats = || self.peers.values().filter_map(|peer| peer.incarnation.beat.as_ref());
         let former = self.settings.former.filter(|former| beats().any(|beat| beat.configuration == former.digest));
@@ -90,7 +91,7 @@ impl Cluster {
     }
 
     pub(crate) fn beat(&self) -> Beat {
-        // Also acknowledge peers whose messages were rejected as too old, so that they learn to raise their generation.
+        // Also acknowledge peers whose messages were rejected as too old, so they learn to raise their start counter.
         let named = |p: &&Peer| p.is_alive() || p.rejected.old_generation.is_some() || p.rejected.overtaken;
         let hears = |p: &Peer| {
             Some(PeerAck {

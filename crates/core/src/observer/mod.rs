@@ -55,7 +55,7 @@ pub struct Observer {
     keys: Option<KeyUse>,
     /// One uptime tracker per group, in the order of the cluster's groups.
     trackers: Vec<UptimeTracker>,
-    /// Each peer's version and keys. Valid for one incarnation only, as the peer may be downgraded.
+    /// Each peer's version and keys. Valid only until the peer restarts, as it may have been downgraded.
     peer_info: BTreeMap<NodeName, PeerInfo>,
     /// The generation of each peer that has acknowledged our heartbeats.
     listeners: Vec<Option<Generation>>,
@@ -68,7 +68,7 @@ pub struct Observer {
     replicas: Vec<(usize, quorum::SafeguardNotifier)>,
 }
 
-/// The version and keys that one incarnation of a peer has reported.
+/// The software version and keys that a peer has reported since its daemon last started.
 #[derive(Debug)]
 struct PeerInfo {
     generation: Option<Generation>,

@@ -1,5 +1,5 @@
-//! Buffers messages with a new generation or a large jump in sequence numbers, until it is clear whether the peer
-//! restarted or the messages are forged or replayed.
+//! Holds back messages that seem to come from a new run of a peer's daemon, or jump far ahead in sequence, until it is
+//! clear whether the peer restarted or the messages are forged or replayed.
 //!
 //! See freshness.rs for that decision.
 
@@ -11,10 +11,12 @@ use systole_types::names::{Generation, LinkName, Sequence};
 /// The largest jump in a live peer's sequence numbers that is accepted immediately. No peer sends this many messages
 /// within deadtime.
 pub(crate) const JUMP_MAX: u64 = 500;
-/// The maximum number of buffered messages. Dropped ones are later treated as lost and requested again.
+/// How many messages are held back while a peer's apparent restart is verified. Dropped ones are later treated as lost
+/// and requested again.
 const KEPT_MAX: usize = 16;
 
-/// The buffered messages of one unconfirmed incarnation, and the highest sequence number seen on each link.
+/// Messages that seem to come from a new run of a peer's daemon, held back until a forgery or replay is ruled out. Also
+/// tracks the highest sequence number seen on each link.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PendingIncarnation {
     generation: Generation,
@@ -23,12 +25,12 @@ pub(crate) struct PendingIncarnation {
 }
 
 impl PendingIncarnation {
-    /// Buffers a message in `candidate`, first discarding the buffered ones if its generation or sequence number does
-    /// not fit them. Returns false if the message was ignored.
+    /// Adds a message to `candidate`, which holds back messages from an unverified new run of a peer's daemon. Those
+    /// held so far are discarded if this one's numbering does not fit them. Returns false if it was ignored.
     pub(crate) fn offer(candidate: &mut Option<PendingIncarnation>, link: &LinkName, message: Message) -> bool {
         let (Some(generation), Some(number)) = (message.generation, message.sequence) else { return false };
         let fits = candidate.as_ref().is_some_and(|c| c.fits(generation, number.0));
-        // Only a heartbeat may displace a buffered heartbeat, because no other message can establish a restart.
+        // Only a heartbeat can show that the peer has restarted, so no other message may displace one that is held.
         if !fits && !is_status(&message) && candidate.as_ref().is_some_and(PendingIncarnation::has_status) {
             return false;
         }
@@ -53,8 +55,8 @@ impl PendingIncarnation {
         generation == self.generation && near
     }
 
-    /// Drops a message if the buffer is full. Superseded heartbeats go first; the latest is always kept, because it
-    /// says what the peer holds.
+    /// Drops a message if too many await verification of a peer's restart. Older heartbeats go first; the latest is
+    /// always kept, because it says which groups the peer runs.
     fn make_room(&mut self) {
         if self.messages.len() <= KEPT_MAX {
             return;
@@ -67,12 +69,12 @@ impl PendingIncarnation {
         }
     }
 
-    /// Whether a heartbeat is buffered. No other message can start an incarnation.
+    /// Whether a heartbeat has arrived from the peer's unverified new daemon. No other message can confirm a restart.
     pub(super) fn has_status(&self) -> bool {
         self.messages.values().any(is_status)
     }
 
-    /// Whether at least two messages are buffered. A single one does not prove that the peer has restarted.
+    /// Whether at least two messages have arrived from the peer's unverified new daemon. One does not prove a restart.
     pub(super) fn is_rising(&self) -> bool {
         self.messages.len() >= 2
     }
@@ -81,12 +83,12 @@ impl PendingIncarnation {
         self.generation
     }
 
-    /// The highest sequence number seen on each link, including dropped messages.
+    /// The highest sequence number that the peer's unverified new daemon has sent on each link, even if dropped.
     pub(crate) fn links(&self) -> impl Iterator<Item = (&LinkName, Sequence)> {
         self.links.iter().map(|(link, newest)| (link, *newest))
     }
 
-    /// The buffered messages, in sequence order.
+    /// The messages that were held back while the peer's apparent restart was verified, in sequence order.
     pub(super) fn into_messages(self) -> impl Iterator<Item = Message> {
         self.messages.into_values()
     }

@@ -74,7 +74,7 @@ impl Cluster {
 }
 
 impl Peer {
-    /// Whether the peer has acknowledged our current incarnation. `None` for dead and legacy peers.
+    /// Whether the peer has acknowledged any message since our daemon started. `None` for dead and legacy peers.
     pub(crate) fn hears_us(&self, cluster: &Cluster) -> Option<bool> {
         let has_heartbeat = self.is_alive() && self.incarnation.beat.is_some();
         has_heartbeat.then(|| self.has_acknowledged(cluster.context(), cluster.sender.first()))

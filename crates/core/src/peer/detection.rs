@@ -1,6 +1,6 @@
 //! Declares a silent peer dead, at deadtime or earlier by fast failure detection, and sends the probes that come first.
 //!
-//! See signs.rs for the signs of failure, and group/safety/mod.rs for whether a failover may follow.
+//! See signs.rs for early evidence such as carrier loss, and group/safety/mod.rs for whether a failover may follow.
 
 use super::signs::{FailureSign, SignEvaluation};
 use crate::cluster::{Cluster, RuleContext};
@@ -28,7 +28,7 @@ const SLOW_REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of liveness requests to a legacy peer, which answers each with a full node list.
 const LEGACY_REQUESTS_MAX: u32 = 3;
 
-/// A failure timeout from fast failure detection, and its reason.
+/// A timeout for declaring a peer dead before the configured deadtime, and its reason, such as carrier loss.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FastTimeout {
     pub(crate) reason: TimeoutReason,
@@ -72,7 +72,8 @@ impl Cluster {
         dead.iter().for_each(|(node, _)| self.persist_peer(node, true));
         events.into_iter().for_each(|event| self.emit(event));
         if !dead.is_empty() {
-            // If a dead peer seems to have restarted, accept its buffered messages before a failover can start.
+            // A peer just declared dead may only have restarted. Process any messages held back from its new daemon
+            // before a failover can start.
             self.try_candidates();
         }
     }
@@ -215,7 +216,8 @@ impl Peer {
         held.peek().is_some() && held.all(silent)
     }
 
-    /// When a sign of failure requires short rounds of ARP probes to start, and the length of a round.
+    /// When to start short rounds of ARP probes for the peer's service addresses, and the length of a round, if
+    /// evidence such as carrier loss suggests that the peer has failed.
     pub(crate) fn fast_arp_schedule(&self, cluster: &Cluster) -> Option<(Moment, Duration)> {
         self.signs(cluster.context(), &cluster.quorum)
             .ok()?
@@ -238,8 +240,8 @@ impl Peer {
         }
     }
 
-    /// Whether the peer failed a host check that is still valid. If a local link has come back since, the fault may
-    /// have been ours, and only deadtime counts.
+    /// Whether a test has shown the peer's host to be down, and is still valid. If a local link has come back since,
+    /// the fault may have been ours, and only deadtime counts.
     pub(crate) fn is_shown_down(&self, network: &LocalNetwork) -> bool {
         self.is_down() && self.heard.last.is_some_and(|at| at > network.reconnected)
     }

@@ -13,8 +13,8 @@ use systole_types::names::{Generation, GroupId, Sequence};
 pub(crate) struct FailedStops {
     /// Groups that the peer failed to stop before it restarted. A replayed later heartbeat must not clear them.
     before: BTreeSet<GroupId>,
-    /// Failed stops in the latest unconfirmed heartbeat, with its number. Even a replay was true once, so older
-    /// heartbeats must not clear them.
+    /// The groups that the peer failed to stop according to its latest unverified heartbeat, and that heartbeat's
+    /// number. Even a replay was true once, so older heartbeats must not clear them.
     unconfirmed: Option<((Generation, Sequence), BTreeSet<GroupId>)>,
     /// The peer's failed stops as they were last written to disk.
     #[serde(default)]
@@ -38,7 +38,7 @@ impl FailedStops {
         self.before.extend(blocked(beat));
     }
 
-    /// Records the failed stops from an unconfirmed heartbeat.
+    /// Records which groups the peer failed to stop, from a heartbeat that may still turn out to be a replay.
     pub(super) fn record_unconfirmed(&mut self, message: &Message) {
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
         let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };

@@ -1,4 +1,4 @@
-//! Replay protection across restarts: decides which messages may start a new incarnation of a peer.
+//! Replay protection across restarts: decides which messages prove a new run (incarnation) of a peer's daemon.
 //!
 //! See window/mod.rs for sequence numbers within one incarnation.
 
@@ -14,24 +14,25 @@ use systole_types::names::{GroupId, LinkName, NodeName, Sequence};
 use systole_types::settings::Failback;
 use systole_types::time::ms;
 
-/// The rate limit for reporting messages from old generations, of which an attacker could send any number.
+/// The rate limit for reporting messages from earlier runs of a peer's daemon, which an attacker could replay at will.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 
 /// How a message relates to those already received.
 pub(crate) enum MessageFreshness {
-    /// From an older incarnation, or already received before this node started.
+    /// From an earlier run of the peer's daemon, or already received before this node started.
     Old,
     /// A duplicate or superseded message, which shows only that the link works.
     Repeated,
     /// A missing message that arrives after later ones have been processed.
     Late,
     New,
-    /// From a newer incarnation, or far ahead in sequence. One such message is not trusted while the peer is alive.
+    /// Suggests that the peer restarted, or is far ahead in sequence. One such message from a live peer is not trusted.
     Unconfirmed,
 }
 
 impl Peer {
-    /// Removes the buffered messages, because the known incarnation has just sent sequence number `heard`.
+    /// Removes the messages that were held back as a possible restart of the peer, because its known daemon has just
+    /// sent sequence number `heard` and so still runs.
     ///
     /// Messages from another generation or from far ahead were not genuine and are discarded. Others were only waiting
     /// for a heartbeat after heavy loss, and are returned.
@@ -43,7 +44,7 @@ impl Peer {
         (Some(candidate.generation()) == self.incarnation.generation && !far).then_some(candidate)
     }
 
-    /// Whether the peer's sequence number is known well enough to rule out a large jump within the same incarnation.
+    /// Whether the peer's sequence number is known well enough to rule out a large jump, unless the peer restarts.
     fn has_predictable_sequence(&self, clock: &CoreClock) -> bool {
         self.presence == PeerPresence::Left || self.is_alive() && !self.was_missed_during_stall(clock)
     }
@@ -57,7 +58,7 @@ impl Peer {
 }
 
 impl Cluster {
-    /// Learns from a rejected message which generation the peer expects from us.
+    /// Learns from a rejected message which generation (counter of daemon starts) the peer expects from us.
     ///
     /// Otherwise two nodes that both lost their state, or both received forged numbers, would reject each other for
     /// ever. This is safe even for a replay, which never shows more than the peer really knew.
@@ -113,7 +114,7 @@ impl Cluster {
         self.try_candidate(&from);
     }
 
-    /// Processes the messages that were buffered until a heartbeat arrived.
+    /// Processes a peer's messages that followed a large gap in sequence numbers, and so had to wait for a heartbeat.
     pub(super) fn catch_up(&mut self, from: &NodeName, waited: Option<PendingIncarnation>) {
         let Some(waited) = waited else { return };
         let links: Vec<(LinkName, Sequence)> = waited.links().map(|(link, newest)| (link.clone(), newest)).collect();
@@ -133,7 +134,7 @@ impl Cluster {
         self.peers.get(node).is_some_and(Peer::has_pending_incarnation)
     }
 
-    /// Accepts the apparent restarts of peers whose buffered messages have waited long enough.
+    /// Checks each peer that seems to have restarted, and accepts its new daemon once the old one has fallen silent.
     pub(super) fn try_candidates(&mut self) {
         let waiting: Vec<_> = self.peers.values().filter(|p| p.candidate.is_some()).map(|p| p.name.clone()).collect();
         for node in waiting {
@@ -141,7 +142,7 @@ impl Cluster {
         }
     }
 
-    /// Accepts a pending incarnation if the known one is dead or its heartbeats are overdue.
+    /// Accepts a peer's apparent restart as genuine if its previous daemon is dead or its heartbeats are overdue.
     ///
     /// After a full deadtime a single heartbeat is enough, because it shows that the node is not dead and may still
     /// hold its groups.
@@ -191,7 +192,7 @@ impl Cluster {
         self.note_crash(from, &held);
     }
 
-    /// Records that the node's previous incarnation ended while it held these groups.
+    /// Records that the node's previous daemon crashed while it ran these groups.
     fn note_crash(&mut self, node: &NodeName, held: &[GroupId]) {
         let now = self.clock.now;
         let stable = self.deadtime();
@@ -259,7 +260,7 @@ pub(super) fn freshness(cx: RuleContext<'_>, message: &Message) -> MessageFreshn
                 SequencePosition::Repeated => MessageFreshness::Repeated,
                 SequencePosition::Late => MessageFreshness::Late,
                 // After a shutdown, a large sequence jump means that the peer restarted but could not persist a new
-                // generation.
+                // generation (its counter of daemon starts).
                 SequencePosition::Next
                     if peer.incarnation.window.is_far(sequence) && peer.has_predictable_sequence(cx.clock) =>
                 {

@@ -1,4 +1,4 @@
-//! Decides which peers get a host probe, and records and reports the results.
+//! Decides which peers get a host probe (frequent pings that detect a dead host early), and records the results.
 //!
 //! See [`systole_types::probe_schedule`] for the schedule, and signs.rs for when missing replies mean that a peer is dead.
 
@@ -18,7 +18,7 @@ use systole_types::status::HostProbeStatus;
 use systole_types::time::ms;
 
 impl Cluster {
-    /// Sends the hands process the links on which to probe each peer, whenever they change.
+    /// Tells the worker process on which links to ping each peer's host, whenever those links change.
     pub(crate) fn update_host_probes(&mut self) {
         let changed = |peer: &Peer| {
             let wanted = peer.needs_host_probe(self);

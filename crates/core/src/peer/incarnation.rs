@@ -1,4 +1,4 @@
-//! The state of one incarnation of a peer: sequence numbers, latest heartbeat and proof of liveness.
+//! The state of one incarnation (run) of a peer's daemon: sequence numbers, latest heartbeat and proof of liveness.
 //!
 //! A restart of the peer replaces it as a whole. See freshness.rs for which messages can start an incarnation.
 
@@ -27,7 +27,7 @@ pub(crate) enum PeerProtocol {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct PeerIncarnation {
-    /// `None` until a generation has been received or read from disk.
+    /// The peer's counter of daemon starts. `None` until it has been received or read from disk.
     pub(crate) generation: Option<Generation>,
     pub(crate) uuid: Option<Uuid>,
     pub(crate) window: ReceiveWindow,
@@ -51,7 +51,7 @@ pub(crate) struct PeerIncarnation {
     pub(crate) proof: LivenessProof,
 }
 
-/// Whether a peer has proven that it is live by acknowledging a message of our current incarnation. Until then its
+/// Whether a peer has proven that it is live by acknowledging a message sent since our daemon started. Until then its
 /// messages may be replays, so only heartbeats are processed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct LivenessProof {
@@ -80,9 +80,9 @@ impl PeerIncarnation {
         PeerIncarnation { generation, floor: floor.unwrap_or_default(), ..PeerIncarnation::default() }
     }
 
-    /// Creates the state for the peer's next incarnation. `last_sent` is our latest sequence number.
+    /// Creates the state for a peer whose daemon has restarted. `last_sent` is our latest sequence number.
     pub(crate) fn next(&self, generation: Generation, last_sent: Sequence) -> PeerIncarnation {
-        // A peer that lost its disk may reuse its generation, so keep the replay limit in that case.
+        // A peer that lost its disk may reuse its start counter. If so, keep rejecting its old sequence numbers.
         let floor = if self.generation == Some(generation) { self.floor } else { Sequence(0) };
         let generation = Some(generation);
         let protocol = self.protocol;

@@ -1,4 +1,4 @@
-//! This node's view of one peer: its liveness, its links and its current incarnation.
+//! This node's view of one peer: its liveness, its links and the current run of its daemon.
 //!
 //! See group/placement.rs and group/safety/mod.rs for the consequences for groups.
 
@@ -58,7 +58,7 @@ pub(crate) struct AnnouncedRestart {
     pub(crate) until: Moment,
     /// The restart time that the peer requested, capped at the maximum.
     pub(crate) within: Duration,
-    /// The incarnation that announced the restart.
+    /// The run of the peer's daemon that announced the restart.
     pub(crate) generation: Option<Generation>,
 }
 
@@ -93,7 +93,7 @@ pub(crate) struct Peer {
     pub(crate) state: NodeState,
     pub(crate) presence: PeerPresence,
     pub(crate) incarnation: PeerIncarnation,
-    /// Buffered messages that suggest a restart of the peer, which is not confirmed yet.
+    /// Messages that seem to come from a new run of the peer's daemon, held back until a forgery is ruled out.
     pub(crate) candidate: Option<PendingIncarnation>,
     pub(crate) heard: LastContact,
     pub(crate) links: PeerLinks,
@@ -118,7 +118,7 @@ pub(crate) struct Peer {
     /// For each local interface, the hardware address that last answered for a group of this peer. For display only.
     #[serde(default)]
     pub(crate) hardware_addresses: BTreeMap<String, String>,
-    /// Groups that the peer failed to stop earlier. Kept until its current incarnation has proven that it is live.
+    /// Groups that the peer failed to stop earlier. Kept until its current heartbeats are proven not to be replays.
     pub(crate) failed_stops: FailedStops,
 }
 
@@ -157,7 +157,7 @@ impl Peer {
         }
     }
 
-    /// Whether messages from a newer incarnation have arrived and are not accepted yet.
+    /// Whether the peer seems to have restarted: messages from a newer run of its daemon await verification.
     pub(crate) fn has_pending_incarnation(&self) -> bool {
         self.candidate.as_ref().is_some_and(|candidate| Some(candidate.generation()) > self.incarnation.generation)
     }
@@ -180,7 +180,7 @@ impl Peer {
         matches!(self.presence, PeerPresence::Dead(SilenceTimeline { limit, .. }) if limit == Some(verdict))
     }
 
-    /// Whether the peer was declared dead because it failed a host check.
+    /// Whether the peer was declared dead because its host, not just its daemon, stopped answering probes.
     pub(crate) fn is_down(&self) -> bool {
         self.is_dead_by(TimeoutReason::Powerless) || self.is_dead_by(TimeoutReason::HostProbeFailed)
     }
@@ -314,8 +314,8 @@ impl Peer {
         }
     }
 
-    /// Starts a new incarnation of the peer and discards the previous one's state. `last_sent` is our latest sequence
-    /// number.
+    /// Records that the peer's daemon has restarted, and discards the state of its previous run. `last_sent` is our
+    /// latest sequence number.
     fn begin_incarnation(&mut self, generation: Generation, last_sent: Sequence, now: Moment) {
         if self.restart.is_some() {
             // The announced restart explains the missing heartbeats, so restart the link timeouts.

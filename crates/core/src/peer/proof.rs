@@ -93,7 +93,7 @@ impl Peer {
             && self.incarnation.proof.extra_heartbeats < EXTRA_HEARTBEATS_MAX
     }
 
-    /// Returns whether the peer has acknowledged our message `number`, or a later one of this incarnation.
+    /// Returns whether the peer has acknowledged our message `number`, or a later one from this run of our daemon.
     pub(crate) fn has_acknowledged(&self, cx: RuleContext<'_>, number: Sequence) -> bool {
         self.incarnation.has_acknowledged(&cx.settings.me, cx.incarnation.identity.generation, number)
     }

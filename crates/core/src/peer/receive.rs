@@ -36,8 +36,8 @@ impl Cluster {
             self.on_unsequenced_message(link, &message);
             return true;
         }
-        // Learn epochs even from stale or unconfirmed heartbeats. Otherwise an epoch could be reused, and the wrong
-        // node could win after a split brain.
+        // Learn each group's epoch (start counter) even from stale or unverified heartbeats. Otherwise an epoch could
+        // be reused, and the wrong node could win after a split brain.
         if let MessageBody::Status { beat: Some(beat), .. } = &message.body {
             self.groups.iter_mut().for_each(|group| group.record_epoch(beat));
         }
@@ -217,7 +217,7 @@ impl Cluster {
         }
     }
 
-    /// Updates each group's highest known epoch from the peer's claims.
+    /// Updates each group's highest known epoch (start counter) from the peer's heartbeat.
     ///
     /// A later epoch cancels our recorded handover target: the group has started since, and our old claim must not
     /// contradict the active node. A node that holds the group adopts the epochs it has seen after releasing it, even
@@ -252,14 +252,14 @@ impl Cluster {
         }
     }
 
-    /// Raises our generation if a peer has seen a later message from us than we have sent. That happens after lost
-    /// state or with a wrong clock, and the peer would reject all our messages.
+    /// Raises our generation (start counter) if a peer has seen a later message from us than we have sent. That happens
+    /// after lost state or with a wrong clock, and the peer would reject all our messages.
     pub(crate) fn raise_generation_past(&mut self, ack: &PeerAck) {
         let ours = (self.incarnation.identity.generation, self.sender.last_sequence);
         if (ack.generation, ack.sequence) <= ours {
             return;
         }
-        // Give up at the maximum generation, because sequence numbers must not be reused within one generation.
+        // Give up if our start counter is at its maximum: sequence numbers may restart only under a higher one.
         let Some(generation) = ack.generation.0.checked_add(1).map(Generation) else { return };
         self.incarnation.identity.generation = generation;
         self.incarnation.generation_raised = true;
@@ -271,7 +271,7 @@ impl Cluster {
         ));
         self.clock.stalls.woke = self.clock.stalls.woke.map(|(at, _)| (at, Sequence(self.sender.last_sequence.0 + 1)));
         for peer in self.peers.values_mut() {
-            // Reset the number that the peer must acknowledge: our previous generation's numbers may be higher.
+            // Reset the number that the peer must acknowledge: our sequence numbers have restarted, perhaps lower.
             peer.incarnation.proof.above = Sequence(0);
         }
         for group in &mut self.groups {

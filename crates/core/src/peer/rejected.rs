@@ -22,8 +22,8 @@ const UNKNOWN_SOURCE_MAX: Duration = Duration::from_secs(600);
 pub(crate) struct RejectedMessages {
     /// The frames rejected since the last accepted one.
     pub(super) streak: Option<RejectionStreak>,
-    /// The highest generation rejected as too old, so that each is reported only once. `reported_at` is the time of the
-    /// last report.
+    /// The peer's highest generation (start counter) that was rejected as too old, so that each is reported only once.
+    /// `reported_at` is the time of the last report.
     pub(crate) old_generation: Option<Generation>,
     pub(crate) reported_at: Option<Moment>,
     /// Whether messages below the peer's highest sequence number arrive while it is considered gone.

@@ -10,7 +10,7 @@ use systole_types::message::{Message, MessageBody};
 use systole_types::names::{LinkName, NodeName, Sequence};
 
 impl Cluster {
-    /// Handles a message without a sequence number. It must be from the peer's current incarnation, so that older
+    /// Handles a message without a sequence number. It must be from the current run of the peer's daemon, so that older
     /// replays have no effect.
     pub(super) fn on_unsequenced_message(&mut self, link: &LinkName, message: &Message) {
         let from = &message.from;

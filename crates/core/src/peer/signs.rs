@@ -53,7 +53,7 @@ pub(super) struct SignEvaluation {
     pub(super) check_host_at: Option<Moment>,
     /// When to start short rounds of ARP probes. If `None`, the rounds are timed to end with the failure timeout.
     pub(super) probe_arp_at: Option<Moment>,
-    /// The silence after which the peer is declared dead, or the reason why this sign of failure sets no timeout.
+    /// The silence after which the peer is declared dead, or why the evidence (such as carrier loss) sets no timeout.
     pub(super) dead_after: Result<Duration, TimeoutReason>,
 }
 
@@ -65,7 +65,8 @@ const NOTHING: SignEvaluation = SignEvaluation {
 };
 
 impl FailureSign {
-    /// All signs of a peer's failure, in order of priority. The first that gives a timeout decides.
+    /// All kinds of evidence that a peer has failed, such as carrier loss, by priority. The first with a timeout
+    /// decides.
     pub(super) const ALL: [FailureSign; 5] = [
         FailureSign::Carrier,
         FailureSign::HostProbe,
@@ -91,7 +92,8 @@ impl FailureSign {
         }
     }
 
-    /// The test of the peer's host for this sign of failure. Each has its own, as an earlier result proves nothing.
+    /// The state of the test whether the peer's host is up. Each symptom, such as carrier loss or unanswered pings, has
+    /// its own test, because a result from before the symptom proves nothing.
     pub(super) fn host_check(self, peer: &mut Peer) -> Option<&mut HostCheckState> {
         match self {
             FailureSign::Carrier => peer.links.carrier_loss.as_mut().map(|carrier_loss| &mut carrier_loss.host_check),
@@ -103,7 +105,7 @@ impl FailureSign {
 }
 
 impl Peer {
-    /// How long host probes must go unanswered, including the final host check.
+    /// How long the peer's host must leave pings unanswered to count as down, including a final round of probes.
     pub(super) fn host_probe_timeout(&self, protocol: HostProbeProtocol, floor: Duration) -> Duration {
         let longest = Duration::from_millis(self.gaps.observed().probe_gap_ms).max(protocol.pace().period);
         floor.max(longest * 2 + HOST_CHECK_TIME)
@@ -129,7 +131,8 @@ impl Peer {
             .filter(|carrier_loss| self.heard.last.is_some_and(|heard| carrier_loss.at + IN_FLIGHT_TIME > heard))
     }
 
-    /// Evaluates one sign of failure. `floor` is the minimum timeout from `#@ fastdead`.
+    /// Decides which probes and timeout follow from one symptom of a peer's failure, such as carrier loss. `floor` is
+    /// the shortest failure timeout that the configuration allows.
     pub(super) fn evaluate_sign(
         &self,
         cx: RuleContext<'_>,
@@ -234,7 +237,7 @@ fn host_probe(cx: RuleContext<'_>, quorum: &QuorumState, peer: &Peer, floor: Dur
     // give the switch a deadtime to recover.
     let steady = peer.heard.last.is_some_and(|heard| heard > cx.network.reconnected)
         && cx.network.isolated_until.is_none_or(|at| outage.noticed.since(at) >= cx.deadtime());
-    // Request no ARP probes before the host check begins, so that a faster detection method can schedule them.
+    // Request no ARP probes before the final test of the peer's host, so a faster detection method can schedule them.
     let begin = end - HOST_CHECK_TIME;
     let sooner = end < peer.heard.silence.reaches(cx.deadtime());
     if !steady || !sooner || !can_check_host(cx, peer, outage.noticed) || !cx.clock.due(begin) {
@@ -251,8 +254,8 @@ fn host_probe(cx: RuleContext<'_>, quorum: &QuorumState, peer: &Peer, floor: Dur
     })
 }
 
-/// Whether a failed host check would be meaningful. The peer must have been receiving our heartbeats, and this node
-/// must have had a link since `since`.
+/// Whether unanswered probes would show that the peer's host is down. The peer must have been receiving our heartbeats,
+/// and this node must have had a link since `since`.
 fn can_check_host(cx: RuleContext<'_>, peer: &Peer, since: Moment) -> bool {
     let connected = cx.network.connected_since.is_some_and(|at| at <= since);
     connected

@@ -72,7 +72,7 @@ pub(crate) struct PeerLink {
     pub(crate) last: Option<Moment>,
     /// Since when the link has been up continuously.
     pub(super) up_since: Option<Moment>,
-    /// The highest sequence number of the peer's current incarnation received on this link.
+    /// The highest sequence number received on this link since the peer's daemon last started.
     newest: Option<Sequence>,
     pub(crate) silence: SilenceTimer,
     /// When the peer's host last reported on this link that the heartbeat port is closed.
@@ -132,7 +132,7 @@ impl PeerLinks {
         comes_up
     }
 
-    /// Forgets the sequence numbers, because a new incarnation may start at any number.
+    /// Forgets the sequence numbers seen on each link, because a restarted peer may begin at any number.
     pub(super) fn forget_numbers(&mut self) {
         self.states.values_mut().for_each(|link_state| (link_state.newest, link_state.awaited) = (None, None));
     }
@@ -167,7 +167,7 @@ pub(crate) struct LinkCarrierLoss {
     pub(crate) host_check: HostCheckState,
 }
 
-/// The progress of a host check, in which the hands process tests whether the peer's host is up.
+/// The progress of a one-off test of whether a silent peer's host is up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum HostCheckState {
@@ -176,7 +176,7 @@ pub(crate) enum HostCheckState {
     Over(HostCheckResult),
 }
 
-/// The state of the host probe for one peer.
+/// The state of the frequent pings (the host probe) that detect early that one peer's host has died.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct HostProbeState {
     /// The links being probed. Empty while the probe is off.

@@ -58,8 +58,8 @@ impl QuorumState {
         self.reconcile_last_node(cx);
     }
 
-    /// Adopts the latest store entry from a peer that acknowledges our heartbeats. Such a peer will not fail over on
-    /// the strength of an earlier entry.
+    /// Learns the witness store's newest lease entry from a peer that acknowledges our heartbeats. Such a peer will not
+    /// fail over on the strength of an earlier entry.
     fn read_peer_store_head(&mut self, cx: RuleContext<'_>) {
         let Some(peer) = cx.partner().filter(|peer| peer.is_alive()) else { return };
         let fresh = peer.heard.last == Some(cx.clock.now) && peer.incarnation.proof.given && !peer.incarnation.lags;

@@ -1,10 +1,10 @@
 //! The lease that allows a node to stay active under a quorum.
 //!
-//! The lease starts when the latest heartbeat that another voter acknowledged was sent. Fast failure detection lets a
-//! peer take over before it expires. So an active node that sees the same signs of failure withdraws its service
+//! The lease starts when the latest heartbeat that another voter acknowledged was sent. On evidence such as carrier
+//! loss, a peer may take over before it expires. So an active node that sees the same evidence withdraws its service
 //! addresses until a voter replies; its services keep running.
 //!
-//! See peer/signs.rs for the signs, and group/addresses.rs for address lifetimes.
+//! See peer/signs.rs for that evidence, and group/addresses.rs for address lifetimes.
 
 use super::last_node::stays;
 use super::{QuorumState, RulePersistence};
@@ -109,8 +109,9 @@ impl QuorumState {
         cx.groups.iter().any(|group| self.withdraws_when_cut_off(cx, group))
     }
 
-    /// The value for [`Vote::withdrawal_ms`](systole_types::vote::Vote::withdrawal_ms). Peers rely on it, so it is 0 unless the host
-    /// probe works for every live peer.
+    /// How soon this node removes its addresses when cut off, sent as
+    /// [`Vote::withdrawal_ms`](systole_types::vote::Vote::withdrawal_ms). Peers rely on it, so it is 0 (no guarantee)
+    /// unless every live peer answers our pings.
     pub(super) fn withdrawal_ms(&self, cx: RuleContext<'_>) -> u32 {
         let noticed = |peer: &Peer| peer.host_probe.answers.map(|protocol| protocol.pace().missing_after());
         let mut live_peers = cx.peers.values().filter(|peer| peer.is_alive()).map(noticed);
@@ -225,8 +226,8 @@ impl QuorumState {
         let unanswered = |at: &Moment| lease.start() < Some(*at);
         let signs = cx.peers.values().filter_map(|peer| peer.first_sign(cx, self)).chain(self.probes_lost);
         let signs = signs.filter(unanswered).min();
-        // Forget a sign of failure that clears within the grace period. After that the peer may have taken over, so
-        // only a reply clears it.
+        // Forget a hint that this node is cut off, such as unanswered pings, if it clears within the grace period.
+        // After that the peer may have taken over, so only a reply from a peer or the witness clears it.
         let before = self.unanswered_sign_at.filter(unanswered);
         let before = before.filter(|at| signs.is_some() || cx.clock.now >= *at + grace);
         self.unanswered_sign_at = before.or(signs);
@@ -244,6 +245,6 @@ fn is_exempt_from_lease(cx: RuleContext<'_>, group: &ManagedGroup) -> bool {
 }
 
 fn withdrawal_grace(settings: &ClusterSettings) -> Option<Duration> {
-    // A higher `fastdead` minimum delays failover, so the active node can wait longer too.
+    // A higher configured minimum failure timeout delays the peer's takeover, so the active node can wait longer too.
     Some(WITHDRAWAL_GRACE.max(settings.timing.fastdead().floor()? / 2))
 }

@@ -35,12 +35,13 @@ const SENT_HISTORY_MAX: usize = 128;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct QuorumState {
-    /// The quorum record that this node follows and announces.
+    /// The persisted agreement between the nodes on whether a quorum is in force, which this node follows and
+    /// announces.
     agreed: QuorumRecord,
     /// Our first heartbeat that announced the latest change of the quorum mode.
     #[serde(default)]
     announced: Option<Sequence>,
-    /// The peer's counter of quorum mode changes, if the peer supports extended votes.
+    /// How many steps the peer has taken to switch the quorum on or off, if it supports the newer vote format.
     #[serde(default)]
     peer_number: Option<u64>,
     persistence: RulePersistence,
@@ -55,10 +56,11 @@ pub(crate) struct QuorumState {
     challenges: ChallengeState,
     /// This node's vote as the third voter, in a cluster of three nodes.
     ballot: Ballot,
-    /// When a peer showed a sign of failure, if no voter has replied since. This node may be the one that is cut off.
+    /// When a peer seemed to fail, as by carrier loss or unanswered pings, if no peer or witness has replied since.
+    /// This node may be the one that is cut off.
     unanswered_sign_at: Option<Moment>,
-    /// When the hands process died while running host probes that peers rely on. Its successor cannot detect a
-    /// partition that has already begun, so this counts as a sign of failure.
+    /// When the worker process died while pinging the peers to detect a partition, which they rely on. Its successor
+    /// cannot detect one that has already begun, so this node must assume that it may be cut off.
     #[serde(default)]
     probes_lost: Option<Moment>,
     /// Groups whose service addresses are withdrawn until a voter replies. Their services keep running.
@@ -82,7 +84,7 @@ pub(crate) struct QuorumState {
     requesting_since: Option<Moment>,
 }
 
-/// Whether the hands process has confirmed that the quorum record is on disk.
+/// Whether the record that says if a quorum is in force is confirmed to be on disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 enum RulePersistence {
     #[default]
@@ -98,7 +100,7 @@ struct WitnessContact {
     answered: Option<Moment>,
     /// The node that the witness excluded in its latest reply.
     excluded: Option<NodeIndex>,
-    /// The identity of a witness daemon, if it stores write grants.
+    /// The random ID of a witness daemon, if it records which node may write without its replica.
     #[serde(default)]
     identity: Option<u32>,
     /// Since when the witness has answered without interruption.
@@ -142,15 +144,15 @@ impl QuorumState {
         }
     }
 
-    /// Forgets the sent heartbeats, because a new incarnation has new sequence numbers.
+    /// Forgets the sent heartbeats, because this node's sequence numbers are restarting.
     pub(crate) fn forget_sent(&mut self) {
         self.sent.clear();
-        // Every heartbeat of the new incarnation comes after the last isolation, so `rejoined` is not needed.
+        // Every heartbeat with the new numbering is sent after this node was last cut off, so `rejoined` is not needed.
         self.announced = None;
         self.rejoined = None;
     }
 
-    /// Drops the requests that were pending when the hands process died, since they will never be answered.
+    /// Drops the requests that were pending when the worker process died, since they will never be answered.
     pub(crate) fn lose_hands(&mut self, now: Moment) {
         if self.vote.is_some_and(|vote| vote.withdrawal_ms > 0) {
             self.probes_lost = Some(now);

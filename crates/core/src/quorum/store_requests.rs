@@ -12,7 +12,8 @@ use systole_types::api::output::{Event, Output};
 use systole_types::time::{Moment, ms};
 use systole_types::vote::{ExclusionCause, QuorumRule, StoreHead, ThirdVoter};
 
-/// How long the peer gets to renew an ageing lease before the store is used, so that a healthy pair creates no entries.
+/// How long the peer gets to renew our quorum lease before the witness store is asked, so a healthy pair writes no
+/// leases.
 const NODE_FIRST: Duration = Duration::from_millis(50);
 /// The initial retry delay after a failed store request.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -42,7 +43,7 @@ impl QuorumState {
             Some(StoreIntent::Renew) => FAST_INTERVAL,
             Some(StoreIntent::Repair) => self.retry_pause(poll_interval),
             Some(_) => cx.settings.timing.renewal(),
-            // Poll sooner after an error. The quorum mode `Falling` means that the store may have failed for the peer.
+            // Poll sooner after an error, or while the quorum is being switched off: the peer may have lost the store.
             None if has_error || self.rule(cx.settings) == QuorumRule::Falling => self.retry_pause(poll_interval),
             None => poll_interval,
         };
@@ -69,9 +70,9 @@ impl QuorumState {
         (RETRY_DELAY * (1 << doublings)).min(poll_interval)
     }
 
-    /// Gives priority to repairing a store that was rolled back. Until then a failover is unsafe, since a restarted
-    /// peer would compete for a lower number. An excluded node repairs only after the peer's lease has expired, because
-    /// the repair hides the entry that excludes it.
+    /// Gives priority to repairing a witness store that has lost its newest numbered entries. Until then a failover is
+    /// unsafe, since a restarted peer would compete for a lower number. A node that was voted out repairs only after
+    /// the peer's lease has expired, because the repair hides the entry that excludes it.
     fn repair_first(&self, cx: RuleContext<'_>, wanted: Option<StoreIntent>) -> Option<StoreIntent> {
         let store = &self.store;
         if store.rolled_back.is_none() || wanted == Some(StoreIntent::Renew) && !store.excludes_us {
@@ -96,7 +97,8 @@ impl QuorumState {
         let peer = cx.partner()?;
         let takes = matches!(cause, Some(ExclusionCause::Sign | ExclusionCause::Silence))
             && !self.is_excluded_by_vote(cx, peer);
-        // No need to wait for deadtime: if the active node has created an entry unnoticed, creating ours fails.
+        // No need to wait for deadtime: if the active node has renewed its lease in the witness store unnoticed, our
+        // attempt to create the same numbered entry fails.
         let unchanged =
             cause == Some(ExclusionCause::Sign) && !store.excludes_us && Some(store.changed_at) <= peer.heard.last;
         if takes

@@ -12,12 +12,12 @@ use systole_types::vote::StoreHead;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct StoreView {
     pub(super) newest: Option<StoreHead>,
-    /// When this node last found an entry that it had not created and the peer had not announced. The peer's lease may
-    /// have started as late as this.
+    /// When this node last found a lease entry in the witness store that it had not created and the peer had not
+    /// announced. The peer's lease may have started as late as this.
     pub(super) changed_at: Moment,
     /// Whether the latest entry in the witness store excludes this node from the quorum.
     pub(super) excludes_us: bool,
-    /// Whether this node has created an entry that excludes the peer, and the peer has created none since.
+    /// Whether this node has voted the peer out by an entry in the witness store, and the peer has written none since.
     pub(super) excludes_peer: bool,
     /// The store request in progress. `requested_at` is when the latest request was sent.
     pub(super) pending: Option<StoreIntent>,
@@ -26,8 +26,8 @@ pub(super) struct StoreView {
     /// has lost writes.
     #[serde(default)]
     pub(super) floor: u64,
-    /// The entry number that the store was rolled back to. `newest` is kept, so that both nodes still compete for the
-    /// same next entry.
+    /// The witness store's highest entry number after it lost writes, as by a restore. `newest` is kept, so that both
+    /// nodes still compete to create the same next entry.
     #[serde(default)]
     pub(super) rolled_back: Option<u64>,
 }
@@ -39,7 +39,7 @@ pub(super) enum StoreIntent {
     Renew,
     /// A standby excludes its peer, in order to take over.
     Exclude,
-    /// A node closes the gap in a store that was rolled back. That gives it no lease.
+    /// A node restores the entry numbering of a witness store that has lost writes. That gives it no lease.
     Repair,
 }
 

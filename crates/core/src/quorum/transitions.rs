@@ -54,7 +54,7 @@ impl QuorumState {
         cx.partner().is_some_and(|peer| peer.shares_extended_votes(cx) && awaits(peer) && !confirmed(peer))
     }
 
-    /// The identity of the witness, if it is part of the quorum and stores write grants.
+    /// The random ID of the witness, if it is part of the quorum and records which node may write without its replica.
     pub(crate) fn witness_identity(&self, cx: RuleContext<'_>) -> Option<u32> {
         if self.rule(cx.settings) != QuorumRule::Majority {
             return None;
@@ -144,7 +144,8 @@ impl QuorumState {
         }
     }
 
-    /// The next quorum record. `None` unless every peer is alive and acknowledges our heartbeats.
+    /// The record of the next step in switching the quorum on or off. `None` unless every peer is alive and
+    /// acknowledges our heartbeats.
     fn next_quorum_record(&self, cx: RuleContext<'_>) -> Option<QuorumRecord> {
         let answers = |peer: &Peer| {
             peer.is_alive() && peer.incarnation.proof.given && !peer.incarnation.lags && !peer.is_leaving()
@@ -176,7 +177,7 @@ impl QuorumState {
         Some(QuorumRecord { number: next.unwrap_or(number), store: store_identity, ..self.agreed })
     }
 
-    /// Applies a quorum record once the hands process has persisted it.
+    /// Applies a change of the quorum's state, such as switching it on, once the change is on disk.
     pub(crate) fn rule_written(&mut self, cx: RuleContext<'_>, agreed: QuorumRecord, outbox: &mut OutputQueue) {
         if !matches!(self.persistence, RulePersistence::Writing(_)) || agreed.number < self.agreed.number {
             return;
@@ -221,7 +222,7 @@ impl QuorumState {
 }
 
 impl Peer {
-    /// Whether both this node and the peer support [`Vote::extended`].
+    /// Whether both this node and the peer support the newer format of quorum votes, [`Vote::extended`].
     pub(super) fn shares_extended_votes(&self, cx: RuleContext<'_>) -> bool {
         cx.uses_extended_votes() && self.vote(cx.settings).is_some_and(|vote| vote.extended)
     }

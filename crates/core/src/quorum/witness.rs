@@ -24,9 +24,9 @@ pub struct WitnessVoter {
     started: Moment,
     nodes: [WitnessMember; 2],
     ballot: Ballot,
-    /// The persisted write grants. `None` until a node announces a replica.
+    /// The persisted record of which node may write without its replica. `None` until a node announces a replica.
     pub grants: Option<WitnessGrants>,
-    /// Whether persisting the write grants has failed.
+    /// Whether saving the record of which node may write without its replica has failed.
     pub disk_failed: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The effect of the write grant on a group: whether it may start here, must stop, or cannot move here.
+//! How the write grant (one node's permission to write without its replica) affects a group: whether it may start here,
+//! must stop, or cannot move here.
 //!
 //! See requests.rs for how the grant is acquired.
 
@@ -17,27 +18,27 @@ impl ManagedGroup {
         self.replica.as_ref().zip(cx.partner())
     }
 
-    /// Whether the peer has the write grant, in which case the group must stop here.
+    /// Whether the peer has the exclusive permission to write alone, in which case the group must stop here.
     pub(crate) fn peer_has_grant(&self, cx: RuleContext<'_>) -> bool {
         self.replica_and_peer(cx)
             .is_some_and(|(replica, peer)| replica.grant.is_stale() && !replica.bypasses_grants(peer))
     }
 
-    /// Whether the local data are stale, so that a request for the write grant would fail.
+    /// Whether the local data are stale, so that this node would be refused permission to write without its peer.
     pub(crate) fn is_replica_stale(&self, cx: RuleContext<'_>) -> bool {
         let Some((replica, peer)) = self.replica_and_peer(cx) else { return false };
         let is_candidate = match replica.promotion(cx.clock, self, peer) {
             PromotionDecision::Refused(_) => return true,
             PromotionDecision::Preferred | PromotionDecision::Pending => true,
-            // A node whose data were chosen for promotion stays eligible while it waits for the write grant.
+            // A node whose data were chosen for promotion stays eligible while it waits for permission to write.
             PromotionDecision::AsUsual => {
                 replica.settings.reports && replica.grant.record.request != GrantRequest::Nobody
             }
         };
-        // Until a write grant has ever been recorded, the home node is assumed to have the data.
+        // Until any node has been permitted to write alone, the group's preferred node is assumed to have the data.
         let begins =
             self.settings.home() == Some(&cx.settings.me) || replica.settings.grant_on_timeout || !self.is_free();
-        // The peer's term may be one ahead: it has returned the write grant, and this node is still persisting that.
+        // The peer's record may be one step ahead: it gave up its permission to write alone, and we are saving that.
         let is_near = |term: GrantTerm| term == replica.term() || term.number == replica.term().number + 1;
         let caught_up = replica
             .announcement_of(peer)
@@ -53,7 +54,7 @@ impl ManagedGroup {
     }
 }
 
-/// The final check before a group starts: this node must have the write grant, persisted.
+/// The final check before a replicated group starts: this node's permission to write alone must be on disk.
 pub(crate) fn check_write_grant(cluster: &Cluster, index: usize) -> Result<(), StartBlocker> {
     let Some((replica, peer)) = cluster.groups[index].replica_and_peer(cluster.context()) else { return Ok(()) };
     let has = replica.grant.has_grant() && matches!(cluster.grant_store, GrantPersistence::Written);

@@ -1,4 +1,4 @@
-//! The state machine of the write grant.
+//! The state machine of the write grant: the permission, held by at most one node, to write without the replica.
 //!
 //! Every transition except `seize` is safe at any time and with a peer message of any age. See requests.rs for when each
 //! is taken.
@@ -8,15 +8,15 @@ use systole_types::grant::{GrantAnnouncement, GrantArbiter, GrantRecord, GrantRe
 use systole_types::names::GroupId;
 use systole_types::vote::NodeIndex;
 
-/// Taking the write grant by force raises its term number by at least this, to pass any that the peer has reached.
+/// Forcing the permission to write alone raises its version (term) by at least this, to pass any that the peer reached.
 const JUMP: u64 = 1000;
 
-/// One node's view of the write grant.
+/// One node's view of the write grant: the exclusive permission to commit writes without the replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct GrantState {
     me: NodeIndex,
     pub(crate) record: GrantRecord,
-    /// Whether the peer has every committed write. Not persisted: after a restart it is derived from the term.
+    /// Whether the peer has every committed write. Not persisted: after a restart it is derived from `record`.
     pub(super) in_sync: bool,
 }
 
@@ -41,7 +41,7 @@ impl GrantState {
         self.record.term.grant == WriteGrant::Of(self.other())
     }
 
-    /// Who issues the write grant if a node is unreachable, such as the witness. `None` while one node has the grant.
+    /// Who permits a node to write alone if its peer is unreachable, such as the witness. `None` while one already may.
     pub(super) fn arbiter(&self) -> Option<GrantArbiter> {
         if let WriteGrant::Both(arbiter) = self.record.term.grant { Some(arbiter) } else { None }
     }
@@ -54,8 +54,8 @@ impl GrantState {
         GrantTerm { number: self.record.term.number + 1, grant }
     }
 
-    /// Returns the write grant record after adopting `term`. If the peer took the grant by force, or this node had no
-    /// record, this node may have commits that the peer lacks, so its data are marked to be set aside.
+    /// Returns the record after adopting `term`, a numbered decision on who may write alone. If the peer forced it, or
+    /// this node had no record, this node may have commits that the peer lacks, so its data are marked to be set aside.
     fn adopt(&self, term: GrantTerm) -> GrantRecord {
         let before = self.record.term.number;
         let overridden = self.record.aside || self.has_grant() || before == 0 || term.number > before + 2;
@@ -66,12 +66,12 @@ impl GrantState {
         }
     }
 
-    /// Returns the new write grant record, if the peer's announcement changes it. A node that `holds` the group never
-    /// gives the peer the grant.
+    /// Returns the new record of who may write alone, if the peer's heartbeat changes it. A node that `holds` the group
+    /// never gives the peer that permission.
     pub(super) fn on_announcement(&self, other: GrantAnnouncement, holds: bool) -> Option<GrantRecord> {
         let GrantRecord { term, request, aside } = self.record;
-        // A node that lost its state may have lost its data too, so accept a term that would let this node write only
-        // if it directly follows our own term.
+        // A node that lost its state may have lost its data too. So accept a term (a numbered decision on who may
+        // write) that lets this node write only if it directly follows the last term that we know.
         let is_next = other.term.number == term.number + 1;
         let accepted = match other.term.grant {
             WriteGrant::Of(node_index) if node_index == self.me => is_next && request != GrantRequest::Nobody,
@@ -88,7 +88,8 @@ impl GrantState {
         }
     }
 
-    /// Returns the record that requests the write grant. A node without a term may ask only if its peer has none.
+    /// Returns the record that asks for permission to write alone. A node with no earlier record may ask only if its
+    /// peer has none either.
     pub(crate) fn request(&self, request: GrantRequest, other: Option<GrantAnnouncement>) -> Option<GrantRecord> {
         let new = self.record.request == GrantRequest::Nobody
             || self.record.request < request && request == GrantRequest::Arbiter;
@@ -96,7 +97,7 @@ impl GrantState {
         (new && may && self.arbiter().is_some()).then_some(GrantRecord { request, ..self.record })
     }
 
-    /// Returns the new record, if the `term` reported by the witness `identity` settles our write grant request.
+    /// Returns the new record, if the decision `term` of the witness `identity` settles our request to write alone.
     pub(crate) fn on_witness_term(&self, identity: u32, term: GrantTerm) -> Option<GrantRecord> {
         let asked =
             self.record.request == GrantRequest::Arbiter && self.arbiter() == Some(GrantArbiter::Witness(identity));
@@ -104,33 +105,34 @@ impl GrantState {
         (asked && (lost || term == self.next(WriteGrant::Of(self.me)))).then(|| self.adopt(term))
     }
 
-    /// The record that takes the grant once the peer is fenced. `last` is the peer's last announcement to this daemon;
-    /// it must rule out that the peer fenced this node first and took the grant.
+    /// The record that permits this node to write alone once the peer is fenced. `last` is the peer's last report to
+    /// this daemon; it must rule out that the peer fenced this node first and took that permission.
     pub(crate) fn fenced(&self, last: GrantAnnouncement) -> Option<GrantRecord> {
         let before = last.term.number <= self.record.term.number && last.request == GrantRequest::Nobody;
         let asked = self.record.request != GrantRequest::Nobody && self.arbiter() == Some(GrantArbiter::Fence);
         (asked && before).then(|| self.take_next_term())
     }
 
-    /// Takes the grant in the next term. If a primary does so on a timeout alone, a standby across the partition seizes
-    /// a higher term and wins.
+    /// Takes the permission to write alone, under the next version number (term). If a primary does so on a timeout
+    /// alone, a standby across the partition forces a higher number and wins.
     pub(super) fn take_next_term(&self) -> GrantRecord {
         self.adopt(self.next(WriteGrant::Of(self.me)))
     }
 
-    /// Takes the grant without proof of safety, for an operator's override or `alone=yes`.
+    /// Takes the permission to write alone without proof of safety, on an operator's order or the setting `alone=yes`.
     pub(super) fn seize(&self, above: u64) -> GrantRecord {
         let number = (self.record.term.number.max(above) / JUMP + 2) * JUMP + u64::from(self.me.0);
         self.adopt(GrantTerm { number, grant: WriteGrant::Of(self.me) })
     }
 
-    /// Gives the write grant up. The peer must know the grant's current term, or it would not accept the next one.
+    /// Gives up the permission to write alone. The peer must know that permission's current version (term), or it would
+    /// not accept the next one.
     pub(super) fn return_grant(&self, other: GrantAnnouncement, arbiter: GrantArbiter) -> Option<GrantRecord> {
         let both = self.has_grant() && self.in_sync && other.term == self.record.term;
         both.then(|| self.adopt(self.next(WriteGrant::Both(arbiter))))
     }
 
-    /// Switches to standalone if this node has the grant. Returns whether it may commit without its replica.
+    /// Marks the replica as out of sync if this node is permitted to commit without it, and returns whether it is.
     pub(super) fn go_standalone(&mut self) -> bool {
         self.in_sync &= !self.has_grant();
         self.has_grant()
@@ -146,7 +148,7 @@ impl GrantState {
     }
 }
 
-/// Returns the witness's next term, if it gives node `node_index` the write grant. No term is granted twice.
+/// Returns the witness's next numbered decision (term), if it lets `node_index` write alone. No term is issued twice.
 pub(crate) fn grant(
     identity: u32,
     kept: GrantTerm,

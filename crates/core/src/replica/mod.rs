@@ -33,22 +33,22 @@ use systole_types::vote::NodeIndex;
 pub(crate) struct LocalReplica {
     settings: ReplicaSettings,
     grant: GrantState,
-    /// When the persisted grant record last changed.
+    /// When the persisted record of which node may write alone last changed.
     changed: Moment,
-    /// The witness's identity, and the latest term of the write grant that it has reported.
+    /// The witness's identity, and its latest decision on which node may write without its replica.
     witness_term: Option<(u32, GrantTerm)>,
-    /// The earliest time of the next grant request to the witness store; the maximum while one is in progress.
+    /// When the witness store may next be asked for permission to write alone; the maximum during such a request.
     next_store_request: Option<Moment>,
-    /// The role that the replica was last told to take, through the hands process. `None` before the first time.
+    /// The role that the replica was last told to take, such as synchronous or rejoining. `None` before the first time.
     instruction: Option<ReplicaInstruction>,
     last_serial: u64,
     observed: ObservedReplica,
-    /// Requests from replication handlers (such as DRBD's fence-peer) that wait for the write grant, with their
-    /// deadlines.
+    /// Requests from replication handlers (such as DRBD's fence-peer) that wait for permission to write without the
+    /// replica, with their deadlines.
     handlers: Vec<(RequestId, Moment)>,
     /// The operator's override, while a forced takeover is in progress.
     grant_override: Option<GrantOverride>,
-    /// Whether the switch to standalone has been reported.
+    /// Whether it has been reported that this primary now writes without its replica.
     standalone_reported: bool,
     /// Whether this daemon has seen the local data as primary or in sync. If so, no power failure can have truncated
     /// the log unnoticed.
@@ -59,7 +59,7 @@ pub(crate) struct LocalReplica {
     comparing_since: Option<Moment>,
 }
 
-/// The state of the local replica, as last reported by the hands process.
+/// The state of the local replica, as last reported by its script.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct ObservedReplica {
     is_primary: bool,
@@ -81,12 +81,12 @@ pub(crate) enum GrantOverride {
     AcceptLoss,
 }
 
-/// Progress of persisting the grant records. Until they are written, no primary starts or goes standalone, and the
-/// records do not change.
+/// Progress of persisting the records of which node may write alone. Until they are on disk, no primary starts or drops
+/// its replica, and the records do not change.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) enum GrantPersistence {
-    /// The state at startup. The previous hands process may have written the records after this daemon read them, so
-    /// they are written again.
+    /// The state at startup. The previous worker process may have changed the records on disk after this daemon read
+    /// them, so they are written again.
     #[default]
     Unconfirmed,
     Writing(GrantRecords),
@@ -159,7 +159,7 @@ impl LocalReplica {
         self.grant.record.term
     }
 
-    /// The grant state in the peer's last heartbeat, even if the peer is dead.
+    /// The peer's view of which node may write alone, from its last heartbeat, even if the peer is dead.
     fn last_announcement(&self, peer: &Peer) -> Option<GrantAnnouncement> {
         let beat = peer.incarnation.beat.as_ref()?;
         beat.grants
@@ -170,13 +170,13 @@ impl LocalReplica {
             .copied()
     }
 
-    /// The peer's grant state, if the peer is alive and its heartbeats are proven not to be replayed.
+    /// The peer's view of which node may write alone, if it is alive and its heartbeats are proven not to be replayed.
     fn announcement_of(&self, peer: &Peer) -> Option<GrantAnnouncement> {
         if peer.is_alive() && peer.incarnation.proof.given { self.last_announcement(peer) } else { None }
     }
 
-    /// Whether write grants are bypassed: `alone=yes` is set and the peer (an older version or Heartbeat) does not
-    /// support them.
+    /// Whether this node needs no permission to write without its replica: the operator has set `alone=yes`, and the
+    /// peer (an older version or Heartbeat) cannot negotiate that permission.
     fn bypasses_grants(&self, peer: &Peer) -> bool {
         let is_reporting = peer.is_legacy() || peer.is_alive() && peer.incarnation.beat.is_some();
         self.settings.grant_on_timeout && is_reporting && self.last_announcement(peer).is_none()

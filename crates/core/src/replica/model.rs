@@ -1,4 +1,5 @@
-//! Exhaustive model check of the write grant, with two nodes, their replicas and an arbiter.
+//! Exhaustive model check of the write grant (the permission to write without the replica), with two nodes, their
+//! replicas and an arbiter such as a witness.
 //!
 //! The invariant: a node that commits a write has every write that was ever committed. There is no clock. A node may
 //! stall or crash at any time, and may act on a message of any age. It may also ask the witness while the primary runs,
@@ -12,24 +13,25 @@ use systole_types::grant::{GrantAnnouncement, GrantArbiter, GrantRecord, GrantRe
 use systole_types::names::GroupId;
 use systole_types::vote::NodeIndex;
 
-/// The highest term explored: enough for the grant to go to one node, back to both, and to the other node.
+/// The highest version explored of the permission to write alone: enough for one node to get it and give it up, and for
+/// the other node to get it.
 const TOP: u64 = 4;
 const MARK: u32 = 7;
 const WITNESS: GrantArbiter = GrantArbiter::Witness(MARK);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum GrantBug {
-    /// The grant is given back before the replica is in sync.
+    /// A primary gives up its permission to write alone before the replica is in sync.
     BothFirst,
-    /// The witness forgets which write grants it has issued, but keeps its identity.
+    /// The witness forgets which node it has permitted to write alone, but keeps its identity.
     Forgetful,
-    /// A node that has asked the witness for the write grant also gives the grant to its peer, in the same term.
+    /// A node that has asked the witness for permission to write alone also gives that same permission to its peer.
     NoPromise,
     /// A database boots as a standalone primary.
     BootAlone,
-    /// A primary goes standalone without the grant.
+    /// A primary writes without its replica although it has no permission to.
     AsksNobody,
-    /// A node that has received no heartbeat since it started fences its peer and takes the grant.
+    /// A node that has received no heartbeat since it started fences its peer and permits itself to write alone.
     ShootsBack,
 }
 
@@ -52,7 +54,7 @@ struct GrantModelNode {
     heard: Option<GrantAnnouncement>,
 }
 
-/// A state of the model: the node that acts next, its peer, and the write grant term stored by the witness.
+/// A state of the model: the node that acts next, its peer, and the witness's record of which node may write alone.
 type GrantModelState = (GrantModelNode, GrantModelNode, GrantTerm);
 
 impl GrantModelNode {
@@ -70,7 +72,7 @@ impl GrantModelNode {
     }
 }
 
-/// Adds the successor states in which the grant protocol takes a step.
+/// Adds the successor states in which the nodes take a step in agreeing on which of them may write alone.
 fn agree(
     (me, peer, kept): GrantModelState,
     node_index: NodeIndex,

@@ -20,9 +20,10 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Whether this node's database may be promoted, after comparing the data of both nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PromotionDecision {
-    /// Comparing the data changes nothing: the write grant and the home node decide which node is promoted.
+    /// Comparing the data changes nothing: the recorded permission to write, or else node preference, picks the
+    /// primary.
     AsUsual,
-    /// This node may request the cluster's first write grant, even if it is not the home node.
+    /// This node may ask to become the cluster's first primary, even if it is not the group's preferred node.
     Preferred,
     /// Wait: a node has not reported its log position yet.
     Pending,
@@ -69,7 +70,7 @@ impl LocalReplica {
     }
 
     pub(super) fn promotion(&self, clock: &CoreClock, group: &ManagedGroup, peer: &Peer) -> PromotionDecision {
-        // A request for the grant cannot be withdrawn.
+        // A request for permission to write alone cannot be withdrawn, so the data are no longer compared after it.
         let decided =
             self.grant.record.request != GrantRequest::Nobody || self.grant_override == Some(GrantOverride::AcceptLoss);
         if decided || !self.is_comparing(group, peer) {
@@ -88,8 +89,8 @@ impl LocalReplica {
             && self.announcement_of(peer).is_some()
     }
 
-    /// Decides on a promotion when no write grant is on record: after setup, after the replica was renamed, or after
-    /// both state directories were lost.
+    /// Decides on a promotion when there is no record of which node may write: after setup, after the replica was
+    /// renamed, or after both state directories were lost.
     fn first_promotion(&self, clock: &CoreClock, peer: &Peer) -> PromotionDecision {
         let is_earlier_version = self.report_of(peer).is_none();
         let peer_has_term = self.announcement_of(peer).is_some_and(|announcement| announcement.term.number > 0);
@@ -109,7 +110,7 @@ impl LocalReplica {
     fn later_promotion(&self, clock: &CoreClock, group: &ManagedGroup, peer: &Peer) -> PromotionDecision {
         let Some(report) = self.report_of(peer) else { return PromotionDecision::AsUsual };
         let in_sync = self.grant.arbiter().is_some();
-        // After replication is set up again, the grant record still describes the previous data.
+        // After replication is set up again, the record of which node may write still describes the previous data.
         let new_setup = report.data.is_some_and(|data| data.origin) || self.is_origin() && in_sync;
         // Do not wait for a peer that cannot run the group: even if its log is longer, the extra writes were usually
         // never committed.
@@ -127,8 +128,8 @@ impl LocalReplica {
         }
     }
 
-    /// Decides on promoting a node that has the write grant. The stale peer is ahead only if this node's disk lost
-    /// writes, which is too rare to justify waiting for the peer's crash recovery.
+    /// Decides on promoting a node that is permitted to write alone. The stale peer is ahead only if this node's disk
+    /// lost writes, which is too rare to justify waiting for the peer's crash recovery.
     fn promotion_with_grant(&self, clock: &CoreClock, peer: &Peer) -> PromotionDecision {
         let may_be_ahead = self.report_of(peer).and_then(|report| report.data).is_none_or(|data| data.follower);
         let is_open = || self.comparing_since.is_none_or(|since| !clock.due(since + POSITION_TIMEOUT));

@@ -24,7 +24,7 @@ impl ManagedGroup {
         Some(Event::Replication { group: self.settings.id, key: self.settings.key.clone(), node, number, change })
     }
 
-    /// Explains why the local data are too stale for this node to get the write grant.
+    /// Explains why the local data are too stale for this node to become the primary.
     pub(crate) fn why_replica_is_stale(&self, cx: RuleContext<'_>) -> Option<String> {
         if !self.is_replica_stale(cx) {
             return None;
@@ -56,7 +56,7 @@ impl ManagedGroup {
     }
 }
 
-/// Explains why the write grant has not arrived. `None` while the delay is still normal.
+/// Explains why this node still lacks permission to write without its peer. `None` while the delay is normal.
 pub(crate) fn why_grant_is_pending(cluster: &Cluster, index: usize) -> Option<String> {
     let (replica, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
     // An operator's override restarts the timeout, however long the group has already waited.
@@ -115,15 +115,15 @@ pub(crate) fn replica_status(cluster: &Cluster, index: usize) -> Option<Replicat
 }
 
 impl LocalReplica {
-    /// The error of a primary that has the grant but cannot switch to standalone, so that its commits still wait.
+    /// The error of a primary that may write without its replica but fails to switch to that, so its commits wait.
     fn standalone_failure(&self) -> Option<String> {
         let is_pending =
             self.settings.reports && self.observed.is_primary && self.is_standalone() && self.sync_state().is_none();
         if is_pending { self.observed.error.clone() } else { None }
     }
 
-    /// Whether both nodes have every commit. A peer with a later term is trusted, because this node may be unable to
-    /// persist that term.
+    /// Whether both nodes have every commit. A peer with a newer record of who may write is trusted, because this node
+    /// may be unable to persist that record.
     pub(super) fn is_in_sync(&self, peer: &Peer) -> bool {
         match self.announcement_of(peer) {
             Some(announcement)

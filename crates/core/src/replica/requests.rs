@@ -1,4 +1,4 @@
-//! Decides when to request the write grant and when to give it back, and persists the grant records.
+//! Decides when to request and give back the write grant (permission to write without the replica), and persists it.
 //!
 //! See grant_state.rs for the safe transitions, and roles.rs for what the replica does meanwhile.
 
@@ -17,16 +17,16 @@ use systole_types::message::beat::ClaimState;
 use systole_types::names::GroupId;
 use systole_types::time::Moment;
 
-/// How long a reachable peer has to answer a grant request before the witness is asked. The peer's disk may be full.
+/// How long a reachable peer has to let this node write alone before the witness is asked. The peer's disk may be full.
 pub(super) const GRANT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a shutdown waits for the write grant to pass to the peer.
+/// How long a shutdown waits for the peer to get permission to write without this node.
 const GRANT_HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long an unanswered grant request is repeated rapidly. After that, only regular heartbeats carry it.
+/// How long an unanswered request to write alone is repeated rapidly. After that, only regular heartbeats carry it.
 const FAST_RETRY_PERIOD: Duration = Duration::from_secs(10);
 /// The value of `LocalReplica::next_store_request` while a request to the witness store is in progress.
 const NEVER: Moment = Moment(u64::MAX);
 
-/// The grant records to persist next. `None` if those on disk are known to be current.
+/// The records of which node may write alone that must be persisted next. `None` if those on disk are current.
 pub(crate) fn records_to_persist(cluster: &Cluster) -> Option<GrantRecords> {
     let next = |index: usize| {
         let (replica, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
@@ -38,7 +38,7 @@ pub(crate) fn records_to_persist(cluster: &Cluster) -> Option<GrantRecords> {
     (changes || matches!(cluster.grant_store, GrantPersistence::Unconfirmed)).then_some(records)
 }
 
-/// Whether this node needs the write grant and would get it by fencing the peer.
+/// Whether this node needs permission to write without its replica, and would get it by fencing the peer.
 pub(crate) fn grant_awaits_fence(cluster: &Cluster, index: usize) -> bool {
     cluster.groups[index].replica_and_peer(cluster.context()).is_some_and(|(replica, peer)| {
         let counts = replica.last_announcement(peer).is_some_and(|last| replica.grant.fenced(last).is_some());
@@ -46,7 +46,7 @@ pub(crate) fn grant_awaits_fence(cluster: &Cluster, index: usize) -> bool {
     })
 }
 
-/// When to send an extra heartbeat, because a grant request is unanswered or the peer has an older term.
+/// When to send an extra heartbeat, as our request to write alone is unanswered or the peer has missed the outcome.
 pub(crate) fn next_grant_retry(cluster: &Cluster) -> Option<Moment> {
     let open = |replica: &LocalReplica| {
         let unheard = cluster
@@ -60,7 +60,7 @@ pub(crate) fn next_grant_retry(cluster: &Cluster) -> Option<Moment> {
     cluster.context().replicas().any(open).then(|| cluster.sender.last_sent_at + FAST_INTERVAL.min(cluster.keepalive()))
 }
 
-/// Whether the shutdown must still wait for the write grant to pass to the peer.
+/// Whether the shutdown must still wait for the peer to get permission to write without this node.
 pub(crate) fn is_handing_over(cx: RuleContext<'_>) -> bool {
     (0..cx.groups.len()).filter_map(|index| Some((index, cx.groups[index].replica_and_peer(cx)?))).any(
         |(index, (replica, peer))| {
@@ -88,7 +88,7 @@ impl GrantPersistence {
         self.write_records(outbox);
     }
 
-    /// Marks the write grant records as persisted. Returns false if `records` are not those being written.
+    /// Marks the records of who may write alone as persisted. Returns false if `records` are not those being written.
     pub(crate) fn confirm_write(&mut self, records: &GrantRecords) -> bool {
         let is_awaited = matches!(self, GrantPersistence::Writing(wanted) if wanted == records);
         if is_awaited {
@@ -97,8 +97,8 @@ impl GrantPersistence {
         is_awaited
     }
 
-    /// Asks the hands process to persist the pending records. Repeated after it restarts, since the write may not have
-    /// finished.
+    /// Asks the worker process to persist the records of which node may write alone. Repeated after that process
+    /// restarts, since the write may not have finished.
     pub(crate) fn write_records(&self, outbox: &mut OutputQueue) {
         if let GrantPersistence::Writing(records) = self {
             outbox.push(Output::PersistGrants { records: records.clone().into_iter().collect() });
@@ -107,7 +107,7 @@ impl GrantPersistence {
 }
 
 impl LocalReplica {
-    /// Adopts this replica's record once it is on disk. Returns the change to report, if any.
+    /// Applies the record of which node may write alone, once it is on disk. Returns the change to report, if any.
     pub(crate) fn on_records_written(
         &mut self,
         records: &GrantRecords,
@@ -125,7 +125,7 @@ impl LocalReplica {
         (before.has_grant() && self.grant.is_stale()).then_some(ReplicationChange::Overridden)
     }
 
-    /// Asks the witness store for the write grant, if such a request is due.
+    /// Asks the shared storage that acts as witness for permission to write without the replica, if a request is due.
     pub(crate) fn request_grant_from_store(&mut self, clock: &CoreClock, outbox: &mut OutputQueue) {
         if self.asks_witness()
             && self.next_store_request.is_none_or(|retry_at| retry_at != NEVER && clock.due(retry_at))
@@ -136,7 +136,8 @@ impl LocalReplica {
         }
     }
 
-    /// Records the witness's identity and term, if `id` names this replica. `answer` is `None` if the request failed.
+    /// Records the witness's identity and its decision on which node may write alone, if `id` names this replica.
+    /// `answer` is `None` if the request failed.
     pub(crate) fn on_witness_term(&mut self, id: GroupId, answer: Option<(u32, GrantTerm)>, now: Moment) {
         if self.settings.id == id {
             self.witness_term = answer.filter(|(_, term)| term.number < GrantTerm::NUMBER_MAX).or(self.witness_term);
@@ -169,7 +170,7 @@ impl LocalReplica {
         })
     }
 
-    /// Who should issue the write grant if a node is unreachable. Recorded when the replicas are next in sync.
+    /// Who should permit a node to write alone if its peer is unreachable. Recorded when the replicas are next in sync.
     pub(super) fn arbiter(&self, cluster: &Cluster) -> GrantArbiter {
         match cluster.quorum.witness_identity(cluster.context()) {
             Some(identity) => GrantArbiter::Witness(identity),
@@ -181,12 +182,12 @@ impl LocalReplica {
 
     fn needs_grant(&self, cluster: &Cluster, index: usize, peer: &Peer) -> Option<GrantRequest> {
         let group = &cluster.groups[index];
-        // Take the grant from a peer that is shutting down, so that a planned stop does not block writes.
+        // Get permission to write alone from a peer that is shutting down, so that its stop does not block writes.
         let inherits = peer.is_alive() && peer.is_leaving() && !cluster.incarnation.is_leaving();
         if group.hold().is_some() || self.has_waiting_handler() && !group.is_stopping() {
             let arbiter = self.arbiter(cluster);
-            // Wait a deadtime before changing who issues the write grant: a daemon that has just started has no answer
-            // from the witness yet.
+            // Wait a deadtime before changing who permits a node to write alone (the witness or fencing): a daemon that
+            // has just started has no answer from the witness yet.
             let settled = cluster.clock.due(cluster.incarnation.started + cluster.deadtime());
             let stale = self.grant.arbiter() != Some(arbiter) || arbiter == GrantArbiter::Nobody;
             let peer_asks =
@@ -231,8 +232,8 @@ impl LocalReplica {
         let ask =
             grant_state.request(if use_witness { GrantRequest::Arbiter } else { request }, self.announcement_of(peer));
         let fenced = if peer.fencing.is_off() { last.and_then(|last| grant_state.fenced(last)) } else { None };
-        // Forcing the write grant loses nothing if the peer cannot have written alone: nobody could issue it the grant,
-        // or only fencing could, and this daemon saw the peer fail without asking for the grant.
+        // Forcing the permission to write alone loses nothing if the peer cannot have had it: nobody could issue it, or
+        // only fencing could, and this daemon saw the peer fail without asking for it.
         let harmless = arbiter == GrantArbiter::Nobody && self.term().number > 0 || fenced.is_some();
         match self.grant_override {
             Some(_) if silent && harmless => Some(seized()),
@@ -245,14 +246,15 @@ impl LocalReplica {
         }
     }
 
-    /// Whether it is pointless to wait for the peer to give the grant back. The peer may not even know that it has it.
+    /// Whether it is pointless to wait for the peer to give up its permission to write alone. It may not even know of
+    /// it.
     fn is_grant_stuck_on_peer(&self, peer: &Peer) -> bool {
         self.announcement_of(peer)
             .is_none_or(|announcement| !announcement.in_sync || announcement.term.number + 1 < self.term().number)
     }
 
-    /// Returns the record that gives the write grant up, once the replicas are in sync. Without a witness or fencing
-    /// the primary keeps the grant, so that a failure of the peer does not block writes.
+    /// Returns the record that gives up the permission to write alone, once the replicas are in sync. Without a witness
+    /// or fencing the primary keeps that permission, so that a failure of the peer does not block writes.
     fn return_grant(&self, cluster: &Cluster, index: usize, peer: &Peer) -> Option<GrantRecord> {
         let group = &cluster.groups[index];
         let arbiter = self.arbiter(cluster);
@@ -265,7 +267,7 @@ impl LocalReplica {
             }
             _ => false,
         };
-        // If both nodes are shutting down, give the grant back: either of them may be started first.
+        // If both nodes are shutting down, give up the permission to write alone: either may be started first.
         let stays = !peer.is_leaving() || cluster.incarnation.is_leaving();
         if wanted && stays { self.grant.return_grant(self.announcement_of(peer)?, arbiter) } else { None }
     }

@@ -22,8 +22,8 @@ use systole_types::settings::ClusterSettings;
 const NEAR_BYTES: u64 = 16 << 20;
 /// How long a starting primary avoids writing without its replica, so the group can move back if the start fails.
 const STANDALONE_DELAY: Duration = Duration::from_secs(1);
-/// How long beyond deadtime a replication handler, such as DRBD's fence-peer, waits for the write grant. After that,
-/// writes stay blocked until the grant arrives.
+/// How long beyond deadtime a replication handler, such as DRBD's fence-peer, waits for permission to write without the
+/// replica. After that, writes stay blocked until the permission arrives.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDLERS_MAX: usize = 64;
 
@@ -57,12 +57,12 @@ impl LocalReplica {
             && self.observed.sync_state.is_some_and(|(_, sync_state)| sync_state > SyncState::Behind(NEAR_BYTES))
     }
 
-    /// Whether a replication handler, such as DRBD's fence-peer, is waiting for the write grant.
+    /// Whether a replication handler, such as DRBD's fence-peer, is waiting for permission to write alone.
     pub(crate) fn has_waiting_handler(&self) -> bool {
         !self.handlers.is_empty()
     }
 
-    /// Removes all waiting requests for the write grant, as from DRBD's fence-peer. The caller must answer them.
+    /// Removes all waiting requests to write alone, as from DRBD's fence-peer handler. The caller must answer them.
     pub(crate) fn take_handlers(&mut self) -> impl Iterator<Item = RequestId> {
         self.handlers.drain(..).map(|(id, _)| id)
     }
@@ -91,8 +91,8 @@ impl LocalReplica {
         }
     }
 
-    /// Whether the primary should go standalone. Never while the group is moving to the peer, whose data would become
-    /// stale.
+    /// Whether the primary should commit without its replica. Never while the group is moving to the peer, whose data
+    /// would become stale.
     pub(super) fn should_go_standalone(&self, cluster: &Cluster, index: usize, peer: &Peer) -> bool {
         let group = &cluster.groups[index];
         let stays = match group.hold() {
@@ -104,7 +104,7 @@ impl LocalReplica {
             || stays.is_some_and(|hold| peer.is_gone_or_failing(cluster) || self.has_lost_replica() && tried(hold.up))
     }
 
-    /// Tells the hands process to give the replica its planned role. Returns the change to report, if any.
+    /// Tells the worker process to give the replica its planned role. Returns the change to report, if any.
     pub(crate) fn apply_role(
         &mut self,
         clock: &CoreClock,
@@ -142,8 +142,8 @@ impl LocalReplica {
         let group = &cluster.groups[index];
         let grant_state = &self.grant;
         if group.is_free() {
-            // Rejoin only if the peer reports this replica as out of sync. Otherwise it may give the grant back in the
-            // middle of the rejoin.
+            // Resynchronise from the peer only if it reports this replica as out of sync. Otherwise the peer may give
+            // up its permission to write alone while that is under way.
             let behind = self
                 .last_announcement(peer)
                 .is_some_and(|announcement| announcement.term == self.term() && !announcement.in_sync);
@@ -182,7 +182,7 @@ impl LocalReplica {
         }
     }
 
-    /// Queues a request for the write grant, as from DRBD's fence-peer. Returns false if too many are waiting.
+    /// Queues a request to write without the replica, as from DRBD's fence-peer. Returns false if too many are waiting.
     pub(crate) fn queue_handler(&mut self, settings: &ClusterSettings, clock: &CoreClock, id: RequestId) -> bool {
         let has_room = self.handlers.len() < HANDLERS_MAX;
         if has_room {
@@ -191,7 +191,7 @@ impl LocalReplica {
         has_room
     }
 
-    /// Sends `answer` to the waiting write grant requests that have timed out, or to all if `is_final` is set.
+    /// Sends `answer` to the requests to write without the replica that have timed out, or to all if `is_final` is set.
     pub(crate) fn reply_to_handlers(
         &mut self,
         clock: &CoreClock,
@@ -217,7 +217,7 @@ pub(crate) fn plan_role(cluster: &Cluster, index: usize) -> Option<RolePlan> {
     let (replica, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
     let role = replica.next_role(cluster, index, peer);
     let mut grant_state = replica.grant;
-    // A peer whose write grant record is several terms behind has lost its state, and perhaps its data too.
+    // A peer whose record of who may write is several versions behind has lost its state, and perhaps its data too.
     let lags =
         replica.announcement_of(peer).is_some_and(|announcement| announcement.term.number + 1 < replica.term().number);
     let both =

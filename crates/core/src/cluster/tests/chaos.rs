@@ -120,7 +120,7 @@ fn random_faults_cause_no_split_brain_among_three_nodes() {
 
 #[test]
 fn one_node_is_active_after_random_partitions_and_stalls() {
-    // With seed 768, both nodes release the group to each other in the same epoch, which must not deadlock.
+    // With seed 768, each node hands the group to the other and neither handover is newer. That must not deadlock.
     play((0..400).chain([768]), |seed| {
         let mut world = TestCluster::new(&["a", "b"]).seed(seed, seed % 100);
         world.boot("a");

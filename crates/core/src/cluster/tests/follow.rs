@@ -1,4 +1,4 @@
-//! Tests of groups that run where an application's leader is, instead of following the normal placement rules.
+//! Tests of groups that must run on the node which a clustered application has elected as its leader (primary).
 
 use super::world::{KEY, TestCluster, secs};
 use systole_types::{GroupId, Input, LeaderState};
@@ -14,7 +14,7 @@ fn where_two_nodes_say_that_they_lead_nothing_moves() {
     world.input("b", says(LeaderState::Here));
     world.until(secs(3), "the leader serves", |w| w.serves("b"));
     world.run(secs(30));
-    // The group does not fail back when its home node also claims to be the application's leader.
+    // The group does not move back to its preferred node, `a`, when the application there also claims to be primary.
     world.input("a", says(LeaderState::Here));
     world.run(secs(120));
     assert!(world.serves("b"));

@@ -1,4 +1,5 @@
-//! Tests in which the core is forced to misbehave: the guard vetoes the output, and the cluster keeps working.
+//! Tests in which the core is forced to misbehave: the guard, an independent safety check, vetoes the unsafe output,
+//! and the cluster keeps working.
 
 use super::world::{TestCluster, secs};
 use crate::group::GroupStep;

@@ -70,7 +70,7 @@ fn partitioned_nodes_recover_from_forged_numbers() {
     }
 }
 
-/// A node that reuses a generation must not be rejected for ever.
+/// A node that restarts with the same generation (start counter) as before must not be rejected as a replay for ever.
 #[test]
 fn reused_generation_is_accepted_after_a_shutdown() {
     // The new sequence numbers are below the earlier ones in the first case, and above them in the second.
@@ -92,7 +92,7 @@ fn reused_generation_is_accepted_after_a_shutdown() {
     }
 }
 
-/// The restarted node receives no fresh heartbeat, so it cannot learn that it has reused a generation.
+/// The restarted node receives no fresh heartbeat, so it cannot learn that its generation (start counter) is reused.
 #[test]
 fn reused_generation_is_accepted_over_a_one_way_link() {
     let mut world = TestCluster::settled(&["a", "b"]);
@@ -109,7 +109,7 @@ fn reused_generation_is_accepted_over_a_one_way_link() {
     assert!(world.serves("a"));
 }
 
-/// A higher epoch must be remembered after the incarnation that announced it has ended.
+/// A group's highest epoch (start counter) must be remembered even after the peer that announced it has restarted.
 #[test]
 fn epochs_seen_while_active_count_at_the_next_start() {
     let mut world = TestCluster::settled(&["a", "b"]);
@@ -120,7 +120,7 @@ fn epochs_seen_while_active_count_at_the_next_start() {
     let conflicting = forged(&world, "b", "a", 1, Some((ClaimState::Running, 9)));
     hears(&mut world, "b", conflicting);
     world.until(secs(1), "b gives way", |w| w.here("b") == ClaimState::Idle);
-    // After its reboot, node `a` receives nothing, so it starts nothing and announces epoch 0.
+    // After its reboot, node `a` receives nothing, so it starts nothing and reports no earlier start of the group.
     world.cut_from("b", "a");
     world.power_cut("a");
     world.boot("a");
@@ -145,7 +145,7 @@ fn release_is_ignored_while_a_newer_incarnation_is_pending() {
     hears(&mut world, "b", newer);
     world.input("b", Input::HandsUp { found: vec![(GroupId::of_key(KEY), GroupCondition::Stopped)] });
     assert_eq!(world.here("b"), ClaimState::Want);
-    // The previous incarnation keeps sending, which shows that the newer one was forged.
+    // The peer's known daemon keeps sending, which shows that the message suggesting a restart was forged.
     world.until(secs(2), "b starts", |w| w.here("b").is_held());
 }
 

@@ -67,7 +67,7 @@ fn service_that_failed_during_maintenance_is_not_ready_after_a_release() {
     for lapses_first in [true, false] {
         let mut world = warm_pair();
         world.ask("a", ClusterRequest::Maintain { groups: vec![], for_ms: Some(60_000), why: String::new() });
-        // This close to the end of the maintenance, the addresses can expire.
+        // This close to the end of the maintenance, the kernel may remove service addresses that are not renewed.
         world.run(secs(59));
         if lapses_first {
             world.input("a", Input::AddressesExpired);

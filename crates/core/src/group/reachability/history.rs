@@ -38,7 +38,7 @@ impl ReachabilityHistory {
         self.since = None;
     }
 
-    /// Keeps the backoff from resetting while the nodes still differ in reachability.
+    /// Keeps the growing delay between moves from resetting while one node still reaches more hosts than the other.
     pub(crate) fn extend_backoff(&mut self, deadtime: Duration, now: Moment) {
         if self.recent_moves(deadtime, now) > 0 {
             self.moved = Some(now);
@@ -51,7 +51,7 @@ impl ReachabilityHistory {
         self.accepted = more;
     }
 
-    /// Records a move caused by reachability, which lengthens the backoff.
+    /// Records that the group moved to a node that reaches more hosts. This lengthens the delay before the next move.
     pub(crate) fn note_move(&mut self, deadtime: Duration, now: Moment) {
         self.moves = self.recent_moves(deadtime, now).saturating_add(1);
         self.moved = Some(now);

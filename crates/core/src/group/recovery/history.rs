@@ -27,7 +27,8 @@ pub(crate) struct FailureHistory {
     /// length.
     recent: VecDeque<Moment>,
     ban: Option<GroupBan>,
-    /// The group has not run for a full window since its last ban, so the next failure bans it without a restart.
+    /// The group was recently banned from this node for failing, and has not yet run for a full retry window. Its next
+    /// failure bans it again without a local restart.
     on_trial: bool,
     /// The number of attempts that failed in quick succession. `begun` is the start of the last one.
     streak: u32,

@@ -37,7 +37,7 @@ impl Cluster {
         self.give_up_if_withheld(index);
         let group = &self.groups[index];
         if group.is_free() {
-            // Ignore the failure while the warm services are starting or stopping: that job deals with it.
+            // Ignore the failure while the standby's always-on services start or stop: that job deals with it.
             if group.failures.failed.is_none() && (!group.settings.warm || group.warm.state == WarmState::Warm) {
                 let step = self.groups[index].fail_on_standby(why, self.clock.now);
                 self.apply_step(index, step);
@@ -175,7 +175,7 @@ pub(crate) fn explain_state(cx: RuleContext<'_>, index: usize) -> String {
     let missing_interface = if group.claim_state().is_held() { None } else { group.missing_interface.clone() };
     let lacks = missing_interface.or_else(|| group.awaits_lead());
     let why = lacks.as_ref().or(group.explanation.refusal.as_ref()).unwrap_or(&group.explanation.why).clone();
-    // Mention a failed warm start even though the group runs: the same cause will affect the standbys.
+    // Mention that the always-on services failed to start even though the group runs: standbys will fail likewise.
     let why = match &group.warm.start_error {
         Some(alone) if group.claim_state() == ClaimState::Running => {
             format!("{why}; its warm services failed to start on this node without the service address: {alone}")

@@ -53,9 +53,9 @@ pub(crate) enum StartBlocker {
     NoVote { silent: NodeName, voter: String },
     /// The silent peer was the last of three nodes still running, and so may run groups without a quorum lease.
     LeftAlone { silent: NodeName, by: NodeName },
-    /// The peer went silent while the quorum rule was changing.
+    /// The peer went silent while the cluster was switching its quorum on or off.
     BetweenRules { silent: NodeName },
-    /// This node lacks the write grant for the replicated data. `why` is `None` while the request is in progress.
+    /// This node lacks permission to write the replicated data alone. `why` is `None` while it is being requested.
     NoWriteGrant { why: Option<String> },
     /// The silent peer has not been fenced. `why` is `None` while fencing is in progress.
     Unfenced { silent: NodeName, why: Option<String> },

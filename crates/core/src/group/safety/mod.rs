@@ -111,7 +111,7 @@ impl<'a> SafetyCheck<'a> {
 /// Returns the first obstacle found. Peers are checked in the order of their names.
 pub(crate) fn examine(cluster: &Cluster, index: usize) -> Result<SafeToTake, StartBlocker> {
     let safe = examine_nodes(cluster, index)?;
-    // Check the write grant and fencing last, so that neither is requested for a start that is blocked anyway.
+    // Check fencing and the permission to write alone last, so neither is requested for a start that is blocked anyway.
     match (&safe.evidence, cluster.groups[index].replica.is_some()) {
         (_, true) => replica::check_write_grant(cluster, index)?,
         (StartEvidence::TwoNodeRule { silent, .. } | StartEvidence::PowerCut { dead: silent, .. }, _) => {
@@ -366,13 +366,12 @@ impl SafetyCheck<'_> {
             }
             _ => {}
         }
-        // The peer seems to have restarted. Its new incarnation is not accepted yet, and may have found the group
-        // running.
+        // The peer seems to have restarted. Its new daemon is not verified yet, and may have found the group running.
         if peer.has_pending_incarnation() {
             return Err(StartBlocker::NotConfirmed { by: name() });
         }
-        // Our first message since the last stall or isolation. A peer's claim is out of date unless it acknowledges
-        // that message.
+        // Our first message since this node was last paused or cut off. What a peer reports about the group is out of
+        // date unless the peer acknowledges that message.
         let woke_at = cluster.clock.stalls.woke.map(|(_, first)| first).max(cluster.quorum.rejoined());
         let me = Some(&cluster.settings.me);
         // A peer that misses our heartbeats may have declared us dead and started the group itself.

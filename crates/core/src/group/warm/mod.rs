@@ -10,31 +10,31 @@ use systole_types::api::output::GroupChange;
 use systole_types::time::Moment;
 
 impl ManagedGroup {
-    /// Returns the job that releases the group. `Yield` leaves the warm services running.
+    /// Returns the job that releases the group. `Yield` spares the warm services, which also run on standbys.
     pub(super) fn stop_kind(&self) -> JobKind {
         if self.settings.warm { JobKind::Yield } else { JobKind::Stop }
     }
 
-    /// Returns whether this node cannot take the group because its warm services are not running.
+    /// Returns whether this node cannot take the group because the services that a standby must keep running are down.
     pub(crate) fn lacks_warm_services(&self) -> bool {
         self.settings.warm
             && !matches!(self.state, GroupState::Held(_) | GroupState::Found(_))
             && self.warm.state != WarmState::Warm
     }
 
-    /// Starts the warm services.
+    /// Starts the group's warm services: those that also run on a standby.
     pub(super) fn warm_up(&mut self) -> GroupStep {
         self.warm.state = WarmState::Warming;
         GroupStep::job(JobKind::Warm)
     }
 
-    /// Stops the warm services.
+    /// Stops the group's warm services: those that also run on a standby.
     pub(super) fn cool_down(&mut self) -> GroupStep {
         self.warm.state = WarmState::Cooling;
         GroupStep::job(JobKind::Cool)
     }
 
-    /// Records that a warm service failed while the group was stopping. It is restarted after the stop.
+    /// Records that an always-on (warm) service failed while the group was stopping. It is restarted after the stop.
     pub(super) fn on_warm_service_failed(&mut self, now: Moment) {
         if self.warm.state == WarmState::Warm {
             self.failures.note(&self.settings.retries, self.warm.since.unwrap_or(now), now);
@@ -42,7 +42,7 @@ impl ManagedGroup {
         }
     }
 
-    /// Handles a failure on a standby: a warm service has failed, or a stray resource keeps reappearing.
+    /// Handles a failure on a standby: an always-on service has failed, or a stray resource keeps reappearing.
     pub(crate) fn fail_on_standby(&mut self, why: &str, now: Moment) -> GroupStep {
         let retries = self.settings.retries;
         let within = super::transitions::format_duration(retries.within);
@@ -83,7 +83,8 @@ impl ManagedGroup {
         }
     }
 
-    /// Updates the state of the warm services after any job. Returns a step only for `Warm` and `Cool` jobs.
+    /// Updates the state of the always-on (warm) services after any job. Returns a step only for the jobs that start
+    /// (`Warm`) or stop (`Cool`) just those services.
     pub(super) fn warm_job_done(&mut self, kind: JobKind, outcome: &JobOutcome, now: Moment) -> Option<GroupStep> {
         if kind == JobKind::Warm {
             self.warm.start_error = if let JobOutcome::Failed { why } = outcome { Some(why.clone()) } else { None };

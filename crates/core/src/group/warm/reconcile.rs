@@ -1,4 +1,4 @@
-//! Decides when a standby starts and stops the warm services of a group.
+//! Decides when a standby starts and stops a group's warm services, which run on all nodes to speed up a failover.
 
 use crate::cluster::{Cluster, RuleContext};
 use crate::group::ManagedGroup;
@@ -8,7 +8,7 @@ use systole_types::names::NodeName;
 use systole_types::status::WarmStatus;
 
 impl Cluster {
-    /// Starts or stops the warm services on a standby. On the active node, the start of the group includes them.
+    /// Starts or stops the always-on (warm) services on a standby. On the active node, the group's start includes them.
     pub(crate) fn reconcile_warm(&mut self, index: usize) {
         let group = &self.groups[index];
         // A group that failed to stop must not keep a shutdown from stopping its warm (always-on) services.
@@ -30,7 +30,7 @@ impl Cluster {
         self.apply_step(index, step);
     }
 
-    /// Returns whether to skip the warm start and start the whole group, address first.
+    /// Returns whether to start the whole group, address first, without waiting for its always-on (warm) services.
     ///
     /// Warm services that bind to the service address cannot start without it. After such a failure, this avoids a
     /// deadlock if no peer runs the group, or if an operator orders it here.
@@ -42,13 +42,13 @@ impl Cluster {
 }
 
 impl ManagedGroup {
-    /// Returns whether the warm services are stopped, or have failed to stop.
+    /// Returns whether the group's always-on (warm) services are stopped, or have failed to stop.
     pub(crate) fn is_cold(&self) -> bool {
         !self.settings.warm || matches!(self.warm.state, WarmState::Cold | WarmState::Stuck)
     }
 }
 
-/// Returns the state of the warm services on each node, for `status`.
+/// Returns the state of the group's always-on (warm) services on each node, for `status`.
 pub(crate) fn warm_status(cx: RuleContext<'_>, index: usize) -> Option<WarmStatus> {
     let group = cx.groups.get(index).filter(|g| g.settings.warm)?;
     let id = group.settings.id;

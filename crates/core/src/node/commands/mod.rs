@@ -116,8 +116,8 @@ pub(super) fn matching(cluster: &Cluster, which: GroupSelection, also: impl Fn(&
         GroupSelection::Foreign | GroupSelection::Failback => !mine(i),
     };
     let all: Vec<usize> = (0..cluster.groups.len()).filter(wanted).filter(|i| also(cluster, *i)).collect();
-    // Skip groups that follow an application's leader, so that they do not block the command. If no other group is
-    // selected, the response reports them.
+    // Skip groups whose application elects the node that they run on, so that they do not block the command. If no
+    // other group is selected, the response reports them.
     let free = |i: &usize| !cluster.groups[*i].settings.follows;
     if all.iter().any(free) { all.into_iter().filter(free).collect() } else { all }
 }

@@ -1,4 +1,4 @@
-//! Chooses the initial sequence number of an incarnation.
+//! Chooses the sequence number at which a newly started daemon begins its messages.
 
 use crate::peer::ACK_EVERY;
 use systole_types::names::{Generation, Sequence, Uuid};
@@ -10,7 +10,7 @@ const SPAN: u64 = (1 << 24) - LOWEST;
 /// 2^31 for years; this leaves room for about 10^9 messages.
 const RANDOM_RANGE: u64 = 1 << 30;
 
-/// Returns the sequence number preceding the first message of an incarnation.
+/// Returns the sequence number preceding the first message of a newly started daemon.
 ///
 /// It differs with each start, so replayed acknowledgements do not match, even if a lost disk and a wrong clock cause a
 /// generation to be reused (decision 24). A legacy peer acknowledges every tenth number, and is trusted only after

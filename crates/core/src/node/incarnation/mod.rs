@@ -37,8 +37,8 @@ pub(crate) struct LocalIncarnation {
     pub(crate) identity: NodeIdentity,
     pub(crate) started: Moment,
     pub(crate) state: NodeState,
-    /// The generation was raised after the start. Each new hands process is asked to persist it, as the previous one
-    /// may have died first.
+    /// This node's generation (start counter) was raised while running. Each new worker process is asked to persist it,
+    /// as the previous one may have died first.
     pub(crate) generation_raised: bool,
     pub(crate) stage: LifecycleStage,
     /// The time at which the shutdown was requested.

@@ -142,8 +142,8 @@ impl Cluster {
         let mut names: Vec<&NodeName> = self.settings.nodes.iter().collect();
         names.sort_unstable();
         let place = names.iter().position(|name| **name == self.settings.me).unwrap_or_default() as u64 % PLACES;
-        // A restarted daemon has forgotten old record numbers, but its peers have not. Using the generation keeps new
-        // numbers higher.
+        // A restarted daemon has forgotten the numbers of old maintenance records, but its peers have not. Building on
+        // the generation, which grows with each start, keeps new numbers higher.
         let generation = self.incarnation.identity.generation.0.min(NUMBER_MAX / PLACES - 1);
         let number = (((self.maintenance.number / PLACES).max(generation) + 1) * PLACES + place).min(NUMBER_MAX);
         let echo_ms = ms32(self.maintenance.repeat_until.since(self.clock.now));

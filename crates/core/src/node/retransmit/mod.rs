@@ -9,8 +9,8 @@ use systole_types::time::Moment;
 
 /// Maximum number of buffered messages, as in Heartbeat.
 const KEPT_MAX: usize = 500;
-/// Maximum total of claims and acknowledgements in the buffer (about 2 MB). It bounds memory when there are many
-/// groups.
+/// Maximum total of group states and acknowledgements in all heartbeats kept for retransmission (about 2 MB). It bounds
+/// memory when there are many groups.
 const WEIGHT_MAX: usize = 20_000;
 /// Minimum interval between two retransmissions of the same message.
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(240);
@@ -37,7 +37,7 @@ struct BufferedMessage {
     resent_at: Option<Moment>,
 }
 
-/// The most recent messages of this incarnation, oldest first.
+/// The most recent messages that this daemon has sent, oldest first, kept for retransmission.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct RetransmitBuffer {
     messages: VecDeque<BufferedMessage>,
@@ -58,14 +58,14 @@ impl RetransmitBuffer {
         }
     }
 
-    /// Empties the buffer, when no peer needs it or a new incarnation begins.
+    /// Empties the retransmission buffer, when no peer needs it or our sequence numbers restart.
     pub(crate) fn clear(&mut self) {
         self.messages.clear();
         self.weight = 0;
     }
 
-    /// Returns the responses to a retransmission request. `sent` is the first and last sequence number of this
-    /// incarnation.
+    /// Returns the responses to a retransmission request. `sent` is the first and last sequence number that this daemon
+    /// has used.
     pub(crate) fn retransmit(
         &mut self,
         from: Sequence,

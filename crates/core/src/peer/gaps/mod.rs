@@ -17,7 +17,7 @@ const BILLION: u64 = 1_000_000_000;
 /// The gap and loss statistics of one peer.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct GapTracker {
-    /// The persisted statistics from the hands process, which include earlier reports.
+    /// The heartbeat gap statistics stored on disk, which include those that this tracker reported earlier.
     remembered: ObservedGaps,
     /// The longest heartbeat gap not yet in `remembered`. `unreported` is the longest not yet sent to be persisted.
     since: Duration,

@@ -1,4 +1,4 @@
-//! The receive window for one incarnation of a peer: which sequence numbers have arrived, are missing, or need
+//! The receive window for one run of a peer's daemon: which sequence numbers have arrived, are missing, or need
 //! acknowledging.
 
 use crate::clock::CoreClock;
@@ -53,7 +53,7 @@ pub(crate) struct RetransmitRequests {
     pub(crate) gone: Vec<Sequence>,
 }
 
-/// The sequence numbers received from one incarnation. Tracks at most [`MISSING_MAX`] missing messages.
+/// The sequence numbers received from one run of a peer's daemon. Tracks at most [`MISSING_MAX`] missing messages.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct ReceiveWindow {
     /// The highest sequence number received. `None` before the first message.
@@ -86,7 +86,7 @@ impl ReceiveWindow {
         number.0.saturating_sub(self.last().0) <= MISSING_MAX
     }
 
-    /// Records a sequence number; duplicates change nothing. An incarnation may start at any number.
+    /// Records a sequence number; duplicates change nothing. A peer's first message may have any number.
     pub(crate) fn count(&mut self, number: Sequence, now: Moment) -> SequencePosition {
         let place = self.place(number);
         match (place, self.last) {
@@ -123,7 +123,7 @@ impl ReceiveWindow {
         Sequence(self.last.unwrap_or(0))
     }
 
-    /// Whether any message of this incarnation has arrived.
+    /// Whether any message has arrived from this run of the peer's daemon.
     pub(super) fn has_begun(&self) -> bool {
         self.last.is_some()
     }

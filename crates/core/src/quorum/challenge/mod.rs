@@ -1,4 +1,5 @@
-//! The store challenge: a test that both nodes use the same witness store, and that the store keeps its writes.
+//! The store challenge: a test that both nodes use the same witness store (shared storage that breaks ties between
+//! them), and that the store keeps its writes.
 //!
 //! Each node writes a random value to the store, reads it back and announces it in its heartbeats. Its peer must find
 //! the value there, and must fail to create the same name. The hands process makes the requests; see store_view.rs for leases.
@@ -14,11 +15,13 @@ use systole_types::api::output::Output;
 use systole_types::time::Moment;
 use systole_types::vote::{ChallengeResponse, StoreChallenge, ThirdVoter};
 
-/// The minimum time for which a passed test of the witness store stays valid after the next test is due.
+/// The shared storage that acts as witness is tested regularly by writing to it. A passed test stays valid for at least
+/// this long after the next one is due.
 const GRACE: Duration = Duration::from_secs(2);
 
 impl QuorumState {
-    /// For the next heartbeat: our test value in the witness store, and our result of checking the peer's value.
+    /// Returns two heartbeat fields that prove that both nodes use the same shared storage as witness: the random value
+    /// that this node wrote there, and whether it found the peer's value.
     pub(super) fn challenge_fields(&self, cx: RuleContext<'_>) -> (Option<StoreChallenge>, Option<ChallengeResponse>) {
         let challenges = &self.challenges;
         let understood = cx.partner().is_some_and(|peer| peer.shares_extended_votes(cx));
@@ -36,7 +39,8 @@ impl QuorumState {
         }
     }
 
-    /// Starts the next step of testing the witness store, unless it could delay a failover: requests run one by one.
+    /// Requests the next write or read of a random value, which tests that both nodes share one witness store. Skipped
+    /// if it could delay a failover, since store requests run one at a time.
     pub(super) fn request_challenge(&mut self, cx: RuleContext<'_>, outbox: &mut OutputQueue) {
         let is_well = |peer: &&Peer| peer.is_alive() && peer.incarnation.proof.given && !self.is_missed(cx, peer);
         let Some(peer) = cx.partner().filter(is_well) else { return };
@@ -119,7 +123,8 @@ impl QuorumState {
     }
 }
 
-/// The intervals at which the witness store is polled and tested. `None` unless the witness is a store.
+/// How often the shared storage that acts as witness is read, and how often it is tested with a write. `None` for other
+/// kinds of witness.
 fn challenge_periods(cx: RuleContext<'_>) -> Option<(Duration, Duration)> {
     if !cx.uses_extended_votes() {
         return None;

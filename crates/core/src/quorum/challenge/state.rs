@@ -5,7 +5,8 @@ use systole_types::api::network::{ChallengeStep, StoreFault};
 use systole_types::time::Moment;
 use systole_types::vote::{ChallengeResponse, StoreChallenge};
 
-/// After a fault, the witness store must pass this many tests in a row. A caching mount passes one at each expiry.
+/// After a fault, the shared storage that acts as witness must pass this many write-and-read tests in a row. One is not
+/// enough: a mount that serves stale data passes whenever its cache expires.
 const PASSES: u8 = 3;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -15,11 +16,11 @@ pub(in crate::quorum) struct ChallengeState {
     /// The test value that this node last wrote to the witness store, and whether the peer has yet to verify it.
     pub(in crate::quorum) posted: Option<(StoreChallenge, bool)>,
     pub(in crate::quorum) posted_at: Option<Moment>,
-    /// The result of looking for the peer's newest test value in the witness store.
+    /// Whether this node found the random value that the peer last wrote to prove that both share one witness store.
     pub(in crate::quorum) response: Option<ChallengeResponse>,
-    /// When a check of the peer's test value last ended without a result. The retry delay counts from this time.
+    /// When looking for the peer's test value in the witness store last gave no result. The retry delay starts then.
     pub(in crate::quorum) unverified_at: Option<Moment>,
-    /// When the witness store last passed a test with this node's value and, below, with the peer's.
+    /// When the test value that this node wrote to the witness store was last verified; below, the same for the peer's.
     pub(in crate::quorum) own_passed: Option<Moment>,
     pub(in crate::quorum) peer_passed: Option<Moment>,
     /// The witness store's last fault, and how many more tests the store must pass to clear it.
@@ -29,7 +30,7 @@ pub(in crate::quorum) struct ChallengeState {
 }
 
 impl ChallengeState {
-    /// Discards earlier results, after the store has lost its content.
+    /// Discards the results of earlier write-and-read tests of the witness store, after it has lost its content.
     pub(in crate::quorum) fn discard_results(&mut self) {
         self.posted = None;
         self.posted_at = None;

@@ -28,7 +28,7 @@ fn two_nodes_that_lost_their_generations_reconnect() {
     }
     world.run(secs(30));
     for node in ["a", "b"] {
-        // The node has kept its peer's sequence number, but lost its own generation.
+        // The node has kept its peer's sequence number, but lost its own generation (its counter of daemon starts).
         world.node(node).generation = 3;
     }
     world.both = secs(0);
@@ -93,7 +93,7 @@ fn raised_generation_is_sent_to_each_new_hands_process() {
     world.until(secs(5), "b has stepped past it", |w| {
         w.count_events("b", |e| matches!(e, Event::GenerationRaised { .. })) == 1
     });
-    // The hands process dies before it has persisted the generation.
+    // The worker process dies before it has written the node's generation (its counter of daemon starts) to disk.
     world.node("b").remembered = 0;
     world.input("b", systole_types::Input::HandsDown);
     world.input("b", systole_types::Input::HandsUp { found: vec![] });

@@ -22,7 +22,7 @@ pub struct LegacyFixture {
     pub jobs: Vec<Job>,
     pub answered: Vec<ClusterResponse>,
     pub remembered: Vec<(String, u64, u64)>,
-    /// The legacy peer's generation. `number` is its last sequence number.
+    /// The legacy peer's counter of daemon starts. `number` is its last sequence number.
     pub generation: u64,
     pub number: u64,
 }

@@ -1,4 +1,4 @@
-//! Tests of replay protection: messages from an earlier incarnation of either node prove nothing.
+//! Tests of replay protection: messages from before either daemon's last restart do not prove that a peer is alive.
 
 use super::fixture::{LegacyFixture, OURS, status};
 use crate::cluster::tests::world::{TestCluster, millis, name, secs};
@@ -55,7 +55,7 @@ fn a_replay_from_before_our_start_brings_no_link_up_when_its_peer_is_there() {
     let message = b.frame(1000, status(NodeState::Active));
     b.input(Input::Received { link: LinkName("/dev/ttyS0".into()), message });
     assert_eq!(b.count_events(|e| matches!(e, Event::LinkUp { .. })), 1);
-    // A new incarnation may start at any sequence number.
+    // A restarted peer may begin at any sequence number.
     b.pass(secs(11));
     b.generation = 501;
     b.receive(b.frame(3, status(NodeState::Active)));

@@ -176,7 +176,8 @@ fn pending_messages_are_bounded_and_need_a_heartbeat() {
     assert!(b.core.peers[&name("a")].candidate.is_none());
 }
 
-/// The peer's newest heartbeat carries its group states, so later messages must never push it out of the buffer.
+/// Messages with a suspicious jump in sequence numbers wait in a small buffer. The peer's newest heartbeat must never
+/// be pushed out of it, because it says which groups the peer runs.
 #[test]
 fn newest_deferred_heartbeat_is_never_evicted() {
     let mut b = LegacyFixture::joined();
@@ -241,7 +242,8 @@ fn sequence_jump_keeps_the_replay_protection_of_links() {
     assert_eq!(b.count_events(|e| matches!(e, Event::LinkUp { .. })), 0);
 }
 
-/// A frame buffered until it is confirmed keeps alive every link that delivered it, or the slower would time out.
+/// Suspiciously numbered frames are held back until they prove genuine. They must then count as traffic on every link
+/// that delivered them, or the slower link would time out.
 #[test]
 fn links_of_unconfirmed_frames_come_up_on_confirmation() {
     let mut b = LegacyFixture::joined();
@@ -249,7 +251,7 @@ fn links_of_unconfirmed_frames_come_up_on_confirmation() {
     b.input(Input::Received { link: serial(), message: b.frame(b.number, active()) });
     b.pass_beating(3);
     let number = b.number + 2000;
-    // Send more frames than are buffered: the evicted ones must count for the link too.
+    // Send more frames than the core can hold back for verification: the dropped ones must keep the link up too.
     for number in number..number + 40 {
         b.receive(b.frame(number, active()));
         b.input(Input::Received { link: serial(), message: b.frame(number, active()) });
@@ -279,7 +281,7 @@ fn quick_restart_is_accepted_before_deadtime() {
     assert_eq!(world.count_events("a", |e| matches!(e, Event::PeerDead { .. })), 0);
 }
 
-/// The highest generation cannot be raised, so its sequence numbers must not restart.
+/// A node whose generation (start counter) is at its maximum cannot raise it, so it must not reuse sequence numbers.
 #[test]
 fn sequence_numbers_do_not_repeat_in_the_highest_generation() {
     let mut b = LegacyFixture::with(NodeIdentity {
@@ -320,7 +322,8 @@ fn deferred_shutdown_notice_applies_with_the_preceding_heartbeat() {
     assert_eq!(left(&b), 1);
 }
 
-/// A deferred shutdown notice also counts after a partition, however far the peer's sequence numbers have advanced.
+/// A shutdown notice that overtakes the peer's last heartbeat must also take effect after a partition, however far the
+/// peer's sequence numbers have advanced.
 #[test]
 fn deferred_shutdown_notice_applies_after_a_sequence_jump() {
     let mut b = LegacyFixture::joined();

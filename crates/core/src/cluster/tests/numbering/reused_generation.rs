@@ -1,5 +1,5 @@
-//! Tests of a generation that is reused after a lost disk and a wrong clock. Acknowledgements of its first use must not
-//! count for the second (decision 24).
+//! Tests in which two runs of a daemon get the same generation (start counter), after a lost disk and a wrong clock.
+//! Acknowledgements sent to the first run must not count for the second (decision 24).
 
 use super::fixture::{LegacyFixture, OURS, settings, status};
 use crate::cluster::tests::world::{KEY, millis, name, secs};
@@ -57,7 +57,7 @@ fn starts(b: &LegacyFixture) -> bool {
     b.jobs.iter().any(|job| job.kind == JobKind::Start)
 }
 
-/// Replayed acknowledgements of a previous incarnation must not let the node take a group that its peer runs.
+/// Replayed acknowledgements from before a node's restart must not let it take a group that its peer runs.
 #[test]
 fn replayed_acks_of_a_reused_generation_allow_no_start() {
     let mut former = home(1 << 20);
@@ -69,7 +69,7 @@ fn replayed_acks_of_a_reused_generation_allow_no_start() {
         former.pass(millis(100));
     }
     assert!(starts(&former), "they were answers when they were said");
-    // Try sequence numbers both below and above those of the previous incarnation.
+    // Try sequence numbers both below and above those that the node used before its restart.
     for seed in [1, 1 << 29] {
         let mut again = home(seed);
         for sent in &recorded {
@@ -87,7 +87,7 @@ fn replayed_acks_of_a_reused_generation_allow_no_start() {
     }
 }
 
-/// A legacy peer's acknowledgement contains only a sequence number, and not our generation.
+/// A legacy peer's acknowledgement has only a sequence number, and does not say which run of our daemon it is for.
 #[test]
 fn replayed_legacy_acks_of_a_reused_generation_are_ignored() {
     let joined = |seed| {
@@ -138,7 +138,8 @@ fn failed_stop_of_a_candidate_incarnation_blocks_the_group() {
     }
 }
 
-/// Replayed messages of two incarnations arrive interleaved, and only the older incarnation is accepted.
+/// Replayed messages from two runs of the peer's daemon arrive interleaved, and only the older run is accepted. The
+/// group's epoch (start counter) must still be learnt from the newer run.
 #[test]
 fn epoch_of_a_candidate_incarnation_is_recorded() {
     let mut b = home(1);

@@ -54,7 +54,7 @@ pub struct TestNode {
     pub looks: Vec<String>,
     /// Whether the group really runs, regardless of what the core believes.
     pub runs: bool,
-    /// Whether the warm service is running.
+    /// Whether the group's warm service, which also runs on standby nodes, is running.
     pub warm: bool,
     pub warmed: u32,
     /// The job in progress.
@@ -104,9 +104,9 @@ pub struct TestCluster {
     pub beatless: Option<&'static str>,
     /// Each node's configuration names the other one as the home node.
     pub crosswise: bool,
-    /// The group has a warm service.
+    /// The group has a warm service: one that also runs on standby nodes.
     pub warm: bool,
-    /// The group follows a leader.
+    /// The group must run on the node that its application has elected as leader (primary).
     pub follows: bool,
     /// Gives the nodes different configurations.
     pub files: Option<ConfigVariant>,
