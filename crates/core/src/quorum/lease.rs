@@ -109,9 +109,8 @@ impl QuorumState {
         cx.groups.iter().any(|group| self.withdraws_when_cut_off(cx, group))
     }
 
-    /// How soon this node removes its addresses when cut off, sent as
-    /// [`Vote::withdrawal_ms`](systole_types::vote::Vote::withdrawal_ms). Peers rely on it, so it is 0 (no guarantee)
-    /// unless every live peer answers our pings.
+    /// How soon this node removes its addresses when cut off. Peers rely on this time, so it is 0 (meaning only when
+    /// the lease expires) unless every live peer answers our pings.
     pub(super) fn withdrawal_ms(&self, cx: RuleContext<'_>) -> u32 {
         let noticed = |peer: &Peer| peer.host_probe.answers.map(|protocol| protocol.pace().missing_after());
         let mut live_peers = cx.peers.values().filter(|peer| peer.is_alive()).map(noticed);

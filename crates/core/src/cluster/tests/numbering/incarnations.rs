@@ -176,8 +176,8 @@ fn pending_messages_are_bounded_and_need_a_heartbeat() {
     assert!(b.core.peers[&name("a")].candidate.is_none());
 }
 
-/// Messages with a suspicious jump in sequence numbers wait in a small buffer. The peer's newest heartbeat must never
-/// be pushed out of it, because it says which groups the peer runs.
+/// Messages from a restarted peer wait in a small buffer until the restart is verified. Its newest heartbeat must never
+/// be pushed out of that buffer, because it says which groups the peer runs.
 #[test]
 fn newest_deferred_heartbeat_is_never_evicted() {
     let mut b = LegacyFixture::joined();
