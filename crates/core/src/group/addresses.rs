@@ -58,7 +58,7 @@ impl Cluster {
         }
     }
 
-    /// Reissues the running stop job, so that the worker process removes the service addresses immediately.
+    /// Reissues the running stop job, so that the hands (worker) process removes the service addresses immediately.
     fn lose_addresses(&mut self, index: usize) {
         let group = &mut self.groups[index];
         let GroupState::Stopping { orderly: in_order, .. } = &mut group.state else { return };

@@ -1,4 +1,4 @@
-//! Turns a group's state transition into outputs: a job for the worker process, an event and a heartbeat.
+//! Turns a group's state transition into outputs: a job for the hands (worker) process, an event and a heartbeat.
 
 use crate::cluster::Cluster;
 use crate::group::GroupStep;

@@ -219,7 +219,7 @@ pub(crate) struct WarmServices {
 }
 
 impl WarmServices {
-    /// Marks the state of the always-on services as unknown, so that they are started again. A restarted worker process
+    /// Marks the state of the always-on services as unknown, so that they are started again. A restarted hands (worker) process
     /// does not monitor them until then.
     pub(crate) fn forget(&mut self) {
         self.state = WarmState::Unknown;

@@ -87,7 +87,7 @@ impl Cluster {
         self.send_withheld();
     }
 
-    /// Sends the worker process the list of all groups whose addresses must be removed.
+    /// Sends the hands (worker) process the list of all groups whose addresses must be removed.
     pub(crate) fn send_withheld(&mut self) {
         let withheld =
             self.groups.iter().filter(|group| group.is_suspended() || self.quorum.withholds(group.settings.id));

@@ -215,7 +215,7 @@ impl ManagedGroup {
         GroupStep { job: Some(JobKind::Stop), ..self.stop(why, now) }
     }
 
-    /// Handles the result of checking which of the group's resources run, done when the worker process starts or
+    /// Handles the result of checking which of the group's resources run, done when the hands (worker) process starts or
     /// because of maintenance. `in_maintenance` means that maintenance is still on.
     pub(super) fn on_inspected(&mut self, condition: GroupCondition, in_maintenance: bool, now: Moment) -> GroupStep {
         let was_inspection = self.job.take().is_some_and(|(_, kind)| kind == JobKind::Inspect);
@@ -278,7 +278,7 @@ impl ManagedGroup {
         }
         let why = match self.state {
             GroupState::Uninspected => "the group's resources were left over from before the daemon started".into(),
-            // Resume the stop that the previous worker process began, and keep its reason.
+            // Resume the stop that the previous hands (worker) process began, and keep its reason.
             GroupState::Found(_) | GroupState::Stopping { .. } => std::mem::take(&mut self.explanation.why),
             GroupState::Blocked => "retrying the failed stop after the daemon's worker process restarted".into(),
             _ => "found running on this standby after the daemon's worker process restarted".to_owned(),

@@ -1,6 +1,6 @@
 //! The crash notice: a heartbeat that claims no group, followed by a shutdown notice.
 //!
-//! The worker process sends it after the heartbeat process has died and all groups are stopped, so that the peers need
+//! The hands (worker) process sends it after the heartbeat process has died and all groups are stopped, so that the peers need
 //! not wait for deadtime.
 
 use crate::cluster::Cluster;

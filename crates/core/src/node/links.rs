@@ -81,7 +81,7 @@ pub(super) enum Connectivity {
 }
 
 impl NeighbourProbes {
-    /// Discards the probes and their results, after the worker process has restarted or this node was paused.
+    /// Discards the probes and their results, after the hands (worker) process has restarted or this node was paused.
     pub(crate) fn forget(&mut self) {
         *self = NeighbourProbes::default();
     }

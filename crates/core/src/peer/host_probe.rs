@@ -18,7 +18,7 @@ use systole_types::status::HostProbeStatus;
 use systole_types::time::ms;
 
 impl Cluster {
-    /// Tells the worker process on which links to ping each peer's host, whenever those links change.
+    /// Tells the hands (worker) process on which links to ping each peer's host, whenever those links change.
     pub(crate) fn update_host_probes(&mut self) {
         let changed = |peer: &Peer| {
             let wanted = peer.needs_host_probe(self);

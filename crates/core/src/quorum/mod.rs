@@ -59,7 +59,7 @@ pub(crate) struct QuorumState {
     /// When a peer seemed to fail, as by carrier loss or unanswered pings, if no peer or witness has replied since.
     /// This node may be the one that is cut off.
     unanswered_sign_at: Option<Moment>,
-    /// When the worker process died while pinging the peers to detect a partition, which they rely on. Its successor
+    /// When the hands (worker) process died while pinging the peers to detect a partition, which they rely on. Its successor
     /// cannot detect one that has already begun, so this node must assume that it may be cut off.
     #[serde(default)]
     probes_lost: Option<Moment>,
@@ -152,7 +152,7 @@ impl QuorumState {
         self.rejoined = None;
     }
 
-    /// Drops the requests that were pending when the worker process died, since they will never be answered.
+    /// Drops the requests that were pending when the hands (worker) process died, since they will never be answered.
     pub(crate) fn lose_hands(&mut self, now: Moment) {
         if self.vote.is_some_and(|vote| vote.withdrawal_ms > 0) {
             self.probes_lost = Some(now);

@@ -85,7 +85,7 @@ pub(crate) enum GrantOverride {
 /// its replica, and the records do not change.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) enum GrantPersistence {
-    /// The state at startup. The previous worker process may have changed the records on disk after this daemon read
+    /// The state at startup. The previous hands (worker) process may have changed the records on disk after this daemon read
     /// them, so they are written again.
     #[default]
     Unconfirmed,

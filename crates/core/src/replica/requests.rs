@@ -97,7 +97,7 @@ impl GrantPersistence {
         is_awaited
     }
 
-    /// Asks the worker process to persist the records of which node may write alone. Repeated after that process
+    /// Asks the hands (worker) process to persist the records of which node may write alone. Repeated after that process
     /// restarts, since the write may not have finished.
     pub(crate) fn write_records(&self, outbox: &mut OutputQueue) {
         if let GrantPersistence::Writing(records) = self {

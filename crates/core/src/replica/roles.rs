@@ -104,7 +104,7 @@ impl LocalReplica {
             || stays.is_some_and(|hold| peer.is_gone_or_failing(cluster) || self.has_lost_replica() && tried(hold.up))
     }
 
-    /// Tells the worker process to give the replica its planned role. Returns the change to report, if any.
+    /// Tells the hands (worker) process to give the replica its planned role. Returns the change to report, if any.
     pub(crate) fn apply_role(
         &mut self,
         clock: &CoreClock,

@@ -37,7 +37,7 @@ pub(crate) struct LocalIncarnation {
     pub(crate) identity: NodeIdentity,
     pub(crate) started: Moment,
     pub(crate) state: NodeState,
-    /// This node's generation (start counter) was raised while running. Each new worker process is asked to persist it,
+    /// This node's generation (start counter) was raised while running. Each new hands (worker) process is asked to persist it,
     /// as the previous one may have died first.
     pub(crate) generation_raised: bool,
     pub(crate) stage: LifecycleStage,

@@ -75,7 +75,7 @@ fn adoption_waits_for_a_heartbeat_despite_unanswered_arp_probes() {
 
 #[test]
 fn adopted_group_is_restarted_like_any_other() {
-    // A restarted daemon keeps its group. Then its worker process restarts and finds the group only partly running.
+    // A restarted daemon keeps its group. Then its hands (worker) process restarts and finds the group only partly running.
     let mut world = world(ArpProbeMode::On);
     world.kill("a", Some(8));
     world.run(secs(1));

@@ -93,7 +93,7 @@ fn raised_generation_is_sent_to_each_new_hands_process() {
     world.until(secs(5), "b has stepped past it", |w| {
         w.count_events("b", |e| matches!(e, Event::GenerationRaised { .. })) == 1
     });
-    // The worker process dies before it has written the node's generation (its counter of daemon starts) to disk.
+    // The hands (worker) process dies before it has written the node's generation (its counter of daemon starts) to disk.
     world.node("b").remembered = 0;
     world.input("b", systole_types::Input::HandsDown);
     world.input("b", systole_types::Input::HandsUp { found: vec![] });
