@@ -23,7 +23,7 @@ pub enum RotationError {
     NoKey,
     #[error("the input is not plain text")]
     NotText,
-    #[error("the line does not start with a key number")]
+    #[error("the line does not start with a key number; paste the whole line that the first node printed")]
     NoKeyNumber,
     #[error("this node already has a different key {0}; make authkeys identical on all nodes first")]
     NumberInUse(u8),

@@ -83,7 +83,9 @@ pub(crate) fn former(file: &HaCf, timing: &Timing) -> Option<Timing> {
 /// Builds the warning for a warntime above deadtime, which would never trigger.
 fn late_warning(source: SourceText<'_>, file: &HaCf, deadtime: Duration) -> Diagnostic {
     let deadtime_text = with_unit(deadtime);
-    let message = format!("warntime is longer than the deadtime of {deadtime_text}");
+    let message = format!(
+        "warntime is longer than the deadtime of {deadtime_text}, so a node is declared dead before any warning"
+    );
     let line = format!("warntime {}", show(deadtime / 2));
     let place = file.times.get("warntime").or_else(|| file.times.get("deadtime"));
     match place {

@@ -64,7 +64,7 @@ pub enum Error {
     NotPrimary,
     #[error("this node is the primary. Run this on the standby.")]
     IsPrimary,
-    #[error("this replica is incomplete. It has to rejoin the primary first.")]
+    #[error("this replica is incomplete. It has to rejoin the primary first, which systoled does automatically.")]
     Incomplete,
     #[error("the data on this node are incomplete. They will be copied from the peer once it is the primary.")]
     NothingToPromote,

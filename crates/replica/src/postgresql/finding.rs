@@ -61,11 +61,17 @@ pub enum PgFinding {
         "the primary cannot connect to {0}, so it could not rejoin after a failover. Open that TCP port on the replica."
     )]
     PeerPortClosed(std::net::SocketAddr),
-    #[error("pg_hba.conf lacks the primary's rule `{0}`. Add it, or a failover locks those clients out.")]
+    #[error(
+        "pg_hba.conf lacks the primary's rule `{0}`. Copy the whole line from the primary's file and reload \
+         PostgreSQL, or a failover locks those clients out."
+    )]
     MissingClientRule(String),
     #[error("line {0} of pg_hba.conf rejects clients only on the replica. Remove it, or a failover locks them out.")]
     ExtraRejection(usize),
-    #[error("{name} is {local} on the replica and {primary} on the primary. Make them equal.")]
+    #[error(
+        "{name} is {local} on the replica and {primary} on the primary, so a failover would change this \
+         PostgreSQL setting. Make them equal."
+    )]
     Differs { name: &'static str, local: String, primary: String },
     #[error(
         "only the primary preloads {0}. Add it to shared_preload_libraries on the replica, and restart the \
@@ -75,7 +81,8 @@ pub enum PgFinding {
     #[error("the replica cannot be compared with the primary: {0}. See PostgreSQL's log on both nodes.")]
     NotCompared(String),
     #[error(
-        "{library} collations have version {local} on the replica and {primary} on the primary. Make them equal, or REINDEX database {database} after a failover."
+        "{library} collations have version {local} on the replica and {primary} on the primary. Text may sort \
+         differently: install the same version on both, or REINDEX database {database} after a failover."
     )]
     CollationDiffers { library: &'static str, local: String, primary: String, database: String },
     #[error(
@@ -124,7 +131,7 @@ pub enum PgFinding {
          and set data_directory."
     )]
     NotPlainDirectory(PathBuf),
-    #[error("the user postgres cannot write to {0}. Change its owner.")]
+    #[error("the user postgres cannot write to {0}. Change its owner to postgres.")]
     NotWritable(PathBuf),
     #[error("{0} is inside the data directory, which a base backup replaces. Move it out.")]
     InsideData(PathBuf),
@@ -133,10 +140,14 @@ pub enum PgFinding {
     #[error("the configuration is invalid: {0}")]
     InvalidConfiguration(String),
     #[error(
-        "this cluster is a standby. Name the node with the current data first in haresources, or promote this one."
+        "this cluster is a standby. Setup copies from the first node on the haresources line: put the node with \
+         the current data there, or promote PostgreSQL here."
     )]
     InRecovery,
-    #[error("a role named systole exists for another purpose. Rename it.")]
+    #[error(
+        "a role named systole exists for another purpose, and replication needs that name. Rename it in \
+         PostgreSQL: ALTER ROLE systole RENAME TO new_name"
+    )]
     RoleTaken,
 }
 

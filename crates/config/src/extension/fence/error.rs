@@ -9,7 +9,10 @@ pub(super) enum FenceSyntaxError {
     NoNodeOrType,
     #[error("the type must be `http`, a fence agent such as `fence_redfish`, or the absolute path of an agent")]
     UnknownType,
-    #[error("this agent requires unfencing (registering each node with the disk), which Systole does not support")]
+    #[error(
+        "this agent requires unfencing (registering each node with the disk), which Systole does not support; use \
+         an agent that powers the node off, such as fence_redfish"
+    )]
     NeedsUnfencing,
     #[error("option {number} {error}")]
     BadOption { number: usize, error: FenceOptionError },

@@ -284,7 +284,7 @@ fn heart_lives(paths: &Paths) -> bool {
 fn exit_message(response: &str, manager: Option<ServiceManager>) -> String {
     match manager {
         Some(_) => response.to_owned(),
-        None => format!("{response}\nno service manager runs systoled here: start it again before that"),
+        None => format!("{response}\nno service manager runs systoled here: start it yourself before that time is up"),
     }
 }
 
@@ -292,5 +292,5 @@ fn exit_message(response: &str, manager: Option<ServiceManager>) -> String {
 #[test]
 fn manual_start_is_advised_only_without_a_service_manager() {
     assert_eq!(exit_message("exiting", Some(ServiceManager::Systemd)), "exiting");
-    assert!(exit_message("exiting", None).ends_with("start it again before that"));
+    assert!(exit_message("exiting", None).ends_with("start it yourself before that time is up"));
 }

@@ -196,7 +196,7 @@ impl FenceTestRun<'_> {
             Err(error) => FenceTestResult::Failed(error.to_string()),
             Ok(Some(true)) => FenceTestResult::Failed(format!(
                 "the device reports that {node} is off, but its heartbeats still arrive; it may have switched \
-                 off another machine"
+                 off another machine. Check the address and outlet in the fence line of ha.cf"
             )),
             Ok(Some(false)) => FenceTestResult::Passed,
             Ok(None) => FenceTestResult::Never,

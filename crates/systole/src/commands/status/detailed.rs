@@ -199,7 +199,11 @@ fn describe_host_probe(host_probe: HostProbeStatus, verbose: bool) -> String {
     let by = match host_probe.answers {
         Some(HostProbeProtocol::Icmp) => "ICMP",
         Some(HostProbeProtocol::Arp) => "ARP (ping gets no answer)",
-        None => return "no host probe: the node answers neither ping nor ARP on a shared network".to_owned(),
+        None => {
+            return "no host probe: the node answers neither ping nor ARP on a shared network, so these cannot \
+                    speed up failure detection"
+                .to_owned();
+        }
     };
     let gap = if verbose && host_probe.worst_gap_ms > 0 {
         format!("; worst gap this week {}", exact(host_probe.worst_gap_ms))
@@ -211,7 +215,7 @@ fn describe_host_probe(host_probe: HostProbeStatus, verbose: bool) -> String {
             "host probe by {by}: declared dead after {} without a reply, if a neighbour still answers{gap}",
             exact(ms)
         ),
-        None => format!("host probe by {by}: no faster than deadtime{gap}"),
+        None => format!("host probe by {by}: would detect a dead node no faster than deadtime{gap}"),
     }
 }
 

@@ -182,7 +182,7 @@ fn rebuild_shows_progress_and_remove_names_the_current_data() {
     refuses(&pair.beta, "replica remove", "systoled runs here");
     pair.beta.stop();
     pair.alpha.stop();
-    refuses(&pair.beta, "replica remove --primary beta", "alpha has the write grant");
+    refuses(&pair.beta, "replica remove --primary beta", "alpha was the primary last");
     assert!(pair.alpha.sh("systole replica remove").contains("current=yes"));
     assert!(pair.beta.sh("systole replica remove").contains("current=no"));
     pair.beta.sh("rm /var/lib/heartbeat/rights");

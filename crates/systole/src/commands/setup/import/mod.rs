@@ -78,7 +78,7 @@ fn keepalived(arguments: &KeepalivedArgs, paths: &Paths) -> Result<String> {
         "Wrote to {}: {}\n\nNext:\n  \
          1. Copy these files to the same directory on each peer, with `scp -rp`.\n  \
          2. Allow UDP port 694 between the nodes, and run `systole check` on each.\n  \
-         3. Switch the backup first, as described in \"Coming from keepalived\" (keepalived.md in the manual).\n     \
+         3. Replace keepalived on the BACKUP node first: see \"Coming from keepalived\" (keepalived.md in the manual).\n     \
          Never run systoled beside a keepalived that has the same address.\n",
         directory.display(),
         names.join(", ")

@@ -89,7 +89,10 @@ enum ReplicaError {
     Maintenance,
     #[error("the rebuild is failing: {0}. The daemon keeps trying; see systole status")]
     RebuildFails(String),
-    #[error("systoled runs here; stop it on the standby, then on the primary: systemctl stop systoled")]
+    #[error(
+        "systoled runs here, so nothing was changed; first stop it on the standby, then on the primary: \
+         systemctl stop systoled"
+    )]
     DaemonRuns,
     #[error(
         "the saved state of this node does not say which node has every commit. Run this on the peer first. If \
@@ -97,7 +100,10 @@ enum ReplicaError {
          --primary NODE"
     )]
     NoGrant,
-    #[error("{0} has the write grant, so the other node may lack commits; to keep the data there, switch over first")]
+    #[error(
+        "nothing was changed: {0} was the primary last, so the node you named may lack commits. Use \
+         `--primary {0}`, or start systoled on both nodes and switch over first"
+    )]
     GrantIsElsewhere(NodeName),
     #[error("ha.cf has no node `{0}`")]
     NoSuchNode(String),

@@ -38,7 +38,9 @@ pub(super) fn run(
         "The current data are on {primary}. If not done yet, run on the other node: systole replica remove --primary {primary}"
     );
     println!(
-        "Before you start systoled again, delete {} from haresources on both nodes, or set it up again.",
+        "Before you start systoled again, delete {} from haresources on both nodes. To resume replication \
+         instead, start its line with the node that has the current data, and run `systole replica setup` on that \
+         node, then on the other.",
         replica.script.resource
     );
     Ok(())
