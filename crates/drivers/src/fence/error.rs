@@ -49,9 +49,15 @@ pub enum FenceError {
     Unauthorised { option: &'static str, status: u16 },
     #[error("the `{option}=` URL returned HTTP {status}")]
     HttpStatus { option: &'static str, status: u16 },
-    #[error("the response from the `is=` URL matches both `expect=` and `expect-on=`")]
+    #[error(
+        "the response from the `is=` URL matches both `expect=` and `expect-on=`, so the power state is unknown: \
+         choose words that appear in only one state"
+    )]
     AmbiguousState,
-    #[error("the response from the `is=` URL matches neither `expect=` nor `expect-on=`")]
+    #[error(
+        "the response from the `is=` URL matches neither `expect=` nor `expect-on=`, so the power state is unknown: \
+         set them to the device's words for off and on"
+    )]
     UnknownState,
     #[error("the `on=` request succeeded, but the `is=` URL still reports {expect}")]
     NotPoweredOn { expect: String },

@@ -200,7 +200,10 @@ impl FenceWorker {
                 Ok(outcome) => self.note(LogLevel::Notice, format!("{node} {outcome} ({driver})")),
                 Err(why) => self.note(
                     LogLevel::Error,
-                    format!("{node} may still be off, because fence device {driver} failed to power it on: {why}"),
+                    format!(
+                        "{node} may still be off, because fence device {driver} failed to power it on: {why}; \
+                         power it on manually"
+                    ),
                 ),
             }
         }

@@ -179,7 +179,7 @@ impl SuppressionTester {
         let about = FindingKind::ArpSuppression.of(interface);
         let text = format!(
             "the network on {interface} answers ARP for {node} from a cache (ARP suppression), so a failover \
-             cannot use ARP probes and waits for deadtime"
+             cannot use ARP probes and waits for deadtime; to allow them, disable ARP suppression on that network"
         );
         self.reporter.send(match cached {
             true => TaskReport::Found(Finding { remark: true, ..Finding::new(about, text) }),

@@ -233,7 +233,10 @@ impl EtcdStore {
                             if self.cluster_id.as_ref().is_some_and(|id| *id != answer["header"]["cluster_id"]) =>
                         {
                             strays += 1;
-                            format!("{member} belongs to a different etcd cluster than before")
+                            format!(
+                                "{member} belongs to a different etcd cluster than before: check that all listed \
+                                 members belong to one cluster"
+                            )
                         }
                         (200, _) => {
                             self.token = token;

@@ -50,7 +50,7 @@ const ALONE: &str = "alone";
 pub enum StoreError {
     #[error("the witness store does not answer within {} s", .0.as_secs())]
     Timeout(Duration),
-    #[error("the witness store does not create files atomically, so it could vote for both nodes")]
+    #[error("the witness store does not create files atomically, so it could vote for both nodes: use another store")]
     NotAtomic,
     #[error("{0}")]
     Fault(StoreFault),

@@ -237,7 +237,11 @@ async fn done(mut answer: oneshot::Receiver<ClusterResponse>, client: &OwnedWrit
     loop {
         match tokio::time::timeout(Duration::from_secs(1), &mut answer).await {
             Ok(Ok(answer)) => return Some(ControlReply { age_ms: 0, answer }),
-            Ok(Err(_)) => return Some(refused("systoled exited before the request was completed".into())),
+            Ok(Err(_)) => {
+                return Some(refused(
+                    "systoled exited before the request was completed; its log shows how far it got".into(),
+                ));
+            }
             // A client may close its writing side and still read; only one that closed both is gone.
             Err(_) if client.ready(tokio::io::Interest::WRITABLE).await.is_ok_and(|r| r.is_write_closed()) => {
                 return None;

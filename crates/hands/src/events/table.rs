@@ -127,13 +127,15 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
         log Info "Node {node} hears us again."
         tell Detail "{node} receives heartbeats from {me} again";
     ConfigurationDiffers { node } =>
-        log Error "The files of node {node} differ from ours: compare ha.cf and haresources, then restart one side."
-        tell Detail "the configuration of {node} differs from that of {me}";
+        log Error "The files of node {node} differ from ours: compare ha.cf and haresources, then restart one side. \
+                `systole diff` shows the differences; make the files match first."
+        tell Detail "the configuration of {node} differs from that of {me}; see: systole diff";
     OldGeneration { node, heard, known }, heard = heard.0, known = known.0 =>
         log Warn "Refused a frame of an older life of node {node} (generation {heard}, known {known}): a delayed or \
              replayed packet from before its restart.";
     UnknownNode { node } =>
-        log Error "Heard node '{node}', which no node line of ha.cf names, or our own name from elsewhere; ignored.";
+        log Error "Heard node '{node}', which no node line of ha.cf names, or our own name from elsewhere; ignored. \
+                Check the node lines, and look for a cloned machine or another cluster with the same udpport and key.";
 
     // Events about quorum.
     Event::Rule { rule: QuorumRule::Majority, why } =>

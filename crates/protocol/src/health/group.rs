@@ -122,20 +122,23 @@ impl ReportedGroup<'_> {
                 )
             }
             _ => degraded!(
-                "{name} cannot fail over to {node}: the interface for its service address has no carrier there"
+                "{name} cannot fail over to {node}: the interface for its service address has no carrier there; check \
+                 that node's cable and switch port"
             ),
         }));
         match &group.follows {
             Some(FollowStatus { lead: LeaderState::Unclear, said: response }) if group.here.runs() => {
                 all.push(degraded!(
                     "{name} stays here until another node becomes the leader; the leader check is inconclusive: \
-                     {response}. Repair the URL or program of `#@ follow=` in haresources"
+                     {response}. `#@ follow=` in haresources asks your application whether this node is its leader: \
+                     check that the application runs here, then check that setting"
                 ));
             }
             Some(FollowStatus { lead: LeaderState::Unclear, said: response }) if !group.owners.is_empty() => {
                 all.push(degraded!(
                     "{name} cannot move to this node, because the leader check is inconclusive: {response}. \
-                     Repair the URL or program of `#@ follow=` in haresources"
+                     `#@ follow=` in haresources asks your application whether this node is its leader: check that \
+                     the application runs here, then check that setting"
                 ));
             }
             _ => {}
@@ -169,10 +172,15 @@ impl ReportedGroup<'_> {
         Some(match failures {
             None => degraded!("{name}: the `needs=` and `prefers=` checks have no result yet on {node}"),
             Some(CheckFailures { needs: 1.., .. }) => {
-                degraded!("{name} cannot run on {node}: a `needs=` check fails there")
+                degraded!(
+                    "{name} cannot run on {node}: a `needs=` check fails there; `systole status` on that node shows why"
+                )
             }
             Some(CheckFailures { prefers: 1.., .. }) => {
-                degraded!("{name} runs on {node} only as a last resort: a `prefers=` check fails there")
+                degraded!(
+                    "{name} runs on {node} only as a last resort: a `prefers=` check fails there; `systole status` on \
+                     that node shows why"
+                )
             }
             Some(_) => return None,
         })
@@ -197,7 +205,7 @@ impl ReportedGroup<'_> {
             DetailKind::Step | DetailKind::Blocker => {
                 Some(degraded!("{name}: the replica on {node} is not ready: {text}"))
             }
-            DetailKind::Risk => Some(degraded!("{name}: commits are at risk on {node}: {text}")),
+            DetailKind::Risk => Some(degraded!("{name}: the replicated service needs attention on {node}: {text}")),
             DetailKind::Note => None,
         }));
         if let Some(why) = &replica.trouble
@@ -253,7 +261,9 @@ impl ReportedGroup<'_> {
             (Some(wait), _) => format!("{}; {}", waiting(wait, *now_ms), shortcut(wait).unwrap_or(why)),
             (_, Some(FollowStatus { lead, said: response })) if *lead != LeaderState::Here => {
                 format!(
-                    "it is waiting for a leader, and on this node {response}. Repair the URL or program of `#@ follow=` in haresources"
+                    "it is waiting for a leader, and on this node {response}. The group runs only where your \
+                     application is the leader (`#@ follow=` in haresources): check that the application runs and has \
+                     elected one"
                 )
             }
             _ => why,
@@ -294,7 +304,9 @@ impl ReportedGroup<'_> {
                 degraded!("{name} failed here: {why}; fix that, then run: systole cleanup{argument}")
             }
             Fitness::Failed => degraded!("{name} failed here; fix the cause, then run: systole cleanup{argument}"),
-            Fitness::NoCarrier => degraded!("{name} cannot run here: its interface has no carrier"),
+            Fitness::NoCarrier => {
+                degraded!("{name} cannot run here: its interface has no carrier; check the cable and switch port")
+            }
             // A group with `follow=` runs only where the followed service is the leader, so this is normal on a
             // standby.
             Fitness::Unable if group.follows.as_ref().is_some_and(|follows| follows.lead != LeaderState::Here) => {
@@ -322,7 +334,7 @@ impl ReportedGroup<'_> {
             {
                 degraded!(
                     "{name} cannot fail over to this node: {silent} is unreachable from here, but the witness \
-                     or third node still sees it"
+                     or third node still sees it; check the network between the two nodes"
                 )
             }
             Fitness::Unable => {

@@ -53,7 +53,11 @@ impl StatusProblem {
 pub fn problems(status: &ClusterStatus, age_ms: u64) -> Vec<StatusProblem> {
     let mut all = Vec::new();
     if age_ms >= FRESH_MS {
-        all.push(degraded!("the daemon's heart process is not responding; this status is {} old", span(age_ms)));
+        all.push(degraded!(
+            "the daemon's heart process is not responding; this status is {} old. That process sends the \
+             heartbeats: check this node's load and the daemon's log",
+            span(age_ms)
+        ));
     }
     all.extend(maintenance::maintenance_problem(status));
     if !status.hands {

@@ -204,17 +204,15 @@ impl CatalogueBuilder<'_> {
             self.one(IncidentKind::Split, until_repaired(LastingFault::Pair { one, other }), what, None);
         }
         for node in 0..self.plan.count() {
-            let what = format!(
-                "{} cannot reach the other two voters (nodes or witness), but clients still reach it",
-                self.name(node)
-            );
+            let what =
+                format!("{} cannot reach any other node or witness, but clients still reach it", self.name(node));
             self.one(IncidentKind::Split, until_repaired(LastingFault::Alone { node }), what, None);
         }
         let actions = (0..self.plan.count()).map(|node| until_repaired(LastingFault::Alone { node })).collect();
         self.add(
             IncidentKind::Split,
             "all apart".into(),
-            "none of the three voters (nodes or witness) can reach another".into(),
+            "every node is cut off from the other nodes and from any witness".into(),
             actions,
             None,
         );
