@@ -101,7 +101,7 @@ fn a_blocker_refuses_a_switchover_but_not_a_failover() {
     fit(&pair.alpha, "risk: fsync is off\nnote: restart pending\ncomplete");
     fit(&pair.beta, "blocker: replay is paused\ncomplete");
     for member in pair.both() {
-        shows(&pair, member, "commits are at risk on alpha: fsync is off");
+        shows(&pair, member, "the replicated service needs attention on alpha: fsync is off");
         shows(&pair, member, "the replica on beta is not ready: replay is paused");
     }
     shows(&pair, &pair.alpha, "alpha: restart pending");
@@ -182,7 +182,7 @@ fn rebuild_shows_progress_and_remove_names_the_current_data() {
     refuses(&pair.beta, "replica remove", "systoled runs here");
     pair.beta.stop();
     pair.alpha.stop();
-    refuses(&pair.beta, "replica remove --primary beta", "alpha has the write grant");
+    refuses(&pair.beta, "replica remove --primary beta", "alpha was the primary last");
     assert!(pair.alpha.sh("systole replica remove").contains("current=yes"));
     assert!(pair.beta.sh("systole replica remove").contains("current=no"));
     pair.beta.sh("rm /var/lib/heartbeat/rights");
