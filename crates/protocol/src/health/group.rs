@@ -205,7 +205,7 @@ impl ReportedGroup<'_> {
             DetailKind::Step | DetailKind::Blocker => {
                 Some(degraded!("{name}: the replica on {node} is not ready: {text}"))
             }
-            DetailKind::Risk => Some(degraded!("{name}: the replicated service needs attention on {node}: {text}")),
+            DetailKind::Risk => Some(degraded!("{name}: commits or failover are at risk on {node}: {text}")),
             DetailKind::Note => None,
         }));
         if let Some(why) = &replica.trouble

@@ -101,7 +101,7 @@ fn a_blocker_refuses_a_switchover_but_not_a_failover() {
     fit(&pair.alpha, "risk: fsync is off\nnote: restart pending\ncomplete");
     fit(&pair.beta, "blocker: replay is paused\ncomplete");
     for member in pair.both() {
-        shows(&pair, member, "the replicated service needs attention on alpha: fsync is off");
+        shows(&pair, member, "commits or failover are at risk on alpha: fsync is off");
         shows(&pair, member, "the replica on beta is not ready: replay is paused");
     }
     shows(&pair, &pair.alpha, "alpha: restart pending");
