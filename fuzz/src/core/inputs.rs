@@ -4,12 +4,11 @@
 use super::clusters::{GENERATIONS, KEYS, LINKS, NAMES, PINGS, name, uuid};
 use super::invariants::OutputChecker;
 use super::replicas;
+use super::votes::{node_index, store_head, vote};
 use arbitrary::{Result, Unstructured};
 use systole_core::Cluster;
 use systole_types::message::LegacyGroupSet;
-use systole_types::vote::{
-    ChallengeResponse, ExclusionCause, ExclusionRequest, NodeIndex, QuorumRecord, StoreChallenge, StoreHead, Vote,
-};
+use systole_types::vote::QuorumRecord;
 use systole_types::{
     AddressPlacement, ArpProbeResult, Beat, Claim, ClaimState, ClusterRequest, EntryOrigin, ExternalHost, Fitness,
     Generation, GroupCondition, GroupId, GroupSelection, HostCheckResult, HostProbeChange, HostProbeProtocol, Input,
@@ -318,43 +317,6 @@ fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
         acks,
         claims,
     })
-}
-
-fn vote(bytes: Bytes<'_, '_>) -> Result<Vote> {
-    let cause = *bytes.choose(&[ExclusionCause::Sign, ExclusionCause::Silence, ExclusionCause::Taken])?;
-    let vote = Vote {
-        quorum_digest: if bytes.ratio(7, 8)? { 7 } else { 0 },
-        number: *bytes.choose(&[0, 1, 2, 2, 2, 3, 4, (1 << 60) - 1, u64::MAX])?,
-        reaches_witness: bytes.arbitrary()?,
-        wants_reply: bytes.arbitrary()?,
-        misses: bytes.arbitrary()?,
-        missed: bytes.arbitrary()?,
-        exclusion_request: node_index(bytes)?.map(|against| ExclusionRequest { against, cause }),
-        excluded: node_index(bytes)?,
-        spares: node_index(bytes)?,
-        withdrawal_ms: *bytes.choose(&[0, 280, u32::MAX])?,
-        store: if bytes.arbitrary()? { Some(store_head(bytes)?) } else { None },
-        ..Vote::default()
-    };
-    // Take the vote's flags from the high bits of `misses`, which belong to no voter. The frame format stores them
-    // there too.
-    let has = |bit: u8| vote.misses & bit != 0;
-    Ok(Vote {
-        extended: has(0x80),
-        isolated: has(0x40),
-        disk_failed: has(0x20),
-        challenge: has(0x10).then_some(StoreChallenge { number: vote.number, value: vote.withdrawal_ms }),
-        response: has(0x08).then_some(ChallengeResponse { value: vote.withdrawal_ms, passed: vote.reaches_witness }),
-        ..vote
-    })
-}
-
-fn node_index(bytes: Bytes<'_, '_>) -> Result<Option<NodeIndex>> {
-    Ok(bytes.choose(&[None, None, None, Some(0), Some(1), Some(2), Some(u8::MAX)])?.map(NodeIndex))
-}
-
-fn store_head(bytes: Bytes<'_, '_>) -> Result<StoreHead> {
-    Ok(StoreHead { identity: bytes.int_in_range(1..=2)?, number: *bytes.choose(&[0, 1, 2, u64::MAX])? })
 }
 
 fn neighbour_report(bytes: Bytes<'_, '_>) -> Result<NeighbourReport> {

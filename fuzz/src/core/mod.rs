@@ -5,6 +5,7 @@ mod clusters;
 mod inputs;
 mod invariants;
 mod replicas;
+mod votes;
 
 use arbitrary::{Result, Unstructured};
 use invariants::OutputChecker;
