@@ -10,8 +10,16 @@ use systole_host::paths::Paths;
 /// The warning about a service that starts at boot. The installation resolves it.
 const AUTOSTART: &str = "managed-and-enabled";
 /// Warnings that a daemon tolerates, but with which a new node could not take over.
-const BLOCKING: [&str; 6] =
-    ["bad-program", "heartbeat-enabled", "no-interface", "no-network", "preflight", "unit-masked"];
+const BLOCKING: [&str; 8] = [
+    "bad-program",
+    "heartbeat-enabled",
+    "keepalived-enabled",
+    "keepalived-running",
+    "no-interface",
+    "no-network",
+    "preflight",
+    "unit-masked",
+];
 
 /// A configuration that this machine can run as a node.
 pub struct ValidatedNode {

@@ -38,7 +38,11 @@ impl ServiceAddress {
             "write ADDRESS/PREFIX/INTERFACE; you can add a label or a broadcast address to haresources later"
         );
         if let Some(interface) = interface_with(ip, interfaces) {
-            bail!("{ip} is in use on {} of this machine; the service needs a free address", interface.name);
+            bail!(
+                "{ip} is in use on {} of this machine; the service needs a free address. If keepalived manages \
+                 it, use `systole import keepalived` instead",
+                interface.name
+            );
         }
         let interface = choose_interface(&spec, interfaces)?.clone();
         let contains_ip =
