@@ -13,6 +13,14 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The wait for services to start or stop. Their own timeouts normally end it sooner.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
+/// The nodes that are known to run the new configuration. A failure on another node may be the very fault that the
+/// change repairs, so it does not cause a rollback.
+#[derive(Clone, Copy, PartialEq)]
+enum ChangedNodes {
+    Local,
+    All,
+}
+
 /// Waits until this node has finished starting and stopping resources, and its peers receive its heartbeats.
 pub fn wait_for_node(paths: &Paths, before: &ClusterStatus) -> anyhow::Result<()> {
     let is_connected = |status: &ClusterStatus, name: &NodeName| {
@@ -22,7 +30,7 @@ pub fn wait_for_node(paths: &Paths, before: &ClusterStatus) -> anyhow::Result<()
         let mut names = status.nodes.iter().map(|node| &node.name);
         names.find(|name| is_connected(before, name) && !is_connected(status, name)).cloned()
     };
-    let status = settle(paths, before, |status| lost_peer(status).is_none())?;
+    let status = settle(paths, before, ChangedNodes::Local, |status| lost_peer(status).is_none())?;
     match lost_peer(&status) {
         Some(peer) => bail!("{peer} no longer receives this node's heartbeats"),
         None => Ok(()),
@@ -34,7 +42,7 @@ pub fn wait_for_cluster(paths: &Paths, before: &ClusterStatus, mut keep_alive: i
     let is_missing = |group: &GroupStatus| {
         group.owners.is_empty() && earlier(before, group).is_none_or(|earlier| !earlier.owners.is_empty())
     };
-    let status = settle(paths, before, |status| {
+    let status = settle(paths, before, ChangedNodes::All, |status| {
         keep_alive();
         !status.groups.iter().any(is_missing)
     })?;
@@ -50,6 +58,7 @@ pub fn wait_for_cluster(paths: &Paths, before: &ClusterStatus, mut keep_alive: i
 fn settle(
     paths: &Paths,
     before: &ClusterStatus,
+    changed: ChangedNodes,
     mut is_complete: impl FnMut(&ClusterStatus) -> bool,
 ) -> anyhow::Result<Box<ClusterStatus>> {
     let started = Instant::now();
@@ -63,13 +72,7 @@ fn settle(
     };
     loop {
         let status = ControlClient::of(paths).request(StatusQuery)?.status;
-        for group in &status.groups {
-            let known = earlier(before, group).map(|earlier| failed_nodes(earlier, before)).unwrap_or_default();
-            if let Some(node) = failed_nodes(group, &status).into_iter().find(|node| !known.contains(node)) {
-                let cause = group.failure.as_deref().filter(|_| *node == status.node).unwrap_or("see systole history");
-                bail!("{} failed on {node}: {cause}", group.label());
-            }
-        }
+        ensure_no_new_failure(before, &status, changed)?;
         let complete = is_complete(&status);
         if let Some(group) = status.groups.iter().find(|group| is_busy(group) && was_steady(group)) {
             ensure!(started.elapsed() < SERVICE_TIMEOUT, "{} is still starting or stopping", group.label());
@@ -81,6 +84,20 @@ fn settle(
     }
 }
 
+fn ensure_no_new_failure(before: &ClusterStatus, status: &ClusterStatus, changed: ChangedNodes) -> anyhow::Result<()> {
+    for group in &status.groups {
+        let known = earlier(before, group).map(|earlier| failed_nodes(earlier, before)).unwrap_or_default();
+        for node in failed_nodes(group, status).into_iter().filter(|node| !known.contains(node)) {
+            let is_local = *node == status.node;
+            let cause = if is_local { group.failure.as_deref() } else { None };
+            if is_local || changed == ChangedNodes::All {
+                bail!("{} failed on {node}: {}", group.label(), cause.unwrap_or("see systole history"));
+            }
+        }
+    }
+    Ok(())
+}
+
 fn earlier<'a>(before: &'a ClusterStatus, group: &GroupStatus) -> Option<&'a GroupStatus> {
     before.groups.iter().find(|earlier| earlier.key == group.key)
 }
@@ -89,4 +106,21 @@ fn failed_nodes<'a>(group: &'a GroupStatus, status: &'a ClusterStatus) -> Vec<&'
     let here = (group.fitness == Fitness::Failed || group.here == ClaimState::Blocked).then_some(&status.node);
     let peers = group.unfit.iter().filter(|(_, fitness)| *fitness == Fitness::Failed).map(|(node, _)| node);
     here.into_iter().chain(peers).chain(&group.blocked_on).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failure_on_a_peer_counts_only_once_that_peer_has_the_new_configuration() -> anyhow::Result<()> {
+        let before = systole_protocol::samples::status();
+        let mut status = before.clone();
+        status.groups[0].unfit.extend([(NodeName::new("peer")?, Fitness::Failed)]);
+        ensure_no_new_failure(&before, &status, ChangedNodes::Local)?;
+        assert!(ensure_no_new_failure(&before, &status, ChangedNodes::All).is_err());
+        status.groups[0].fitness = Fitness::Failed;
+        assert!(ensure_no_new_failure(&before, &status, ChangedNodes::Local).is_err());
+        Ok(())
+    }
 }
