@@ -167,7 +167,8 @@ impl ManagedGroup {
         claim.state == ClaimState::Starting || claim.fitness == Fitness::NoCarrier || self.would_fail_back(cx, peer)
     }
 
-    /// After an interruption shorter than deadtime the home node keeps the group, as a failback would cost a second outage.
+    /// Returns whether a split brain should end in favour of the home (preferred) node, after an interruption shorter
+    /// than deadtime. If the other node won, the group would soon fail back, at the cost of a second outage.
     fn would_fail_back(&self, cx: RuleContext<'_>, peer: &Peer) -> bool {
         let now = cx.clock.now;
         let was_short = peer.alive_since().is_some_and(|since| now.since(since) > cx.deadtime())

@@ -107,7 +107,7 @@ pub(crate) struct LegacyState {
 pub(crate) enum LegacyGroupState {
     /// This node has requested the group and awaits the reply.
     Asked { at: Moment },
-    /// This node may run the group.
+    /// This node has permission to run the group.
     Granted,
     /// The peer has requested the group. The reply is sent once it has stopped here.
     Wanted { we_own: bool },

@@ -38,8 +38,8 @@ pub struct EtcdStore {
     /// The ID of the etcd cluster, for recognising a member that was reinstalled on its own and so reports a different
     /// ID.
     cluster_id: Option<Value>,
-    /// True once etcd has refused to overwrite a key. This is tested once, because the gateway ignores comparisons that
-    /// it does not understand.
+    /// True after etcd has passed a test by refusing to overwrite a key. The test is needed because etcd's HTTP API
+    /// silently ignores conditions that it does not understand.
     is_conditional: bool,
 }
 

@@ -168,7 +168,8 @@ impl MaintenanceState {
         (self.repeat_until > clock.now).then(|| self.to_record(clock.now))
     }
 
-    /// Returns whether maintenance keeps the group's addresses up without renewal. They expire shortly before it ends.
+    /// Returns whether the group's addresses outlast a stalled daemon. Normally they expire unless the daemon renews
+    /// them; during maintenance, their lifetime reaches until shortly before the maintenance ends.
     pub(crate) fn keeps_addresses(&self, clock: &CoreClock, group: GroupId) -> bool {
         let MaintenanceState { since, until, .. } = *self;
         let early = until.since(since) / 50 + EXPIRED_WITHIN + DRIFT;

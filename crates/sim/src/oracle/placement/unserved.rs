@@ -167,7 +167,7 @@ impl SimWorld {
             && settings.rank(&node.name).is_some()
             && self.may_run_led(index, group) && self.failed_checks(index, group).needs == 0
             && node.resources[group].faults == AgentFaultCounts::default()
-            // No job may be running, because an agent that hangs keeps hanging after the fault has ended.
+            // A node with an unfinished start or stop cannot serve: a hung agent keeps hanging after the fault ends.
             && node.resources[group].job.is_none()
             && !self.is_stuck(index, group)
             && self.oracle.observations[index].beat.as_ref().is_some_and(|beat| sound(beat))
