@@ -108,7 +108,7 @@ inside sh -eu -s /checkout <<'MAKE' || fail "make install does not give a node t
 dpkg-deb -x /package.deb /tmp/built
 cd "$1"
 make install SYSTOLE_PROGRAM=/tmp/built/usr/bin/systole >/tmp/built/output
-grep 'systole check' /tmp/built/output
+grep 'systole init' /tmp/built/output
 test -f "$(sed -n 's/.*Guide: //p' /tmp/built/output)"
 cd /
 mount -t tmpfs tmpfs "$1"
