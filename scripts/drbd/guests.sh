@@ -36,7 +36,7 @@ make_disks() { # PROGRAM
     cp "$here"/guest/{boot.sh,handler} "$root"
     write_files "$root/etc"
     (umask 077 && "$1" keygen >"$root/etc/ha.d/authkeys")
-    install -D -t "$root/usr/lib/systole/resource.d" "$here"/../resource.d/{drbd,drbddisk}
+    install -D -t "$root/usr/lib/systole/resource.d" "$here"/../../packaging/resource.d/{drbd,drbddisk}
     cp "$here"/guest/{mounted,writer} "$root/etc/ha.d/resource.d"
     install -d "$root/usr/lib/heartbeat"
     ln -s /usr/bin/systole "$root/usr/lib/heartbeat/drbd-peer-outdater"
