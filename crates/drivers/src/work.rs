@@ -19,6 +19,11 @@ pub enum TaskReport {
     },
     /// The node's own addresses on this interface have changed.
     Readdressed(String),
+    /// The lag that a group's mirror has just reported, if it knows it.
+    MirrorLag {
+        group: GroupId,
+        lag: Option<Duration>,
+    },
     /// A job has reached a stage, or a service has passed its first health check.
     Reached {
         group: GroupId,

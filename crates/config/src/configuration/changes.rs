@@ -104,6 +104,7 @@ mod tests {
                 arguments,
                 options: ServiceOptions::default(),
                 replica_script: None,
+                is_mirror: false,
             }
         };
         text.split_whitespace().map(resource).collect()

@@ -59,6 +59,7 @@ mod tests {
             arguments,
             options: ServiceOptions::default(),
             replica_script: None,
+            is_mirror: false,
         }
         .identity()
         .unwrap()

@@ -247,9 +247,17 @@ pub struct Resource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "copy")]
     pub replica_script: Option<PathBuf>,
+    /// The replica script copies files asynchronously, and implements `run` instead of those actions.
+    #[serde(default, rename = "mirror", skip_serializing_if = "std::ops::Not::not")]
+    pub is_mirror: bool,
 }
 
 impl Resource {
+    /// Returns whether this is a database or disk whose commits wait for the peer.
+    pub fn is_synchronous_replica(&self) -> bool {
+        self.replica_script.is_some() && !self.is_mirror
+    }
+
     /// Returns the parsed address if this is an address resource.
     pub fn address(&self) -> Option<AddressSpec> {
         (self.kind == ResourceKind::Address).then(|| AddressSpec::parse(&self.arguments).ok()).flatten()

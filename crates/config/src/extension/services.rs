@@ -153,6 +153,8 @@ fn set(
         "check" => options.check = Some(service_options::check(value)?),
         "warm" => options.warm = Some(service_options::yes_or_no(value)?),
         "alone" => options.alone = Some(service_options::yes_or_no(value)?),
+        "changed" if value.starts_with('/') => options.changed = Some(value.into()),
+        "changed" => return Err(SettingError::RelativeHook),
         "expect" => options.expect = Some(service_options::expect(value)?),
         _ => options.stop_fail = Some(service_options::stop_fail(value)?),
     }

@@ -252,6 +252,12 @@ pub const EXTENSIONS: &[Extension] = &[
          a partition can then lose committed writes",
     ),
     free(
+        SettingScope::Resource,
+        "changed",
+        "#@ mirror: changed=/etc/ha.d/hooks/reload",
+        "run this program on the standby after the mirror has changed files there, for example to reload a service",
+    ),
+    free(
         SettingScope::Authkeys,
         "accept",
         "#@ accept 1",

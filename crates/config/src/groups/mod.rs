@@ -5,6 +5,7 @@ mod boot;
 mod duplicates;
 mod exclusive;
 mod follow;
+mod mirror;
 mod names;
 mod node_check;
 pub(crate) mod order;
@@ -138,6 +139,7 @@ impl GroupBuilder<'_> {
         // An ARP probe needs an address to probe.
         let addresses = resources.iter().any(|r| r.kind == ResourceKind::Address);
         let probe = if addresses { ArpProbeMode::On } else { ArpProbeMode::Off };
+        self.check_mirror(entry, &resources);
         let replica = self.replica_settings(entry, &resources);
         if order.len() > 1 {
             self.check_storage(entry, &resources, replica);

@@ -30,6 +30,7 @@ impl GroupBuilder<'_> {
     pub(super) fn find_replica_script(&mut self, resource: &mut Resource, word: &Spanned<String>) {
         let (ResourceKind::ResourceD { path }, catalogue) = (&resource.kind, &self.facts.catalogue) else { return };
         resource.replica_script = catalogue.replica_scripts.get(path).cloned();
+        resource.is_mirror = catalogue.mirrors.contains(path);
         if !is_drbddisk(resource) || resource.replica_script.is_some() {
             return;
         }
@@ -50,15 +51,19 @@ impl GroupBuilder<'_> {
             self.reject_replica(
                 &span_of(entry, stray),
                 message,
-                "remove `alone=`, or use a supported replica type: `drbd::NAME`, `postgresql-replica` or a \
-                 custom replica script",
+                "remove `alone=`, or use a supported replica type: `drbd::NAME`, `mariadb-replica`, \
+                 `postgresql-replica` or a custom replica script",
             );
         }
         let replicas = || resources.iter().filter(|resource| resource.replica_script.is_some());
-        let first = replicas().next()?;
+        // A mirror decides which node may be promoted only if the group has no synchronous replica.
+        let has_synchronous = resources.iter().any(Resource::is_synchronous_replica);
+        let deciding = || replicas().filter(|replica| !(replica.is_mirror && has_synchronous));
+        let first = deciding().next()?;
         let span = span_of(entry, first);
         let name = &first.word;
-        let risk = replicas().all(|replica| replica.options.alone.unwrap_or(is_drbddisk(replica)));
+        let alone_by_default = |replica: &Resource| is_drbddisk(replica) || replica.is_mirror && !self.guards.witness;
+        let risk = deciding().all(|replica| replica.options.alone.unwrap_or(alone_by_default(replica)));
         let elsewhere =
             |replica: &Resource| self.groups.groups.iter().flat_map(|g| &g.resources).any(|r| r.word == replica.word);
         let id = GroupId::of_key(name);
@@ -79,14 +84,14 @@ impl GroupBuilder<'_> {
                 "replica `{name}` cannot be combined with `warm=` or `follow=`, because Systole chooses its \
                  primary"
             );
-            self.reject_replica(&span, message, "remove `warm=` or `follow=`");
+            self.reject_replica(&span, message, "remove `follow=`, or set `warm=` only for the other services");
         } else if !risk && !self.guards.arbiter {
             self.found.push(self.unguarded(&span, name));
         }
         Some(ReplicaSettings {
             id,
             grant_on_timeout: risk,
-            reports: replicas().any(|replica| self.speaks_protocol_2(replica)),
+            reports: deciding().any(|replica| self.speaks_protocol_2(replica)),
         })
     }
 
@@ -101,7 +106,7 @@ impl GroupBuilder<'_> {
         })
     }
 
-    fn speaks_protocol_2(&self, resource: &Resource) -> bool {
+    pub(super) fn speaks_protocol_2(&self, resource: &Resource) -> bool {
         resource.replica_script.as_ref().is_some_and(|path| self.facts.catalogue.reporting.contains(path))
     }
 

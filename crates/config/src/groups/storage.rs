@@ -18,7 +18,7 @@ pub(crate) fn of(resources: &[Resource], replica: Option<ReplicaSettings>, follo
             .filter(|resource| resource.is_disk() && !is_harmless_mount(resource) && !is_in_memory(resource))
     };
     let is_replicated = |disk: &Resource| disk.replica_script.is_some() || is_replicated_disk(disk);
-    match replica {
+    match replica.filter(|_| resources.iter().any(Resource::is_synchronous_replica)) {
         _ if disks().next().is_none() && database(resources, follows).is_some() => StorageKind::Local,
         // Database replication does not protect an unreplicated disk in the same group, so the group counts as using a
         // shared disk.
@@ -68,9 +68,14 @@ impl GroupBuilder<'_> {
                 let message = format!("`{name}` is not replicated: it loses writes at each failover and failback");
                 warning("database-not-replicated", message)
                     .label("each node has its own data")
-                    .note("use a synchronous replica (`postgresql-replica`, `drbd::NAME`) with a witness, or a shared disk with a fence")
-                    .note(format!("if the database has its own replication and runs on every node, add below this line: \
-                         #@ {name}: warm=yes"))
+                    .note(
+                        "use a synchronous replica (`mariadb-replica`, `postgresql-replica`, `drbd::NAME`) with a \
+                         witness, or a shared disk with a fence",
+                    )
+                    .note(format!(
+                        "if the database has its own replication and runs on every node, add below this line: \
+                         #@ {name}: warm=yes"
+                    ))
             }
             StorageKind::SharedDisk if !self.guards.fence => {
                 let message = format!("`{name}` is on a shared disk without a fence: a split brain corrupts its data");

@@ -36,6 +36,7 @@ pub(crate) fn resource(word: &str, catalogue: &ResourceCatalogue) -> Result<Reso
             arguments,
             options: ServiceOptions::default(),
             replica_script: None,
+            is_mirror: false,
         })
     };
     if is_bare_address(word) {

@@ -141,6 +141,8 @@ pub struct ResourceCatalogue {
     pub replica_scripts: BTreeSet<PathBuf>,
     /// The replica scripts that implement version 2 of the script protocol, and so report their replication state.
     pub reporting: BTreeSet<PathBuf>,
+    /// The replica scripts that copy files asynchronously.
+    pub mirrors: BTreeSet<PathBuf>,
     /// Executable init scripts, by name.
     pub lsb: BTreeMap<String, PathBuf>,
     /// The scripts in `resource_d` and `lsb` that certainly lack a `status` action.

@@ -45,6 +45,7 @@ impl Configuration {
             interfaces: self.interfaces_of(settings, group).into_iter().map(LinkName::from).collect(),
             probed: settings.probe == ArpProbeMode::On,
             needs_grant: settings.replica.is_some(),
+            mirrored: group.resources.iter().any(|resource| resource.is_mirror),
             storage: match storage::of(&group.resources, settings.replica, settings.follows) {
                 StorageKind::SharedDisk if group.resources.iter().any(ignores_failed_stop) => {
                     StorageKind::UnsafeSharedDisk

@@ -63,6 +63,9 @@ pub fn because(limit: &LevelLimit) -> String {
             "a fence device must have passed `systole fence test` and be reachable to raise the protection level"
                 .to_owned()
         }
+        LevelLimit::Mirror { group } => {
+            format!("the files of {group} are copied with a delay, so a failover can miss the last seconds of uploads")
+        }
         LevelLimit::UnsafeData { group, storage } => format!("the group {group} {}", risk(*storage)),
         LevelLimit::ReplicaNotReady => "a replica must be healthy and in sync to raise the protection level".to_owned(),
         LevelLimit::NoData => "no group has a synchronous replica or a shared disk to protect".to_owned(),

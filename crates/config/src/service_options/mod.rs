@@ -1,5 +1,5 @@
 //! The types and value parsers of service options: `monitor`, `timeout`, `start`, `stop`, `retries`, `check`, `expect`,
-//! `stop-fail`, `warm`, `alone` and `follow`.
+//! `stop-fail`, `warm`, `alone`, `changed` and `follow`.
 
 pub mod node_check;
 
@@ -29,6 +29,9 @@ pub struct ServiceOptions {
     /// Whether the primary may commit writes without its replica whenever the peer is unreachable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alone: Option<bool>,
+    /// The program that a mirror runs on the standby after it has changed files there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub changed: Option<PathBuf>,
 }
 
 impl ServiceOptions {
@@ -45,6 +48,7 @@ impl ServiceOptions {
             expect: self.expect.clone().or_else(|| defaults.expect.clone()),
             warm: self.warm.or(defaults.warm),
             alone: self.alone.or(defaults.alone),
+            changed: self.changed.clone().or_else(|| defaults.changed.clone()),
         }
     }
 }
@@ -178,7 +182,7 @@ pub(crate) enum SettingError {
     SecondCheck,
     #[error("this option is already set on this line")]
     Repeated,
-    #[error("expected the absolute path of a program, such as hook=/etc/ha.d/hooks/web")]
+    #[error("expected the absolute path of a program, such as /etc/ha.d/hooks/web")]
     RelativeHook,
 }
 

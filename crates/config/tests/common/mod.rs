@@ -64,6 +64,7 @@ pub fn machine(uname: &str) -> HostFacts {
         ],
         ttys: vec!["/dev/ttyS0".into(), "/dev/ttyS1".into()],
         catalogue: ResourceCatalogue {
+            mirrors: Default::default(),
             resource_d: [("Filesystem".to_owned(), "/etc/ha.d/resource.d/Filesystem".into())].into(),
             shipped: std::collections::BTreeMap::new(),
             replica_scripts: std::collections::BTreeSet::new(),

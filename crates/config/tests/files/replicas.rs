@@ -2,7 +2,7 @@
 
 use crate::common::{GOOD_AUTHKEYS, GOOD_HA_CF, brief, nico, sources, with_systemd};
 use systole_config::{ParseResult, ResourceKind, read};
-use systole_types::level::StorageKind;
+use systole_types::level::{StorageKind, ceiling};
 
 const WITNESS: &str = "#@ witness dir:/mnt/nas\n";
 const DOPD: &str = "respawn hacluster /usr/lib/heartbeat/dopd\n";
@@ -10,9 +10,10 @@ const DOPD: &str = "respawn hacluster /usr/lib/heartbeat/dopd\n";
 fn parse_group(more: &str, line: &str) -> ParseResult {
     let mut facts = with_systemd(nico());
     let shipped = |name: &str| (name.to_owned(), format!("/usr/lib/systole/resource.d/{name}").into());
-    facts.catalogue.shipped = ["drbd", "drbddisk", "postgresql-replica"].map(shipped).into();
-    facts.catalogue.replica_scripts = ["drbd", "postgresql-replica"].map(|name| shipped(name).1).into();
-    facts.catalogue.reporting = [shipped("postgresql-replica").1].into();
+    facts.catalogue.shipped = ["drbd", "drbddisk", "mirror", "postgresql-replica"].map(shipped).into();
+    facts.catalogue.replica_scripts = ["drbd", "mirror", "postgresql-replica"].map(|name| shipped(name).1).into();
+    facts.catalogue.reporting = [shipped("mirror").1, shipped("postgresql-replica").1].into();
+    facts.catalogue.mirrors = [shipped("mirror").1].into();
     facts.catalogue.units.extend(["drbd.service", "mariadb.service"].map(str::to_owned));
     let ha_cf = format!("{GOOD_HA_CF}{more}");
     let haresources = format!("dracofeu {line}\n");
@@ -119,4 +120,38 @@ fn only_data_under_a_witnessed_grant_fail_over_before_deadtime() {
     ] {
         assert_eq!(parse_group(more, line).configuration.unwrap().core.groups[0].has_data, waits, "{more}{line}");
     }
+}
+
+#[test]
+fn mirrors_are_validated_and_never_weaken_a_database() {
+    let bad: &[&str] = &["error bad-mirror"];
+    let table: [(&str, &str, Option<bool>, &[&str]); 14] = [
+        ("", "mirror::/var/www 192.168.1.237 postfix", Some(true), &[]),
+        (WITNESS, "mirror::/var/www::/var/www2\n#@ mirror: changed=/bin/true", Some(false), &[]),
+        ("", "mirror::/var/www postgresql-replica", Some(false), &["warning no-arbiter"]),
+        ("", "mirror::/var/www mariadb", Some(true), &["warning database-not-replicated"]),
+        ("", "postfix mirror::/var/www", Some(true), &["warning mirror-order"]),
+        ("", "192.168.1.237 mirror::/var/www postfix", Some(true), &[]),
+        ("", "192.168.1.237 mirror::/var/www postfix\n#@ postfix: warm=yes", Some(true), &["warning mirror-order"]),
+        ("", "mirror", None, bad),
+        ("", "mirror::www", None, bad),
+        ("", "mirror::/srv/../etc", None, bad),
+        ("", "mirror::/a mirror::/b", None, bad),
+        ("", "mirror::/var/www\ndracofeu mirror::/var/www/shop", None, bad),
+        (WITNESS, "drbd::r0 mirror::/var/www", None, bad),
+        ("", "postfix\n#@ postfix: changed=/bin/true", None, bad),
+    ];
+    for (more, line, risk, reported) in table {
+        assert_eq!(verdict(more, line), (risk, reported.iter().map(ToString::to_string).collect()), "{line}");
+    }
+}
+
+#[test]
+fn mirror_keeps_the_write_grant_and_fast_failover_but_limits_the_level() {
+    let [without, with] = ["postgresql-replica", "mirror::/var/www postgresql-replica"]
+        .map(|line| parse_group(WITNESS, line).configuration.unwrap());
+    assert_eq!(with.core.groups[0].replica, without.core.groups[0].replica);
+    assert!(!with.core.groups[0].has_data);
+    let levels = [without, with].map(|one| ceiling(&one.safeguards(), &Default::default()).level());
+    assert_eq!(levels, [4, 3]);
 }

@@ -111,6 +111,7 @@ pub(crate) fn replica_status(cluster: &Cluster, index: usize) -> Option<Replicat
         details: Vec::new(),
         connected: false,
         blocked: false,
+        mirror: None,
     })
 }
 

@@ -1,12 +1,11 @@
 //! The control loop for one requested replica role. It retries the script action that sets the role until it succeeds,
 //! then polls the sync state (`fit`), and runs `rejoin` whenever a replica is not replicating.
 
+use super::diverged::DivergedData;
+use super::mirror::MirrorState;
 use super::verbs::{ReplicaScript, VerbError};
 use crate::agent::process::ProcessLock;
-use crate::task::Locked;
 use crate::work::TaskReport;
-use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_protocol::bridge::LogLevel;
@@ -14,9 +13,9 @@ use systole_protocol::{Finding, FindingKey, FindingKind};
 use systole_types::grant::{ReplicaInstruction, ReplicaObservation, ReplicaRole, SyncState};
 use systole_types::replication::{DetailKind, ReplicaDetail, ReplicaFacts};
 use systole_types::{GroupId, Input};
-use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// The interval for polling the sync state (`fit`) while the replicas first connect. `PERIOD` applies after
 /// `QUICK_FOR`.
@@ -38,20 +37,22 @@ pub(super) struct ReplicaLoop {
     pub(super) key: String,
     /// The display name of the group.
     pub(super) label: String,
-    /// The scripts, each with a flag that is true on the primary.
+    /// The scripts of the synchronous replicas, each with a flag that is true on the primary.
     pub(super) scripts: Vec<(ReplicaScript, bool)>,
     pub(super) instruction: ReplicaInstruction,
     pub(super) process_lock: ProcessLock,
     /// Notified when a replica script action fails on the primary.
     pub(super) verb_failed: Arc<Notify>,
-    /// The diverged data that still exists, as pairs of resource and location.
-    pub(super) diverged: Locked<BTreeSet<(String, String)>>,
+    pub(super) diverged: DivergedData,
+    /// The state of the group's mirror, if it has one.
+    pub(super) mirror: Option<watch::Receiver<MirrorState>>,
     pub(super) reports: UnboundedSender<TaskReport>,
 }
 
 /// The state that the loop carries from one round to the next.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct LoopState {
+    observations: UnboundedSender<ReplicaObservation>,
     /// True once the script action that switches to the requested role has succeeded.
     switched: bool,
     /// The replica state that was last reported to the heart process.
@@ -67,8 +68,47 @@ type VerbFailure<'a> = (&'a ReplicaScript, VerbError);
 
 impl ReplicaLoop {
     pub(super) async fn follow(self) {
+        let (sender, observations) = unbounded_channel();
+        tokio::join!(self.drive_replicas(sender), self.forward(observations));
+    }
+
+    /// Sends the combined state of the replicas and the mirror to the core whenever it changes.
+    async fn forward(&self, mut observations: UnboundedReceiver<ReplicaObservation>) {
+        let mut mirror = self.mirror.clone();
+        let mut latest: Option<ReplicaObservation> = None;
+        let mut sent = None;
+        loop {
+            let combined = match &mut mirror {
+                None => latest.clone(),
+                Some(mirror) if self.scripts.is_empty() => {
+                    mirror.borrow_and_update().observation(self.instruction.serial)
+                }
+                Some(mirror) => latest.clone().map(|mut observation| {
+                    observation.facts.details.extend(mirror.borrow_and_update().details());
+                    observation
+                }),
+            };
+            if let Some(observation) = combined
+                && sent.as_ref() != Some(&observation)
+            {
+                sent = Some(observation.clone());
+                self.report(TaskReport::Input(Input::ReplicaObserved { group: self.group, observation }));
+            }
+            tokio::select! {
+                Some(observation) = observations.recv() => latest = Some(observation),
+                Some(()) = async { mirror.as_mut()?.changed().await.ok() } => {}
+                else => return,
+            }
+        }
+    }
+
+    async fn drive_replicas(&self, observations: UnboundedSender<ReplicaObservation>) {
+        if self.scripts.is_empty() {
+            return;
+        }
         let begun = Instant::now();
-        let mut progress = LoopState::default();
+        let mut progress =
+            LoopState { observations, switched: false, sent: None, facts: ReplicaFacts::default(), last_error: None };
         let mut failures = 0;
         loop {
             let round_start = Instant::now();
@@ -118,10 +158,9 @@ impl ReplicaLoop {
             fit,
             facts: Box::new(facts),
         };
-        if progress.sent.as_ref() != Some(&observation) {
-            progress.sent = Some(observation.clone());
-            self.report(TaskReport::Input(Input::ReplicaObserved { group: self.group, observation }));
-        }
+        progress.sent = Some(observation.clone());
+        // The receiver lives as long as this loop.
+        let _ = progress.observations.send(observation);
     }
 
     /// Runs one round and returns the worst sync state of all scripts. The inner error is from querying that state
@@ -168,19 +207,13 @@ impl ReplicaLoop {
             {
                 progress.facts.details.push(self.detail_of(error));
             }
-            // Problem reports stay on this node, so also add a note about the diverged writes. The first note is sent
-            // to the primary, which lacks those writes.
             if let Some(location) = answer.aside.last()
                 && script.reports
             {
-                let text = format!(
-                    "writes that the primary lacks were set aside in {location}; they are missing from the live \
-                     data, so recover what you need before you delete them"
-                );
-                progress.facts.details.push(ReplicaDetail { kind: DetailKind::Note, text });
+                progress.facts.details.push(DivergedData::note(location));
             }
             progress.facts.details.append(&mut answer.facts.details);
-            answer.aside.into_iter().for_each(|location| self.set_aside(script, location));
+            answer.aside.into_iter().for_each(|location| self.diverged.add(&script.resource, location));
             worst = worst.max(fit.map_err(|error| script.describe(&error)));
         }
         Ok(worst)
@@ -208,7 +241,7 @@ impl ReplicaLoop {
             let facts = ReplicaFacts { data: progress.facts.data, details };
             self.send(progress, fit, facts);
         };
-        answer.aside.into_iter().for_each(|location| self.set_aside(script, location));
+        answer.aside.into_iter().for_each(|location| self.diverged.add(&script.resource, location));
         result.inspect(|()| self.log(LogLevel::Info, format!("{} is replicating from the peer.", script.resource)))
     }
 
@@ -223,40 +256,6 @@ impl ReplicaLoop {
         let finding =
             Finding::new(self.finding_key(), format!("replication of {} is failing: {why}; retrying", self.label));
         self.report(TaskReport::Found(Finding { group: Some(self.key.clone()), ..finding }));
-    }
-
-    /// Reports diverged data as a lasting problem until an operator deletes the data.
-    fn set_aside(&self, script: &ReplicaScript, location: String) {
-        let entry = (script.resource.clone(), location);
-        if !self.diverged.lock().insert(entry.clone()) {
-            return;
-        }
-        self.report_aside(&script.resource);
-        let control_loop = self.clone();
-        tokio::spawn(async move {
-            let (resource, location) = &entry;
-            while !location.starts_with('/') || Path::new(location).exists() {
-                sleep(PAUSE_MAX).await;
-            }
-            control_loop.diverged.lock().remove(&entry);
-            control_loop.report_aside(resource);
-        });
-    }
-
-    fn report_aside(&self, resource: &str) {
-        let about = FindingKind::DivergedData.of(resource);
-        let all = self.diverged.lock();
-        let places: Vec<&str> =
-            all.iter().filter(|(of, _)| of == resource).map(|(_, location)| location.as_str()).collect();
-        if places.is_empty() {
-            return self.report(TaskReport::Resolved(about));
-        }
-        let text = format!(
-            "{resource} had writes on this node that the peer lacks. They were set aside in {}: recover what you \
-             need, then delete that",
-            places.join(" and ")
-        );
-        self.report(TaskReport::Found(Finding::new(about, text)));
     }
 
     fn log(&self, level: LogLevel, text: String) {

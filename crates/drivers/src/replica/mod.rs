@@ -2,6 +2,8 @@
 //! module for `start` and `stop`.
 
 mod control_loop;
+mod diverged;
+mod mirror;
 mod output;
 pub mod verbs;
 
@@ -9,7 +11,8 @@ use crate::agent::process::ProcessLock;
 use crate::task::{Locked, Task};
 use crate::work::TaskReport;
 use control_loop::ReplicaLoop;
-use std::collections::BTreeSet;
+use diverged::DivergedData;
+use mirror::MirrorSupervisor;
 use std::sync::Arc;
 use systole_config::{Configuration, ResourceGroup};
 use systole_types::grant::ReplicaInstruction;
@@ -25,16 +28,32 @@ struct ReplicasInner {
     control_loop: ReplicaLoop,
     /// True once the core has requested a replica role. The control loop runs no script action before that.
     instructed: bool,
-    /// The number of starts and stops in progress. No other replica script action runs concurrently with them.
+    replica_task: SuspendableTask,
+    mirror: Option<MirrorSupervisor>,
+    mirror_task: SuspendableTask,
+}
+
+/// A task that calls scripts, and must not run while one of them is started or stopped.
+#[derive(Debug, Default)]
+struct SuspendableTask {
+    /// The number of starts and stops in progress.
     busy: usize,
     task: Option<Task>,
+}
+
+/// Identifies a script of the group. The mirror has its own task, so that a database never waits for a file copy, and a
+/// change of the database's role never interrupts one.
+#[derive(Debug, Clone, Copy)]
+enum ScriptSlot {
+    Replica(usize),
+    Mirror,
 }
 
 /// A handle to one replica, for the agent that starts and stops it.
 #[derive(Debug)]
 pub struct ReplicaHandle {
     replicas: GroupReplicas,
-    index: usize,
+    slot: ScriptSlot,
 }
 
 /// A guard for a start or stop, which suspends all other replica script actions until it is dropped.
@@ -48,12 +67,23 @@ impl GroupReplicas {
         configuration: &Configuration,
         reports: &UnboundedSender<TaskReport>,
     ) -> Option<GroupReplicas> {
-        let scripts: Vec<_> = ReplicaScript::of(group, configuration).map(|script| (script, false)).collect();
-        if scripts.is_empty() {
+        let (mut mirrors, scripts): (Vec<_>, Vec<_>) =
+            ReplicaScript::of(group, configuration).partition(|script| script.is_mirror);
+        if scripts.is_empty() && mirrors.is_empty() {
             return None;
         }
         let label =
             systole_config::labels(&configuration.groups).remove(&group.key).unwrap_or_else(|| group.key.clone());
+        let diverged = DivergedData::new(reports.clone());
+        let mirror = mirrors.pop().map(|script| MirrorSupervisor {
+            group: group.id,
+            name: format!("the mirror of {label}"),
+            script,
+            state: Default::default(),
+            process_lock: ProcessLock::default(),
+            diverged: diverged.clone(),
+            reports: reports.clone(),
+        });
         let process_lock = ProcessLock::default();
         let reports = reports.clone();
         let key = group.key.clone();
@@ -61,58 +91,101 @@ impl GroupReplicas {
             group: group.id,
             key,
             label,
-            scripts,
+            scripts: scripts.into_iter().map(|script| (script, false)).collect(),
             instruction: ReplicaInstruction::default(),
             process_lock,
             verb_failed: Arc::default(),
-            diverged: Locked::new(BTreeSet::new()),
+            diverged,
+            mirror: mirror.as_ref().map(|mirror| mirror.state.subscribe()),
             reports,
         };
-        Some(GroupReplicas(Locked::new(ReplicasInner { control_loop, instructed: false, busy: 0, task: None })))
+        Some(GroupReplicas(Locked::new(ReplicasInner {
+            control_loop,
+            instructed: false,
+            replica_task: SuspendableTask::default(),
+            mirror,
+            mirror_task: SuspendableTask::default(),
+        })))
     }
 
     /// Returns the handle for a resource, named as in haresources.
     pub fn handle(&self, resource: &str) -> Option<ReplicaHandle> {
-        let index = self.0.lock().control_loop.scripts.iter().position(|(script, _)| script.resource == resource)?;
-        Some(ReplicaHandle { replicas: self.clone(), index })
+        let inner = self.0.lock();
+        let slot = if inner.mirror.as_ref().is_some_and(|mirror| mirror.script.resource == resource) {
+            ScriptSlot::Mirror
+        } else {
+            ScriptSlot::Replica(inner.control_loop.scripts.iter().position(|(script, _)| script.resource == resource)?)
+        };
+        Some(ReplicaHandle { replicas: self.clone(), slot })
     }
 
     /// Applies the role that the core requests.
     pub fn instruct(&self, instruction: ReplicaInstruction) {
-        {
-            let inner = &mut *self.0.lock();
-            // If at most `keep_primary` has changed, do not interrupt the running script action.
-            if inner.instructed
-                && (inner.control_loop.instruction.serial, inner.control_loop.instruction.role)
-                    == (instruction.serial, instruction.role)
-            {
-                inner.control_loop.instruction = instruction;
-                return;
-            }
+        let inner = &mut *self.0.lock();
+        let before = std::mem::replace(&mut inner.control_loop.instruction, instruction);
+        // If at most `keep_primary` has changed, do not interrupt the running script action.
+        if (before.serial, before.role) != (instruction.serial, instruction.role) {
+            inner.replica_task.task = None;
         }
-        self.change(|inner| (inner.control_loop.instruction, inner.instructed) = (instruction, true));
+        inner.instructed = true;
+        inner.resume();
     }
 
     /// Stops calling the replica scripts after the heart process has exited, because the role that it requested may be
     /// out of date.
     pub fn suspend(&self) {
-        self.change(|inner| inner.instructed = false);
+        let inner = &mut *self.0.lock();
+        inner.instructed = false;
+        inner.replica_task.task = None;
+        inner.mirror_task.task = None;
+    }
+}
+
+impl ReplicasInner {
+    /// Ends the task that calls a script, which kills its running action.
+    fn interrupt(&mut self, slot: ScriptSlot) -> &mut SuspendableTask {
+        let suspendable = match slot {
+            ScriptSlot::Replica(_) => &mut self.replica_task,
+            ScriptSlot::Mirror => &mut self.mirror_task,
+        };
+        suspendable.task = None;
+        suspendable
     }
 
-    /// Applies a change, kills the running script action and restarts the control loop.
-    fn change(&self, change: impl FnOnce(&mut ReplicasInner)) {
-        let inner = &mut *self.0.lock();
-        change(inner);
-        inner.task = (inner.instructed && inner.busy == 0).then(|| Task::spawn(inner.control_loop.clone().follow()));
+    /// Starts the tasks that should run and do not.
+    fn resume(&mut self) {
+        if !self.instructed {
+            return;
+        }
+        if self.replica_task.busy == 0 {
+            self.replica_task.task.get_or_insert_with(|| Task::spawn(self.control_loop.clone().follow()));
+        }
+        if let (Some(mirror), 0) = (&self.mirror, self.mirror_task.busy) {
+            self.mirror_task.task.get_or_insert_with(|| Task::spawn(mirror.clone().supervise()));
+        }
+    }
+
+    fn process_lock(&self, slot: ScriptSlot) -> ProcessLock {
+        match (slot, &self.mirror) {
+            (ScriptSlot::Mirror, Some(mirror)) => mirror.process_lock.clone(),
+            _ => self.control_loop.process_lock.clone(),
+        }
+    }
+
+    fn is_primary(&self, slot: ScriptSlot) -> bool {
+        match slot {
+            ScriptSlot::Replica(index) => self.control_loop.scripts[index].1,
+            ScriptSlot::Mirror => self.mirror.as_ref().is_some_and(MirrorSupervisor::is_source),
+        }
     }
 }
 
 impl ReplicaHandle {
     /// Suspends the replica control loop until the guard is dropped, and waits for its running script action to end.
     pub async fn hold(&self) -> VerbGuard<'_> {
-        self.replicas.change(|inner| inner.busy += 1);
+        self.replicas.0.lock().interrupt(self.slot).busy += 1;
         let busy = VerbGuard(self);
-        let process_lock = self.replicas.0.lock().control_loop.process_lock.clone();
+        let process_lock = self.replicas.0.lock().process_lock(self.slot);
         process_lock.wait().await;
         busy
     }
@@ -127,14 +200,21 @@ impl ReplicaHandle {
     /// Whether stopping this primary would keep the peer from catching up, and so from taking over.
     pub fn is_needed_by_peer(&self) -> bool {
         let inner = self.replicas.0.lock();
-        inner.instructed && inner.control_loop.instruction.keep_primary && inner.control_loop.scripts[self.index].1
+        inner.instructed && inner.control_loop.instruction.keep_primary && inner.is_primary(self.slot)
     }
 
     /// Records whether this node is the primary, as learnt from a start, stop or status check.
     pub fn set_primary(&self, is_primary: bool) {
-        if self.replicas.0.lock().control_loop.scripts[self.index].1 != is_primary {
-            self.replicas.change(|inner| inner.control_loop.scripts[self.index].1 = is_primary);
+        let inner = &mut *self.replicas.0.lock();
+        if inner.is_primary(self.slot) == is_primary {
+            return;
         }
+        inner.interrupt(self.slot);
+        match self.slot {
+            ScriptSlot::Replica(index) => inner.control_loop.scripts[index].1 = is_primary,
+            ScriptSlot::Mirror => inner.mirror.iter().for_each(|mirror| mirror.change_role(is_primary)),
+        }
+        inner.resume();
     }
 }
 
@@ -142,7 +222,9 @@ impl Drop for VerbGuard<'_> {
     fn drop(&mut self) {
         // This also runs while the runtime shuts down, when no task can be spawned.
         if tokio::runtime::Handle::try_current().is_ok() {
-            self.0.replicas.change(|inner| inner.busy -= 1);
+            let inner = &mut *self.0.replicas.0.lock();
+            inner.interrupt(self.0.slot).busy -= 1;
+            inner.resume();
         }
     }
 }

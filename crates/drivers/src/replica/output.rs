@@ -1,5 +1,6 @@
 //! Parses the output of a replica script: `key: value` lines, and the last line of `fit`.
 
+use std::time::Duration;
 use systole_protocol::text::clean;
 use systole_types::GroupId;
 use systole_types::grant::SyncState;
@@ -10,6 +11,8 @@ const TEXT_MAX: usize = 400;
 const LINES_MAX: usize = 8;
 /// The bytes that are kept of one line of a script's progress output. The rest is dropped.
 const LINE_BYTES: usize = 1024;
+/// The bytes that are kept of one report of a mirror.
+const REPORT_BYTES: usize = 64 * 1024;
 
 /// The parsed output of one replica script action, such as `fit` or `rejoin`.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -17,6 +20,8 @@ pub(super) struct ScriptAnswer {
     pub(super) facts: ReplicaFacts,
     /// The locations where diverged data was set aside.
     pub(super) aside: Vec<String>,
+    /// The lag of a mirror.
+    pub(super) lag: Option<Duration>,
     /// The output lines that are not recognised `key: value` pairs.
     pub(super) rest: String,
 }
@@ -32,6 +37,7 @@ impl ScriptAnswer {
             match key {
                 "identity" => answer.facts.data.identity = (!value.is_empty()).then(|| GroupId::of_key(value).0),
                 "position" => answer.facts.data.position = position(value),
+                "lag" => answer.lag = value.parse().ok().map(Duration::from_millis),
                 "origin" => answer.facts.data.origin = value == "yes",
                 "follower" => answer.facts.data.follower = value == "yes",
                 "step" => answer.add(DetailKind::Step, value),
@@ -70,27 +76,61 @@ fn position(value: &str) -> Option<LogPosition> {
     Some(LogPosition { timeline: timeline.parse().ok()?, offset: offset.trim().parse().ok()? })
 }
 
-/// Finds `step:` lines in output that arrives in pieces.
+/// Finds the lines in output that arrives in pieces.
 #[derive(Debug, Default)]
-pub(super) struct StepReader {
+struct LineSplitter {
     line: Vec<u8>,
 }
 
-impl StepReader {
-    /// Consumes more output, and returns the text of the last `step:` line that it completes.
-    pub(super) fn push(&mut self, bytes: &[u8]) -> Option<String> {
-        let mut step = None;
+impl LineSplitter {
+    fn push(&mut self, bytes: &[u8], mut on_line: impl FnMut(&str)) {
         for byte in bytes {
             if *byte == b'\n' {
-                if let Some(text) = self.line.strip_prefix(b"step:") {
-                    step = Some(clean(String::from_utf8_lossy(text).trim(), TEXT_MAX));
-                }
+                on_line(&String::from_utf8_lossy(&self.line));
                 self.line.clear();
             } else if self.line.len() < LINE_BYTES {
                 self.line.push(*byte);
             }
         }
+    }
+}
+
+/// Finds the `step:` lines in the output of `rejoin`.
+#[derive(Debug, Default)]
+pub(super) struct StepReader(LineSplitter);
+
+impl StepReader {
+    /// Consumes more output, and returns the text of the last `step:` line that it completes.
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Option<String> {
+        let mut step = None;
+        self.0.push(bytes, |line| {
+            if let Some(text) = line.strip_prefix("step:") {
+                step = Some(clean(text.trim(), TEXT_MAX));
+            }
+        });
         step
+    }
+}
+
+/// Finds the reports in the output of a mirror. Each ends with a line that has the sync state.
+#[derive(Debug, Default)]
+pub(super) struct ReportReader {
+    lines: LineSplitter,
+    report: String,
+}
+
+impl ReportReader {
+    /// Consumes more output, and returns the last report that it completes.
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Option<ScriptAnswer> {
+        let mut answer = None;
+        self.lines.push(bytes, |line| {
+            if matches!(line.trim(), "complete" | "unknown") {
+                answer = Some(ScriptAnswer::parse(&(std::mem::take(&mut self.report) + line), true));
+            } else if self.report.len() < REPORT_BYTES {
+                self.report.extend([line, "\n"]);
+            }
+        });
+        answer
     }
 }
 
@@ -124,6 +164,18 @@ mod tests {
     fn a_flood_of_notes_does_not_hide_a_blocker() {
         let facts = ScriptAnswer::parse(&("note: n\n".repeat(1000) + "blocker: b\n"), true).facts;
         assert_eq!((facts.details.len(), facts.text(DetailKind::Blocker)), (LINES_MAX + 1, Some("b")));
+    }
+
+    #[test]
+    fn mirror_reports_are_separate_wherever_the_output_is_cut() {
+        let output = b"blocker: b\nunknown\nlag: 1500\nnote: complete\ncomplete\nlag: 9\n";
+        for size in 1..=output.len() {
+            let mut reader = ReportReader::default();
+            let reports: Vec<_> = output.chunks(size).filter_map(|piece| reader.push(piece)).collect();
+            let last = reports.last().unwrap();
+            assert_eq!((last.fit(), last.lag), (Some(SyncState::InSync), Some(Duration::from_millis(1500))));
+            assert_eq!(last.facts.main_detail(), None);
+        }
     }
 
     #[test]

@@ -38,6 +38,8 @@ pub struct ReplicaScript {
     pub resource: String,
     /// True if the group uses version 2 of the replica script protocol, in which scripts print `key: value` facts.
     pub(super) reports: bool,
+    /// True if the script copies files asynchronously.
+    pub is_mirror: bool,
     pub path: PathBuf,
     arguments: Vec<String>,
     environment: ScriptEnvironment,
@@ -65,11 +67,14 @@ impl ReplicaScript {
             let more = [("HA_PEER", peer), ("HA_PEER_HOSTS", &hosts), ("HA_HOME", group.home.as_str())];
             let environment =
                 ScriptEnvironment::new(configuration).with(more.map(|(name, value)| (name.into(), value.into())));
+            let changed = resource.options.changed.iter().map(|path| ("HA_CHANGED".into(), path.display().to_string()));
+            let environment = environment.with(changed);
             let settings = core.groups.iter().find(|settings| settings.id == group.id);
             let reports = settings.and_then(|settings| settings.replica).is_some_and(|replica| replica.reports);
             Some(ReplicaScript {
                 resource: resource.word.clone(),
                 reports,
+                is_mirror: resource.is_mirror,
                 path,
                 arguments: resource.arguments.clone(),
                 environment,

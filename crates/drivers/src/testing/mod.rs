@@ -183,6 +183,7 @@ pub fn resource(word: &str, kind: ResourceKind) -> Resource {
         arguments,
         options: systole_config::ServiceOptions::default(),
         replica_script: None,
+        is_mirror: false,
     }
 }
 
@@ -198,6 +199,7 @@ pub fn address(word: &str) -> Resource {
         arguments: vec![argument.to_owned()],
         options: systole_config::ServiceOptions::default(),
         replica_script: None,
+        is_mirror: false,
     }
 }
 
@@ -353,6 +355,7 @@ impl ExecutorFixture {
                 TaskReport::Input(_)
                 | TaskReport::Placed { .. }
                 | TaskReport::Readdressed(_)
+                | TaskReport::MirrorLag { .. }
                 | TaskReport::Reached { .. }
                 | TaskReport::Event(_)
                 | TaskReport::Resolved(_) => {}
@@ -383,6 +386,7 @@ impl ExecutorFixture {
                 TaskReport::Input(_)
                 | TaskReport::Placed { .. }
                 | TaskReport::Readdressed(_)
+                | TaskReport::MirrorLag { .. }
                 | TaskReport::Reached { .. }
                 | TaskReport::Event(_)
                 | TaskReport::Resolved(_) => {}

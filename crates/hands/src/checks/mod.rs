@@ -4,5 +4,6 @@ pub(crate) mod clocks;
 pub(crate) mod config_changes;
 pub(crate) mod host_names;
 pub(crate) mod keepalived;
+pub(crate) mod mirror_lag;
 pub(crate) mod split_brain;
 pub mod witness_host;

@@ -57,6 +57,7 @@ impl ConnectionContext {
         let ClusterResponse::Status(status) = &mut reply.answer else { return ControlResponse::from_reply(reply) };
         status.safeguards.extend(self.control.fences.checks());
         status.safeguards.extend(self.control.readiness.iter().flat_map(|readiness| readiness.checks()));
+        self.control.mirror_lags.add_to(status);
         let found = self.control.found.borrow().snapshot();
         let fences = self.control.fences.statuses();
         let safeguards = if with_level { self.control.safeguards.as_ref() } else { None };

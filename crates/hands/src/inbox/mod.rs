@@ -4,6 +4,7 @@
 mod peers;
 
 use crate::FLUSH_TIMEOUT;
+use crate::checks::mirror_lag::MirrorLags;
 use crate::checks::split_brain::SplitBrains;
 use crate::checks::witness_host::WitnessHost;
 use crate::control::compare::PeerExchange;
@@ -79,6 +80,7 @@ pub struct Inbox {
     pub witness_store: Option<Sender<witness_store::StoreRequest>>,
     pub witness_host: WitnessHost,
     pub fences: FenceManager,
+    pub mirror_lags: MirrorLags,
     /// `None` once the heart process has exited.
     pub bridge: Option<BufReader<OwnedReadHalf>>,
     pub partial_line: Vec<u8>,
@@ -295,6 +297,7 @@ impl Inbox {
                 self.send_to_heart(ToHeart::Placed { group, interfaces, lacks });
             }
             TaskReport::Readdressed(interface) => self.send_to_heart(ToHeart::Readdressed { interface }),
+            TaskReport::MirrorLag { group, lag } => self.mirror_lags.record(group, lag),
             TaskReport::Reached { group, stage } => self.decisions.reached(group, stage),
             TaskReport::Log { level, text } => self.log.line(level, &text),
             TaskReport::Event(event) => self.publish_event(wall_ms(), &event),

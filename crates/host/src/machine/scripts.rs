@@ -18,7 +18,12 @@ pub fn lacks_status_action(path: &Path) -> bool {
 /// Returns whether the script's header declares that it manages replicated data. Finding out by running a replica
 /// action might start an ordinary script's service.
 pub fn is_replica_script(path: &Path) -> bool {
-    declares(path, b"# systole: copy")
+    declares(path, b"# systole: copy") || is_mirror_script(path)
+}
+
+/// Returns whether the script's header declares that it copies files asynchronously.
+pub fn is_mirror_script(path: &Path) -> bool {
+    declares(path, b"# systole: mirror")
 }
 
 /// Returns whether the replica script uses protocol 2: it reports its state, and supports `rebuild` and `remove`.

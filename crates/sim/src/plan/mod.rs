@@ -51,6 +51,8 @@ pub struct ClusterPlan {
     /// The highest protection level that the cluster can have if no simulated fault lowers it. It depends on the
     /// resources, which are not simulated.
     pub ceiling: LevelLimit,
+    /// A group has a mirror, whose lag is not simulated.
+    pub has_mirror: bool,
     /// Rate error of each clock, in parts per billion.
     pub clock_errors: Vec<i64>,
     /// The longest gap between heartbeats in the past week, which the hands process reports at each start. `None` if
@@ -99,6 +101,7 @@ impl ClusterPlan {
             start_ms: None,
             fences_share_power: false,
             ceiling: LevelLimit::NoWitness,
+            has_mirror: false,
             clock_errors: vec![0; names.len()],
             worst_gap_ms: None,
         }

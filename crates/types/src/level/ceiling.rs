@@ -29,6 +29,9 @@ pub fn ceiling(safeguards: &Safeguards, evidence: &SafeguardEvidence) -> LevelLi
     };
     match safeguards.groups.iter().find_map(|group| Some((group, unsafe_storage(group)?))) {
         Some((group, storage)) => LevelLimit::UnsafeData { group: group.label.clone(), storage },
+        None if let Some(group) = safeguards.groups.iter().find(|group| group.mirrored) => {
+            LevelLimit::Mirror { group: group.label.clone() }
+        }
         None if safeguards.groups.iter().all(|group| group.storage == StorageKind::None) => LevelLimit::NoData,
         None if evidence.replica_not_ready => LevelLimit::ReplicaNotReady,
         None => LevelLimit::None,

@@ -47,6 +47,8 @@ pub struct GroupSafeguards {
     /// without the peer).
     pub needs_grant: bool,
     pub storage: StorageKind,
+    /// The group has files that are copied asynchronously.
+    pub mirrored: bool,
 }
 
 /// The kind of storage that holds a group's data.
@@ -116,6 +118,8 @@ pub enum LevelLimit {
     FenceUntested,
     /// The group can lose committed writes, or have two writers.
     UnsafeData { group: String, storage: StorageKind },
+    /// The group has files that are copied asynchronously, so a failover can miss the newest.
+    Mirror { group: String },
     /// A replica is out of sync, or its script reports a problem.
     ReplicaNotReady,
     /// No group has data to protect.
@@ -144,7 +148,10 @@ impl LevelLimit {
             | LevelLimit::OutlivesDaemon { link: Some(_), .. } => 0,
             LevelLimit::OutlivesDaemon { link: None, .. } | LevelLimit::NoProbe { .. } => 1,
             LevelLimit::NoWitness | LevelLimit::NodeCount | LevelLimit::QuorumInactive | LevelLimit::FenceUntested => 2,
-            LevelLimit::UnsafeData { .. } | LevelLimit::ReplicaNotReady | LevelLimit::NoData => 3,
+            LevelLimit::UnsafeData { .. }
+            | LevelLimit::Mirror { .. }
+            | LevelLimit::ReplicaNotReady
+            | LevelLimit::NoData => 3,
             LevelLimit::None => 4,
         }
     }

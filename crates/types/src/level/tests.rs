@@ -18,6 +18,7 @@ fn pair(names: &str, storage: &[StorageKind]) -> Safeguards {
         probed: true,
         needs_grant: matches!(storage, StorageKind::Replica | StorageKind::UnsafeReplica),
         storage: *storage,
+        mirrored: false,
     };
     Safeguards {
         nodes: 2,

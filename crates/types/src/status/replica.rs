@@ -33,6 +33,27 @@ pub struct ReplicationStatus {
     /// A switchover to this node would be refused because of a problem listed in `details`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub blocked: bool,
+    /// The group's mirror. The hands process fills this in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<MirrorStatus>,
+}
+
+impl ReplicationStatus {
+    /// Returns whether the group has a synchronous replica. Otherwise it has only a mirror, and `complete` means that
+    /// the mirror lags by less than a minute.
+    pub fn is_synchronous(&self) -> bool {
+        self.mirror.as_ref().is_none_or(|mirror| mirror.beside_replica)
+    }
+}
+
+/// The state of the directories that a standby copies asynchronously.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorStatus {
+    pub directories: Vec<String>,
+    /// The group also has a synchronous replica, which decides which node may be promoted.
+    pub beside_replica: bool,
+    /// The standby has every change that is older than this. `None` if that is unknown.
+    pub lag_ms: Option<u64>,
 }
 
 /// One message of the replica script on a node.

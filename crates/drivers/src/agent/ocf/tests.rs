@@ -35,6 +35,7 @@ fn ocf(agent: &str, arguments: &str) -> Resource {
         arguments,
         options: systole_config::ServiceOptions::default(),
         replica_script: None,
+        is_mirror: false,
     }
 }
 

@@ -84,6 +84,7 @@ impl ClusterPlan {
             start_ms: None,
             fences_share_power: false,
             ceiling: ceiling(&configuration.safeguards(), &SafeguardEvidence::default()),
+            has_mirror: configuration.safeguards().groups.iter().any(|group| group.mirrored),
             clock_errors: vec![0; core.nodes.len()],
             worst_gap_ms: None,
         }

@@ -19,8 +19,9 @@ pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
         let follow = program(group.follow.as_ref()).map(|path| ("`follow=` program", path));
         let node_checks =
             group.checks.iter().filter_map(|check| program(Some(&check.check))).map(|path| ("node check", path));
-        let hook = group.hook.as_deref().map(|path| ("hook", path));
-        for (role, path) in checks.chain(follow).chain(node_checks).chain(hook) {
+        let changed = group.resources.iter().filter_map(|resource| resource.options.changed.as_deref());
+        let hooks = changed.chain(group.hook.as_deref()).map(|path| ("hook", path));
+        for (role, path) in checks.chain(follow).chain(node_checks).chain(hooks) {
             let Some(problem) = problem(path) else { continue };
             let message = format!("the {role} {} of group {} {problem}", path.display(), settings.label());
             let warning = Diagnostic::of_file(Severity::Warning, "bad-program", FileKind::Haresources, &file, message);

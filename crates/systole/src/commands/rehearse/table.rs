@@ -35,6 +35,9 @@ pub(super) fn page(rehearsal: &Rehearsal, all_pairs: bool) -> String {
             text.push_str(&format!("{heading}\n{}\n", columns(&lines)));
         }
     }
+    if rehearsal.cluster.plan().has_mirror {
+        text.push_str("Mirrored files are copied with a delay. After any failover, the last seconds of changes can be missing.\n\n");
+    }
     text.push_str(&legend(rehearsal));
     if let Some(FullResults { pairs, level, proposal }) = &rehearsal.full {
         text.push_str(&of_pairs(rehearsal, pairs, all_pairs));

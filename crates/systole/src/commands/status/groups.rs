@@ -13,6 +13,7 @@ use systole_protocol::time::span;
 use systole_types::grant::GrantArbiter;
 use systole_types::replication::DetailKind;
 use systole_types::status::GroupStatus;
+use systole_types::status::MirrorStatus;
 use systole_types::{ClaimState, ClusterStatus, Fitness, LeaderState, NodeName, UnknownLocation, WarmState};
 
 /// Up to this many groups have a row each.
@@ -173,10 +174,17 @@ fn warm(out: &mut String, group: &GroupStatus, status: &ClusterStatus, colour: b
     let _ = writeln!(out, "    {} {}", paint("warm services:", DIM, colour), words.join(", "));
 }
 
-/// Appends the state of the group's replica.
+/// Describes a mirror's directories and lag.
+pub fn mirror_state(mirror: &MirrorStatus) -> String {
+    let lag = mirror.lag_ms.map_or_else(|| "unknown".to_owned(), span);
+    format!("{} (lag {lag})", mirror.directories.join(", "))
+}
+
+/// Appends the state of the group's replica and mirror.
 fn replica(out: &mut String, group: &GroupStatus, colour: bool) {
     let Some(replication) = &group.replica else { return };
     let sync_state = match (replication.complete, replication.behind_bytes) {
+        (true, _) if !replication.is_synchronous() => paint("asynchronous", GREEN, colour),
         (true, _) => paint("in sync", GREEN, colour),
         (false, Some(bytes @ 1..)) => paint(&format!("{} kB behind", bytes.div_ceil(1000)), YELLOW, colour),
         (false, _) => paint(replica_state(replication), RED, colour),
@@ -195,6 +203,9 @@ fn replica(out: &mut String, group: &GroupStatus, colour: bool) {
         paint("replica:", DIM, colour),
         replication.number
     );
+    if let Some(mirror) = &replication.mirror {
+        let _ = writeln!(out, "    {} {}", paint("mirror:", DIM, colour), clean(&mirror_state(mirror), 700));
+    }
     // Show only the replica's progress steps and notes here. Its blockers and risks are listed at the top of the
     // status.
     for detail in replication.details.iter().filter(|detail| matches!(detail.kind, DetailKind::Step | DetailKind::Note))

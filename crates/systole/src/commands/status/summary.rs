@@ -1,7 +1,7 @@
 //! The default output of `systole status`: at most ten lines for a healthy cluster. See detailed.rs for `--verbose`.
 
 use super::detailed::{self, StatusStyle};
-use super::groups::groups;
+use super::groups::{groups, mirror_state};
 use super::report::StatusReport;
 use super::table::{BOLD, GREEN, YELLOW, paint};
 use std::collections::BTreeMap;
@@ -31,7 +31,8 @@ pub fn summary(status_report: &StatusReport, colour: bool) -> String {
     for advice in status.nodes.iter().filter_map(detailed::deadtime_advice) {
         out += &format!("  {} {advice}\n", paint("!", YELLOW, colour));
     }
-    if worst(&problems) > 0 || status.groups.iter().any(needs_detail) {
+    let is_detailed = worst(&problems) > 0 || status.groups.iter().any(needs_detail);
+    if is_detailed {
         groups(&mut out, status, &status_report.services, &status_report.node_findings.findings, now_ms, colour);
         out.push('\n');
     } else if status.groups.len() > MAX_GROUP_LINES {
@@ -40,6 +41,11 @@ pub fn summary(status_report: &StatusReport, colour: bool) -> String {
     } else {
         out.push('\n');
         out.extend(status.groups.iter().map(|one| line("Group:", &group(one, status_report, now_ms), "")));
+    }
+    let mirrors: Vec<String> =
+        status.groups.iter().filter_map(|one| one.replica.as_ref()?.mirror.as_ref()).map(mirror_state).collect();
+    if !mirrors.is_empty() && !is_detailed {
+        out += &line("Mirror:", &mirrors.join("; "), "");
     }
     let nodes: Vec<String> = status.nodes.iter().filter(|one| one.state != NodeState::Ping).map(node).collect();
     out += &line("Nodes:", &nodes.join(", "), "");
@@ -68,7 +74,7 @@ fn group(group: &GroupStatus, status_report: &StatusReport, now_ms: u64) -> Stri
     let mut text = format!("{} runs on {}", group.label(), joined(&group.owners));
     text.extend(since(group, now_ms).map(|since| format!(" {since}")));
     text.extend(services(group, status_report).map(|services| format!("; services: {services}")));
-    if group.replica.as_ref().is_some_and(|replica| replica.complete) {
+    if group.replica.as_ref().is_some_and(|replica| replica.complete && replica.is_synchronous()) {
         text += "; replica in sync";
     }
     text

@@ -68,10 +68,14 @@ fn findings(page: &mut MetricsWriter, status_report: &StatusReport) {
     page.gauge("systole_finding", "A problem found on this node: 1 needs attention, 0 is informational", all);
 }
 
+fn seconds_or_infinity(ms: Option<u64>) -> String {
+    ms.map_or_else(|| "+Inf".to_owned(), |ms| seconds(ms).to_string())
+}
+
 fn fences(page: &mut MetricsWriter, status_report: &StatusReport) {
     let numbers: Vec<String> = status_report.fences.iter().map(|one| one.number.to_string()).collect();
     let ages = status_report.fences.iter().zip(&numbers).map(|(one, number)| {
-        let age = one.tested_ms.map_or_else(|| "+Inf".to_owned(), |age| seconds(age).to_string());
+        let age = seconds_or_infinity(one.tested_ms);
         (vec![("node", one.node.as_str()), ("number", number), ("device", &one.device)], age)
     });
     page.gauge("systole_fence_test_age_seconds", "Time since the last successful check of this fence device", ages);
@@ -95,7 +99,17 @@ fn groups(page: &mut MetricsWriter, status_report: &StatusReport) {
         "1 while this node runs the group",
         groups().map(|(labels, group)| (labels, u8::from(group.here == ClaimState::Running))),
     );
-    let replicas = groups().filter_map(|(labels, group)| Some((labels, u8::from(group.replica.as_ref()?.complete))));
+    let replicated = || groups().filter_map(|(labels, group)| Some((labels, group.replica.as_ref()?)));
+    let lags = replicated()
+        .filter_map(|(labels, replica)| Some((labels, seconds_or_infinity(replica.mirror.as_ref()?.lag_ms))));
+    page.gauge(
+        "systole_mirror_lag_seconds",
+        "How far the standby's copy of the files may be behind; +Inf if unknown",
+        lags,
+    );
+    let replicas = replicated()
+        .filter(|(_, replica)| replica.is_synchronous())
+        .map(|(labels, replica)| (labels, u8::from(replica.complete)));
     page.gauge("systole_group_copy_complete", "1 while the replica of the group has every committed write", replicas);
     let key = |id| status_report.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str());
     let blind = status_report

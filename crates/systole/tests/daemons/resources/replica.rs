@@ -189,3 +189,83 @@ fn rebuild_shows_progress_and_remove_names_the_current_data() {
     refuses(&pair.beta, "replica remove", "--primary NODE");
     assert!(pair.beta.sh("systole replica remove --primary beta").contains("current=yes"));
 }
+
+/// A mock mirror script, whose `run` action repeats the report in `/var/report`.
+const MIRROR: &str = r#"#!/bin/sh
+# systole: mirror
+# systole: protocol 2
+case $2 in
+start) touch /run/source ;;
+stop) rm -f /run/source ;;
+status) if [ -e /run/source ]; then echo running; else echo stopped; exit 3; fi ;;
+run) while cat /var/report; do sleep 0.2; done; exit 1 ;;
+esac
+"#;
+
+fn mirror_reports(member: &TestNode, lines: &str) {
+    write(&member.node, "/var/report.new", &format!("{lines}\n"), 0o644);
+    member.sh("mv /var/report.new /var/report");
+}
+
+/// Returns a pair whose group runs on alpha, with a mirror that is not yet complete.
+fn with_mirror(failback: &str, resources: &str) -> TestPair {
+    let mut pair = relaxed_pair(failback, &format!("alpha {resources}\n"));
+    for (name, script) in [("db", SCRIPT), ("files", MIRROR), ("web", SERVICE)] {
+        pair.write(&format!("resource.d/{name}"), script, 0o755);
+    }
+    for (member, lines) in [(&pair.alpha, "origin: yes\nunknown"), (&pair.beta, "unknown")] {
+        fit(member, lines);
+        mirror_reports(member, lines);
+    }
+    pair.both_mut().into_iter().for_each(TestNode::start);
+    runs_on(&pair, &pair.alpha);
+    pair
+}
+
+fn complete_mirror(pair: &TestPair) {
+    pair.both().into_iter().for_each(|member| mirror_reports(member, "lag: 4000\ncomplete"));
+}
+
+#[test]
+fn broken_mirror_refuses_a_switchover_but_leaves_the_database_in_sync() {
+    let mut pair = with_mirror("off", "db files::/srv web");
+    complete_mirror(&pair);
+    catch_up(&pair);
+    shows(&pair, &pair.alpha, "mirror: /srv (lag ");
+    assert!(pair.alpha.cli_status()["groups"][0]["copy"]["mirror"]["lag_ms"].as_u64() >= Some(4000));
+
+    mirror_reports(&pair.alpha, "unknown");
+    pair.beta.sh("rm /var/report");
+    shows(&pair, &pair.alpha, "(lag unknown)");
+    shows(&pair, &pair.alpha, "/var/report: No such file");
+    refuses(&pair.alpha, "standby", "the mirror's process is being restarted");
+    mirror_reports(&pair.beta, "unknown");
+    shows(&pair, &pair.alpha, "the mirror has not finished copying");
+    assert_eq!(pair.alpha.cli_status()["groups"][0]["copy"]["complete"], true);
+    pair.alpha.stop();
+    runs_on(&pair, &pair.beta);
+}
+
+#[test]
+fn mirror_fails_over_without_a_witness_and_fails_back_only_when_complete() {
+    let mut pair = with_mirror("on", "files::/srv web");
+    refuses(&pair.alpha, "standby", "beta");
+    complete_mirror(&pair);
+    catch_up(&pair);
+    pair.wait("the return of the write grant", |pair| {
+        Ok(pair.beta.cli_status()["groups"][0]["copy"]["right"].is_null())
+    });
+    pair.alpha.power_cut();
+    runs_on(&pair, &pair.beta);
+
+    pair.alpha.power_on();
+    mirror_reports(&pair.alpha, "aside: /var\nunknown");
+    pair.alpha.start();
+    shows(&pair, &pair.alpha, "They were set aside in /var");
+    pair.wait("the return of the write grant", |pair| {
+        Ok(pair.alpha.cli_status()["groups"][0]["copy"]["right"].is_null())
+    });
+    refuses(&pair.alpha, "takeover", "the mirror has not finished copying");
+    complete_mirror(&pair);
+    runs_on(&pair, &pair.alpha);
+}

@@ -4,7 +4,7 @@
 mod empty;
 
 use super::entries;
-use crate::machine::scripts::{has_protocol_2, is_replica_script, lacks_status_action};
+use crate::machine::scripts::{has_protocol_2, is_mirror_script, is_replica_script, lacks_status_action};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ pub fn catalogue(configuration: &Path, written: &str) -> ResourceCatalogue {
     let lsb = scripts(Path::new("/etc/init.d"));
     let shipped = shipped().map(|directory| scripts(&directory)).unwrap_or_default();
     let reporting = resource_d.values().chain(shipped.values()).filter(|path| has_protocol_2(path)).cloned().collect();
-    let replica_scripts =
+    let replica_scripts: BTreeSet<PathBuf> =
         resource_d.values().chain(shipped.values()).filter(|path| is_replica_script(path)).cloned().collect();
     let is_written = |unit: &str| unit.split(['@', '.']).next().is_some_and(|name| written.contains(name));
     let without_status =
@@ -48,6 +48,7 @@ pub fn catalogue(configuration: &Path, written: &str) -> ResourceCatalogue {
     ResourceCatalogue {
         resource_d,
         shipped,
+        mirrors: replica_scripts.iter().filter(|path| is_mirror_script(path)).cloned().collect(),
         replica_scripts,
         reporting,
         lsb,

@@ -1,0 +1,73 @@
+//! Reports data that a replica script has set aside, until an operator deletes them.
+
+use crate::task::Locked;
+use crate::work::TaskReport;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+use systole_protocol::{Finding, FindingKind};
+use systole_types::replication::{DetailKind, ReplicaDetail};
+use tokio::sync::mpsc::UnboundedSender;
+
+/// How often to check whether the data have been deleted.
+const POLL: Duration = Duration::from_secs(10);
+
+/// The data that the scripts of one group have set aside. Clones share their state.
+#[derive(Debug, Clone)]
+pub(super) struct DivergedData {
+    /// Pairs of resource and location.
+    existing: Locked<BTreeSet<(String, String)>>,
+    reports: UnboundedSender<TaskReport>,
+}
+
+impl DivergedData {
+    pub(super) fn new(reports: UnboundedSender<TaskReport>) -> DivergedData {
+        DivergedData { existing: Locked::default(), reports }
+    }
+
+    /// Returns the note for the primary, which lacks those writes. Findings stay on the node that has the data.
+    pub(super) fn note(location: &str) -> ReplicaDetail {
+        let text = format!(
+            "writes that the primary lacks were set aside in {location}; they are missing from the live data, so \
+             recover what you need before you delete them"
+        );
+        ReplicaDetail { kind: DetailKind::Note, text }
+    }
+
+    /// Opens a finding that lasts as long as `location` exists.
+    pub(super) fn add(&self, resource: &str, location: String) {
+        let entry = (resource.to_owned(), location);
+        if !self.existing.lock().insert(entry.clone()) {
+            return;
+        }
+        self.report(resource);
+        let diverged = self.clone();
+        tokio::spawn(async move {
+            let (resource, location) = &entry;
+            while !location.starts_with('/') || Path::new(location).exists() {
+                tokio::time::sleep(POLL).await;
+            }
+            diverged.existing.lock().remove(&entry);
+            diverged.report(resource);
+        });
+    }
+
+    fn report(&self, resource: &str) {
+        let about = FindingKind::DivergedData.of(resource);
+        let all = self.existing.lock();
+        let places: Vec<&str> =
+            all.iter().filter(|(of, _)| of == resource).map(|(_, location)| location.as_str()).collect();
+        let report = if places.is_empty() {
+            TaskReport::Resolved(about)
+        } else {
+            let text = format!(
+                "{resource} had writes on this node that the peer lacks. They were set aside in {}: recover what you \
+                 need, then delete that",
+                places.join(" and ")
+            );
+            TaskReport::Found(Finding::new(about, text))
+        };
+        // The channel closes when the main loop exits.
+        let _ = self.reports.send(report);
+    }
+}
