@@ -15,8 +15,8 @@ use systole_host::paths::{Paths, RUN_DIR, STATE_DIR};
 use systole_host::state::{DiskDirectory, StateStore, WriterProcess};
 
 /// The next steps on a node with [`NodeOutcome::NeedsReplica`].
-pub const REPLICA_STEPS: &str = "The daemon was not started, because this node needs its replica first. Run `systole \
-     replica setup` and `systole check`, then start systoled.";
+pub const REPLICA_STEPS: &str = "The daemon was not started, because the data must be copied first. When both nodes have \
+     the configuration, run this on the node that has the data, then on the other: systole replica setup --start";
 
 /// How far the installation of a node got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,7 +105,8 @@ impl<'a> Installation<'a> {
         Ok(())
     }
 
-    fn disable_autostart(&mut self, units: &[String]) -> Result<()> {
+    /// Stops the units, and keeps them from starting at boot.
+    pub fn disable_autostart(&mut self, units: &[String]) -> Result<()> {
         if self.manager == ServiceManager::OpenRc {
             eprintln!("Only Systole may start the services. For each one, run: rc-update del SERVICE");
             return Ok(());
@@ -123,7 +124,9 @@ impl<'a> Installation<'a> {
     fn change(&mut self, command: [&str; 3], undo: [&str; 3]) -> Result<()> {
         // A failed command can have an effect too: systemd keeps restarting a daemon that failed to start.
         self.undo.push(UndoStep::Run(undo.map(str::to_owned)));
-        run(command)
+        run(command)?;
+        // The first test of a new cluster is often a power cut, which must not undo the change.
+        fs::File::open("/etc").and_then(|etc| Ok(rustix::fs::syncfs(etc)?)).context("cannot write /etc to disk")
     }
 
     /// Tries every undo step, and returns the first error.

@@ -10,6 +10,7 @@ mod installation;
 mod invitation;
 pub mod invite;
 pub mod join;
+pub mod start;
 mod validation;
 
 use crate::commands::client::ClientError;

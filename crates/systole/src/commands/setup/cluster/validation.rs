@@ -9,6 +9,8 @@ use systole_host::paths::Paths;
 
 /// The warning about a service that starts at boot. The installation resolves it.
 const AUTOSTART: &str = "managed-and-enabled";
+/// The warning about a service that would fail to start.
+const PREFLIGHT: &str = "preflight";
 /// Warnings that a daemon tolerates, but with which a new node could not take over.
 const BLOCKING: [&str; 8] = [
     "bad-program",
@@ -17,7 +19,7 @@ const BLOCKING: [&str; 8] = [
     "keepalived-running",
     "no-interface",
     "no-network",
-    "preflight",
+    PREFLIGHT,
     "unit-masked",
 ];
 
@@ -40,8 +42,11 @@ impl ValidatedNode {
             eprintln!("{}\n", render(diagnostic));
         }
         let configuration = configuration.context("this machine cannot run the configuration; fix the errors above")?;
+        // A service may lack files, such as its certificate, that the mirror has yet to bring.
+        let has_mirror = configuration.groups.iter().flat_map(|group| &group.resources).any(|one| one.is_mirror);
+        let blocks = |code| BLOCKING.contains(&code) && !(has_mirror && code == PREFLIGHT);
         ensure!(
-            force || !diagnostics.iter().any(|diagnostic| BLOCKING.contains(&diagnostic.code)),
+            force || !diagnostics.iter().any(|diagnostic| blocks(diagnostic.code)),
             "this machine is not ready to run the services; fix the warnings above, or accept them with --force"
         );
         Ok(ValidatedNode { configuration, autostart_units: autostart_units(&sources, facts) })

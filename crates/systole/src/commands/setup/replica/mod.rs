@@ -3,7 +3,7 @@
 mod rebuild;
 mod remove;
 
-use super::witness;
+use super::{cluster, witness};
 use crate::commands::client::{ClientError, ControlClient, StatusQuery};
 use crate::commands::output;
 use clap::{Args, Subcommand};
@@ -43,6 +43,9 @@ enum ReplicaCommand {
     Setup {
         /// The replica's resource in haresources [default: all]
         copy: Option<String>,
+        /// Then disable the group's services at boot, and start systoled. The home node first waits for its peer
+        #[arg(long, conflicts_with = "copy")]
+        start: bool,
     },
     /// On the standby: replace its data with a new copy from the primary, and wait until it is in sync
     Rebuild {
@@ -51,7 +54,7 @@ enum ReplicaCommand {
     },
     /// Take the data out of Systole's control. Stop systoled on the standby, then on the primary, then run this on both
     Remove {
-        /// The replica's resource in haresources [default: the only one]
+        /// The replica's resource in haresources [default: all, if they are in one group]
         copy: Option<String>,
         /// The node that keeps the writable data, if the write grant does not name one
         #[arg(long, value_name = "NODE")]
@@ -77,6 +80,8 @@ enum ReplicaError {
     Script { word: String, verb: &'static str },
     #[error("{0:#}")]
     Witness(anyhow::Error),
+    #[error("the replication is set up, but systoled could not be started: {0:#}")]
+    Start(anyhow::Error),
     #[error(transparent)]
     Daemon(#[from] ClientError),
     #[error("the running daemon does not know this replica; run: systole reload")]
@@ -127,15 +132,21 @@ fn execute(command: &ReplicaCommand, paths: &Paths) -> Result<(), ReplicaError> 
     let (sources, facts) = host_facts::gather(paths);
     let parsed = systole_config::read(&sources, &facts);
     let (configuration, keys) = parsed.configuration.zip(parsed.authkeys).ok_or(ReplicaError::Files)?;
-    let (ReplicaCommand::Setup { copy } | ReplicaCommand::Rebuild { copy } | ReplicaCommand::Remove { copy, .. }) =
+    let (ReplicaCommand::Setup { copy, .. } | ReplicaCommand::Rebuild { copy } | ReplicaCommand::Remove { copy, .. }) =
         command;
     let replicas = select(&configuration, copy.as_deref())?;
     let secret = secret(&keys);
     match command {
-        ReplicaCommand::Setup { .. } => setup(&replicas, &configuration, &secret, paths),
+        ReplicaCommand::Setup { start, .. } => {
+            setup(&replicas, &configuration, &secret, paths)?;
+            if *start {
+                cluster::start::after_replica_setup(paths, &keys).map_err(ReplicaError::Start)?;
+            }
+            Ok(())
+        }
         ReplicaCommand::Rebuild { .. } => rebuild::run(only(&replicas, "rebuild")?, &secret, paths),
         ReplicaCommand::Remove { primary, .. } => {
-            remove::run(only(&replicas, "remove")?, &configuration.core, primary.as_deref(), &secret, paths)
+            remove::run(of_one_group(&replicas, "remove")?, &configuration.core, primary.as_deref(), &secret, paths)
         }
     }
 }
@@ -150,8 +161,11 @@ fn select<'a>(
     configuration: &'a Configuration,
     word: Option<&str>,
 ) -> Result<Vec<ConfiguredReplica<'a>>, ReplicaError> {
-    let meant =
-        |replica: &ConfiguredReplica| word.is_none_or(|word| replica.script.resource.eq_ignore_ascii_case(word));
+    let meant = |replica: &ConfiguredReplica| {
+        let resource = replica.script.resource.as_str();
+        let name = resource.split("::").next().unwrap_or(resource);
+        word.is_none_or(|word| resource.eq_ignore_ascii_case(word) || name.eq_ignore_ascii_case(word))
+    };
     let replicas: Vec<_> = all(configuration).filter(meant).collect();
     if replicas.is_empty() {
         return Err(ReplicaError::NoReplica(word.map(|word| format!(" `{}`", clean(word, 200))).unwrap_or_default()));
@@ -159,20 +173,34 @@ fn select<'a>(
     Ok(replicas)
 }
 
-/// Returns the single selected replica, if its script supports version 2 of the script protocol. Other scripts might
-/// report success for an action that they do not know.
+/// Returns the selected replicas, if they belong to one group and their scripts support version 2 of the script protocol.
+/// Other scripts might report success for an action that they do not know.
+fn of_one_group<'a>(
+    replicas: &'a [ConfiguredReplica<'a>],
+    verb: &'static str,
+) -> Result<&'a [ConfiguredReplica<'a>], ReplicaError> {
+    if replicas.windows(2).any(|pair| pair[0].group.id != pair[1].group.id) {
+        return Err(ReplicaError::Ambiguous(names(replicas)));
+    }
+    match replicas.iter().find(|replica| !scripts::has_protocol_2(&replica.script.path)) {
+        Some(old) => Err(ReplicaError::Unsupported { word: old.script.resource.clone(), verb }),
+        None => Ok(replicas),
+    }
+}
+
+/// Returns the single selected replica, if its script supports `verb`.
 fn only<'a>(
     replicas: &'a [ConfiguredReplica<'a>],
     verb: &'static str,
 ) -> Result<&'a ConfiguredReplica<'a>, ReplicaError> {
-    match replicas {
-        [one] if scripts::has_protocol_2(&one.script.path) => Ok(one),
-        [one] => Err(ReplicaError::Unsupported { word: one.script.resource.clone(), verb }),
-        several => {
-            let words: Vec<_> = several.iter().map(|replica| replica.script.resource.as_str()).collect();
-            Err(ReplicaError::Ambiguous(words.join(", ")))
-        }
+    match of_one_group(replicas, verb)? {
+        [one] => Ok(one),
+        several => Err(ReplicaError::Ambiguous(names(several))),
     }
+}
+
+fn names(replicas: &[ConfiguredReplica]) -> String {
+    replicas.iter().map(|replica| replica.script.resource.as_str()).collect::<Vec<_>>().join(", ")
 }
 
 impl ConfiguredReplica<'_> {

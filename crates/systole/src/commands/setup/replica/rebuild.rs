@@ -20,6 +20,10 @@ const ATTEMPTS: u32 = 3;
 pub(super) fn run(replica: &ConfiguredReplica, secret: &str, paths: &Paths) -> Result<(), ReplicaError> {
     let before = standby_status(replica, paths)?;
     replica.run("rebuild", &[("HA_SECRET", secret)])?;
+    if replica.script.is_mirror {
+        // A mirror stays usable while it is compared and repaired, so there is nothing to wait for.
+        return Ok(());
+    }
     println!(
         "Rebuilding {}. The rebuild continues if you press Ctrl-C; `systole status` shows the progress.",
         replica.script.resource

@@ -3,7 +3,7 @@
 //! The record of the write grant is kept: the witness remembers its term numbers, so a later setup must not restart
 //! them at 1.
 
-use super::{ConfiguredReplica, ReplicaError};
+use super::{ConfiguredReplica, ReplicaError, names};
 use crate::commands::client::{ClientError, ControlClient};
 use systole_host::paths::Paths;
 use systole_host::state::grants;
@@ -13,7 +13,7 @@ use systole_types::vote::NodeIndex;
 use systole_types::{ClusterSettings, NodeName};
 
 pub(super) fn run(
-    replica: &ConfiguredReplica,
+    replicas: &[ConfiguredReplica],
     settings: &ClusterSettings,
     named: Option<&str>,
     secret: &str,
@@ -28,12 +28,15 @@ pub(super) fn run(
         let found = settings.nodes.iter().find(|node| node.as_str().eq_ignore_ascii_case(name));
         found.ok_or_else(|| ReplicaError::NoSuchNode(clean(name, 100)))
     };
-    let primary = match (grant_holder(replica, settings, paths), named.map(node).transpose()?) {
+    let holder = replicas.first().and_then(|replica| grant_holder(replica, settings, paths));
+    let primary = match (holder, named.map(node).transpose()?) {
         (Some(holder), Some(named)) if holder != named => return Err(ReplicaError::GrantIsElsewhere(holder.clone())),
         (holder, named) => holder.or(named).ok_or(ReplicaError::NoGrant)?,
     };
     let current = if *primary == settings.me { "yes" } else { "no" };
-    replica.run("remove", &[("HA_SECRET", secret), ("HA_CURRENT", current)])?;
+    for replica in replicas {
+        replica.run("remove", &[("HA_SECRET", secret), ("HA_CURRENT", current)])?;
+    }
     println!(
         "The current data are on {primary}. If not done yet, run on the other node: systole replica remove --primary {primary}"
     );
@@ -41,7 +44,7 @@ pub(super) fn run(
         "Before you start systoled again, delete {} from haresources on both nodes. To resume replication \
          instead, start its line with the node that has the current data, and run `systole replica setup` on that \
          node, then on the other.",
-        replica.script.resource
+        names(replicas)
     );
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! `systole init`: creates a cluster on its first node.
 
+mod data;
 mod network;
+mod site;
 mod template;
 
 use super::input::ask;
@@ -11,9 +13,12 @@ use super::validation::ValidatedNode;
 use crate::commands::setup::keys::KeyType;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use data::DataArgs;
 use network::ServiceAddress;
+use site::SiteFinder;
 use std::io::{IsTerminal, stdin};
 use std::net::IpAddr;
+use std::path::Path;
 use std::process::ExitCode;
 use systole_config::{Configuration, WitnessConfig, find_node};
 use systole_host::machine::host_facts::{self, interfaces};
@@ -35,6 +40,8 @@ pub struct InitArgs {
     /// The systemd units or other resources that move with the address, in start order
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
+    #[command(flatten)]
+    data: DataArgs,
     /// A witness, as in ha.cf: "NAME ADDRESS" of a third machine, or a store such as ssh:USER@HOST/DIRECTORY
     #[arg(long, value_name = "WITNESS")]
     witness: Option<String>,
@@ -50,7 +57,26 @@ pub struct InitArgs {
 }
 
 impl InitArgs {
-    /// Asks for missing arguments. A complete command line gets no questions.
+    /// Offers to replicate the database and files of this machine, or names the options if there is nobody to ask.
+    fn offer_replication(&mut self) -> Result<()> {
+        // Replication needs exactly two nodes.
+        if self.peer.as_ref().is_none_or(|peers| peers.contains(',')) {
+            return Ok(());
+        }
+        let found = self.data.undecided(&self.services, &SiteFinder(Path::new("/")));
+        if stdin().is_terminal() {
+            return self.data.offer(found, ask);
+        }
+        let options = found.options().join(" ");
+        ensure!(
+            options.is_empty(),
+            "this machine has data that the other node would lack after a failover.\n  To replicate them, add: \
+             {options}\n  To go without, add: --database none --mirror none"
+        );
+        Ok(())
+    }
+
+    /// Asks for the peer, address, services and witness, unless the command line names the services.
     fn ask_for_missing(&mut self) -> Result<()> {
         if !self.services.is_empty() {
             return Ok(());
@@ -90,6 +116,7 @@ fn init(mut arguments: InitArgs, paths: &Paths, installation: &mut Installation<
     if stdin().is_terminal() {
         arguments.ask_for_missing()?;
     }
+    arguments.offer_replication()?;
     let cluster = plan(&arguments, paths)?;
     let files = cluster.files(KeyType::Sealed.new_file()?)?;
     let node = ValidatedNode::check(&files, paths, arguments.force)?;
@@ -99,7 +126,7 @@ fn init(mut arguments: InitArgs, paths: &Paths, installation: &mut Installation<
     eprintln!("The service address is {}.", cluster.address);
     match installation.set_up_node(&files, &node)? {
         NodeOutcome::Started => eprintln!("The services start as soon as the other machines have joined.\n"),
-        NodeOutcome::NeedsReplica => eprintln!("{REPLICA_STEPS}\n"),
+        NodeOutcome::NeedsReplica => eprintln!("The group is: {}\n{REPLICA_STEPS}\n", cluster.group()),
     }
     invite::print_instructions(&other_machines(&cluster, &node.configuration));
     Ok(Invitation { sender: cluster.home, online_peers: Vec::new(), files }.encode())
@@ -115,13 +142,15 @@ fn plan(arguments: &InitArgs, paths: &Paths) -> Result<NewCluster> {
         arguments.peer_address.is_empty() || arguments.peer_address.len() >= peers.len(),
         "give a --peer-address for each peer"
     );
+    let (data, services) = arguments.data.arrange(&arguments.services, &SiteFinder(Path::new("/")))?;
     Ok(NewCluster {
         links: network::link_lines(&address, &arguments.peer_address, &interfaces)?,
         home,
         peers,
         address,
         port: arguments.port,
-        services: arguments.services.clone(),
+        data,
+        services,
         witness: arguments.witness.clone(),
     })
 }

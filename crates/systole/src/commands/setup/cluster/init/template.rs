@@ -13,6 +13,8 @@ pub struct NewCluster {
     /// The link directives of ha.cf.
     pub links: Vec<String>,
     pub port: u16,
+    /// The replica and the mirror, which start before the address.
+    pub data: Vec<String>,
     pub services: Vec<String>,
     pub witness: Option<String>,
 }
@@ -20,7 +22,7 @@ pub struct NewCluster {
 impl NewCluster {
     /// Returns the files. Fails if an argument would start a comment or another line in them.
     pub fn files(&self, authkeys: String) -> Result<ClusterFiles> {
-        for argument in self.services.iter().chain(&self.witness) {
+        for argument in self.services.iter().chain(&self.data).chain(&self.witness) {
             ensure!(
                 !argument.contains(char::is_control) && !argument.contains(['#', '\\']),
                 "{argument:?} must not contain a control character, `#` or `\\`"
@@ -57,7 +59,13 @@ impl NewCluster {
     }
 
     fn haresources(&self) -> String {
-        let group = format!("{} IPaddr2::{} {}", self.home, self.address, self.services.join(" "));
-        format!("# Home node, service address, services. See `man haresources`.\n{}\n", group.trim_end())
+        format!("# Home node, then the resources in start order. See `man haresources`.\n{}\n", self.group())
+    }
+
+    /// Returns the group's line in haresources.
+    pub fn group(&self) -> String {
+        [&[self.home.to_string()], &self.data[..], &[format!("IPaddr2::{}", self.address)], &self.services]
+            .concat()
+            .join(" ")
     }
 }

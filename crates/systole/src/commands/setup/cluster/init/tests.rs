@@ -22,6 +22,7 @@ fn cluster(address: &str, witness: &str) -> NewCluster {
         address: ServiceAddress::locate(address, &interfaces()).unwrap(),
         links: vec!["bcast eth0 eth1".to_owned()],
         port: 694,
+        data: Vec::new(),
         services: Vec::new(),
         witness: Some(witness.to_owned()),
     }
