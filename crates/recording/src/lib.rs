@@ -21,8 +21,8 @@ use wording::{RecordedRefusals, without_wording};
 
 /// Maximum length of a line, in bytes. A longer line means that the file is damaged.
 const LINE_MAX: u64 = 16 << 20;
-const DAMAGE_ADVICE: &str =
-    "The file is damaged, or was written by another version of systole; copy it from the node again";
+const DAMAGE_ADVICE: &str = "If the file is damaged, copy it from the node again. If another version of systole wrote \
+     it, replay it with that version";
 /// Number of inputs shown as context before the first difference.
 const BEFORE: usize = 5;
 
@@ -46,8 +46,8 @@ pub enum ReplayError {
     Differs(Box<ReplayDifference>),
     /// The replayed core reproduced the recorded outputs of a timer tick, but had not asked to be woken by that time.
     #[error(
-        "line {line}: a timer produced {led_to:?} in the recording, but this version would not have woken up in \
-         time"
+        "line {line}: the replay differs from the recording. A timer produced {led_to:?} there, but this \
+         version would not have woken up in time. Replay the file with the version that wrote it"
     )]
     Oversleeps { line: u64, led_to: Box<Output> },
     /// The file is damaged, truncated, or in an unsupported format.
@@ -106,10 +106,16 @@ pub fn replay(mut reader: impl BufRead) -> Result<ReplaySummary, ReplayError> {
         match next(&mut reader, line, &mut bytes)? {
             None => return Ok(done),
             Some(_) if done.end.is_some() => {
-                return Err(damaged(line, "unexpected data after the end of the recording"));
+                return Err(damaged(
+                    line,
+                    "unexpected data after the end of the recording; remove this line and all later ones",
+                ));
             }
             Some(RecordingEntry::Head(_)) => {
-                return Err(damaged(line, "found a second header; split the file before this line"));
+                return Err(damaged(
+                    line,
+                    "found a second header, so the file holds two recordings; split the file before this line",
+                ));
             }
             Some(RecordingEntry::End { why }) => done.end = Some(why),
             Some(RecordingEntry::Turn(recorded)) => {
@@ -180,9 +186,8 @@ fn next(reader: &mut impl BufRead, line: u64, bytes: &mut Vec<u8>) -> Result<Opt
         Some(_) => {
             let good = line - 1;
             let what = format!(
-                "the line is truncated: the node lost power or was killed while writing it, or the file was \
-                 copied incompletely. All earlier lines replay identically; to extract them, run: head -n \
-                 {good} FILE"
+                "the line is truncated, probably by a crash or an incomplete copy. All earlier lines replay \
+                 identically. To extract them, run: head -n {good} FILE"
             );
             return Err(damaged(line, &what));
         }
@@ -228,7 +233,7 @@ impl fmt::Display for ReplaySummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} inputs, {} outputs, identical", self.inputs, self.outputs)?;
         match self.lost {
-            Some(0) => f.write_str("; it continues an earlier file")?,
+            Some(0) => f.write_str("; this recording continues an earlier file")?,
             Some(lost) => write!(f, "; the recording begins after a gap of {lost} inputs or more")?,
             None => {}
         }

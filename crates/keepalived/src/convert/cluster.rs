@@ -41,7 +41,8 @@ pub fn merge<'a>(nodes: &'a [Vec<Group<'a>>], names: &[String], report: &mut Rep
     for address in own.iter().flat_map(|group| &group.addresses).filter(|address| !seen.insert(address.ip)) {
         report.unsupported(
             address.source,
-            "this address is listed twice. Put each node's configuration in its own file.",
+            "this address is listed twice. Remove the duplicate. If the file holds the configuration of several \
+             nodes, split it into one file for each node.",
         );
     }
     let mut unmatched: Vec<Vec<&Group>> = peers.iter().map(|groups| groups.iter().collect()).collect();
@@ -52,13 +53,19 @@ pub fn merge<'a>(nodes: &'a [Vec<Group<'a>>], names: &[String], report: &mut Rep
         for (candidates, peer) in unmatched.iter_mut().zip(names.iter().skip(1)) {
             match candidates.iter().position(|other| is_same_group(first, other)) {
                 Some(index) => versions.push(candidates.remove(index)),
-                None => report
-                    .unsupported(first.source, format!("the file of {peer} has no instance with these addresses.")),
+                None => report.unsupported(
+                    first.source,
+                    format!(
+                        "the keepalived.conf of {peer} has no instance with these addresses. Add the instance \
+                         there, or remove it here."
+                    ),
+                ),
             }
         }
         for other in versions.iter().filter(|other| layout(other) != layout(first)) {
             let reason = format!(
-                "all nodes need the same addresses and interface names. This file has `{}`; the first has `{}`.",
+                "all nodes need the same addresses and interface names. This instance has `{}`, but `{}` in the \
+                 first keepalived.conf on the command line. Make them match.",
                 layout(other),
                 layout(first)
             );
@@ -68,12 +75,22 @@ pub fn merge<'a>(nodes: &'a [Vec<Group<'a>>], names: &[String], report: &mut Rep
         let name = unique_name(first.source.value(), |name| taken.contains(&name.to_lowercase()));
         taken.insert(name.to_lowercase());
         if name != first.source.value() {
-            report.note(NoteKind::Difference, &first.source.location, format!("The group is named {name}."));
+            report.note(
+                NoteKind::Difference,
+                &first.source.location,
+                format!(
+                    "Systole calls this group {name}, because the import needs short, unique names without punctuation."
+                ),
+            );
         }
         merged.push(ClusterGroup { name, first, versions, order });
     }
     for group in unmatched.into_iter().flatten() {
-        report.unsupported(group.source, "the first file has no instance with these addresses.");
+        report.unsupported(
+            group.source,
+            "the first keepalived.conf on the command line has no instance with these addresses. Every node \
+             needs the same instances, so add this one there, or remove it here.",
+        );
     }
     merged
 }
@@ -105,15 +122,19 @@ fn preference(versions: &[&Group], own: &[Group], names: &[String], report: &mut
     if versions.len() < names.len() {
         let missing = names[versions.len()..].join(" and ");
         let text = format!(
-            "{home} is the home node, judging by `state` and `priority`, and the same settings and script \
-             arguments apply on {missing}. To be sure, give each node's file."
+            "{home} is the home node (the preferred master), judging by `state` and `priority`. The same \
+             settings and script arguments apply on {missing}. To avoid these guesses, import the \
+             keepalived.conf of every node together."
         );
         report.note(NoteKind::Assumption, at, text);
     } else if versions[order[0]].election.priority == versions[order[1]].election.priority {
         report.note(
             NoteKind::Assumption,
             at,
-            format!("The priorities are equal, so {home} is the home node, without failback."),
+            format!(
+                "The priorities are equal, so the import chose {home} as the home node (the preferred master). \
+                 The addresses do not move back to it after a failover."
+            ),
         );
     }
     order

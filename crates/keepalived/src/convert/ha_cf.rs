@@ -21,9 +21,12 @@ pub fn render(groups: &[ClusterGroup], output: &mut Output, report: &mut Report)
     let mut sections = vec![
         format!("{HEADER}\n# Use the same file on all nodes. See `man ha.cf`."),
         format!("# The nodes, as printed by `uname -n`.\nnode {nodes}"),
-        format!("# How soon a silent node is declared dead.\n{timeouts}"),
+        format!("# The heartbeat interval, and how soon a node that sends no heartbeats is declared dead.\n{timeouts}"),
         format!("# The heartbeat links. They use UDP port 694.\n{links}"),
-        format!("# Whether a group returns to its home node.\nauto_failback {failback}"),
+        format!(
+            "# Whether a group moves back to its preferred (home) node when that node recovers.\nauto_failback \
+             {failback}"
+        ),
     ];
     let recipients: BTreeSet<&str> = versions().flat_map(|group| &group.recipients).copied().collect();
     if !recipients.is_empty() {
@@ -35,8 +38,11 @@ pub fn render(groups: &[ClusterGroup], output: &mut Output, report: &mut Report)
 fn timeouts(transports: &[&Transport], report: &mut Report) -> String {
     let shortest = transports.iter().map(|transport| transport.interval).min().unwrap_or_default();
     for slower in transports.iter().filter(|transport| transport.interval != shortest) {
-        let text =
-            format!("All groups share their timeouts, which follow the shortest advert_int, {}.", duration(shortest));
+        let text = format!(
+            "This instance's advert_int is not used. Systole has one set of timeouts for the whole cluster, \
+                 based on the shortest advert_int, {}.",
+            duration(shortest)
+        );
         report.note(NoteKind::Difference, &slower.source.location, text);
     }
     if shortest == Duration::from_secs(1) {
@@ -80,12 +86,15 @@ fn links(
             report.note(
                 NoteKind::Assumption,
                 &source.location,
-                format!("The peers reach this node at {ip}, its address on {interface}."),
+                format!(
+                    "The peers reach this node at {ip}, its address on {interface}. If that is wrong, set \
+                     `unicast_src_ip` and import again."
+                ),
             );
         }
         if addresses.len() != nodes {
             let advice = if addresses.len() < nodes {
-                "Give each node's file, or add this node's address as `unicast_src_ip`"
+                "Pass the keepalived.conf of every node, or add this node's address as `unicast_src_ip`"
             } else {
                 "Name every node in --nodes. Systole supports up to three"
             };
@@ -106,8 +115,9 @@ fn fails_back(groups: &[ClusterGroup], report: &mut Report) -> bool {
         return groups.iter().all(|group| group.first.election.preempts);
     };
     for group in groups.iter().filter(|group| group.fails_back() == Some(!first)) {
-        let reason = "some instances fail back and others do not, but `auto_failback` applies to all groups. Use \
-             `nopreempt` in all instances, or distinct priorities without it.";
+        let reason = "some instances fail back (preempt) and others do not, but Systole's `auto_failback` applies \
+             to all of them. Either use `nopreempt` in every instance, or remove it everywhere and give the nodes \
+             different priorities.";
         report.unsupported(group.first.source, reason);
     }
     first

@@ -22,10 +22,13 @@ pub fn render(groups: &[ClusterGroup], has_ipvs: bool, output: &mut Output, repo
             if !has_routes && !has_hooks {
                 report.unsupported(
                     group.first.source,
-                    "it has no address, route or notify script. Is the file complete?",
+                    "this block has no address, route or notify script, so there is nothing to fail over. \
+                     Complete the block, or remove it.",
                 );
             }
-            let text = "The group has no address, so no ARP probe protects it from a split brain. Consider a witness.";
+            let text = "This instance has no virtual address, so the standby cannot check by ARP whether the master is \
+                 still up. To prevent a split brain, add a witness (a third machine with a vote): `#@ witness \
+                 NAME` in ha.cf.";
             report.note(NoteKind::Task, at, text);
         }
         if resources.is_empty() || has_routes {
@@ -51,8 +54,9 @@ pub fn render(groups: &[ClusterGroup], has_ipvs: bool, output: &mut Output, repo
             let bodies: Vec<String> = group.versions.iter().map(|version| hook_script(version)).collect();
             let name = output.script("hooks", &group.name, &bodies);
             lines.push(setting("hook", &output.absolute(&format!("hooks/{name}"))));
-            let text = "Notify scripts run one after the other, and are killed after 60 s. If one promotes a database, a \
-                 failover can still lose writes; a replica resource prevents that.";
+            let text = "Notify scripts run one after the other, and are killed after 60 s. If yours promotes a \
+                 database, a failover can lose writes. To prevent that, let Systole manage the replication \
+                 (data.md in the manual).";
             report.note(NoteKind::Difference, at, text);
         }
     }
@@ -77,13 +81,20 @@ fn check_line(group: &ClusterGroup, check: &Check, output: &mut Output, report: 
     let on_each_node =
         || group.versions.iter().map(|version| version.checks.iter().find(|other| identity(other) == identity(check)));
     for other in on_each_node().flatten().filter(|other| other.schedule != check.schedule) {
-        let text = format!("All nodes run {} with the timing that it has at {}.", check.name, check.source.location);
+        let text = format!(
+            "The check {} has different timing settings on different nodes. Systole uses those at {} on all nodes.",
+            check.name, check.source.location
+        );
         report.note(NoteKind::Difference, &other.source.location, text);
     }
     let probe = match &check.probe {
         Probe::BuiltIn(text) => {
             if on_each_node().any(|other| other.is_none()) {
-                report.unsupported(check.source, "a port or process check must be the same in every node's file.");
+                report.unsupported(
+                    check.source,
+                    "a port or process check must be the same in every node's file. Copy this check to the \
+                     keepalived.conf of the other nodes, or remove it.",
+                );
             }
             text.clone()
         }
@@ -120,15 +131,16 @@ fn review_weight(group: &ClusterGroup, check: &Check, report: &mut Report) {
         Some(_) => return,
         None => {
             let text = format!(
-                "The priorities differ by less than {}, so that a failure of {name} moves the group.",
+                "The nodes' priorities differ by less than the weight, {}, so a failure of the check {name} \
+                 causes a failover. If it should not, delete its prefers= line in haresources.",
                 weight.abs()
             );
             return report.note(NoteKind::Assumption, &source.location, text);
         }
     };
     let text = format!(
-        "A failure of {name} alone did not move the address: {cause}. In Systole it does; to prevent that, \
-         delete its prefers= line."
+        "A failure of {name} alone did not move the address, because {cause}. In Systole, it causes a failover. \
+         If you do not want that, delete the check's prefers= line in haresources."
     );
     report.note(NoteKind::Ineffective, &source.location, text);
 }

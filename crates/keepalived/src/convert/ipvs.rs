@@ -27,8 +27,8 @@ pub fn keep(documents: &[Document], output: &mut Output, report: &mut Report) ->
             copy(directive, "", &mut text);
         }
         let task = format!(
-            "keepalived keeps running the virtual servers. When you switch {node}, replace its keepalived.conf \
-             with {}, and start keepalived again.",
+            "Systole does no load balancing, so keepalived keeps running the virtual servers. When you switch \
+             {node} to Systole, replace its keepalived.conf with {}, and start keepalived again.",
             output.absolute(&name)
         );
         report.note(NoteKind::Task, &server.location, task);

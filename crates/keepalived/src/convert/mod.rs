@@ -62,7 +62,8 @@ pub fn import(host: &dyn Host, options: &ImportOptions) -> Result<Import, Import
     ha_cf::render(&groups, &mut output, &mut report);
     haresources::render(&groups, has_ipvs, &mut output, &mut report);
     if let Some(group) = groups.first().filter(|_| options.nodes.len() == 3) {
-        let text = "Three nodes use a quorum: if two of them fail, the third stops its groups.";
+        let text = "Three nodes use a quorum: two of them must be up. Unlike in keepalived, the last node gives up its \
+             addresses if the other two fail.";
         report.note(NoteKind::Difference, &group.first.source.location, text);
     }
     let files = (!is_refused(&report)).then(|| output.into_files());

@@ -28,12 +28,18 @@ pub enum ImportError {
     NodeName(String),
     #[error("the node {0} is named twice; each node needs its own host name")]
     DuplicateNode(String),
-    #[error("give one keepalived.conf for each node, or only the first node's; included files are read automatically")]
+    #[error(
+        "the number of files does not match the number of nodes. Pass one keepalived.conf for each node, or \
+         only that of the first node in --nodes. Included files are read automatically"
+    )]
     FileCount,
-    #[error("haresources cannot refer to {0:?}; choose a --config-dir without quotes or control characters")]
+    #[error(
+        "the path {0:?} cannot be used in the generated configuration; choose a --config-dir without quotes or \
+         control characters"
+    )]
     ConfigDir(String),
-    #[error("{} has no vrrp_instance, so there is no failover to import; a file with only virtual_server blocks \
-         stays with keepalived", .0.display())]
+    #[error("{} has no vrrp_instance, so there is no failover to import. If it has only virtual_server blocks, keep \
+         using keepalived for them", .0.display())]
     NoInstance(PathBuf),
 }
 

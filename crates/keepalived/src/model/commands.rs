@@ -17,7 +17,7 @@ impl Context<'_, '_> {
         let source = line.value();
         let words = text::words(&line.text).and_then(|_| text::words(source)).unwrap_or_default();
         let Some(program) = words.first() else {
-            self.report.unsupported(line, "the command is empty, or a quote is not closed.");
+            self.report.unsupported(line, "the command is empty, or a quote is not closed. Correct the line.");
             return None;
         };
         if SHELL_KEYWORDS.contains(&program.as_str()) {
@@ -92,8 +92,9 @@ impl Context<'_, '_> {
         let found = candidates.find(|path| host.read(path, 0).is_ok());
         if found.is_none() {
             let text = format!(
-                "Make sure that every node has {program}, and that it does not rely on keepalived. It cannot be \
-                 read here. keepalived ignores a missing program; in Systole it fails."
+                "Make sure that every node has {program}, and that it does not rely on keepalived. The import \
+                 could not read it on this machine. keepalived ignores a missing program, but Systole counts it \
+                 as a failure."
             );
             self.report.note(NoteKind::Task, &line.location, text);
         }
@@ -103,8 +104,8 @@ impl Context<'_, '_> {
             let content = host.read(path, READ_LIMIT).ok().filter(|bytes| !bytes.contains(&0)).unwrap_or_default();
             if let Some(index) = String::from_utf8_lossy(&content).lines().position(controls_keepalived) {
                 let reason = format!(
-                    "{}:{} starts, stops or queries keepalived. Edit that line: to give up the address, a check \
-                     uses `exit 1`.",
+                    "{}:{} starts, stops or queries keepalived, which Systole replaces. Edit that line. To \
+                     cause a failover, a check script only needs to `exit 1`.",
                     path.display(),
                     index + 1
                 );

@@ -223,8 +223,8 @@ impl<'a> Context<'a, '_> {
         if !line.text.contains('"') && account.first().is_some_and(|user| !self.has_user(user)) {
             self.report.ineffective(
                 line,
-                "The word after the program names a user, and /etc/passwd has no such user. To run the command, \
-                 put it and its arguments in double quotes, and import again.",
+                "keepalived reads the word after the program as a user name, and /etc/passwd has no such user. \
+                 To run the command, put it and its arguments in double quotes, and import again.",
             );
             return None;
         }
@@ -241,8 +241,10 @@ impl<'a> Context<'a, '_> {
         self.report.converted(alert, "#@ notify");
         self.report.converted(list, "#@ notify");
         if !matches!(server.value(), "127.0.0.1" | "::1" | "localhost") {
-            let text =
-                format!("Systole sends mail through the local mail server. Let that relay to {}.", server.value());
+            let text = format!(
+                "Systole sends mail through the local mail server. Configure that server to relay to {}.",
+                server.value()
+            );
             self.report.note(NoteKind::Task, &server.location, text);
         }
         let mut recipients = Vec::new();

@@ -26,10 +26,22 @@ const KEYWORDS: &[(&str, Treatment, &str)] = &[
         Refused,
         "Systole has no virtual MAC address. Remove the line if your clients accept gratuitous ARP.",
     ),
-    ("static_ipaddress static_routes static_rules", Refused, "move these to the node's network configuration."),
-    ("track_file vrrp_track_file", Refused, "replace it with a vrrp_script that tests the file."),
-    ("track_bfd bfd_instance", Refused, "Systole has no BFD. Remove it, and consider `#@ profile fast`."),
-    ("param_match quorum_max full_command", Refused, "use a vrrp_script with pgrep."),
+    (
+        "static_ipaddress static_routes static_rules",
+        Refused,
+        "Systole does not manage static addresses, routes or rules. Move them to the node's network configuration.",
+    ),
+    ("track_file vrrp_track_file", Refused, "Systole does not track files. Use a vrrp_script that tests the file."),
+    (
+        "track_bfd bfd_instance",
+        Refused,
+        "Systole has no BFD. Remove this block. For faster failure detection, add `#@ profile fast` to ha.cf.",
+    ),
+    (
+        "param_match quorum_max full_command",
+        Refused,
+        "Systole's process check lacks this option. Use a vrrp_script with pgrep.",
+    ),
     ("net_namespace vrf", Refused, "remove the line, and run systoled itself in that namespace or VRF."),
     ("notify_fifo* vrrp_notify_fifo*", Refused, "replace the FIFO with a `notify` script."),
     ("notify_deleted notify_master_rx_lower_pri", Refused, "Systole has no such event. Remove the line."),
@@ -37,10 +49,19 @@ const KEYWORDS: &[(&str, Treatment, &str)] = &[
     ("no_accept", Refused, "remove the line, and block packets for the address in your firewall."),
     ("set_supplementary_groups", Refused, "remove the line, and write the script's group as `:GROUP`."),
     ("vrrp_strict strict_mode", Differs, "Systole does not block packets for the address, as strict mode can"),
-    ("preempt_delay", Differs, "A group fails back once its home node has been healthy for `deadtime`"),
+    (
+        "preempt_delay",
+        Differs,
+        "There is no separate delay. A group fails back once its preferred node has been healthy for the \
+         heartbeat timeout (`deadtime` in ha.cf)",
+    ),
     ("dont_track_primary", Differs, "Systole always tracks the interfaces of a group's addresses"),
     ("*down_timer_adverts", Differs, "Set `deadtime` in ha.cf to tolerate more lost heartbeats"),
-    ("vrrp_startup_delay vrrp_delay_after_boot", Differs, "At startup, a node waits up to `initdead` for its peer"),
+    (
+        "vrrp_startup_delay vrrp_delay_after_boot",
+        Differs,
+        "There is no fixed start-up delay. A starting node waits for its peer, at most for `initdead` in ha.cf",
+    ),
     ("*garp_master_refresh", Differs, "Systole announces an address when it moves, not periodically"),
     (
         "enable_snmp* enable_traps snmp_* enable_dbus dbus_*",
@@ -149,9 +170,23 @@ fn report_remark(at: &Location, remark: &Remark, config_ids: &[&str], report: &m
                 format!("files read: {files}"),
             );
             if *files == 0 {
-                report.note(NoteKind::Assumption, at, format!("{pattern} matches no file on the node, as here."));
+                report.note(
+                    NoteKind::Assumption,
+                    at,
+                    format!(
+                        "{pattern} matches no file on this machine, so nothing was included. If it matches files on \
+                     the node, copy them here and import again."
+                    ),
+                );
             } else if pattern.starts_with('/') {
-                report.note(NoteKind::Assumption, at, format!("{pattern} is the same on the node as on this machine."));
+                report.note(
+                    NoteKind::Assumption,
+                    at,
+                    format!(
+                        "{pattern} was read from this machine, and is taken to be the same on the node that uses \
+                     this keepalived.conf."
+                    ),
+                );
             }
         }
         Remark::UnreadableInclude(error) => {
@@ -168,9 +203,12 @@ fn report_remark(at: &Location, remark: &Remark, config_ids: &[&str], report: &m
             "no node has this name. Use a node's short host name.",
         ),
         Remark::Repetition => report.record_line(at, "~SEQ or ~LST", Unsupported, "write out the repeated lines."),
-        Remark::Template => {
-            report.record_line(at, "template code", Unsupported, "import the rendered file from a node.")
-        }
+        Remark::Template => report.record_line(
+            at,
+            "template code",
+            Unsupported,
+            "this file is a template. Import the finished keepalived.conf from a node instead.",
+        ),
         Remark::UnmatchedBrace => report.note(NoteKind::Assumption, at, "A brace that belongs to no block is ignored."),
         Remark::UnclosedBlock => report.note(
             NoteKind::Assumption,

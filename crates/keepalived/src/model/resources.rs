@@ -120,8 +120,8 @@ impl<'a> Context<'a, '_> {
             }
         }
         if !routes.is_empty() {
-            let text =
-                "The group fails to start if `ip` rejects a route or rule. One that is deleted later is not restored.";
+            let text = "The group fails to start if `ip` rejects a route or rule. Systole does not restore a route or \
+                 rule that is deleted later.";
             self.report.note(NoteKind::Difference, &instance.location, text);
         }
         routes

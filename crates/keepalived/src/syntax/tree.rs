@@ -82,9 +82,10 @@ pub struct Document {
 pub enum ReadError {
     #[error("cannot read {}: {error}", path.display())]
     Unreadable { path: PathBuf, error: io::Error },
-    #[error("{} is not a text file", .0.display())]
+    #[error("{} is not a text file; check the path, and the `include` patterns in keepalived.conf", .0.display())]
     NotText(PathBuf),
-    #[error("{}: the configuration exceeds 1 MiB, counting included files and expanded parameters", .0.display())]
+    #[error("{}: the configuration exceeds 1 MiB, counting included files and expanded parameters. Check that no \
+         `include` pattern matches unrelated files", .0.display())]
     TooLarge(PathBuf),
     #[error("{0}: more than {MAX_FILES} files are included; use a narrower pattern")]
     TooManyFiles(Location),

@@ -105,7 +105,11 @@ pub fn demo(options: &DemoOptions, stop: &StopSignal) -> Result<bool> {
             });
         let tutorial_result = run_steps(DemoCluster::Tutorial, &mut pair, &mut report);
         for other in others {
-            report.add(other.join().unwrap_or_else(|_| bail!("the thread of a demo cluster panicked"))?);
+            report.add(
+                other.join().unwrap_or_else(|_| {
+                    bail!("a demo cluster crashed because of a bug in the demo; please report it")
+                })?,
+            );
         }
         tutorial_result
     })?;

@@ -20,7 +20,10 @@ pub fn stopped(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     let daemon = pair.alpha.alive()?;
     let from = Instant::now();
     daemon.signal(Signal::STOP)?;
-    report.print("  The service address expires on the frozen node before the standby takes over.");
+    report.print(
+        "  The frozen daemon stops renewing the service address, so the kernel removes it before the standby \
+         takes over.",
+    );
     report_failover(pair, report, from, "daemon frozen (deadtime 10 s)", DEADTIME_LIMIT)?;
 
     report.print("  The daemon resumes, and finds that it has lost the service address.");
@@ -45,8 +48,9 @@ pub fn filtered(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     report.quote(&pair.beta.command(&["status"])?.out);
     // Wait another deadtime, to show that no late failover follows.
     let until = Instant::now() + DEADTIME;
-    report
-        .wait(pair.stop(), "another deadtime to pass", WAIT_TIMEOUT, || Ok((Instant::now() >= until).then_some(())))?;
+    report.wait(pair.stop(), "another heartbeat timeout to pass", WAIT_TIMEOUT, || {
+        Ok((Instant::now() >= until).then_some(()))
+    })?;
     report.checked("no failover while the service address still responds", pair.holders.now()? == [pair.alpha.name()]);
 
     pair.cable.restore();

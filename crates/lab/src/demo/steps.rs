@@ -127,11 +127,12 @@ pub fn power(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     })?;
     report
         .print("  The serial link's carrier signal drops when the peer loses power, but not when it is busy or hangs.");
-    report.print("  The standby then probes the peer immediately, instead of waiting for deadtime (10 s).");
+    report
+        .print("  The standby then checks the peer immediately, instead of waiting for the heartbeat timeout (10 s).");
     let cut = pair.alpha.node.power_cut()?;
     report_failover(pair, report, cut, "power failure, with a serial link", POWER_FAILURE_LIMIT)?;
 
-    report.print("  The home node boots and starts its daemon.");
+    report.print("  The node that lost power boots and starts its daemon.");
     let on = Instant::now();
     pair.alpha.node.power_on()?;
     pair.alpha.start()?;
@@ -168,7 +169,7 @@ pub fn kill(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     })?;
     let cleaned = killed.elapsed();
     report.print(&format!("  The node released the service address and stopped Apache after {}.", seconds(cleaned)));
-    report.checked("the killed daemon's services stop before deadtime", cleaned < DEADTIME);
+    report.checked("the killed daemon's services stop before the peer's heartbeat timeout", cleaned < DEADTIME);
     report_failover(pair, report, killed, "daemon killed (deadtime 10 s)", DEADTIME_LIMIT)?;
 
     report.print("  The daemon is restarted.");
@@ -189,7 +190,7 @@ pub fn stop(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     check_clean_exit(&mut pair.beta, report)?;
     report.checked("the service address is released on both nodes", pair.holders.now()?.is_empty());
     let same = replays(&pair.alpha, report)? & replays(&pair.beta, report)?;
-    report.checked("the recordings of both nodes replay to the same decisions", same);
+    report.checked("replaying each node's recorded events gives the same failover decisions", same);
     Ok(())
 }
 

@@ -35,7 +35,7 @@ pub enum Error {
     NotReady,
     #[error("PostgreSQL did not answer within {} s", .0.as_secs())]
     Silent(Duration),
-    #[error("new connections wait for a lock on a system catalog")]
+    #[error("new connections wait for a lock on a system catalog. End the transaction or VACUUM FULL that holds it.")]
     LoginBlocked,
     #[error("PostgreSQL's socket {0} is gone. Restart PostgreSQL to recreate it.")]
     NoSocket(PathBuf),
@@ -45,9 +45,12 @@ pub enum Error {
     Connection(String),
     #[error("unexpected answer from PostgreSQL: {0}")]
     Decode(#[from] serde_json::Error),
-    #[error("pg_controldata does not show `{0}`")]
+    #[error("pg_controldata does not show `{0}`. Run it on the data directory, and check its output for errors.")]
     ControlField(&'static str),
-    #[error("the postmaster is gone, but other PostgreSQL processes remain")]
+    #[error(
+        "PostgreSQL's main process (the postmaster) is gone, but other PostgreSQL processes remain. See \
+         PostgreSQL's log for the cause."
+    )]
     Orphans,
     #[error("PostgreSQL processes survive SIGKILL. Check the disk, or reboot this node.")]
     Unkillable,
@@ -57,51 +60,74 @@ pub enum Error {
     RecoveryFailed(String),
     #[error("PostgreSQL cannot recover its data: WAL segment {0} is missing or incomplete")]
     Starved(String),
-    #[error("PostgreSQL did not apply {0} on reload. Remove it from pg_ctl.conf, and run `systole check`.")]
+    #[error(
+        "PostgreSQL did not apply Systole's value of {0}. Remove any override of that setting from pg_ctl.conf, \
+         and run `systole check`."
+    )]
     NotApplied(&'static str),
 
-    #[error("this node is not the primary")]
+    #[error("this node is not the primary. To see which node is, run `systole status`.")]
     NotPrimary,
     #[error("this node is the primary. Run this on the standby.")]
     IsPrimary,
-    #[error("this replica is incomplete. It has to rejoin the primary first, which systoled does automatically.")]
+    #[error(
+        "this replica is incomplete. Wait until systoled has synchronised it with the primary; `systole status` \
+         shows the progress."
+    )]
     Incomplete,
-    #[error("the data on this node are incomplete. They will be copied from the peer once it is the primary.")]
+    #[error(
+        "the data on this node are incomplete, so it cannot become the primary. Bring the peer up as the \
+         primary; Systole then copies its data here."
+    )]
     NothingToPromote,
     #[error(
-        "replay ends at {replayed}, but WAL was received up to {received}: promotion would lose commits. Bring the peer back, or restart PostgreSQL here to accept the loss."
+        "promotion would lose commits: WAL was received up to {received}, but replay ends at {replayed}. Bring \
+         the peer back, or restart PostgreSQL here to accept the loss."
     )]
     Unreplayed { replayed: Lsn, received: Lsn },
     #[error(
-        "the data here were replaced by older ones: they end at {end}, and the primary had reached {reached}. To restore a backup, run `systole replica remove` first."
+        "the data here were replaced by older ones (WAL position {end} instead of {reached}). If you are \
+         restoring a backup, run `systole replica remove` first."
     )]
     WentBack { end: Lsn, reached: Lsn },
     #[error(
         "the data here were replaced by another database. If that is intended, run `systole replica remove` first."
     )]
     OtherDatabase,
-    #[error("pg_wal has no segment for position {0}")]
+    #[error(
+        "pg_wal has no segment for position {0}. Check whether WAL files were deleted from PostgreSQL's data \
+         directory."
+    )]
     MissingWal(Lsn),
 
     #[error("cannot connect to PostgreSQL on {peer} ({host} port {port}): {cause}")]
     PeerUnreachable { peer: String, host: String, port: u16, cause: Box<Error> },
-    #[error("no address of {0} is known. Add a ucast line to ha.cf, or the name to /etc/hosts.")]
+    #[error(
+        "no address of {0} is known. Add `ucast INTERFACE ADDRESS` for that node to ha.cf, or add its name to \
+         /etc/hosts."
+    )]
     PeerUnknown(String),
     #[error("{0} has no password for the role systole")]
     NoPassword(PathBuf),
-    #[error("PostgreSQL on {0} is not the primary yet")]
+    #[error(
+        "PostgreSQL on {0} is not the primary yet, so this node cannot replicate from it. See `systole status` \
+         there."
+    )]
     PeerNotPrimary(String),
     #[error("the peer has PostgreSQL {peer}, this node {local}. Both need the same major version.")]
     VersionMismatch { local: u32, peer: u32 },
     #[error("replication does not start: {0}")]
     NotStreaming(String),
-    #[error("the primary does not have the WAL that a rewind needs")]
+    #[error("the primary lacks the WAL that pg_rewind needs")]
     NotRewindable,
     #[error("the {step} failed: {cause}")]
     Transfer { step: &'static str, cause: String },
     #[error("the primary has a tablespace in {0}. Create it here: install -d -o postgres -g postgres {0}")]
     TablespaceMissing(PathBuf),
-    #[error("{0} belongs to another cluster, and the primary has a tablespace there. Move it away.")]
+    #[error(
+        "the primary has a tablespace in {0}, but here that directory belongs to another cluster. Move that \
+         cluster's files elsewhere."
+    )]
     TablespaceOccupied(PathBuf),
     #[error(
         "a base backup needs {needed} in {path}, which has {free} free. Free some space, or back up and remove \
@@ -109,13 +135,16 @@ pub enum Error {
     )]
     NoRoom { path: PathBuf, needed: Bytes, free: Bytes },
 
-    #[error("the replication password comes from authkeys, and a crc key has no secret. See `systole keys --help`.")]
+    #[error(
+        "the crc key in authkeys has no secret to derive the replication password from. Replace it on both \
+         nodes with one key from `systole keygen`."
+    )]
     NoSecret,
     #[error("Nothing was changed. Fix the problems above, then run `systole replica setup` again.")]
     Preflight,
     #[error(
-        "{0}. Run `systole replica setup` on the peer first, with the same authkeys and port, and open that TCP \
-         port."
+        "{0}. Run `systole replica setup` on the peer first. Both nodes need the same authkeys and PostgreSQL \
+         port, and the firewall must allow that TCP port."
     )]
     HomeFirst(Box<Error>),
     #[error("{0}. The setup was undone.")]

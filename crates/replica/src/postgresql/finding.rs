@@ -7,17 +7,26 @@ use std::path::PathBuf;
 /// A problem that a check found, worded for the administrator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PgFinding {
-    #[error("a recovery target will stop replay. Remove the recovery_target setting and restart PostgreSQL.")]
+    #[error(
+        "a recovery target will stop WAL replay on the replica. Remove the recovery_target setting and restart \
+         PostgreSQL."
+    )]
     RecoveryTarget,
-    #[error("replay is paused. Run SELECT pg_wal_replay_resume() on the replica.")]
+    #[error("WAL replay is paused. Run SELECT pg_wal_replay_resume() on the replica.")]
     ReplayPaused,
-    #[error("replay is delayed. Remove recovery_min_apply_delay and reload PostgreSQL.")]
+    #[error("WAL replay is delayed on the replica. Remove recovery_min_apply_delay there and reload PostgreSQL.")]
     ReplayDelayed,
-    #[error("a query on the replica holds up replay. End it, or lower max_standby_streaming_delay.")]
+    #[error(
+        "a query on the replica holds up replay of the primary's changes. End the query, or lower \
+         max_standby_streaming_delay."
+    )]
     ReplayBlocked,
-    #[error("replay lags by more than {0}. Wait until it has caught up.")]
+    #[error("WAL replay lags by more than {0}. Wait until the replica has caught up.")]
     ReplayLag(protocol::Bytes),
-    #[error("{name} is {local} on the replica and {primary} on the primary. Raise it and restart the replica.")]
+    #[error(
+        "{name} is {local} on the replica and {primary} on the primary. Raise it to {primary} on the replica, \
+         and restart PostgreSQL there."
+    )]
     LimitTooLow { name: &'static str, local: u64, primary: u64 },
     #[error("the disk of {0} is almost full. Free some space.")]
     DiskFull(PathBuf),
@@ -35,30 +44,35 @@ pub enum PgFinding {
     )]
     NotSynchronous,
     #[error(
-        "several standbys are named systole, so commits may not wait for the peer. Change application_name on the others."
+        "several standbys are named systole, so commits may not wait for the peer. Change application_name on \
+         those that Systole does not manage."
     )]
     SeveralReplicas,
     #[error("{name} = {value} can lose committed rows. Set it to on ({origin}).")]
     NotDurable { name: String, value: String, origin: String },
     #[error("{0} makes PostgreSQL ignore corrupt data. Set it to off.")]
     HidesDamage(String),
-    #[error("{name} conflicts with the replication. Remove it from {place}.")]
+    #[error("{name} conflicts with the replication settings that Systole manages. Remove it from {place}.")]
     Conflict { name: String, place: ConfLocation },
-    #[error("PostgreSQL rejects {place} and could not restart: {error}. Fix that line.")]
+    #[error("PostgreSQL rejects {place}, so its next start would fail: {error}. Fix that line.")]
     InvalidLine { place: ConfLocation, error: String },
-    #[error("replication needs {0}. Change that setting.")]
+    #[error("replication needs {0}. Change that setting in postgresql.conf.")]
     Requires(&'static str),
     #[error(
         "PostgreSQL does not read {0}. Add include_dir = 'conf.d' to postgresql.conf, and run `systole replica \
          setup`."
     )]
     NotIncluded(PathBuf),
-    #[error("the role systole is missing, expires or lacks privileges. Run `systole replica setup` on the primary.")]
+    #[error(
+        "the PostgreSQL role systole is missing, has an expiry date or lacks privileges. Run `systole replica \
+         setup` on the primary."
+    )]
     RoleBroken,
-    #[error("the replica could not reconnect: {0}. Run `systole replica setup` on both nodes.")]
+    #[error("the replica would fail to reconnect to the primary: {0}. Run `systole replica setup` on both nodes.")]
     CannotReconnect(String),
     #[error(
-        "the primary cannot connect to {0}, so it could not rejoin after a failover. Open that TCP port on the replica."
+        "the primary cannot connect to {0}, which it must do to become the replica after a failover. Open that \
+         TCP port on the replica."
     )]
     PeerPortClosed(std::net::SocketAddr),
     #[error(
@@ -108,11 +122,14 @@ pub enum PgFinding {
         "the replication slot {0} does not move in a failover. Its client must create it again on the new primary."
     )]
     LocalSlot(String),
-    #[error("{0} changes at the next restart of PostgreSQL.")]
+    #[error("{0} changes at the next restart of PostgreSQL. Restart it when convenient.")]
     PendingRestart(String),
     #[error("{0} is being lowered. Restart PostgreSQL on the primary first, then on the replica.")]
     LimitLowered(&'static str),
-    #[error("Systole commented out {0}, which blocked a change of role. Fix or delete that line.")]
+    #[error(
+        "Systole commented out {0}, because it blocked a switch between primary and replica. Fix or delete that \
+         line."
+    )]
     DisabledLine(ConfLocation),
     #[error("all connection slots are taken. Shrink the clients' pools, or raise max_connections.")]
     ConnectionsFull,
@@ -133,15 +150,18 @@ pub enum PgFinding {
     NotPlainDirectory(PathBuf),
     #[error("the user postgres cannot write to {0}. Change its owner to postgres.")]
     NotWritable(PathBuf),
-    #[error("{0} is inside the data directory, which a base backup replaces. Move it out.")]
+    #[error(
+        "{0} is inside the data directory, and would be lost when Systole copies the database from the peer. \
+         Move it out."
+    )]
     InsideData(PathBuf),
-    #[error("{0} disables this cluster. Set it to `auto`.")]
+    #[error("{0} disables this PostgreSQL cluster. Change the start mode in that file to `auto`.")]
     ClusterDisabled(PathBuf),
-    #[error("the configuration is invalid: {0}")]
+    #[error("PostgreSQL's configuration is invalid, and must be corrected before it can start: {0}")]
     InvalidConfiguration(String),
     #[error(
-        "this cluster is a standby. Setup copies from the first node on the haresources line: put the node with \
-         the current data there, or promote PostgreSQL here."
+        "PostgreSQL here is a standby, but setup copies from this node, the first on the haresources line. Put \
+         the node with the current data first, or promote PostgreSQL here."
     )]
     InRecovery,
     #[error(

@@ -164,7 +164,7 @@ fn convert(cluster: &PgCluster, request: &VerbEnvironment, session: SqlSession) 
         needs_restart |= session.setting(name)? != cluster.value_at_start(name)?;
     }
     if needs_restart {
-        print("Restarting PostgreSQL. It stays writable on this node's own address.");
+        print("Restarting PostgreSQL. Afterwards, clients can still write to it at this node's own IP address.");
         restart(cluster, session)?;
     }
     Ok(())
@@ -206,7 +206,10 @@ pub fn remove(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     ServerRole::release(cluster)?;
     if request.is_current {
         process::reload(cluster);
-        print(format_args!("PostgreSQL {id} is a plain, writable cluster. Point clients at this node's own address."));
+        print(format_args!(
+            "PostgreSQL {id} is a plain, writable cluster again, without failover. Point clients at this node's \
+             own address instead of the service address."
+        ));
     } else {
         print(format_args!(
             "PostgreSQL {id} is stopped, and would start read-only. The current data are on {}.",

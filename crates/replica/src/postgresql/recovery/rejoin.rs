@@ -111,7 +111,9 @@ fn reuse_data(cluster: &PgCluster, request: &VerbEnvironment, peer: &PeerServer)
             Err(
                 error @ (Error::NotRewindable | Error::Transfer { .. } | Error::System(SystemError::Failed { .. })),
             ) => {
-                protocol::step(format_args!("falling back to a base backup: {error}"));
+                protocol::step(format_args!(
+                    "copying the whole database (base backup; no action needed), because {error}"
+                ));
                 Ok(Some(OldData::Discard))
             }
             Err(error) => Err(error),
@@ -126,7 +128,7 @@ fn replace_unrecoverable(cluster: &PgCluster, peer: &PeerServer, error: Error) -
     {
         return Err(error);
     }
-    protocol::step(format_args!("falling back to a base backup: {error}"));
+    protocol::step(format_args!("copying the whole database (base backup), because {error}"));
     let backup = Backup::take(cluster, peer, OldData::Preserve)?;
     // Try recovery once more before replacing the data: the cause, such as a full disk or a missing tablespace
     // directory, may have been fixed meanwhile.

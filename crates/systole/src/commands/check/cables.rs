@@ -52,14 +52,17 @@ impl SerialPortState {
             (None, Some(dcd), Some(dsr), Some(cts)) => {
                 let word = |up| if up { "up" } else { "down" };
                 let means = if dcd {
-                    "the cable appears to signal the peer's power state; to confirm, power off the peer once \
-                     and check that DCD goes down"
+                    "the cable appears to signal the peer's power state. To confirm, power off the peer once, \
+                     and check that DCD (carrier detect) goes down"
                 } else {
-                    "the peer is off or has not opened its serial port, or the cable does not carry DCD"
+                    "the peer is off or has not opened its serial port, or the cable lacks the carrier-detect \
+                     (DCD) wire. DCD only speeds up the detection of a power failure"
                 };
                 format!("DCD {}, DSR {}, CTS {}: {means}", word(dcd), word(dsr), word(cts))
             }
-            _ => "the port has no modem control lines, so it cannot signal a power failure of the peer".to_owned(),
+            _ => "the port has no modem control lines, so it cannot signal a power failure of the peer. \
+                 Heartbeats are not affected"
+                .to_owned(),
         };
         let tty = self.tty.display();
         let other = self.others.first().map_or_else(String::new, |other| {

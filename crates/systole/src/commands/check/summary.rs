@@ -61,7 +61,8 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
         text.extend(group.check_and_hook_settings().map(|setting| format!("          {setting}\n")));
         if let Some(follow) = &group.follow {
             text.push_str(&format!(
-                "          runs on the node where {follow} succeeds, regardless of its home node\n"
+                "          runs on the node where the check {follow} succeeds, even if that is not its \
+                 preferred (home) node\n"
             ));
         }
         if group.resources.iter().any(|r| r.options.warm == Some(true)) {

@@ -30,13 +30,14 @@ pub enum ClientError {
     NoDaemon { socket: PathBuf, error: io::Error },
     #[error("{} may only be used by root and the members of group haclient: run this with sudo", .socket.display())]
     Forbidden { socket: PathBuf },
-    #[error("systoled is running but does not answer within {} s; it may be suspended, or the machine overloaded", .after.as_secs())]
+    #[error("systoled is running but does not answer within {} s. Check whether the process is suspended or the \
+         machine is overloaded, then try again", .after.as_secs())]
     Timeout { after: Duration },
     #[error("the daemon closed the connection before it answered; check its log")]
     Closed,
     #[error("invalid response from the daemon ({0}); check that systole and systoled have the same version")]
     InvalidResponse(String),
-    #[error("the connection to the daemon failed: {0}")]
+    #[error("the connection to the daemon failed: {0}. Check that systoled is running, then try again")]
     Io(io::Error),
     #[error("refused: {0}")]
     Refused(String),
@@ -46,7 +47,7 @@ pub enum ClientError {
     NoStatus { why: String, silent: bool },
     #[error("the running daemon is an earlier version that does not support this request; run: systole restart")]
     Outdated,
-    #[error("this machine is a witness; run this command on a cluster node")]
+    #[error("this machine is a witness, which only votes and runs no services; run this command on a cluster node")]
     Witness(Vec<WitnessedPairStatus>),
 }
 

@@ -27,8 +27,8 @@ pub fn of_restart(paths: &Paths) -> anyhow::Result<RestartChanges> {
     match parsed.configuration {
         Some(configuration) => Ok(between(reload::read(&paths.run_dir).as_deref(), &configuration.groups)),
         None if denied => {
-            let why = "continuing without checking which services the configuration starts or stops, because only \
-                       root can read authkeys; for that check, use sudo next time";
+            let why = "cannot check which services will be started or stopped, because only root can read authkeys. \
+                 Continuing anyway; use sudo next time";
             Ok(RestartChanges { lines: vec![why.to_owned()], interrupts: Vec::new() })
         }
         None => {

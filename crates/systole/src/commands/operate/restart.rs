@@ -84,8 +84,8 @@ impl RestartPaths {
         if let Some(named) = &paths.config_dir {
             let named = named.display();
             return Err(refused(&format!(
-                "refused: the daemon reads its configuration from {reads}, not from {named}; copy the files \
-                 there first"
+                "refused: the daemon reads its configuration from {reads}, not from {named}. Copy the files to \
+                 {reads} first"
             )));
         }
         println!("the new daemon will read its configuration from {reads}, as set in its systemd unit");
@@ -120,8 +120,8 @@ fn restart_witness(now: &Paths, next: &Paths) -> ExitCode {
     let mut read = PairConfigs::below(next.config()).changes().into_iter();
     if let Some((directory, _)) = read.find(|(_, cluster)| matches!(cluster, Some(Err(_)))) {
         return refused(&format!(
-            "refused: the configuration in {} has errors, so this witness would stop serving that cluster; see \
-             systole check",
+            "refused: the configuration in {} has errors, so this witness could not vote for that cluster after \
+             a restart. To list the errors, run: systole check",
             directory.display()
         ));
     }
@@ -178,7 +178,7 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
                  reload --restart",
             );
         }
-        println!("this node is the standby for those groups, so nothing is restarted here");
+        println!("the affected services do not run on this node (the standby), so nothing is restarted here");
     }
     let code = restart_daemon(None, !arguments.no_wait, &now);
     if !arguments.no_wait {
@@ -207,7 +207,8 @@ fn new_unknown_fence_node(now: &Paths, next: &Paths) -> Option<String> {
 fn warn_about_peers(paths: &Paths) {
     for node in nodes(paths).filter(|node| node.same_configuration == Some(false)) {
         println!(
-            "{0} still uses a different configuration; copy this one there, then run on {0}: systole reload",
+            "{0} still uses a different configuration. Copy the changed files to {0}, then run there: systole \
+             reload",
             node.name
         );
     }

@@ -14,7 +14,7 @@ use systole_sim::rehearse::{LevelProposal, RehearsedLevel};
 use systole_types::level::{SafeguardEvidence, Safeguards, level};
 use systole_types::{LinkName, NodeName};
 
-const NO_LINK: &str = "no link between the nodes can carry heartbeats";
+const NO_LINK: &str = "no link between the nodes can carry heartbeats; check the interfaces named in ha.cf";
 
 /// Describes the protection level, its reason and how to raise it, followed by an empty line. The `idle` links do not
 /// work on this node and are not counted.
@@ -33,18 +33,23 @@ pub fn render_text(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> 
     };
     if !idle.is_empty() {
         let names: Vec<String> = idle.iter().map(|link| clean(&link.0, 200)).collect();
-        let fixed = once_fixed.map(|number| format!(" Once that is fixed, the level is {number}.")).unwrap_or_default();
+        let fixed = once_fixed
+            .map(|number| format!(" Once those links work, the protection level is {number}."))
+            .unwrap_or_default();
         text.push_str(&format!(
-            "Links not counted because they cannot carry heartbeats: {}.{fixed}\n",
+            "The protection level ignores these links, because they cannot carry heartbeats: {}.{fixed}\n",
             names.join(", ")
         ));
     }
     if safeguards.relies_on_fences() {
         text.push_str(
-            "This assumes that the fence devices pass their tests. `systole status` shows the current level.\n",
+            "This protection level assumes that the fence devices pass `systole fence test`. `systole status` \
+             shows the current level.\n",
         );
     } else if safeguards.fences {
-        text.push_str("The fence devices are not counted: they raise the protection level for shared disks only.\n");
+        text.push_str(
+            "The fence devices do not raise this cluster's protection level, because it has no shared disk.\n",
+        );
     }
     text + "\n"
 }
@@ -86,7 +91,7 @@ pub fn from_files(paths: &Paths, node: &NodeName, faults: LevelFaults) -> anyhow
     let parsed = systole_config::read(&sources, &HostFacts { uname: node.to_string(), ..facts });
     let configuration = parsed.configuration.context("the configuration cannot be read; run `systole check`")?;
     if running::uses_current_configuration(paths) == Some(false) {
-        bail!("the configuration has changed since the daemon started");
+        bail!("the configuration has changed since the daemon started; to apply it, run `systole reload`");
     }
     ProtectionLevel::of(&configuration.safeguards(), faults).context(NO_LINK)
 }

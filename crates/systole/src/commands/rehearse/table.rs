@@ -181,8 +181,11 @@ pub(super) fn of_level(level: &RehearsedLevel, proposal: Option<&LevelProposal>)
         _ => writeln!(text, "Risk: {because}."),
     };
     if level.lacks_witness {
-        let _ =
-            writeln!(text, "A witness prevents a split brain during a partition. Add one line to ha.cf: {WITNESS}.");
+        let _ = writeln!(
+            text,
+            "A witness (a tie-breaking third vote) prevents a split brain when the nodes lose contact. Add \
+                 one line to ha.cf: {WITNESS}."
+        );
     }
     match proposal {
         Some(proposal) => text.push_str(&raise(proposal)),
@@ -203,7 +206,10 @@ fn raise(LevelProposal { line, expire, level }: &LevelProposal) -> String {
         )
     };
     let local_link = line.as_ref().map(second);
-    let expire = expire.then(|| "enable address expiry (`#@ expire on`, the default)".to_owned());
+    let expire = expire.then(|| {
+        "let the service addresses expire when the daemon dies or hangs (`#@ expire on` in ha.cf, the default)"
+            .to_owned()
+    });
     let both: Vec<String> = expire.into_iter().chain(local_link).collect();
     format!("To raise it: {}. That gives level {level}.\n", both.join(", and "))
 }

@@ -262,7 +262,10 @@ fn check_says_what_expire_off_costs() {
     let text = level::render_text(&systole_config::read(&sources, &facts).configuration.unwrap(), &Default::default());
     assert!(text.starts_with("Protection level 0 of 4: a network fault can cause"), "{text}");
     assert!(text.contains("Risk: if the daemon on alpha is killed, the address of"), "{text}");
-    assert!(text.contains("To raise it: enable address expiry (`#@ expire on`"), "{text}");
+    assert!(
+        text.contains("To raise it: let the service addresses expire when the daemon dies or hangs (`#@ expire on`"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -274,7 +277,7 @@ fn check_advises_to_repair_a_link_rather_than_to_add_one() {
     let down = [systole_types::LinkName("/dev/ttyS0".into())].into();
     let text = level::render_text(&parsed.configuration.unwrap(), &down);
     assert!(text.starts_with("Protection level 0 of 4") && !text.contains("bcast"), "{text}");
-    assert!(text.contains("/dev/ttyS0. Once that is fixed, the level is 2."), "{text}");
+    assert!(text.contains("/dev/ttyS0. Once those links work, the protection level is 2."), "{text}");
 }
 
 #[test]

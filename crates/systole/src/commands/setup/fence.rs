@@ -74,24 +74,31 @@ fn test(name: &str, confirmed: Option<bool>, paths: &Paths) -> Result<String> {
     let mut failed = asked.len() - good.len();
     match confirmed {
         _ if good.is_empty() => {
-            return Err(anyhow!("no working fence device was found for {node}; nothing was switched"));
+            return Err(anyhow!(
+                "no working fence device was found for {node}, so nothing was switched off. Check the device, \
+                 and its `#@ fence` line in ha.cf"
+            ));
         }
         None => {}
         Some(false) if !std::io::stdin().is_terminal() => {
             bail!(
-                "nothing was switched: cannot ask for confirmation without a terminal; in a script, use --yes or --ask-only"
+                "nothing was switched off, because there is no terminal to ask for confirmation. Use --yes to \
+                 power the node off, or --ask-only to query its power state"
             );
         }
-        Some(false) if !drill::confirm(&trial.question()) => bail!("cancelled; nothing was switched"),
+        Some(false) if !drill::confirm(&trial.question()) => bail!("cancelled; nothing was switched off"),
         Some(_) => failed += trial.switch_each(&good)?,
     }
     match (failed, confirmed) {
-        (0, None) => Ok("Nothing was switched.".to_owned()),
+        (0, None) => Ok("Nothing was switched off.".to_owned()),
         (0, Some(_)) => Ok(format!(
             "Passed. To test the other direction, run on {node}: systole fence test {}",
             configuration.core.me
         )),
-        _ => Err(anyhow!("{failed} of the {} fence devices of {node} failed", asked.len())),
+        _ => Err(anyhow!(
+            "{failed} of the {} fence devices of {node} failed. Fix the errors above, then repeat the test",
+            asked.len()
+        )),
     }
 }
 
@@ -206,13 +213,16 @@ impl FenceTestRun<'_> {
             FenceTestResult::Passed => Ok(format!("{node} is off after {took}, and its heartbeats have stopped")),
             FenceTestResult::Never => Ok(format!(
                 "{node} is off after {took}, but sent no heartbeats before, so check that the right machine \
-                 lost power. The test is only recorded while systoled runs on both nodes"
+                 lost power. This does not count as a pass. Repeat the test with systoled running on both nodes"
             )),
         };
         let off = print_result(device, message) & self.record(device, result);
         std::thread::sleep(rest.saturating_duration_since(Instant::now()));
         // Power on even after a failure, because the device may have switched something off.
-        let on = self.runtime.block_on(device.on()).map_err(|why| anyhow!("{node} may still be off: {why}"));
+        let on = self
+            .runtime
+            .block_on(device.on())
+            .map_err(|why| anyhow!("{node} may still be off: {why}. Check it, and power it on by hand if necessary"));
         print_result(device, on.map(|message| format!("{node} {message}"))) && off
     }
 

@@ -178,18 +178,21 @@ pub fn describe_timeout(verdict: TimeoutReason) -> &'static str {
             "fast failure detection: a direct cable lost its signal, and the host does not respond"
         }
         TimeoutReason::HostProbeFailed => "fast failure detection: the host stopped answering probes",
-        TimeoutReason::Off => "failover waits for deadtime, because fastdead is off",
+        TimeoutReason::Off => "failover waits for deadtime, because fast failure detection (`fastdead`) is off",
         TimeoutReason::NoUse => "deadtime",
         TimeoutReason::Deaf => "failover waits for deadtime, because the peer does not receive our heartbeats",
         TimeoutReason::Restarting => "the peer announced a daemon restart",
         TimeoutReason::Unread => "failover waits for deadtime, because heartbeats from the peer are being rejected",
-        TimeoutReason::Learning => "failover waits for deadtime, until heartbeats have been measured for a day",
-        TimeoutReason::NotEarlier => {
-            "failover waits for deadtime, because the measured heartbeat gaps allow no shorter timeout"
+        TimeoutReason::Learning => {
+            "failover waits for deadtime; a shorter timeout needs a day of heartbeat measurements first"
         }
-        TimeoutReason::OneLink => "failover waits for deadtime, because fewer than two links are stable",
+        TimeoutReason::NotEarlier => {
+            "failover waits for deadtime, because heartbeats arrive too irregularly for a shorter timeout"
+        }
+        TimeoutReason::OneLink => "failover waits for deadtime, because a shorter timeout needs two stable links",
         TimeoutReason::Unwitnessed => {
-            "failover waits for deadtime, because all links may share one switch and no ping node answers"
+            "failover waits for deadtime: all links may share one switch, and no `ping` host from ha.cf answers \
+             to rule out a switch failure"
         }
     }
 }
@@ -200,8 +203,7 @@ fn describe_host_probe(host_probe: HostProbeStatus, verbose: bool) -> String {
         Some(HostProbeProtocol::Icmp) => "ICMP",
         Some(HostProbeProtocol::Arp) => "ARP (ping gets no answer)",
         None => {
-            return "no host probe: the node answers neither ping nor ARP on a shared network, so these cannot \
-                    speed up failure detection"
+            return "answers neither ping nor ARP on a shared network, so these cannot speed up failure detection"
                 .to_owned();
         }
     };
@@ -212,10 +214,13 @@ fn describe_host_probe(host_probe: HostProbeStatus, verbose: bool) -> String {
     };
     match host_probe.verdict_ms {
         Some(ms) => format!(
-            "host probe by {by}: declared dead after {} without a reply, if a neighbour still answers{gap}",
+            "also monitored by {by}, and declared dead after {} without a reply if another host on the network \
+             still answers{gap}",
             exact(ms)
         ),
-        None => format!("host probe by {by}: would detect a dead node no faster than deadtime{gap}"),
+        None => {
+            format!("also monitored by {by}, but that would detect a failure no sooner than the heartbeat timeout{gap}")
+        }
     }
 }
 
@@ -250,7 +255,11 @@ fn failure_detection(out: &mut String, node: &NodeStatus, StatusStyle { colour, 
 pub fn deadtime_advice(node: &NodeStatus) -> Option<String> {
     node.last_beat_ms?;
     let better = exact(node.silence.as_ref()?.better_deadtime_ms?);
-    Some(format!("the measured heartbeat gaps of {} suggest `deadtime {better}` in ha.cf", node.name))
+    Some(format!(
+        "the measured heartbeat gaps of {} suggest a different heartbeat timeout; set `deadtime {better}` in \
+         ha.cf on all nodes",
+        node.name
+    ))
 }
 
 /// Formats a duration in the syntax of ha.cf.

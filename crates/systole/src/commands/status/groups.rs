@@ -182,11 +182,11 @@ fn replica(out: &mut String, group: &GroupStatus, colour: bool) {
         (false, _) => paint(replica_state(replication), RED, colour),
     };
     let grant = match (&replication.right, replication.arbiter) {
-        (Some(node), _) => format!("{node} may run standalone"),
-        (None, GrantArbiter::Witness(_)) => "running standalone requires the witness's approval".to_owned(),
-        (None, GrantArbiter::Fence) => "running standalone requires fencing the peer".to_owned(),
-        (None, GrantArbiter::Silence) => "either node may run standalone".to_owned(),
-        (None, GrantArbiter::Nobody) => "neither node may run standalone".to_owned(),
+        (Some(node), _) => format!("{node} may commit without its replica"),
+        (None, GrantArbiter::Witness(_)) => "committing without the replica requires the witness's approval".to_owned(),
+        (None, GrantArbiter::Fence) => "committing without the replica requires fencing the peer".to_owned(),
+        (None, GrantArbiter::Silence) => "either node may commit without its replica".to_owned(),
+        (None, GrantArbiter::Nobody) => "neither node may commit without its replica".to_owned(),
     };
     let problem = replication.trouble.as_ref().map(|why| format!("; {}", clean(why, 700))).unwrap_or_default();
     let _ = writeln!(

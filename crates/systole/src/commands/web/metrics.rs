@@ -65,7 +65,11 @@ fn findings(page: &mut MetricsWriter, status_report: &StatusReport) {
         *all.entry(finding.about.identifier()).or_default() |= u8::from(!finding.remark);
     }
     let all = all.iter().map(|(about, weight)| (vec![("about", about.as_str())], *weight));
-    page.gauge("systole_finding", "A problem found on this node: 1 needs attention, 0 is informational", all);
+    page.gauge(
+        "systole_finding",
+        "A problem found on this node, named by the about label: 1 if it needs attention, 0 if it is informational",
+        all,
+    );
 }
 
 fn fences(page: &mut MetricsWriter, status_report: &StatusReport) {
@@ -83,7 +87,8 @@ fn safeguards(page: &mut MetricsWriter, status_report: &StatusReport) {
     });
     page.gauge(
         "systole_safeguard_healthy",
-        "1 while this quorum, fence device, replica, service or standby has passed a recent check",
+        "1 if a component that failover depends on passed a recent check, otherwise 0. The kind label says \
+         which: quorum, fence device, replica, service or standby",
         all,
     );
 }
@@ -163,7 +168,8 @@ fn peers(page: &mut MetricsWriter, status_report: &StatusReport) {
         status_report.status.quorum.iter().map(|quorum| (Vec::new(), u8::from(quorum.rule == QuorumRule::Majority)));
     page.gauge(
         "systole_third_voice_counts",
-        "1 while the quorum is active; absent without a witness or third node",
+        "1 while failover is decided by majority vote (quorum), otherwise 0; absent without a witness or third \
+         node",
         counts,
     );
     page.gauge(
@@ -192,8 +198,8 @@ fn tallies(page: &mut MetricsWriter, status_report: &StatusReport) {
     page.kind(
         name,
         "histogram",
-        "Duration of takeovers by this node: from the failed node's last heartbeat (in a switchover, from the \
-         decision to start) until the group ran",
+        "Time until a group ran on this node, counted from the failed node's last heartbeat in a failover, or \
+         from the decision to start it in a switchover",
     );
     for (group, counters) in &known {
         let mut sum = 0;

@@ -26,11 +26,11 @@ struct DecisionEvent<'a> {
 /// The reason why no current status is available.
 #[derive(Debug, thiserror::Error)]
 pub enum StatusError {
-    #[error("the daemon's heart process is not responding")]
+    #[error("the daemon's heart process is not responding. It sends the heartbeats; check the log of systoled")]
     Stale,
-    #[error("the daemon does not answer")]
+    #[error("the daemon does not answer; check the log of systoled")]
     Timeout,
-    #[error("the status request was aborted")]
+    #[error("the status request was aborted; try again")]
     Aborted,
     #[error(transparent)]
     Client(ClientError),

@@ -48,7 +48,7 @@ pub fn paused<T>(pair: &TestPair, meanwhile: impl FnOnce(Instant) -> T) -> T {
 fn power_cut(times: &str, protocol: &str) -> Duration {
     let mut pair = probing_pair(times, NETWORK, protocol);
     let output = pair.beta.systole(&["status", "--verbose"]).out;
-    assert!(output.contains(&format!("host probe by {}", protocol.to_uppercase())), "{output}");
+    assert!(output.contains(&format!("also monitored by {}", protocol.to_uppercase())), "{output}");
     let from = pair.alpha.power_cut();
     let outage = taken_over(&pair, from);
     pair.assert_single_holder(from);

@@ -235,7 +235,7 @@ fn broken_device_shows_in_status_and_passes_its_test_after_repair() {
     rack.pair.write("token", "hunter2\n", 0o600);
     for (words, expected, text) in [
         ("alpha --yes", 1, "is this machine"),
-        ("beta", 1, "cannot ask for confirmation"),
+        ("beta", 1, "no terminal to ask for confirmation"),
         ("BETA --ask-only", 0, "beta is on"),
     ] {
         let (code, output) = rack.systole(&format!("fence test {words}"));
@@ -243,7 +243,7 @@ fn broken_device_shows_in_status_and_passes_its_test_after_repair() {
     }
     rack.wait("a good test", |rack| fence(&rack.pair.alpha)["tested_ms"].is_u64());
     let (_, checked) = rack.systole("check");
-    assert!(checked.contains("they raise the protection level for shared disks only"), "{checked}");
+    assert!(checked.contains("protection level, because it has no shared disk"), "{checked}");
     let (code, output) = rack.systole("fence test beta --yes");
     assert!(code == Some(0) && output.contains("its heartbeats have stopped"), "{output}");
     // Alpha's daemon may also have powered beta off, because beta's heartbeats stopped during the fence test.

@@ -147,7 +147,7 @@ fn refused_apply_changes_nothing() {
         |expected: &[&str]| pair.fails(ALPHA, "systole apply", &[expected, &["Nothing was changed"]].concat());
     for (file, edit, expected) in [
         ("ha.cf", "s/deadtime/deadtme/", "unknown directive"),
-        ("ha.cf", "1i udpport 700", "partition the cluster"),
+        ("ha.cf", "1i udpport 700", "the nodes could lose contact"),
         ("ha.cf", "$a ucast eth0 192.168.1.1", "this node has its own"),
         ("haresources", "s/systemd:/systemd:mail.service &/", "--restart"),
     ] {
@@ -243,7 +243,11 @@ fn options_allow_a_restart_and_replace_the_lines_of_the_peer() {
 #[test]
 fn service_address_changes_in_two_steps_so_that_the_service_never_runs_twice() {
     let pair = SystemdPair::start("");
-    pair.fails(ALPHA, "sed -i 's/236/238/; s/alpha/beta/' haresources; systole apply", &["could run on two nodes"]);
+    pair.fails(
+        ALPHA,
+        "sed -i 's/236/238/; s/alpha/beta/' haresources; systole apply",
+        &["could briefly run on two nodes"],
+    );
     pair.sh(ALPHA, "sed -i 's,beta,& 192.168.1.236/24/eth0,' haresources; systole apply");
     pair.sh(ALPHA, "sed -i 's, 192.168.1.236/24/eth0,,' haresources; systole apply; systemctl is-active shop");
     assert_eq!(pair.sh(ALPHA, "ip address | grep -o '192.168.1.23.'"), "192.168.1.238\n");

@@ -68,7 +68,7 @@ fn failed_init_and_join_name_the_cause_and_change_nothing() {
         ("beta 192.168.1.100 apache2", "in use by the machine"),
         ("beta 192.168.1.236 apache2 no-such-unit", "no-such-unit"),
         ("beta 192.168.1.236 apache2 --config-dir /srv", "service uses /etc/ha.d"),
-        ("beta 192.168.1.236 apache2 --witness dir:/mnt/absent/ha", "is it mounted"),
+        ("beta 192.168.1.236 apache2 --witness dir:/mnt/absent/ha", "Check that the share is mounted"),
     ] {
         is_refused(alpha, &format!("systole init {arguments}"), reason);
     }

@@ -75,7 +75,7 @@ fn ssh_directory_is_set_up_by_one_command_and_prevents_split_brain() {
 fn unshared_directories_with_the_same_path_give_no_quorum() {
     let (mut pair, _pi) = pair_and_third_host(TIMES, "#@ witness dir:/var/nas");
     for member in pair.both() {
-        assert_command(member, &["witness", "setup"], 0, "It is on a local disk");
+        assert_command(member, &["witness", "setup"], 0, "The directory is on a local disk");
     }
     pair.up();
     wait_for_quorum_rule(&pair, "pair");

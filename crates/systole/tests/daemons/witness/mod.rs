@@ -140,7 +140,12 @@ fn witness_daemon_prevents_split_brain() {
     wait_for_status(&pair, &pair.alpha, 0, "Quorum: 3 of 3 votes (2 needed); witness pi sees both nodes");
     assert_command(&pair.beta, &["check"], 0, "Protection level 3 of 4: no partition causes a split brain");
     wait_for_status(&pair, &pi, 0, "This machine is a witness: it sees every node");
-    assert_command(&pi, &["standby"], 1, "this machine is a witness; run this command on a cluster node");
+    assert_command(
+        &pi,
+        &["standby"],
+        1,
+        "this machine is a witness, which only votes and runs no services; run this command on a cluster node",
+    );
     assert_no_split_brain(&pair);
     assert!(
         pi.daemon_log().contains("voted to exclude alpha from the quorum at the request of beta"),
@@ -200,7 +205,7 @@ fn node_without_quorum_waits_for_an_operator_after_a_restart() {
 fn witness_is_added_and_removed_without_an_outage() {
     let (mut pair, mut pi) = pair_and_third_host(TIMES, "");
     pair.up();
-    assert_command(&pair.alpha, &["check"], 0, "A witness prevents a split brain during a partition");
+    assert_command(&pair.alpha, &["check"], 0, "A witness (a tie-breaking third vote) prevents a split brain");
     let from = Instant::now();
     let line = format!("#@ witness pi {THIRD}\n");
     pair.edit(|text| format!("{text}{line}"));

@@ -101,14 +101,14 @@ fn read(args: &[String]) -> anyhow::Result<(HeartbeatAction, Vec<&'static str>)>
                     continue;
                 }
                 'M' => bail!(
-                    "-M is not supported: Systole always manages resources; to pause that, run: systole \
-                     maintenance on"
+                    "-M is not supported, because Systole always manages resources. To pause restarts and \
+                     failover, run: systole maintenance on"
                 ),
-                'R' | 'C' => bail!("-{letter} is not supported: Heartbeat used it to restart itself"),
+                'R' | 'C' => bail!("-{letter} is not supported. To restart the daemon, run: systole restart"),
                 other => bail!("unknown option -{other}"),
             };
             if act.is_some_and(|before| before != wanted) {
-                bail!("these options cannot be combined");
+                bail!("these options cannot be combined; give one action at a time");
             }
             act = Some(wanted);
         }

@@ -128,7 +128,11 @@ fn ready(mut child: Child, mut stderr: File, paths: &Paths) -> std::io::Result<E
         }
         if Instant::now() >= until {
             let seconds = START_TIMEOUT.as_secs();
-            eprintln!("heartbeat: process {} runs, but is not ready after {seconds} s; its log says why", child.id());
+            eprintln!(
+                "heartbeat: process {} runs, but is not ready after {seconds} s. Check the daemon's log for the \
+                 cause",
+                child.id()
+            );
             return Ok(ExitCode::SUCCESS);
         }
         std::thread::sleep(POLL_INTERVAL);

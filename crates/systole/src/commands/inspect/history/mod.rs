@@ -97,7 +97,7 @@ pub fn remarks(histories: &NodeHistories) -> impl Iterator<Item = String> {
         NodeHistory::Received { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS => {
             let by = ahead_ms.unsigned_abs() / 1000;
             let way = if *ahead_ms > 0 { "ahead of" } else { "behind" };
-            Some(format!("the clock of {node} is {by} s {way} ours"))
+            Some(format!("the clock of {node} is {by} s {way} ours; check NTP on both nodes"))
         }
         NodeHistory::Received { .. } => None,
     })

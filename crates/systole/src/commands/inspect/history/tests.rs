@@ -50,7 +50,10 @@ fn causal_order_takes_precedence_over_timestamps() {
         ]
     );
     let text = page(&histories, &lines);
-    assert!(text.contains("the clock of beta is 600 s ahead of ours\n") && text.contains("\n~ "), "{text}");
+    assert!(
+        text.contains("the clock of beta is 600 s ahead of ours; check NTP on both nodes\n") && text.contains("\n~ "),
+        "{text}"
+    );
 }
 
 #[test]

@@ -53,7 +53,7 @@ fn takeover_is_explained_with_stage_times() {
 IPaddr2::192.168.1.236/24/eth0:0 runs here, on alpha (for 2 h 5 min): beta is silent on all links.
 
   Taken over from beta DATE: beta is silent on all links.
-  beta was declared dead after 2.0 s without a heartbeat (failover waits for deadtime, until heartbeats have been measured for a day).
+  beta was declared dead after 2.0 s without a heartbeat (failover waits for deadtime; a shorter timeout needs a day of heartbeat measurements first).
   Refused before that, DATE: service alive.
          0.0 ms             last heartbeat received from beta
       2000.0 ms    +2000.0  beta declared dead

@@ -22,7 +22,11 @@ pub fn stale_warning(age_ms: u64) -> String {
     if age_ms < 2000 {
         return String::new();
     }
-    format!("The daemon's heart process is not responding; this information is {} old.\n\n", span(age_ms))
+    format!(
+        "The daemon's heart process is not responding; this information is {} old. That process sends the \
+         heartbeats. Check the log of systoled.\n\n",
+        span(age_ms)
+    )
 }
 
 /// Explains the state and the latest decisions of one group.
@@ -66,7 +70,7 @@ pub fn group(
         let _ = writeln!(out, "  ! {}", clean(&finding.text, LONG));
     }
     let Some(group_decisions) = group_decisions else {
-        return out + "  This node has made no decision about the group since the daemon started.\n";
+        return out + "  This node has made no decision to start or stop the group since the daemon started.\n";
     };
     refusals(&mut out, "Refused since the last change", &group_decisions.refused);
     // Show the latest start and the latest stop.

@@ -27,8 +27,12 @@ impl ConfigFile {
     /// Reads the file and the daemon's copy of it.
     pub fn read(paths: &Paths, name: &'static str) -> anyhow::Result<ConfigFile> {
         let source = keys::source(&paths.config().join(name))?;
-        let running = accepted::text(&paths.state_dir, name)
-            .with_context(|| format!("the daemon has saved no copy of {name} to roll back to; see its log"))?;
+        let running = accepted::text(&paths.state_dir, name).with_context(|| {
+            format!(
+                "the daemon has saved no copy of {name}, so a failed change could not be rolled back. See the \
+                 log of systoled for the cause"
+            )
+        })?;
         let path = fs::canonicalize(&source.path)?;
         Ok(ConfigFile { name, path, mode: source.mode, on_disk: source.text.to_vec(), running })
     }
@@ -67,7 +71,11 @@ impl FileChange {
     /// Fails if the file was edited after it was checked.
     pub fn ensure_unchanged(&self) -> anyhow::Result<()> {
         let unchanged = fs::read(&self.file.path).is_ok_and(|text| text == self.file.on_disk);
-        ensure!(unchanged, "{} was edited after the check", self.file.path.display());
+        ensure!(
+            unchanged,
+            "{} was edited after the check. Finish editing, then run `systole apply` again",
+            self.file.path.display()
+        );
         Ok(())
     }
 
@@ -98,7 +106,9 @@ impl FileChange {
     fn save_edit(&self, report: &mut Vec<String>) -> anyhow::Result<()> {
         let path = &self.file.path;
         let mut names = (1..u32::MAX).map(|number| path.with_added_extension(format!("edited-{number}")));
-        let saved = names.find(|name| name.symlink_metadata().is_err()).context("too many saved edits")?;
+        let saved = names
+            .find(|name| name.symlink_metadata().is_err())
+            .context("too many saved edits; delete the *.edited-NUMBER files next to ha.cf")?;
         fs::hard_link(path, &saved)
             .or_else(|_| fs::copy(path, &saved).map(drop))
             .with_context(|| format!("cannot create {}", saved.display()))?;

@@ -32,7 +32,9 @@ pub fn wait_for_node(paths: &Paths, before: &ClusterStatus) -> anyhow::Result<()
     };
     let status = settle(paths, before, ChangedNodes::Local, |status| lost_peer(status).is_none())?;
     match lost_peer(&status) {
-        Some(peer) => bail!("{peer} no longer receives this node's heartbeats"),
+        Some(peer) => {
+            bail!("{peer} no longer receives this node's heartbeats. Check the links and the UDP port in the new ha.cf")
+        }
         None => Ok(()),
     }
 }
@@ -75,7 +77,11 @@ fn settle(
         ensure_no_new_failure(before, &status, changed)?;
         let complete = is_complete(&status);
         if let Some(group) = status.groups.iter().find(|group| is_busy(group) && was_steady(group)) {
-            ensure!(started.elapsed() < SERVICE_TIMEOUT, "{} is still starting or stopping", group.label());
+            ensure!(
+                started.elapsed() < SERVICE_TIMEOUT,
+                "{} is still starting or stopping, and `systole apply` has timed out. To see why, run: systole why",
+                group.label()
+            );
             last_busy = Instant::now();
         } else if complete || last_busy.elapsed() >= RESPONSE_TIMEOUT {
             return Ok(status);

@@ -76,7 +76,8 @@ impl Installation {
         retry(RELOAD_TIMEOUT, || self.has_previous_daemon(), || self.reload(self.may_restart_services))?;
         ensure!(
             running::uses_current_configuration(&self.paths) == Some(true),
-            "the daemon did not accept the new files, or could not save its copy of them; see its log"
+            "the daemon did not confirm that it uses the new configuration. See the log of systoled on that \
+             node for the cause"
         );
         health::wait_for_node(&self.paths, before)
     }

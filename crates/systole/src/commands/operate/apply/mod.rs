@@ -56,7 +56,8 @@ pub fn run(arguments: &ApplyArgs, paths: &Paths) -> ExitCode {
 }
 
 fn apply(arguments: &ApplyArgs, paths: &Paths, status: &ClusterStatus) -> anyhow::Result<&'static str> {
-    let _lock = local::lock(paths, "command.lock")?.context("another `systole apply` is running on this node")?;
+    let _lock = local::lock(paths, "command.lock")?
+        .context("another `systole apply` is running on this node; wait until it has finished")?;
     let mut participants = Participants::new(paths, status.node.clone());
     let mut changed = match check_everywhere(&mut participants, arguments, paths, status) {
         Ok(changed) => changed,
@@ -93,7 +94,10 @@ fn apply(arguments: &ApplyArgs, paths: &Paths, status: &ClusterStatus) -> anyhow
     }
     let committed = participants.commit(&changed);
     participants.release();
-    committed.context("a node may return to the previous configuration; see `systole diff`, and apply again")?;
+    committed.context(
+        "the change was not confirmed on every node, so one may return to the previous configuration. Check \
+         with `systole diff`, and run `systole apply` again. Cause",
+    )?;
     Ok("All nodes run with the new configuration.")
 }
 
@@ -108,7 +112,8 @@ fn check_everywhere(
         status.nodes.iter().find(|node| !node.me && (node.state == NodeState::Dead || node.systole.is_none()))
     {
         bail!(
-            "{} is dead or unreachable. To change only this node, run `systole reload`, and apply when the peer is back",
+            "{} is dead or unreachable. Run `systole apply` again when it is back. To change only this node \
+             now, run `systole reload`",
             peer.name
         );
     }
@@ -137,7 +142,7 @@ fn check_everywhere(
         match phase {
             ApplyPhase::Checked => changed.push(node.clone()),
             ApplyPhase::UpToDate => {}
-            _ => bail!("the check failed on {node}"),
+            _ => bail!("the check failed on {node}. Fix the problems above, then run `systole apply` again"),
         }
     }
     Ok(changed)

@@ -113,7 +113,11 @@ impl<'a> Participants<'a> {
     }
 
     fn expect(&mut self, node: &NodeName, step: &ApplyStep, phase: ApplyPhase) -> anyhow::Result<()> {
-        ensure!(self.run(node, step)? == phase, "{node} lost contact with this command, and has rolled back");
+        ensure!(
+            self.run(node, step)? == phase,
+            "{node} lost contact with this command, and has rolled back. Check the network, then run `systole \
+             apply` again"
+        );
         Ok(())
     }
 
@@ -136,11 +140,14 @@ impl<'a> Participants<'a> {
             std::thread::sleep(POLL_INTERVAL);
         }
         // Forget the node, so that the rollback of the others does not wait for it again.
-        ensure!(self.tokens.remove(node).is_none(), "{node} has stopped answering");
+        ensure!(
+            self.tokens.remove(node).is_none(),
+            "{node} has stopped answering. Check that systoled runs there, and that the node is reachable"
+        );
         ensure!(!has_answered, "{node} did not become ready; see the log of systoled there");
         bail!(
-            "{node} does not answer on any network link: it is down, does not encrypt its heartbeats, or runs a \
-             version without `systole apply`"
+            "{node} does not answer on any network link. Check that it is up, that its version has `systole \
+             apply`, and that it encrypts its heartbeats (a `sealed` key in authkeys)"
         )
     }
 

@@ -63,7 +63,11 @@ fn serve(paths: &Paths) -> anyhow::Result<()> {
             }
             (Ok(ParticipantEvent::JobDone(phase, report)), Some(open)) => open.transaction.finish_job(phase, report),
             (Err(_), Some(open)) if !open.transaction.has_ended() => {
-                eprintln!("systole apply: lost contact with the command on {}; undoing its change", open.origin);
+                eprintln!(
+                    "systole apply: lost contact with the command on {}, so this node returns to its previous \
+                     configuration. Run `systole apply` there again",
+                    open.origin
+                );
                 open.transaction.abort();
             }
             _ => return Ok(()),

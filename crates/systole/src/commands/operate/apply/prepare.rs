@@ -81,7 +81,10 @@ fn file_changes(
     let mut text = upload.ha_cf;
     if !options.overwrite {
         let adapted = adapt_ha_cf(&upload.base_ha_cf, &text, &ha_cf.running).map_err(|conflict| {
-            anyhow!("{conflict}; edit and reload each node, or add --overwrite if the new lines suit all nodes")
+            anyhow!(
+                "{conflict}. Edit ha.cf and run `systole reload` on each node, or add --overwrite if the new \
+                 lines suit all nodes"
+            )
         })?;
         report.extend(adapted.kept.iter().map(|directive| format!("keeps its own `{directive}` lines")));
         text = adapted.text;
@@ -109,8 +112,8 @@ fn ensure_nodes_stay_connected(before: &Configuration, after: &Configuration) ->
     let stays = |link: &LinkConfig| link.device().is_some() && after.links.contains(link);
     ensure!(
         before.core.nodes.len() == 1 || before.links.iter().any(stays),
-        "every network link would change, which could partition the cluster; add the new link and apply, then remove \
-         the old one and apply again"
+        "every network link would change, so the nodes could lose contact. First add the new link and run \
+         `systole apply`. Then remove the old link and run it again"
     );
     Ok(())
 }
@@ -154,8 +157,9 @@ fn ensure_resources_stay_in_their_groups(before: &[ResourceGroup], after: &[Reso
         for resource in &group.resources {
             ensure!(
                 earlier.is_some_and(|earlier| contains(earlier, resource)) || !leaves_a_group(resource),
-                "{} would move to another group, and could run on two nodes meanwhile; remove it and apply, then add it \
-                 and apply again. To change a group's address, add the new one first, and remove the old one afterwards",
+                "{} would move to another group, and could briefly run on two nodes. First remove it and run \
+                 `systole apply`, then add it to its new group and apply again. To change a group's address, \
+                 add the new one first, and remove the old one afterwards",
                 redact_line(&resource.word)
             );
         }
@@ -167,11 +171,13 @@ fn ensure_node_can_reload(paths: &Paths) -> anyhow::Result<()> {
     let pid = running::pid(&paths.run_dir).context("systoled is not running")?;
     ensure!(
         ServiceManager::of(pid).is_some(),
-        "no service manager runs systoled, so it would not restart after a reload"
+        "no service manager runs systoled, so it would not restart after a reload. Start it with systemd or \
+         OpenRC first"
     );
     ensure!(
         !running::changed_files(paths, pid).contains(&"authkeys"),
-        "authkeys has an unapplied edit, which cannot be sent or rolled back; undo it, or run there: systole reload"
+        "authkeys has an unapplied edit, and `systole apply` does not handle keys. Undo the edit, or first run \
+         on that node: systole reload"
     );
     for directory in [paths.config(), accepted::directory(&paths.state_dir)] {
         DiskDirectory::new(&directory)

@@ -57,7 +57,7 @@ fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8> {
     let mut journal = None;
     if !arguments.dry_run {
         let opened = DrillJournal::open(&paths.run_dir).context("refused: cannot open the drill's state file")?;
-        let mut opened = opened.context("refused: another drill is in progress")?;
+        let mut opened = opened.context("refused: another drill is in progress; wait until it has finished")?;
         if let Some(back) = opened.read() {
             let name = status_report
                 .status
@@ -90,7 +90,11 @@ fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8> {
     );
     println!(
         "{}",
-        if notified { "the drill passed" } else { "the switchovers passed, but the notification test failed" }
+        if notified {
+            "the drill passed"
+        } else {
+            "the switchovers passed, but the notification test failed; check the `#@ notify` lines in ha.cf"
+        }
     );
     Ok(if notified { 0 } else { exit::REFUSED })
 }
@@ -116,8 +120,13 @@ fn plan(status_report: &StatusReport, wanted: Option<&str>) -> Result<Vec<DrillS
     let other = status.nodes.iter().filter(|node| !node.me && node.state == NodeState::Active);
     let other = match other.collect::<Vec<_>>()[..] {
         [one] if one.systole == Some(true) => &one.name,
-        [one] => return Err(anyhow!("{} runs Heartbeat, which cannot move individual groups", one.name)),
-        _ => bail!("a drill needs exactly two online nodes"),
+        [one] => {
+            return Err(anyhow!(
+                "{} runs Heartbeat, which cannot move individual groups. Upgrade that node to Systole before a drill",
+                one.name
+            ));
+        }
+        _ => bail!("a drill needs exactly two online nodes; `systole status` shows which are online"),
     };
     let keys: Vec<&str> = status.groups.iter().map(|group| group.key.as_str()).collect();
     let key = wanted.map(|word| resolve_group(word, &keys, &status_report.group_aliases));
@@ -127,8 +136,8 @@ fn plan(status_report: &StatusReport, wanted: Option<&str>) -> Result<Vec<DrillS
     let chosen: Vec<_> = status.groups.iter().filter(tried).collect();
     if chosen.is_empty() && key.is_none() {
         bail!(
-            "every group follows a leader that other software, such as Patroni, elects (follow= in haresources); \
-             switch over with that software, and the groups move too"
+            "a drill has nothing to move, because every group follows a leader chosen by other software, such \
+             as Patroni (`follow=` in haresources). Test a switchover with that software instead"
         );
     }
     if chosen.is_empty() {
@@ -146,8 +155,11 @@ fn plan(status_report: &StatusReport, wanted: Option<&str>) -> Result<Vec<DrillS
         return Err(anyhow!("{} has just moved or is about to; try again in ten seconds", group.label()));
     }
     let step = |group: &&GroupStatus| {
-        let home =
-            group.owners.first().with_context(|| format!("{} is not running on any node", group.label()))?.clone();
+        let home = group
+            .owners
+            .first()
+            .with_context(|| format!("{} is not running on any node; to see why, run: systole why", group.label()))?
+            .clone();
         let to = if home == status.node { other.clone() } else { status.node.clone() };
         Ok(DrillStep { group: group.key.clone(), name: group.label().to_owned(), from: home, to })
     };
@@ -167,8 +179,8 @@ fn was_seen() -> bool {
     let status_report = confirm("Did every recipient receive the test notification?");
     if !status_report {
         println!(
-            "for mail, check the spam folder and the mail log; for a chat service, specify its format: #@ \
-             notify teams=https://..."
+            "If an email is missing, check the spam folder and the mail log. If a chat message is missing, name \
+             the chat service in ha.cf, for example: #@ notify teams=https://..."
         );
     }
     status_report

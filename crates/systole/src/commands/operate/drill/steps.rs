@@ -113,14 +113,21 @@ impl DrillRun<'_> {
         };
         while Instant::now() < deadline {
             if self.signals.as_mut().is_some_and(|signals| signals.next().is_some()) {
-                return Some("the drill was interrupted before the service probe had a result".to_owned());
+                return Some(
+                    "the drill was interrupted before it could test whether the service is reachable; run it again"
+                        .to_owned(),
+                );
             }
             // A daemon of an earlier version refuses the `Probes` request, so treat an error as if no address were
             // probed.
             let all = ControlClient::of(self.paths).request(Probes).unwrap_or_default();
             match all.into_iter().filter(|address| address.group == step.group).map(outcome).max() {
                 None => {
-                    println!("{} is not probed from {}; test it from a client", step.name, step.from);
+                    println!(
+                        "{} is not probed from {}, so the drill cannot tell whether it is reachable; test it \
+                         from a client",
+                        step.name, step.from
+                    );
                     return None;
                 }
                 Some(ProbeOutcome::Reachable) => {
@@ -140,7 +147,8 @@ impl DrillRun<'_> {
             std::thread::sleep(PROBE_POLL);
         }
         Some(format!(
-            "the service probe had no result within {} s; on that node, run: systole why",
+            "the test whether the service is reachable had no result within {} s. For details, run `systole \
+             why` on both nodes",
             PROBED_WITHIN.as_secs()
         ))
     }
@@ -162,7 +170,7 @@ impl DrillRun<'_> {
                 let node = &back.node;
                 let _ = journal.clear();
                 return Err(anyhow!(
-                    "cannot move {name} back to {node}: {why}; fix that, then run: systole move {group} {node}"
+                    "cannot move {name} back to {node}: {why}. Fix that, then run: systole move {group} {node}"
                 ));
             }
             std::thread::sleep(RETRY_INTERVAL);

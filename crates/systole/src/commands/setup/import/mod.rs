@@ -65,7 +65,10 @@ fn keepalived(arguments: &KeepalivedArgs, paths: &Paths) -> Result<String> {
     let import = systole_keepalived::import(&LocalHost, &options)?;
     let printed = output::print(&format!("{}\n", import.report), 0);
     ensure!(printed == ExitCode::SUCCESS, "nothing was written, because the report could not be printed");
-    let files = import.files.context("nothing was written. Change the unsupported lines in a copy, and import that")?;
+    let files = import.files.context(
+        "nothing was written. Make a copy of keepalived.conf, change the lines listed under Unsupported, and \
+         import the copy",
+    )?;
     let with_key = [&files[..], &[authkeys()?]].concat();
     validate(&with_key, &directory, first)?;
     if arguments.dry_run {
@@ -136,7 +139,8 @@ fn validate(files: &[GeneratedFile], directory: &Path, node: String) -> Result<(
         diagnostics.iter().filter(|found| found.severity == Severity::Error).map(render).collect();
     ensure!(
         errors.is_empty(),
-        "nothing was written, because Systole could not run the result:\n{}",
+        "nothing was written, because the converted configuration has the errors below. Correct their cause in \
+         keepalived.conf, and import again:\n{}",
         errors.join("\n\n")
     );
     Ok(())

@@ -147,7 +147,12 @@ impl RotationRun<'_> {
     }
 
     fn write(&self, text: &[u8]) -> Result<()> {
-        let unwritten = |error| anyhow!("cannot write {}: {error}. The cluster keeps working", self.path.display());
+        let unwritten = |error| {
+            anyhow!(
+                "cannot write {}: {error}. The cluster keeps working. Fix the cause, then repeat this command",
+                self.path.display()
+            )
+        };
         replace(&self.path, text).map_err(unwritten)
     }
 }
@@ -156,14 +161,19 @@ impl RotationRun<'_> {
 fn read_key_from_stdin() -> Result<AuthKey> {
     let input = std::io::stdin().lock();
     if input.is_terminal() {
-        print_progress("Paste the line that the first node has printed:");
+        print_progress("Paste the key line that `systole keys rotate` printed on the other node:");
     }
     let mut line = Vec::new();
     input
         .take(LINE_MAX)
         .read_until(b'\n', &mut line)
         .map_err(|error| anyhow!("cannot read the key from standard input: {error}"))?;
-    KeyRotation::parse_key_line(&line).map_err(|why| anyhow!("invalid key line: {why}. Nothing was changed"))
+    KeyRotation::parse_key_line(&line).map_err(|why| {
+        anyhow!(
+            "invalid key line: {why}. Nothing was changed. Try again with the whole line that `systole keys rotate` \
+         printed"
+        )
+    })
 }
 
 /// Returns the reason why a key rotation cannot start. With `--join`, a node may discard the new key of its own
@@ -176,14 +186,26 @@ fn refusal_reason(status: &ClusterStatus, joins: bool) -> Option<String> {
             _ if !is_there(node) => format!("{name} and this node cannot reach each other; see systole status"),
             None if node.me => "an earlier version of systoled still runs here; run: systole restart".to_owned(),
             None if node.systole == Some(false) => {
-                format!("{name} runs Heartbeat, which changes keys only when stopped")
+                format!(
+                    "{name} runs Heartbeat, which changes keys only when stopped. Upgrade that node to Systole \
+                     first"
+                )
             }
-            None => format!("{name} has not reported its keys; upgrade it, or try again if it has just started"),
+            None => format!(
+                "{name} has not reported its keys. If it has just started, try again. Otherwise, upgrade \
+                 Systole there"
+            ),
             Some(keys) if Some(keys.signs) == pending => {
-                format!("{name} uses the key of an unfinished rotation; finish that first: systole keys rotate")
+                format!(
+                    "{name} uses the key of an unfinished rotation. To finish that rotation first, run: systole \
+                     keys rotate"
+                )
             }
             Some(keys) if keys.next.is_some() && !joins => {
-                format!("{name} has already started a rotation; paste its key line into: systole keys rotate --join")
+                format!(
+                    "{name} has already started a rotation. Run `systole keys rotate --join` here, and paste \
+                     the key line that {name} printed"
+                )
             }
             Some(_) => return None,
         })

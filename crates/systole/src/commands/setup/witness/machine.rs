@@ -40,7 +40,9 @@ pub fn status(pairs: &[WitnessedPairStatus], json: bool) -> ExitCode {
 fn node(WitnessedNode { node, last_beat_ms, rule, out }: &WitnessedNode) -> String {
     let heard = match last_beat_ms.zip(*rule) {
         Some((ms, rule)) => format!("last heartbeat {} ago; quorum on that node: {}", span(ms), quorum::rule(rule)),
-        None => "never seen; check that it has the same configuration, and that the UDP port is open here".to_owned(),
+        None => "never seen. Check that the node has the same ha.cf and authkeys as this witness, and that the UDP \
+             port is open here"
+            .to_owned(),
     };
     format!("  {node}  {}{heard}\n", if *out { "excluded from the quorum; " } else { "" })
 }
@@ -55,7 +57,8 @@ pub fn check(paths: &Paths, json: bool, render: fn(&Diagnostic) -> String) -> Ex
             Some(Ok(cluster)) if clusters.iter().any(|other| other.conflicts_with(&cluster)) => {
                 errors += 1;
                 let message = format!(
-                    "{}: another cluster has the same key and node names; generate a new key with: systole keygen",
+                    "{}: another cluster has the same key and node names, so this witness cannot tell the two \
+                     apart. Give one of them a new key from: systole keygen",
                     directory.display()
                 );
                 let _ = writeln!(

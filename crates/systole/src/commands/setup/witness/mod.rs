@@ -76,7 +76,8 @@ pub fn set_up(paths: &Paths) -> Result<String> {
 fn load_configuration(paths: &Paths) -> Result<(WitnessConfig, LoadedConfig)> {
     if configs::is_witness_host(paths) {
         bail!(
-            "this machine is the witness and only needs `systemctl enable --now systoled`; run this command on a node"
+            "this machine is the witness; run this command on a node. The witness itself only needs `systemctl \
+             enable --now systoled`"
         );
     }
     let LoadOutcome { diagnostics: found, files } = config_files::load(paths);
@@ -105,7 +106,10 @@ fn test(witness: &WitnessConfig, configuration: &Configuration, keys: KeyRing) -
         }
         (_, Some(endpoint)) => (endpoint.name.to_string(), call(&endpoint, configuration, keys)),
         (WitnessConfig::Machine { name, .. }, None) => {
-            return Err(anyhow!("no UDP port is configured for the witness {name}"));
+            return Err(anyhow!(
+                "no UDP port is configured for the witness {name}; check the `#@ witness` and `udpport` lines \
+                 in ha.cf"
+            ));
         }
     };
     let took = took.map_err(|why| anyhow!("the witness {name} is not usable: {why}"))?;
@@ -113,7 +117,8 @@ fn test(witness: &WitnessConfig, configuration: &Configuration, keys: KeyRing) -
     let timeout = configuration.core.timing.witness_timeout();
     if took > timeout {
         return Err(anyhow!(
-            "the witness {name} takes {} to answer, but this deadtime allows only {}; increase deadtime",
+            "the witness {name} takes {} to answer, but the limit is {}. Use a faster witness, or increase \
+             deadtime (the heartbeat timeout) in ha.cf, which raises the limit",
             ms(took),
             ms(timeout)
         ));
@@ -124,24 +129,24 @@ fn test(witness: &WitnessConfig, configuration: &Configuration, keys: KeyRing) -
     } else {
         ", and accepts the key of this node"
     };
-    Ok(format!("The witness {name} answers in {} (this deadtime allows {}){more}.", ms(took), ms(timeout)))
+    Ok(format!("The witness {name} answers in {} (the limit is {}){more}.", ms(took), ms(timeout)))
 }
 
 fn describe_store(location: &systole_config::StoreLocation) -> &'static str {
     // The magic numbers of ext2 to ext4, XFS, Btrfs, F2FS, tmpfs and overlayfs.
     const LOCAL: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x0102_1994, 0x794c_7630];
     const FUSE: u32 = 0x6573_5546;
-    let systole_config::StoreLocation::Dir { path } = location else { return ", and creates entries atomically" };
+    let systole_config::StoreLocation::Dir { path } = location else { return ", and passed the write test" };
     match rustix::fs::statfs(path).map(|fs| fs.f_type as u32) {
         Ok(kind) if LOCAL.contains(&kind) => {
-            ", and creates entries atomically.\nIt is on a local disk, but both nodes must use the same \
-             directory: check that the share is mounted"
+            ", and passed the write test.\nThe directory is on a local disk, but both nodes must use the same \
+             directory. Check that the share is mounted"
         }
         Ok(FUSE) => {
-            ", and creates entries atomically on this node.\nIt is a FUSE mount. sshfs works, but a caching \
-             file system such as rclone fails the check between the nodes; see `systole status`"
+            ", and passed the write test on this node.\nThe directory is a FUSE mount. If it is sshfs, nothing \
+             needs doing. If it caches files, as rclone does, it cannot be a witness, so use another share"
         }
-        _ => ", and creates entries atomically",
+        _ => ", and passed the write test",
     }
 }
 
@@ -178,9 +183,9 @@ fn call(endpoint: &WitnessEndpoint, configuration: &Configuration, keys: KeyRing
         }
     }
     Err(anyhow!(
-        "nothing answers at {}. A witness ignores a wrong key, so copy authkeys to it after `systole keys \
-         rotate`. On a new witness, install the package, copy ha.cf and authkeys from this node, open that UDP \
-         port, and run: systemctl enable --now systoled",
+        "nothing answers at {}. On a new witness, install Systole, copy ha.cf and authkeys from this node, open \
+         that UDP port, and run `systemctl enable --now systoled`. If the witness already runs, its key may be \
+         outdated: copy authkeys to it after `systole keys rotate`",
         caller.peer()
     ))
 }

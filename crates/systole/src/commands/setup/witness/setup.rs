@@ -39,7 +39,7 @@ pub(super) fn run(witness: &WitnessConfig, configuration: &Configuration) -> Res
         // Do not create parent directories: if they are missing, the share is probably not mounted.
         (StoreLocation::Dir { path }, _) => match std::fs::create_dir(path) {
             Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
-                Err(anyhow!("cannot create {path}: {error}; is it mounted?"))
+                Err(anyhow!("cannot create {path}: {error}. Check that the share is mounted and writable"))
             }
             _ => Ok(()),
         },
@@ -85,7 +85,8 @@ fn authorize(ssh: &Ssh, path: &str, location: &StoreLocation, configuration: &Co
         Err(NotInstalled::NoShell) => Err(anyhow!("the key cannot be installed for {}: {NEEDS_SHELL}", ssh.login)),
         Err(NotInstalled::NoLogin) if before.is_ok() => {
             println!(
-                "\n{line}\nThe installed line is from an earlier version, and may name another directory: {by_hand}."
+                "\n{line}\nThe witness key on the SSH server was installed by an earlier version, and may be \
+                 restricted to another directory. To update it, {by_hand}."
             );
             Ok(())
         }

@@ -180,9 +180,10 @@ fn failure_detection_appears_in_text_and_json() {
     });
     let text = page(&snapshot, 12, &[], None, false);
     let lines = "    beta: failure timeout 2565ms (fast failure detection); worst gap 2050ms in 7 d, 12 heartbeats \
-         lost, 3 near timeouts, 2 stalls of this node (longest 450ms)\n    beta: host probe by ICMP: declared \
-         dead after 1200ms without a reply, if a neighbour still answers; worst gap this week 500ms\n    ! the \
-         measured heartbeat gaps of beta suggest `deadtime 10300ms` in ha.cf\n";
+         lost, 3 near timeouts, 2 stalls of this node (longest 450ms)\n    beta: also monitored by ICMP, and \
+         declared dead after 1200ms without a reply if another host on the network still answers; worst gap this \
+         week 500ms\n    ! the measured heartbeat gaps of beta suggest a different heartbeat timeout; set \
+         `deadtime 10300ms` in ha.cf on all nodes\n";
     assert!(text.contains(lines), "{text}");
     let value: serde_json::Value = serde_json::from_str(&report_of(&snapshot, 3).json(&[], None)).unwrap();
     let wanted = serde_json::json!({

@@ -16,7 +16,7 @@ fn settings_that_endanger_commits_are_reported_while_they_last() {
                 "(ALTER ROLE postgres)",
                 "ALTER ROLE postgres RESET ALL",
             ),
-            ("ALTER ROLE systole NOLOGIN", "risk: the role systole", "ALTER ROLE systole LOGIN"),
+            ("ALTER ROLE systole NOLOGIN", "risk: the PostgreSQL role systole", "ALTER ROLE systole LOGIN"),
             ("ALTER SYSTEM SET synchronous_standby_names = ''", "\nunknown", "ALTER SYSTEM RESET ALL"),
         ] {
             alpha.sh(&format!("sql \"{change}\" 'SELECT pg_reload_conf()'"));
@@ -39,7 +39,7 @@ fn settings_that_endanger_commits_are_reported_while_they_last() {
         alpha.sh("echo 'host shop app 10.0.0.0/8 md5' >>$ETC/pg_hba.conf");
         beta.until("driver check", "lacks the primary's rule `host shop app 10.0.0.0`");
         alpha.sql("ALTER ROLE systole PASSWORD 'changed'");
-        beta.reports("risk: the replica could not reconnect");
+        beta.reports("risk: the replica would fail to reconnect");
 
         // An operator's override of `synchronous_standby_names` stays while the primary runs without its replica, but
         // the driver's `start` undoes it.

@@ -20,7 +20,7 @@ fn recovery_target_and_long_query(alpha: PostgresNode<'_>, beta: PostgresNode<'_
     beta.sql("LOCK orders; INSERT INTO orders VALUES ('c')");
     alpha.reports("blocker: a query on the replica");
     alpha.sql("SELECT pg_wal_replay_pause()");
-    alpha.reports("blocker: replay is paused");
+    alpha.reports("blocker: WAL replay is paused");
     alpha.configure("recovery_min_apply_delay = 1h");
     beta.crash();
     alpha.takes_over();
