@@ -147,9 +147,9 @@ pub const DIRECTIVES: &[Directive] = &[
         "auto_failback",
         ValueSyntax::Failback,
         "auto_failback on",
-        "`on`: a group fails back once its home node has been healthy for `deadtime`; `off`: the group stays \
-         where it is; `legacy` (the default): like `on`, but `hb_standby` and `hb_takeover` do not work if the \
-         peer runs Heartbeat",
+        "whether a group moves back to its home (preferred) node. `on`: yes, once that node has been healthy for \
+         `deadtime`. `off`: no. `legacy` (the default): like `on`, but `hb_standby` and `hb_takeover` do not work \
+         if the peer runs Heartbeat",
     ),
     works(
         "nice_failback",
@@ -214,27 +214,28 @@ pub const DIRECTIVES: &[Directive] = &[
         "deadping",
         ValueSyntax::Time,
         "deadping 10",
-        "declare a ping node dead after this long without a reply (default: `deadtime`)",
+        "declare a ping node (a host in a `ping` line) dead after this long without a reply (default: `deadtime`)",
     ),
     works(
         "ping",
         ValueSyntax::Pings,
         "ping 192.168.1.1",
-        "IPv4 hosts outside the cluster to ping with each heartbeat; groups run on the node that reaches the \
-         most of them",
+        "IPv4 hosts outside the cluster to ping with each heartbeat, such as the router. Groups run on the node \
+         that reaches the most of these hosts",
     ),
     works(
         "ping_group",
         ValueSyntax::PingGroup,
         "ping_group gw 192.168.1.1 192.168.1.2",
-        "a group of ping hosts: a name, then the hosts; it counts as one ping node, which is up while any host \
-         replies",
+        "a name, followed by several hosts to ping. Together they count as one `ping` host, which is up while any \
+         of them replies",
     ),
     works(
         "stonith",
         ValueSyntax::Line,
         "stonith baytech /etc/ha.d/baytech",
-        "a cluster-glue STONITH plugin and its parameter file; fences an unreachable node before failover",
+        "a cluster-glue STONITH plugin and its parameter file, used to fence (reset) an unreachable node before \
+         failover",
     ),
     works(
         "stonith_host",
@@ -314,14 +315,14 @@ pub const DIRECTIVES: &[Directive] = &[
         "max_rexmit_delay",
         ValueSyntax::Number(u32::MAX),
         "max_rexmit_delay 250",
-        "this directive is not needed: lost packets are requested again immediately",
+        "Systole always requests lost packets again immediately",
     ),
     ignored(
         "hbgenmethod",
         ValueSyntax::Only(&["file", "time"]),
         "hbgenmethod file",
-        "this directive is not needed: the restart counter in heartbeats always increases, even if its file is \
-         lost or the clock is reset",
+        "Systole's restart counter, which protects against replayed heartbeats, always increases without this \
+         setting",
     ),
     ignored(
         "uuidfrom",

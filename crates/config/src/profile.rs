@@ -61,12 +61,12 @@ impl TimingProfile {
             }
             TimingProfile::Fast => {
                 "requires two links (serial at 460,800 baud), `realtime on`, dedicated hosts that are never \
-                 paused, and no network interruption of 30 ms or more; the addresses of a hung daemon still \
-                 take 1 s to expire"
+                 paused, and no network interruption of 30 ms or more. If the daemon hangs, its service addresses \
+                 still take 1 s to expire"
             }
             TimingProfile::Fastest => {
-                "requires the same as `fast`, no interruption of 15 ms or more, and a `sealed` key, which makes \
-                 heartbeats smaller"
+                "requires the same as `fast`, no interruption of 15 ms or more, and an encryption key (type \
+                 `sealed` in authkeys), which makes heartbeats smaller"
             }
         }
     }

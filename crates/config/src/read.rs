@@ -156,8 +156,8 @@ fn check_host(ha_cf: &Path, facts: &HostFacts, found: &mut Vec<Diagnostic>) {
     }
     if let Some(release) = &facts.old_kernel {
         let message = format!(
-            "pidfd_open is not available on this kernel ({release}), so the `apache` resource cannot be \
-                 monitored or stopped"
+            "the system call pidfd_open is not available on this kernel ({release}), so the `apache` resource \
+             cannot be monitored or stopped"
         );
         let note = "Systole needs Linux 5.3 or newer; in a container, allow that system call";
         found.push(warning("old-kernel", &message).note(note));
@@ -177,14 +177,19 @@ fn check_ha_cf(
     let me = nodes::local_node(source_text, &file.nodes, facts, found);
     if let Some(extra) = file.nodes.get(NODES_MAX) {
         let message = format!("too many nodes; the limit is {NODES_MAX}");
-        found.push(source_text.at(Severity::Error, "too-many-nodes", &extra.span, message).label("over the limit"));
+        found.push(
+            source_text
+                .at(Severity::Error, "too-many-nodes", &extra.span, message)
+                .label("remove this node and those after it"),
+        );
     }
     if let [only] = &file.nodes[..] {
         let message = "the cluster has only one node, so failover is not possible";
         found.push(source_text.at(Severity::Warning, "one-node", &only.span, message).label("add a second node"));
     }
     if file.failback.is_none() {
-        let message = "`auto_failback` is not set; the default is `legacy`, which behaves like `on`";
+        let message = "`auto_failback` is not set, so a group moves back to its preferred node when that node \
+             recovers (the default, `legacy`)";
         found.push(
             Diagnostic::of_file(Severity::Note, "no-failback", source_text.file, source_text.path, message)
                 .suggest("auto_failback on"),

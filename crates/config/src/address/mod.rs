@@ -27,7 +27,10 @@ pub enum AddressError {
     Missing,
     #[error("`{0}` is not an IP address")]
     NotAnAddress(String),
-    #[error("`{0}` cannot be a service address: it is unspecified, loopback, multicast or broadcast")]
+    #[error(
+        "`{0}` cannot be a service address: it is unspecified, loopback, multicast or broadcast. Use a free \
+         unicast address"
+    )]
     Unusable(IpAddr),
     #[error("invalid netmask `{0}`; use a prefix length (24) or a mask (255.255.255.0)")]
     Mask(String),

@@ -76,7 +76,7 @@ fn crc(source: SourceText<'_>, ring: &Keyring<'_>, key: &AuthKey, span: &Range<u
     }
     diagnostic
         .note(MAKE_KEY)
-        .note("all nodes need the same key, so `systole check --fix` does not replace crc")
+        .note("`systole check --fix` cannot replace crc for you, because all nodes need the same new key")
         .note("on a running cluster, `systole keys rotate` changes the key without downtime")
         .suggest(format!("{} sealed KEY", key.index))
 }
@@ -111,8 +111,8 @@ fn weaker_refused(source: SourceText<'_>, key: &AuthKey, signing: &AuthKey, span
     at(source, Severity::Warning, code, span, message)
         .label("heartbeats signed with this key are dropped")
         .note(format!(
-            "a node that still uses this key appears dead, which can cause a split brain; add `#@ accept {}` \
-             during a key change",
+            "a node that still uses this key appears dead, which can cause a split brain. During a key change, add \
+             `#@ accept {}` to authkeys",
             key.index
         ))
         .note("once every node uses the stronger key, remove this line")
@@ -131,11 +131,15 @@ fn accept(
     };
     let message = match (key.method, signing.method) {
         (AuthMethod::Crc, AuthMethod::Crc) => {
-            format!("this `#@ accept` line is redundant: key {index} is always accepted while the signing key is crc")
+            format!(
+                "this `#@ accept` line is redundant: key {index} is always accepted while the signing key is crc. \
+                 You can remove the line"
+            )
         }
         (method, signing) if method.is_weaker_than(signing) => return None,
         _ => format!(
-            "this `#@ accept` line is redundant: key {index} ({}) is not weaker than the signing key",
+            "this `#@ accept` line is redundant: key {index} ({}) is not weaker than the signing key. You can \
+             remove the line",
             key.method
         ),
     };
@@ -199,7 +203,10 @@ fn weakness(secret: &[u8]) -> Option<&'static str> {
         return Some("is a published example");
     }
     if is_label(secret) {
-        return Some("is only the label that a hash tool printed before the key; remove the label on all nodes");
+        return Some(
+            "is only the label that a hash tool printed before the key, such as `(stdin)=`. Remove the label on \
+             all nodes",
+        );
     }
     if secret.len() < SECRET_MIN {
         return Some("is shorter than 16 bytes");

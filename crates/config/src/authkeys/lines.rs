@@ -277,8 +277,10 @@ impl AuthkeysParser<'_> {
         }
         audit_keys(source, &Keyring { active, keys: &keys, accept: &accept, next: next.as_ref() }, found);
         if let Some((_, key)) = keys.iter().find(|(key, at)| key.index == active && at.start < span.start) {
-            let message =
-                format!("Heartbeat requires `auth {active}` to come before its key; Systole accepts either order");
+            let message = format!(
+                "Heartbeat requires `auth {active}` to come before its key. Systole accepts either order, so \
+                     this matters only if a node runs Heartbeat"
+            );
             found.push(at(source, Severity::Note, "auth-after-key", key, message));
         }
         let mut accept: Vec<u8> = accept.into_iter().map(|(index, _)| index).collect();

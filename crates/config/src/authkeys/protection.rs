@@ -43,15 +43,14 @@ impl KeySummary {
         const WHO: &str = "any host on this network can move or stop your services";
         if self.signs.method == AuthMethod::Crc {
             return Some(format!(
-                "crc (key {}) provides no authentication: {WHO}; run `systole keys rotate` to switch to a \
-                 secure key",
+                "crc (key {}) provides no authentication: {WHO}. Run `systole keys rotate` to switch to a secure key",
                 self.signs.index
             ));
         }
         let crc = self.accepted.iter().find(|key| key.method == AuthMethod::Crc)?;
         Some(format!(
-            "crc (key {0}) is accepted in addition to {1}: {WHO}; once every node uses {1}, remove `{0} crc` \
-             and `#@ accept {0}` from authkeys",
+            "crc (key {0}) is accepted in addition to {1}: {WHO}. Once every node uses {1}, remove `{0} crc` and \
+             `#@ accept {0}` from authkeys",
             crc.index, self.signs.method
         ))
     }

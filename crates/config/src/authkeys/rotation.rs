@@ -25,7 +25,7 @@ pub enum RotationError {
     NotText,
     #[error("the line does not start with a key number; paste the whole line that the first node printed")]
     NoKeyNumber,
-    #[error("this node already has a different key {0}; make authkeys identical on all nodes first")]
+    #[error("this node already has a different key {0}. Make authkeys identical on all nodes first")]
     NumberInUse(u8),
 }
 

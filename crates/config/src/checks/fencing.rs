@@ -106,7 +106,8 @@ pub(crate) fn check(
     let Some(one) = nodes.iter().find(covered) else { return };
     for node in nodes.iter().filter(|node| !covered(node)) {
         let message = format!(
-            "{one} has a fence device, but {node} has none: a failover can start while {node} is still writing"
+            "{one} has a fence device, but {node} has none, so a failover can start while {node} is still writing \
+             data"
         );
         let diagnostic =
             Diagnostic::of_file(Severity::Warning, "fence-one-sided", source_text.file, source_text.path, message);

@@ -20,8 +20,8 @@ pub(crate) fn check_names(source: SourceText<'_>, file: &HaCf, facts: &HostFacts
                     .at(Severity::Warning, "ucast-name-unresolved", &link_config.span, message)
                     .label("not in /etc/hosts")
                     .note(
-                        "if DNS fails, the last resolved address is used; if the name was never resolved, the \
-                         link stays down",
+                        "if DNS fails, the last resolved address is used. If the name was never resolved, the link \
+                         stays down",
                     )
                     .note("use the IP address, or add the name to /etc/hosts"),
             );

@@ -43,7 +43,7 @@ pub(crate) fn check(
         let diagnostic = source.at(Severity::Error, "profile-needs-links", span, message);
         found.push(
             diagnostic
-                .label("with one link, a 30 ms interruption declares the peer dead")
+                .label("with one link, a 30 ms interruption is enough for the peer to be declared dead")
                 .note("add a link (bcast, ucast, or serial with `baud 460800`), or use `#@ profile default`"),
         );
     }
@@ -73,8 +73,8 @@ fn check_observed_gaps(
     let place = file.times.get("deadtime").map(|t| &t.span).or(file.profile.as_ref().map(|p| &p.span));
     let deadtime = show(timing.deadtime());
     let message = format!(
-        "in the last seven days a heartbeat from {node} was {} s late: with `deadtime {deadtime}` that causes a \
-         false failover",
+        "in the last seven days a heartbeat from {node} was {} s late. With `deadtime {deadtime}`, such a delay \
+         causes a false failover",
         lateness.as_secs_f64()
     );
     let diagnostic = match place {

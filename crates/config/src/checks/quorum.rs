@@ -80,7 +80,10 @@ pub(crate) fn check(source_text: SourceText<'_>, file: &HaCf, timing: Option<&Ti
         let message = "automatic failover supports at most three nodes";
         let diagnostic =
             source_text.at(Severity::Warning, "more-than-two-nodes", &fourth.span, message).label("fourth node");
-        found.push(diagnostic.note("groups move only on an operator's command, or when a node shuts down cleanly"));
+        found.push(
+            diagnostic
+                .note("with more nodes, groups move only on an operator's command, or when a node shuts down cleanly"),
+        );
     }
     let error = |span, message: String| source_text.at(Severity::Error, "bad-witness", span, message);
     let place = match (&file.witness, &file.nodes[..]) {
@@ -108,8 +111,10 @@ pub(crate) fn check(source_text: SourceText<'_>, file: &HaCf, timing: Option<&Ti
     };
     if let Some(timing) = timing.filter(|timing| timing.deadtime() < DEADTIME_MIN) {
         let lease = duration::with_unit(timing.lease());
-        let message =
-            format!("with this deadtime, the active node stops its services after only {lease} without quorum");
+        let message = format!(
+            "with this deadtime, the active node stops its services after only {lease} without quorum (a \
+                 majority of the three votes)"
+        );
         let diagnostic = source_text.at(Severity::Warning, "short-lease", place, message);
         found.push(
             diagnostic.label("quorum needs a deadtime of at least 1 s to be reliable").suggest("#@ profile default"),

@@ -40,7 +40,7 @@ pub(crate) fn check(source: SourceText<'_>, file: &HaCf, groups: usize, timing: 
                 .at(Severity::Warning, "line-too-slow", &link_config.span, message)
                 .label("if the other links fail, each node declares the other dead")
                 .note(
-                    "add `baud 460800` above this line if both ports support it; otherwise increase deadtime or \
+                    "add `baud 460800` above this line if both ports support it. Otherwise increase deadtime or \
                      add a link",
                 ),
         );

@@ -263,7 +263,7 @@ pub(crate) fn too_many(source: SourceText<'_>, found: &mut Vec<Diagnostic>) -> b
     } else {
         return false;
     };
-    let message = format!("{what}; the rest of the file was not checked");
+    let message = format!("{what}; the rest of the file was not checked. Fix these first, then check again");
     found.push(Diagnostic::of_file(Severity::Error, TOO_MANY, source.file, source.path, message));
     true
 }

@@ -9,14 +9,14 @@ pub(super) fn word(source: SourceText<'_>, token: &SettingToken, found: &mut Vec
     let (message, fix) = match name_and_value(&token.word.text) {
         Some(("expect", value)) if token.is_quoted() && !value.contains([' ', '\t', '"', '\'', ',']) => (
             "these quotes are part of the expected text, so the HTTP response must contain them",
-            "remove the quotes; if they are intended, quote the whole value: expect='\"ok\"'",
+            "remove the quotes. If they are intended, quote the whole value: expect='\"ok\"'",
         ),
         Some(("follow" | "needs" | "prefers" | "check" | "expect", _))
             if token.ends_in_comma() && !token.is_quoted() =>
         {
             (
                 "the trailing comma is treated as part of this value",
-                "remove the comma; if it is intended, put the value in quotes",
+                "remove the comma. If it is intended, put the value in quotes",
             )
         }
         _ => return token.word.clone(),

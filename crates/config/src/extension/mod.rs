@@ -166,22 +166,24 @@ fn choice(
         ("probe", "warn") => {
             found.push(less_protected(
                 "with `#@ probe warn`, this node takes over even if the peer still answers ARP for the service \
-                 address, and only logs a warning: a firewall that blocks heartbeats then causes a split brain",
+                 address, and only logs a warning. A firewall that blocks heartbeats then causes a split brain. \
+                 Remove the line unless you accept that risk",
             ));
             Some(HaCfSetting::Probe(ArpProbeMode::Warn))
         }
         ("probe", "off") => {
             found.push(less_protected(
-                "with `#@ probe off`, no ARP probe precedes a failover: a firewall that blocks heartbeats \
-                 causes a split brain",
+                "with `#@ probe off`, this node takes over without checking by ARP that the service address is \
+                 free. A firewall that blocks heartbeats then causes a split brain. Remove the line unless you \
+                 accept that risk",
             ));
             Some(HaCfSetting::Probe(ArpProbeMode::Off))
         }
         ("probe", _) => Some(HaCfSetting::Probe(ArpProbeMode::On)),
         ("expire", "off") => {
             found.push(less_protected(
-                "with `#@ expire off`, a node whose daemon hangs or is killed keeps its service addresses, \
-                     which blocks failover",
+                "with `#@ expire off`, a node whose daemon hangs or is killed keeps its service addresses, which \
+                 blocks failover. Remove the line unless you accept that risk",
             ));
             Some(HaCfSetting::Expire(false))
         }

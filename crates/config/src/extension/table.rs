@@ -62,24 +62,24 @@ pub const EXTENSIONS: &[Extension] = &[
         "fastdead",
         &["off", "auto"],
         "#@ fastdead auto",
-        "fast failure detection: declare a node dead before `deadtime` if it stops answering host probes, if a \
-         direct link to it loses carrier and it answers nothing, if it has lost its service addresses, or if a \
-         week of punctual heartbeats shows that a shorter timeout is safe; `off` disables this, and a duration \
-         sets the minimum timeout",
+        "fast failure detection. `auto` declares a node dead before `deadtime` if it stops answering pings, if a \
+         direct cable to it loses carrier and it answers nothing, or if it has lost its service addresses. It also \
+         shortens the timeout after a week of punctual heartbeats. `off` always waits for `deadtime`. A duration \
+         sets the shortest timeout allowed",
     ),
     ha_cf(
         "outside",
         &["on", "off"],
         "#@ outside on",
-        "if heartbeats fail only on a group's network, probe the router and neighbours there, and move the \
-         group to the node that still reaches them; `ping` lines take precedence",
+        "if heartbeats fail on the network of a service address but still arrive on another link, move the group \
+         to the node that can still reach the router or other hosts in that network. `ping` lines take precedence",
     ),
     ha_cf(
         "probe",
         &["on", "off", "warn"],
         "#@ probe on",
-        "before failing over from an unreachable node, check by ARP probe that the service address is free; \
-         `warn` only logs a conflict",
+        "before taking over from an unreachable node, check by ARP that no host still answers for the service \
+         address. With `warn`, an answer is only logged, and the failover goes ahead",
     ),
     ha_cf(
         "expire",
@@ -92,38 +92,44 @@ pub const EXTENSIONS: &[Extension] = &[
         "apply",
         &["allow", "deny"],
         "#@ apply allow",
-        "let `systole apply` on any node replace this node's ha.cf and haresources, which gives root access to \
-         anyone who has the key; needs a `sealed` key; the default is `deny`",
+        "`allow` lets `systole apply` on any node replace this node's ha.cf and haresources. Anyone who has the \
+         key in authkeys then has root access. Requires encrypted heartbeats (a `sealed` key). The default is \
+         `deny`",
     ),
-    ha_cf("ping", &["gateway"], "#@ ping gateway", "use the default gateway as a ping node"),
+    ha_cf(
+        "ping",
+        &["gateway"],
+        "#@ ping gateway",
+        "ping the default gateway from each node, and run groups on a node that reaches it",
+    ),
     free(
         SettingScope::HaCf,
         "witness",
         "#@ witness ssh:ha@nas/ha",
-        "add a third vote to a two-node cluster, so that a partition does not cause a split brain; the witness \
-         is a host (`pi`, `pi 10.1.0.9`), a directory (`ssh:USER@HOST/DIRECTORY`, `dir:/DIRECTORY`), an S3 \
-         bucket (`s3:https://HOST/BUCKET/PREFIX`) or etcd (`etcd:https://HOST,HOST,HOST/PREFIX`)",
+        "add a third vote to a two-node cluster, so that a partition does not cause a split brain. This vote, the \
+         witness, is a host (`pi`, `pi 10.1.0.9`), a directory (`ssh:USER@HOST/DIRECTORY`, `dir:/DIRECTORY`), an \
+         S3 bucket (`s3:https://HOST/BUCKET/PREFIX`) or etcd (`etcd:https://HOST,HOST,HOST/PREFIX`)",
     ),
     free(
         SettingScope::HaCf,
         "fence",
         "#@ fence alpha http off=http://plug/off is=http://plug/state expect=OFF",
-        "a fence device that powers off the named node before failover: `http`, or an agent from fence-agents \
-         with its `NAME=VALUE` options",
+        "a fence device that powers off the named node before failover. The type is `http` (a device controlled by \
+         URLs), or an agent from fence-agents with its `NAME=VALUE` options",
     ),
     free(
         SettingScope::HaCf,
         "web",
         "#@ web 192.168.1.1:6940 192.168.1.2:6940",
-        "serve the status page on these addresses, from an unprivileged process; with only a port, or no value, \
-         it listens on localhost",
+        "serve the status page on these addresses, from an unprivileged process. With only a port, or no value, it \
+         listens on localhost",
     ),
     free(
         SettingScope::HaCf,
         "notify",
         "#@ notify ops@example.org https://chat.example.org/hook",
-        "send notifications to these email addresses and webhooks; the chat service is detected from the URL, \
-         or can be named: `ntfy=https://...`",
+        "send notifications to these email addresses and webhooks. The chat service is detected from the URL, or \
+         you can name it, as in `ntfy=https://...`",
     ),
     free(
         SettingScope::Services,
@@ -149,18 +155,24 @@ pub const EXTENSIONS: &[Extension] = &[
         SettingScope::Services,
         "stop-fail",
         "#@ stop-fail block",
-        "what happens if a resource fails to stop: `block` prevents its group from starting on any node; \
-         `ignore` treats it as stopped, which can corrupt a shared disk",
+        "what happens if a resource fails to stop. `block` prevents its group from starting on any node. `ignore` \
+         treats the resource as stopped, which can corrupt a shared disk",
     ),
     free(SettingScope::Group, "name", "#@ name=web", "the group's name in status output and commands"),
     free(
         SettingScope::Group,
         "nodes",
         "#@ nodes=alpha,beta",
-        "the nodes that may run the group, in order of preference, with the home node first (default: all \
-         nodes, in the order of ha.cf)",
+        "the nodes that may run the group, in order of preference, starting with the node named on the group's \
+         line (default: all nodes, in the order of ha.cf)",
     ),
-    free(SettingScope::Group, "retries", "#@ retries=2/5m", "override `#@ retries` of ha.cf for this group"),
+    free(
+        SettingScope::Group,
+        "retries",
+        "#@ retries=2/5m",
+        "how many times a failed service of this group is restarted within this period before the group fails \
+         over; overrides `#@ retries` in ha.cf",
+    ),
     free(
         SettingScope::Group,
         "warm",
@@ -172,30 +184,33 @@ pub const EXTENSIONS: &[Extension] = &[
         SettingScope::Group,
         "follow",
         "#@ follow=http://127.0.0.1:8008/primary",
-        "run the group on the node where this URL returns 200, such as the Patroni leader; with `cmd=/PATH`, on \
-         the node where the program exits with 0 (1 means not here)",
+        "run the group on the node where this URL returns 200, such as the Patroni leader. With \
+         `follow=cmd=/PATH`, a program decides instead: it must exit with 0 on the leader, and with 1 on the other \
+         nodes",
     ),
     free(
         SettingScope::Group,
         "needs",
         "#@ needs=proc=haproxy every=2s fall=2",
-        "run the group only on a node where this check passes, and restart nothing; the kinds are those of \
-         `check=`, except `unit`; options on the same line: `every=` (default 1s), `timeout=` (5s), `fall=` and \
-         `rise=` (consecutive results that change the state, 1), and `expect=`",
+        "run the group only on a node where this check passes. A failure moves the group, but restarts no service. \
+         Takes the same checks as `check=`, except `unit`. Options on the same line: `every=` (interval, default \
+         1s), `timeout=` (default 5s), `fall=` and `rise=` (failures or successes in a row that change the result, \
+         default 1), and `expect=`",
     ),
     free(
         SettingScope::Group,
         "prefers",
         "#@ prefers=tcp://127.0.0.1:6443",
-        "like `needs=`, but the group runs on a node with the fewest failing checks, and so stays up if they fail \
-         everywhere",
+        "run the group on a node where the fewest of these checks fail. Unlike with `needs=`, the group stays up \
+         if they fail on every node. The syntax is that of `needs=`",
     ),
     free(
         SettingScope::Group,
         "hook",
         "#@ hook=/etc/ha.d/hooks/web",
-        "call this program with the group's name and `active`, `standby`, `fault` or `stop`, at the daemon's \
-         start and after each change on this node; a failure moves nothing",
+        "run this program when the daemon starts, and whenever the group's state on this node changes. Its \
+         arguments are the group's name and `active`, `standby`, `fault` or `stop`. If the program fails, the \
+         group does not move",
     ),
     free(
         SettingScope::Resource,
@@ -208,22 +223,23 @@ pub const EXTENSIONS: &[Extension] = &[
         SettingScope::Resource,
         "start",
         "#@ apache2: start=90s",
-        "timeout for starting the resource, and again for its first successful health check",
+        "how long the resource may take to start. It then has the same time again to pass its first health check",
     ),
     free(SettingScope::Resource, "stop", "#@ apache2: stop=90s", "timeout for stopping the resource"),
     free(
         SettingScope::Resource,
         "retries",
         "#@ apache2: retries=2/5m",
-        "restart limit, which applies to the resource's whole group",
+        "how many restarts are allowed within this period before a failover; the limit applies to the resource's \
+         whole group",
     ),
     free(
         SettingScope::Resource,
         "check",
         "#@ apache2: check=http://192.168.1.236/health",
-        "the health check, enforced from the first start: `http://HOST[:PORT]/PATH` must not return 5xx; \
-         `https://HOST[:PORT]/` must respond with TLS; `tcp://HOST:PORT` must accept a connection; `unit` \
-         checks only the process, unit or script status; `proc=NAME` or `proc=/PATH` must be running; \
+        "the resource's health check, which counts from the first start. `http://HOST[:PORT]/PATH` must not return \
+         5xx. `https://HOST[:PORT]/` must respond with TLS. `tcp://HOST:PORT` must accept a connection. `unit` \
+         checks only the status of the process, unit or script. `proc=NAME` or `proc=/PATH` must be running. \
          `cmd=/PATH` must exit with 0 and be writable only by root",
     ),
     free(
@@ -236,20 +252,22 @@ pub const EXTENSIONS: &[Extension] = &[
         SettingScope::Resource,
         "stop-fail",
         "#@ apache2: stop-fail=block",
-        "override `#@ stop-fail` of ha.cf for this resource",
+        "if this resource fails to stop, `block` keeps its group from starting on any node, and `ignore` treats it \
+         as stopped; overrides `#@ stop-fail` in ha.cf",
     ),
     free(
         SettingScope::Resource,
         "warm",
         "#@ apache2: warm=yes",
-        "keep this service running on every node; addresses and `MailTo` always move",
+        "keep this service running on every node, so that a failover need not start it; not available for \
+         addresses or `MailTo`",
     ),
     free(
         SettingScope::Resource,
         "alone",
         "#@ drbd: alone=yes",
-        "let this replica run standalone when the peer is unreachable, even without a witness or fence device; \
-         a partition can then lose committed writes",
+        "let this replicated disk or database accept writes while the peer is unreachable, even without a witness \
+         or fence device. If both nodes are in fact running, committed writes can be lost",
     ),
     free(
         SettingScope::Authkeys,

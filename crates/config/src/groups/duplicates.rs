@@ -56,7 +56,10 @@ impl GroupBuilder<'_> {
             );
             self.source.at(Severity::Error, "group-twice", &first.span, why)
         } else if other.words == words {
-            let message = format!("this group is already defined on line {number}; one line covers all nodes");
+            let message = format!(
+                "this group is already defined on line {number}. A group needs only one line, even though it can \
+                 run on any node"
+            );
             self.redundant_line(entry, Severity::Error, "group-twice", message)
         } else {
             let message = format!(
@@ -89,16 +92,21 @@ impl GroupBuilder<'_> {
             if let Some((place, home)) = self.seen.resource_sets.get(&identities) {
                 let elsewhere = *home != entry.home;
                 let number = self.number(place);
-                let message = format!("this line has the same resources as line {number}; one line covers all nodes");
+                let message = format!(
+                    "this line has the same resources as line {number}. A group needs only one line, even though \
+                     it can run on any node"
+                );
                 let diagnostic = match (elsewhere, resources.iter().any(is_single_node)) {
                     (true, true) => self.redundant_line(entry, Severity::Error, "resource-twice", message),
                     (false, _) => self.redundant_line(entry, Severity::Warning, "resource-twice", message),
                     // The user may want each node to run its own instance of these resources, so offer no automatic
                     // fix.
-                    (true, false) => self
-                        .source
-                        .at(Severity::Warning, "resource-twice", &entry.home_span, message)
-                        .label("both nodes will run these resources at the same time"),
+                    (true, false) => {
+                        self.source.at(Severity::Warning, "resource-twice", &entry.home_span, message).label(
+                            "both nodes will run these resources at the same time; delete this line unless you \
+                             want that",
+                        )
+                    }
                 };
                 self.found.push(diagnostic);
                 return;
@@ -136,7 +144,10 @@ impl GroupBuilder<'_> {
         if doubtful || !entry.is_single_line(self.source) {
             return diagnostic;
         }
-        let assumption = format!("line {} is redundant, because an earlier line covers all nodes", self.number(home));
+        let assumption = format!(
+            "line {} is redundant, because an earlier line defines the same group for all nodes",
+            self.number(home)
+        );
         self.source.fixed(diagnostic, vec![(home.start..home.start, "#".to_owned())], assumption)
     }
 
@@ -157,21 +168,36 @@ fn duplicate_problem(
     let is_address = matches!(resource.kind, ResourceKind::Address);
     let homes_differ = here.home != other.home;
     if other.key == here.key {
-        return Some((Severity::Warning, format!("`{name}` is listed twice in this group"), String::new()));
+        return Some((
+            Severity::Warning,
+            format!("`{name}` is listed twice in this group; remove one of the two"),
+            String::new(),
+        ));
     }
     if homes_differ && (is_address || is_single_node_disk(resource)) {
-        let message =
-            format!("`{name}` is in two groups with different home nodes, so it would be active on both nodes at once");
-        return Some((Severity::Error, message, format!("{also}; one line covers all nodes")));
+        let message = format!(
+            "`{name}` is in two groups with different home (preferred) nodes, so it would be active on both \
+                 nodes at once"
+        );
+        return Some((
+            Severity::Error,
+            message,
+            format!("{also}; keep it in one group only, which can run on any node"),
+        ));
     }
     if here.warm && other.warm {
         return None;
     }
     if is_address || !resource.is_shareable() {
-        let message = format!("`{name}` is in two groups; moving one group stops it while the other still needs it");
+        let message = format!(
+            "`{name}` is in two groups, so moving one group stops it while the other still needs it. Keep it in \
+             one group only"
+        );
         return Some((Severity::Warning, message, also));
     }
-    let message =
-        format!("`{name}` is in two groups with different home nodes, so each node runs it with separate data");
+    let message = format!(
+        "`{name}` is in two groups with different home (preferred) nodes, so each node runs it with separate \
+             data. Unless you want that, keep it in one group only"
+    );
     (homes_differ && is_exclusive(resource) && !resource.is_disk()).then_some((Severity::Warning, message, also))
 }

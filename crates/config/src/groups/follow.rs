@@ -43,8 +43,8 @@ impl GroupBuilder<'_> {
             self.found.push(
                 diagnostic
                     .label(
-                        "every node would get the same response, so it cannot show which node has the \
-                         application's leader (its primary instance)",
+                        "every node would get the same response, so Systole could not tell which node runs the \
+                         application's primary instance",
                     )
                     .note(format!("use follow=http://{own}")),
             );

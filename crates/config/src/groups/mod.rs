@@ -198,7 +198,8 @@ impl GroupBuilder<'_> {
         match nth.and_then(|nth| resources.iter_mut().filter(|r| named(r)).nth(nth)) {
             Some(resource) if matches!(resource.kind, ResourceKind::Address | ResourceKind::MailTo) => {
                 let message = format!(
-                    "`{name}` takes no settings, because addresses and `MailTo` have no configurable health check"
+                    "`{name}` takes no settings, because addresses and `MailTo` have no configurable health check. \
+                     Remove this line"
                 );
                 self.found.push(self.source.at(Severity::Error, "not-watched", &overrides.resource.span, message));
             }

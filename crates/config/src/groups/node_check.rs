@@ -19,14 +19,21 @@ pub(super) fn validate(source: SourceText<'_>, entry: &GroupEntry, resources: &[
     for check in entry.checks.iter().take(CHECKS_MAX) {
         let name = check.value.kind.name();
         if resources.iter().any(|resource| resource.replica_script.is_some()) {
-            let message = format!("`{name}=` cannot be used with a replica, whose data decides where the group runs");
+            let message = format!(
+                "`{name}=` cannot be used in a group with replicated data, because that group must run where the \
+                 data is current"
+            );
             let error = source.at(Severity::Error, "check-with-replica", &check.span, message);
             diagnostics.push(error.label("use `#@ RESOURCE: check=...` instead"));
         } else if let Some(target) = own_target(&check.value.check, resources) {
-            let message = format!("`{name}=` must also pass on a standby, but {target} is only on the active node");
+            let message = format!(
+                "`{name}=` must also pass on a standby before it can take over, but {target} is only on the active \
+                 node"
+            );
             let warning = source.at(Severity::Warning, "check-needs-group", &check.span, message);
             diagnostics.push(warning.note(
-                "check 127.0.0.1 or a service with `warm=yes`; to monitor the running group, use `#@ RESOURCE: check=...`",
+                "check 127.0.0.1, or a service that runs on every node (`warm=yes`). To monitor the running group, \
+                 use `#@ RESOURCE: check=...`",
             ));
         }
     }

@@ -19,7 +19,9 @@ impl GroupBuilder<'_> {
                 Some(node) if *node == entry.home && place == 0 => {}
                 Some(node) if *node == entry.home => {
                     fault(
-                        format!("`{name}` is the home node of this group, so it must come first in `nodes=`"),
+                        format!(
+                            "`{name}` is the home (preferred) node of this group, so it must come first in `nodes=`"
+                        ),
                         "list it first, or change the home node in the line above".into(),
                     );
                 }

@@ -33,8 +33,8 @@ pub(super) fn check(
             ResourceKind::Systemd { unit } if catalogue.is_empty(unit) => (
                 "unit-without-process",
                 format!(
-                    "`{name}` is not monitored if it leaves no process running in its unit, as with `docker run \
-                     -d`"
+                    "`{name}` is not monitored if it leaves no process running in its systemd unit, as with \
+                     `docker run -d`"
                 ),
                 format!("{unit} stays active without a process"),
             ),

@@ -35,7 +35,7 @@ pub(super) fn check(
     if !resources.iter().any(is_service) {
         let message =
             "`warm=yes` keeps a group's services running on every node, but this group has no service".to_owned();
-        report(Severity::Error, "warm-without-service", message, "the group has only addresses and `MailTo`");
+        report(Severity::Error, "warm-without-service", message, "remove `warm=yes`, or add a service to the group");
     } else if !resources.iter().any(|r| r.kind == ResourceKind::Address) {
         let message =
             "`warm=yes` keeps the services running on every node and moves only the service address, but this \

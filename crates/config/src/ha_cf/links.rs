@@ -216,7 +216,10 @@ impl HaCfParser<'_> {
         let own = |ip: IpAddr| self.facts.interfaces.iter().flat_map(|i| &i.networks).any(|(own, _)| *own == ip);
         if host.text.parse().is_ok_and(own) {
             // Both nodes share one ha.cf with a `ucast` line for each, so a node skips the line with its own address.
-            let message = format!("`{}` is this node's own address, so only the peer uses this line", host.text);
+            let message = format!(
+                "`{}` is this node's own address, so only the peer uses this line. No action is needed",
+                host.text
+            );
             self.found.push(self.source.at(Severity::Note, "own-address", &host.span, message));
             return;
         }

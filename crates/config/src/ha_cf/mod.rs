@@ -186,8 +186,8 @@ impl HaCfParser<'_> {
             && self.node_lines == NodeLines::Whole
             && directive(&first.text).is_some_and(|d| d.form == ValueSyntax::Nodes)
         {
-            let message = "a name in this `node` line looks like a directive, but is treated as a node; use one `node` \
-                 line per node";
+            let message = "a name in this `node` line looks like a directive, but is treated as a node. Use one \
+                 `node` line per node";
             self.warn("node-like-directive", &first.span, message);
             all = vec![found];
         }
@@ -210,7 +210,11 @@ impl HaCfParser<'_> {
         if self.file.witness.as_ref().is_some_and(|first| first.value != witness.value) {
             let diagnostic =
                 self.source.at(Severity::Error, "bad-witness", &witness.span, "only one witness can be configured");
-            self.found.push(diagnostic.label("with two witnesses, both nodes could have quorum at once"));
+            self.found.push(
+                diagnostic.label(
+                    "remove this line: with two witnesses, each node could get the vote of one and become active",
+                ),
+            );
         }
         self.file.witness = Some(witness);
     }

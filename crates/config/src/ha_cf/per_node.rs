@@ -16,7 +16,7 @@ pub struct AdaptedHaCf {
 
 /// The edit changes a directive for which the receiving node has its own lines.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the `{0}` lines were edited, but this node has its own")]
+#[error("the edit changes the `{0}` lines, which differ between the nodes")]
 pub struct PerNodeConflict(&'static str);
 
 /// Returns `edited`, with the per-node lines in which `own` differs from `base`, the sender's file before the edit.

@@ -60,7 +60,7 @@ impl HaCfParser<'_> {
         }
         if known.iter().map(|p| p.value.hosts.len()).sum::<usize>() + hosts.len() > HOSTS_MAX {
             let message = format!("too many ping hosts; the limit is {HOSTS_MAX}");
-            return self.report_error("too-many-pings", word, message, "over the limit");
+            return self.report_error("too-many-pings", word, message, "remove this host and those after it");
         }
         self.file.pings.push(Spanned { value: PingNode { name, hosts, group }, span: word.span.clone() });
     }
@@ -104,8 +104,10 @@ impl HaCfParser<'_> {
         }
         let own = self.facts.interfaces.iter().flat_map(|i| &i.networks).any(|(own, _)| *own == address);
         if own || address.is_loopback() {
-            let message =
-                format!("ping node `{text}` is this node's own address, so it replies even when the network is down");
+            let message = format!(
+                "ping node `{text}` is this node's own address, so it replies even when the network is down. \
+                     Use a host outside the cluster, such as the router"
+            );
             self.warn("ping-self", &word.span, message);
         }
         Some(text.clone())

@@ -305,7 +305,8 @@ impl HaresourcesParser<'_> {
     fn carriage_returns(&mut self) {
         let ends: Vec<usize> = lines(self.source.text).filter(|l| l.carriage_return).map(|l| l.end()).collect();
         let Some(first) = ends.first() else { return };
-        let message = "the file has Windows line endings (CR LF); Heartbeat would read the CR as part of the last word";
+        let message = "the file has Windows line endings (CR LF), which Heartbeat would misread. Convert them with \
+             `systole check --fix`";
         let diagnostic = self.source.at(Severity::Warning, "carriage-return", &(*first..*first), message);
         let edits = ends.iter().map(|end| (*end..end + 1, String::new())).collect();
         self.found.push(Diagnostic {

@@ -205,7 +205,9 @@ impl HaresourcesParser<'_> {
                 diagnostic.fix = None;
                 diagnostic.suggestion = None;
                 diagnostic.notes.push(
-                    "`--fix` cannot guess the home node, because the groups start with different names".to_owned(),
+                    "`--fix` cannot guess the home node, because the groups start with different names; start this \
+                     line with the node that normally runs the group"
+                        .to_owned(),
                 );
             }
         }

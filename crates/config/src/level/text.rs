@@ -50,11 +50,14 @@ pub fn because(limit: &LevelLimit) -> String {
             link.0
         ),
         LevelLimit::OutlivesDaemon { group, node, .. } => format!(
-            "if the daemon on {node} is killed, {group} keeps running there beyond deadtime, and no ARP probe \
-             prevents a second node from starting it"
+            "if the daemon on {node} is killed, {group} keeps running there beyond deadtime, and a second node \
+             starts it too, without checking by ARP whether it is still active"
         ),
         LevelLimit::NoProbe { group, .. } => {
-            format!("if a firewall drops all heartbeats, no ARP probe prevents both nodes from running {group}")
+            format!(
+                "if a firewall drops all heartbeats, both nodes run {group}, because the standby does not check by \
+                 ARP whether the group is still active"
+            )
         }
         LevelLimit::NoWitness => "without a witness, two nodes cannot tell a partition from a node failure".to_owned(),
         LevelLimit::NodeCount => "a quorum needs three nodes, or two nodes and a witness".to_owned(),
@@ -75,12 +78,12 @@ fn risk(storage: StorageKind) -> &'static str {
         StorageKind::None | StorageKind::Local => {
             "has a database without a replica, which loses writes at each failover"
         }
-        StorageKind::SharedDisk => "has a shared disk, which needs a tested fence for every node",
+        StorageKind::SharedDisk => "has a shared disk, which needs a tested fence device for every node",
         StorageKind::UnsafeSharedDisk => {
             "has a shared disk and `stop-fail ignore`, so two nodes write to it after a failed stop"
         }
         StorageKind::UnmanagedReplica => "has a replica that Systole does not control, which can lose committed writes",
         StorageKind::UnsafeReplica => "may run without its replica during a partition, which can lose committed writes",
-        StorageKind::Replica => "has a replica, which needs a quorum",
+        StorageKind::Replica => "has a replica, which needs a quorum (a witness or a third node)",
     }
 }

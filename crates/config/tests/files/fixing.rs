@@ -153,7 +153,7 @@ fn foreign_comment_syntax_is_commented_out() {
 fn group_repeated_for_each_node_is_a_duplicate() {
     let text = "nico.test.local 192.168.1.5 postfix\ndracofeu 192.168.1.5 postfix\n";
     let (after, report) = fix_haresources(text, &nico());
-    assert!(report.contains("one line covers all nodes") && report.contains("delete this line"), "{report}");
+    assert!(report.contains("A group needs only one line") && report.contains("delete this line"), "{report}");
     assert_eq!(after, "nico.test.local 192.168.1.5 postfix\n#dracofeu 192.168.1.5 postfix\n");
     // A different spelling of the same address is a duplicate too.
     let (after, report) = fix_haresources(&text.replace("feu 192.168.1.5", "feu IPaddr::192.168.1.5/24"), &nico());

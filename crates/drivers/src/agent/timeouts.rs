@@ -80,7 +80,7 @@ impl ServiceAgent {
         let word = action.as_str();
         let more = action.limit(&self.limits().await).as_secs().max(1) * 2;
         ActionFailure::from(format!(
-            "{why}; to raise the timeout, add below the group in haresources: #@ {name}: {word}={more}s"
+            "{why}. To raise the timeout, add this line below the group in haresources: #@ {name}: {word}={more}s"
         ))
     }
 }

@@ -11,7 +11,7 @@ pub fn trusted(path: &Path) -> std::io::Result<()> {
     let refuse = |why: String| Err(std::io::Error::new(std::io::ErrorKind::PermissionDenied, why));
     let file = std::fs::metadata(path)?;
     if !file.is_file() || file.mode() & 0o111 == 0 {
-        return refuse("it is not an executable file (chmod +x)".to_owned());
+        return refuse("it is not an executable file (fix it with chmod +x)".to_owned());
     }
     let me = rustix::process::geteuid().as_raw();
     let open = |meta: &std::fs::Metadata| (meta.uid() != 0 && meta.uid() != me) || meta.mode() & 0o022 != 0;

@@ -47,7 +47,10 @@ pub enum MemberStopError {
 pub enum Ipv6Unavailable {
     #[error("{ip} needs IPv6, which is off on {interface}; run `sysctl net/ipv6/conf/{interface}/disable_ipv6=0`")]
     Disabled { ip: IpAddr, interface: String },
-    #[error("{ip} needs IPv6, which {interface} lacks: check its MTU and the kernel option ipv6.disable")]
+    #[error(
+        "{ip} needs IPv6, which {interface} lacks. Check that its MTU is at least 1280, and that the kernel option \
+         ipv6.disable is not set"
+    )]
     Unsupported { ip: IpAddr, interface: String },
 }
 

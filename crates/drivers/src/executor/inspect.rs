@@ -26,7 +26,13 @@ impl GroupRunner {
                 }
                 Some(AgentStatus::Stopped) => stopped += 1,
                 Some(AgentStatus::Unknown(why)) if !member.is_exact() => {
-                    self.log(LogLevel::Warn, format!("{}: {why}; cannot tell whether it is running", member.name()));
+                    self.log(
+                        LogLevel::Warn,
+                        format!(
+                            "{}: {why}. Systole cannot tell whether it is running; check the service on this node",
+                            member.name()
+                        ),
+                    );
                 }
                 Some(AgentStatus::Unknown(why) | AgentStatus::Partial(why)) => {
                     self.log(LogLevel::Warn, format!("{}: {why}", member.name()));

@@ -317,8 +317,8 @@ impl GroupExecutor for Executor {
             self.shared.network.addresses.lock().source_routes.recover(run_dir);
             if let Err(error) = groups_file.write() {
                 let text = format!(
-                    "cannot write to {}: {error}; resources removed from haresources will not be stopped \
-                         after a reload",
+                    "cannot write to {}: {error}. Until that is fixed, resources removed from haresources will not \
+                     be stopped after a reload",
                     run_dir.display()
                 );
                 self.shared.log(LogLevel::Warn, text);
@@ -327,8 +327,10 @@ impl GroupExecutor for Executor {
         let service_locks = self.shared.shared_services.lock_all().await;
         self.dropped.drain(..).for_each(reload::RemovedGroup::stop);
         if self.shared.network.filter.sweep(self.groups.values().any(|runner| runner.hands_over())) {
-            self.shared
-                .log(LogLevel::Info, "Removed the nftables rules and routes of an interrupted switchover.".to_owned());
+            self.shared.log(
+                LogLevel::Info,
+                "Removed the nftables rules and routes of an interrupted switchover. No action is needed.".to_owned(),
+            );
         }
         let inspection = |runner: Arc<GroupRunner>| async move {
             runner.prepare().await;

@@ -16,7 +16,7 @@ impl GroupRunner {
         let says_so = why.to_lowercase().contains("assign requested address");
         let guess = if says_so { "the service binds" } else { "the service may bind" };
         Some(format!(
-            "{guess} to {ip}, which is not on this node: run `sysctl -w {setting}=1`, make that permanent in \
+            "{guess} to {ip}, which is not on this node. Run `sysctl -w {setting}=1`, make that permanent in \
              /etc/sysctl.d, then run `systole cleanup`"
         ))
     }

@@ -139,10 +139,10 @@ pub fn full_disk() -> Option<String> {
         if space.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY) {
             None
         } else if space.f_blocks > 0 && space.f_bavail.saturating_mul(space.f_frsize) < FREE_MIN {
-            Some(format!("{directory} is full (df {directory})"))
+            Some(format!("{directory} is full; free some space (see: df {directory})"))
         } else {
             (space.f_files > 0 && space.f_ffree == 0)
-                .then(|| format!("{directory} has no free inode (df -i {directory})"))
+                .then(|| format!("{directory} has no free inode; delete unneeded files (see: df -i {directory})"))
         }
     })
 }

@@ -156,8 +156,11 @@ impl GroupRunner {
             && with.is_none()
             && let Some(other) = self.shared.network.probes.overtaken(&self.specs())
         {
-            let text =
-                format!("{}: start cancelled because {other} is taking over {} at the same time", self.key, other.ip);
+            let text = format!(
+                "{}: start cancelled because {other} is taking over {} at the same time. This prevents a \
+                     duplicate address; check the heartbeat links with `systole status`",
+                self.key, other.ip
+            );
             self.log(LogLevel::Warn, text);
             return JobOutcome::Cancelled;
         }
@@ -303,7 +306,12 @@ impl GroupRunner {
             handover.end();
         }
         if let Err(why) = self.shared.network.addresses.lock().leave(&self.specs(), seconds) {
-            self.log(LogLevel::Error, format!("{why}; the address may expire before the daemon has restarted"));
+            self.log(
+                LogLevel::Error,
+                format!(
+                    "{why}. The address may expire before the daemon has restarted; check `systole status` afterwards"
+                ),
+            );
         }
     }
 

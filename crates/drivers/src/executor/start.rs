@@ -52,10 +52,17 @@ impl GroupRunner {
             Some(advice) => format!("{why}; {advice}"),
             None => why,
         };
-        self.log(LogLevel::Error, format!("{why}; stopping the warm services of {}", self.key));
+        self.log(
+            LogLevel::Error,
+            format!(
+                "{why}. The services of {} should run on every node (`warm=yes`), but are being stopped on this one. \
+             Fix the cause, then run `systole cleanup`",
+                self.key
+            ),
+        );
         match self.stop(StopScope::Warm, StopOrder::Reverse).await {
             JobOutcome::Stuck { why: left } => {
-                JobOutcome::Stuck { why: format!("{why}; the rollback also failed: {left}") }
+                JobOutcome::Stuck { why: format!("{why}; stopping the started resources also failed: {left}") }
             }
             _ => JobOutcome::Failed { why },
         }
@@ -161,7 +168,10 @@ impl GroupRunner {
         let first_tick = ticks_now();
         let mut started = self.start_with_retries(agent).await?;
         if agent.exited_after_start(&self.process_lock).await {
-            self.log(LogLevel::Warn, format!("{}: {}; retrying", agent.resource, MemberStartError::Exited));
+            self.log(
+                LogLevel::Warn,
+                format!("{}: {}. Starting it once more", agent.resource, MemberStartError::Exited),
+            );
             // Stop first: if systemd runs the script, the unit is still active and a start would do nothing.
             let _ = agent.stop(agent.stop_limit().await, &self.process_lock).await;
             started = self.start_with_retries(agent).await?;
@@ -186,7 +196,10 @@ impl GroupRunner {
             let Err(failure @ ActionFailure { killed: true, .. }) = &started else { break };
             self.log(
                 LogLevel::Warn,
-                format!("{}: {failure}; it was killed by another process, retrying", agent.resource),
+                format!(
+                    "{}: {failure}. The start was killed by another process, so Systole is trying again",
+                    agent.resource
+                ),
             );
             started = agent.start(&self.process_lock).await;
         }
@@ -201,7 +214,10 @@ impl GroupRunner {
             {
                 self.log(
                     LogLevel::Warn,
-                    format!("{}: {failure}; ignored because the service is running", agent.resource),
+                    format!(
+                        "{}: {failure}. The service is running nevertheless, so the error is ignored",
+                        agent.resource
+                    ),
                 );
                 Ok(ActionOutput::default())
             }
@@ -253,7 +269,14 @@ impl GroupRunner {
                 .any(|replica| replica.is_needed_by_peer())
         };
         if is_needed() {
-            self.log(LogLevel::Warn, format!("{why}; {} stays here until the peer's replica is in sync", self.key));
+            self.log(
+                LogLevel::Warn,
+                format!(
+                    "{why}. Before stopping {} on this node, Systole waits up to 60 s for \
+                 the peer's replica to catch up",
+                    self.key
+                ),
+            );
             poll_until(CATCH_UP_TIMEOUT, CATCH_UP_POLL, || !is_needed()).await;
         }
     }
@@ -262,7 +285,14 @@ impl GroupRunner {
     /// member that is running.
     async fn roll_back(&self, failed: usize, why: String) -> JobOutcome {
         self.let_peer_catch_up(failed, &why).await;
-        self.log(LogLevel::Error, format!("{why}; rolling back the start of {}", self.key));
+        self.log(
+            LogLevel::Error,
+            format!(
+                "{why}. The group {} cannot start on this node, so its resources are being stopped again. Fix the \
+             cause, then run `systole cleanup`",
+                self.key
+            ),
+        );
         let mut stuck = Vec::new();
         for (index, member) in self.members.iter().enumerate().rev() {
             // A member that we started may be running even if its status does not show it.
@@ -273,7 +303,7 @@ impl GroupRunner {
         }
         match self.conclude_stop(StopScope::All, &stuck) {
             JobOutcome::Stuck { why: left } => {
-                JobOutcome::Stuck { why: format!("{why}; the rollback also failed: {left}") }
+                JobOutcome::Stuck { why: format!("{why}; stopping the started resources also failed: {left}") }
             }
             _ => JobOutcome::Failed { why },
         }

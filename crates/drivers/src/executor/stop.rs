@@ -162,7 +162,8 @@ impl GroupRunner {
         let result = match result {
             Err(why) if agent.ignores_failed_stops() => {
                 let text = format!(
-                    "{}: {why}; it may still be running, but is treated as stopped (stop-fail ignore)",
+                    "{}: {why}. The service may still be running, but is treated as stopped (stop-fail ignore). \
+                     Check it now, and stop it by hand if necessary",
                     agent.resource
                 );
                 self.log(LogLevel::Crit, text);
@@ -205,7 +206,8 @@ impl GroupRunner {
                     self.log(
                         LogLevel::Warn,
                         format!(
-                            "{}: stop succeeded but cannot be verified, assuming it is stopped: {why}",
+                            "{}: stop succeeded but cannot be verified ({why}). Systole assumes that the service \
+                             has stopped; check that it has",
                             agent.resource
                         ),
                     );
@@ -220,12 +222,15 @@ impl GroupRunner {
                 (Err(failure), AgentStatus::Stopped | AgentStatus::Inconclusive) => {
                     self.log(
                         LogLevel::Warn,
-                        format!("{}: {failure}; ignored because the service is not running", agent.resource),
+                        format!("{}: {failure}. The service is not running, so the error is ignored", agent.resource),
                     );
                     return Ok(());
                 }
                 (_, AgentStatus::Absent(why)) if !self.memory().has_run(index) => {
-                    self.log(LogLevel::Warn, format!("{}: nothing to stop: {why}", agent.resource));
+                    self.log(
+                        LogLevel::Warn,
+                        format!("{}: nothing to stop, because it cannot run on this node ({why})", agent.resource),
+                    );
                     return Ok(());
                 }
                 (Ok(_), AgentStatus::Running | AgentStatus::Degraded(_)) => MemberStopError::StillRunning,
@@ -240,7 +245,7 @@ impl GroupRunner {
             if Instant::now() + pause >= last {
                 return Err(why);
             }
-            self.log(LogLevel::Warn, format!("{}: {why}; trying again", agent.resource));
+            self.log(LogLevel::Warn, format!("{}: {why}; trying again to stop it", agent.resource));
             before = Some(why);
             tokio::time::sleep(pause).await;
         }
@@ -250,7 +255,10 @@ impl GroupRunner {
     async fn force(&self, index: usize, agent: &ServiceAgent, why: MemberStopError) -> Result<(), MemberStopError> {
         let left = self.memory().leftovers.get(&index).cloned();
         let Some(left) = left.filter(LeftoverGroup::is_alive) else { return Err(why) };
-        self.log(LogLevel::Error, format!("{}: {why}; killing its processes", agent.resource));
+        self.log(
+            LogLevel::Error,
+            format!("{}: {why}. The service did not stop, so Systole is killing its processes", agent.resource),
+        );
         let gone = || poll_until(SIGNAL_TIMEOUT, POLL_INTERVAL, || !left.is_alive());
         left.signal(Signal::TERM);
         if !gone().await {

@@ -60,12 +60,13 @@ impl FenceAgent {
     pub async fn on(&self) -> Result<&'static str, FenceError> {
         if !self.call("metadata").await?.1.replace('\'', "\"").contains("name=\"reboot\"") {
             return Ok(
-                "stays isolated, because the fence agent has no `reboot` action; reboot and unfence it manually",
+                "stays isolated from its disk or network, because the fence agent has no `reboot` action. Reboot \
+                 and unfence it manually",
             );
         }
         self.switch("on").await?;
         Ok(if self.program.ends_with("fence_sbd") {
-            "stays off: sbd has cleared its slot, but cannot power it on"
+            "stays off, because sbd cannot power it on. Its sbd slot is cleared, so you can power it on manually"
         } else {
             ON_AGAIN
         })

@@ -26,7 +26,10 @@ pub enum FenceError {
     NoPowerState,
     #[error("{FOREIGN}")]
     UnknownNode,
-    #[error("the device reports that the node is off, but its heartbeats still arrive. Check the plug and `expect=`")]
+    #[error(
+        "the device reports that the node is off, but its heartbeats still arrive. Check that the fence line in \
+         ha.cf names the right outlet, and that any `expect=` matches only the off state"
+    )]
     FalseOff,
     #[error("timed out after {}", span(ms(*.0)))]
     Timeout(Duration),
@@ -41,22 +44,23 @@ pub enum FenceError {
     Agent { action: &'static str, status: ExitStatus, hint: &'static str, output: String },
     #[error("unknown stonith type {0}; `stonith -L` lists the types")]
     UnknownPlugin(String),
-    #[error("`stonith {arguments}` failed ({}){output}; check the system log and these parameters: {parameters}", describe_exit(*status))]
+    #[error("`stonith {arguments}` failed ({}){output}. Check the system log and these parameters: \
+         {parameters}", describe_exit(*status))]
     Plugin { arguments: String, status: ExitStatus, output: String, parameters: String },
     #[error("no response from the `{option}=` URL{output}{hint}")]
     NoResponse { option: &'static str, output: String, hint: &'static str },
-    #[error("the `{option}=` URL returned HTTP {status}: check the password or token, and its permissions")]
+    #[error("the `{option}=` URL returned HTTP {status}. Check the password or token, and its permissions")]
     Unauthorised { option: &'static str, status: u16 },
     #[error("the `{option}=` URL returned HTTP {status}")]
     HttpStatus { option: &'static str, status: u16 },
     #[error(
-        "the response from the `is=` URL matches both `expect=` and `expect-on=`, so the power state is unknown: \
-         choose words that appear in only one state"
+        "the response from the `is=` URL matches both `expect=` and `expect-on=`, so the power state is unknown. \
+         Choose words that appear in only one state"
     )]
     AmbiguousState,
     #[error(
-        "the response from the `is=` URL matches neither `expect=` nor `expect-on=`, so the power state is unknown: \
-         set them to the device's words for off and on"
+        "the response from the `is=` URL matches neither `expect=` nor `expect-on=`, so the power state is \
+         unknown. Set these options to the device's words for off and on"
     )]
     UnknownState,
     #[error("the `on=` request succeeded, but the `is=` URL still reports {expect}")]

@@ -70,7 +70,7 @@ impl HttpFence {
 
     /// Powers the node on, if `on=` is configured.
     pub async fn on(&self) -> Result<&'static str, FenceError> {
-        let Some(on) = &self.on else { return Ok("stays off, because its fence line has no `on=`") };
+        let Some(on) = &self.on else { return Ok("stays off, because its fence line has no `on=` URL to power it on") };
         self.switch("on", on, PowerState::On).await.map(|()| ON_AGAIN)
     }
 

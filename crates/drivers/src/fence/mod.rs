@@ -134,8 +134,9 @@ fn bmc_only_remark(configuration: &Configuration, node: &NodeName) -> Option<Fin
         return None;
     }
     let text = format!(
-        "the only fence device of {node} is its BMC. If both lose power, failover waits for `systole takeover \
-         --now`: add a second fence line for a switched plug"
+        "the only fence device of {node} is its BMC. If the node and its BMC lose power together, fencing fails, \
+         and failover waits until you run `systole takeover --now`. To avoid that, add a second `#@ fence` line \
+         for a switched power outlet"
     );
     Some(Finding { remark: true, ..Finding::new(FindingKind::Bmc.of(node), text) })
 }

@@ -103,8 +103,8 @@ impl FenceTestMonitor {
         let is_unproven = |device: &MonitoredDevice| !device.health.lock().switch_test.is_passed();
         if let Some(other) = self.devices.iter().filter(|it| is_unproven(it)).find_map(|it| it.also_for.as_ref()) {
             return Some(format!(
-                "the fence lines of {other} and {node} name the same plug, so one would power off the wrong \
-                 node. Run: systole check"
+                "the fence lines of {other} and {node} name the same plug, so one would power off the wrong node. \
+                 Correct them in ha.cf. For details, run: systole check"
             ));
         }
         if !self.devices.iter().all(is_unproven) {

@@ -177,7 +177,8 @@ impl FenceWorker {
                     self.note(
                         LogLevel::Warn,
                         format!(
-                            "{driver} switched {} off after other fence devices failed: {}",
+                            "{driver} switched {} off after other fence devices failed: {}. Check the devices that \
+                             failed",
                             self.node,
                             reasons.join("; ")
                         ),
@@ -201,8 +202,8 @@ impl FenceWorker {
                 Err(why) => self.note(
                     LogLevel::Error,
                     format!(
-                        "{node} may still be off, because fence device {driver} failed to power it on: {why}; \
-                         power it on manually"
+                        "{node} may still be off, because fence device {driver} failed to power it on: {why}. \
+                         Power the node on manually"
                     ),
                 ),
             }

@@ -32,11 +32,11 @@ const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 /// The reason why an agent's status does not count as running.
 #[derive(Debug, thiserror::Error)]
 enum StatusFault {
-    #[error("status reports that it is not running")]
+    #[error("the status check reports that it is not running")]
     NotRunning,
-    #[error("status reports that it is not running as the primary")]
+    #[error("the status check reports that it is not running as the primary")]
     NotPrimary,
-    #[error("status reports neither running nor stopped")]
+    #[error("the status check reports neither running nor stopped")]
     Inconclusive,
     #[error("the service has been {state} for {seconds} s, which Systole did not request")]
     StuckInTransition { state: String, seconds: u64 },
@@ -77,7 +77,8 @@ async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String
         let has_check = || agent.check().0.is_some() || runner.memory().passed_check.contains(&at);
         let what = what.filter(|what| *what != ServiceActivity::NotWatched || !has_check());
         if what == Some(ServiceActivity::NotWatched) && !warned.swap(true, Relaxed) {
-            let why = "the unit has no process to monitor, so a failure would go unnoticed; add a `check=` for it";
+            let why = "the unit has no process to monitor, so a failure would go unnoticed. Add a health check \
+                 below its group in haresources, such as `#@ SERVICE: check=tcp://HOST:PORT`";
             runner.log(LogLevel::Warn, format!("{}: {why}", agent.resource));
         }
         runner.report_state(at, agent, what);
@@ -141,7 +142,10 @@ async fn poll_status(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> S
         if let Some(again) = check_status(runner, at, agent, &mut transition_start).await {
             return again.to_string();
         }
-        runner.log(LogLevel::Warn, format!("{}: {why}; the repeated check passed", agent.resource));
+        runner.log(
+            LogLevel::Warn,
+            format!("{}: {why}. A second check passed, so no action is needed unless this recurs", agent.resource),
+        );
     }
 }
 
@@ -172,7 +176,11 @@ async fn wait_until_running(
         if limit.is_none() && unwatched.begins() {
             runner.log(
                 LogLevel::Warn,
-                format!("{}: {why}; it is not monitored until its status reports running", agent.resource),
+                format!(
+                    "{}: {why}. The service is not monitored until its status reports running. Check the `status` \
+                     action of its script",
+                    agent.resource
+                ),
             );
         }
         // Calling an unimplemented `status` may have side effects.
@@ -254,7 +262,11 @@ async fn poll_health_check(runner: &GroupRunner, at: usize, agent: &ServiceAgent
         };
         if !counts && !runner.memory().passed_check.contains(&at) {
             if unwatched.begins() {
-                let text = format!("{}: {why}; HTTP monitoring starts after the first response", agent.resource);
+                let text = format!(
+                    "{}: {why}. HTTP monitoring starts after the first response. If the server listens elsewhere, \
+                     set `check=` for it in haresources",
+                    agent.resource
+                );
                 runner.log(LogLevel::Warn, text);
             }
             continue;
@@ -269,7 +281,10 @@ async fn poll_health_check(runner: &GroupRunner, at: usize, agent: &ServiceAgent
         }
         match run_check(&check, deadline, process_lock).await {
             Some(again) => return format!("{again} (2 checks in a row)"),
-            None => runner.log(LogLevel::Warn, format!("{}: {why}; the repeated check passed", agent.resource)),
+            None => runner.log(
+                LogLevel::Warn,
+                format!("{}: {why}. A second check passed, so no action is needed unless this recurs", agent.resource),
+            ),
         }
     }
 }

@@ -16,13 +16,13 @@ pub enum NetworkError {
     Snapshot(Box<NetworkError>),
     #[error("{ip}: there is no interface {name}")]
     NoInterface { ip: IpAddr, name: String },
-    #[error("{0}: cannot determine the prefix length; specify it in haresources, for example {0}/24")]
+    #[error("{0}: cannot determine the prefix length. Specify it in haresources, for example {0}/24")]
     UnknownPrefix(IpAddr),
-    #[error("{0}: no interface is in this subnet; specify one in haresources, for example {0}/24/eth0")]
+    #[error("{0}: no interface is in this subnet. Specify the interface in haresources, for example {0}/24/eth0")]
     NoSubnet(IpAddr),
     #[error("the interface of {0} no longer exists")]
     InterfaceGone(IpAddr),
-    #[error("cannot add {0}: the daemon stalled for longer than the address lifetime, so another node may have it")]
+    #[error("cannot add {0}: the daemon stalled for so long that another node may have taken the address over")]
     LeaseExpired(IpAddr),
     #[error("the service addresses were not added: the daemon is shutting down")]
     ShuttingDown,
@@ -55,9 +55,15 @@ pub enum AddressProbeError {
     Network(#[from] NetworkError),
     #[error("cannot send an ARP probe: the interface is busy")]
     InterfaceBusy,
-    #[error("{0} answers pings but not ARP requests: the network drops ARP, so an unanswered probe proves nothing")]
+    #[error(
+        "{0} answers pings but not ARP requests, so ARP cannot show whether the service address is free on this \
+         network"
+    )]
     ArpFiltered(IpAddr),
-    #[error("{mac} also answers for unused addresses (proxy ARP), so its replies prove nothing")]
+    #[error(
+        "{mac} also answers for unused addresses (proxy ARP), so ARP cannot show whether the service address is in \
+         use"
+    )]
     ProxyArp { mac: String },
 }
 

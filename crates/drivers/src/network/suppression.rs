@@ -178,8 +178,9 @@ impl SuppressionTester {
         let ArpTest { interface, node, cached, .. } = &result;
         let about = FindingKind::ArpSuppression.of(interface);
         let text = format!(
-            "the network on {interface} answers ARP for {node} from a cache (ARP suppression), so a failover \
-             cannot use ARP probes and waits for deadtime; to allow them, disable ARP suppression on that network"
+            "the network on {interface} answers ARP for {node} from a cache (ARP suppression). ARP therefore \
+             cannot show whether {node} is alive, and a failover waits for deadtime. For a faster failover, \
+             disable ARP suppression on that network"
         );
         self.reporter.send(match cached {
             true => TaskReport::Found(Finding { remark: true, ..Finding::new(about, text) }),

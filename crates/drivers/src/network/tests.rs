@@ -87,7 +87,10 @@ fn an_address_without_a_place_fails_the_group_and_says_what_to_write() {
         veth_pair();
         for (word, expected) in [
             ("IPaddr2::10.9.0.7/24/eth9", "there is no interface eth9"),
-            ("192.0.2.7", "no interface is in this subnet; specify one in haresources, for example 192.0.2.7/24/eth0"),
+            (
+                "192.0.2.7",
+                "no interface is in this subnet. Specify the interface in haresources, for example 192.0.2.7/24/eth0",
+            ),
         ] {
             let agents = ScriptedAgents::new();
             let mut fixture =
@@ -246,7 +249,7 @@ fn removed_address_is_restored_up_to_a_limit() {
         ip("addr del 10.9.0.7/24 dev left");
         until("the address is back", || there("10.9.0.7")).await;
         ip("addr del 10.9.0.7/24 dev left");
-        fixture.note("find and stop the program that removes it").await;
+        fixture.note("Find and stop the program that removes it").await;
         assert!(!there("10.9.0.7"));
         tokio::time::sleep(Duration::from_millis(9500)).await;
         assert!(!there("10.9.0.7"), "the pause is 10 s");

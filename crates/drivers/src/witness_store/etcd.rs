@@ -18,7 +18,8 @@ const TRIES: [Duration; 3] = [Duration::from_millis(400), Duration::from_millis(
 /// The extra time allowed for checking a password.
 const LOGIN: Duration = Duration::from_secs(2);
 const ANSWER_MAX: u64 = 64 * 1024;
-const COMMON_NAME: &str = "with authentication enabled, the HTTP gateway of etcd accepts only a client certificate without a common name (CN)";
+const COMMON_NAME: &str = "with authentication enabled, the HTTP gateway of etcd accepts only a client certificate \
+     without a common name (CN). Use such a certificate in cert=";
 /// Status codes of gRPC, which the gateway passes on.
 const INVALID_ARGUMENT: u64 = 3;
 const PERMISSION_DENIED: u64 = 7;
@@ -171,12 +172,14 @@ impl EtcdStore {
         let refuses = format!("etcd refused the request ({})", clean(message, 150));
         match *code {
             PERMISSION_DENIED => StoreError::Credentials(format!(
-                "{refuses}; the etcd user needs read and write permission on /{}/",
+                "{refuses}. The etcd user needs read and write permission on /{}/",
                 self.config.prefix
             )),
-            RESOURCE_EXHAUSTED => {
-                format!("{refuses}; if etcd is full, run: etcdctl compact, defrag, and alarm disarm").into()
-            }
+            RESOURCE_EXHAUSTED => format!(
+                "{refuses}. If etcd is full, run `etcdctl compact REVISION`, `etcdctl defrag` and `etcdctl \
+                     alarm disarm`"
+            )
+            .into(),
             _ => refuses.into(),
         }
     }
@@ -234,7 +237,7 @@ impl EtcdStore {
                         {
                             strays += 1;
                             format!(
-                                "{member} belongs to a different etcd cluster than before: check that all listed \
+                                "{member} belongs to a different etcd cluster than before. Check that all listed \
                                  members belong to one cluster"
                             )
                         }

@@ -25,8 +25,8 @@ pub(super) async fn check(ssh: Ssh, path: String, connected: Locked<bool>, repor
         let _ = reports.send(match why {
             Some(why) if *connected.lock() => {
                 let text = format!(
-                    "the witness refuses a new login over SSH, so it will be unreachable after the next \
-                         restart or reload: {why}"
+                    "the witness refuses a new login over SSH. The open connection still works, but the witness \
+                     will be unreachable after Systole's next restart or reload. The login failed with: {why}"
                 );
                 TaskReport::Found(Finding::new(FindingKind::WitnessLogin, text))
             }

@@ -50,7 +50,10 @@ const ALONE: &str = "alone";
 pub enum StoreError {
     #[error("the witness store does not answer within {} s", .0.as_secs())]
     Timeout(Duration),
-    #[error("the witness store does not create files atomically, so it could vote for both nodes: use another store")]
+    #[error(
+        "the witness store does not create files atomically, so it could vote for both nodes. Use another file \
+         system or server as the witness"
+    )]
     NotAtomic,
     #[error("{0}")]
     Fault(StoreFault),
@@ -224,7 +227,12 @@ impl WitnessClient {
         text: String,
     ) -> Result<SequenceListing, StoreError> {
         if number >= NUMBERS {
-            return Err("the witness store has run out of sequence numbers: delete its contents".to_owned().into());
+            return Err(
+                "the witness store has run out of sequence numbers. Delete the contents of this cluster's witness \
+                 directory or prefix"
+                    .to_owned()
+                    .into(),
+            );
         }
         self.execute(&StoreOperation::Create { sequence, name: digits(number), token: token.to_owned(), text }).await
     }
@@ -302,8 +310,8 @@ pub fn serve(configuration: &Configuration, reports: UnboundedSender<TaskReport>
 }
 
 fn forced_command(is_old: bool) -> TaskReport {
-    let text = "the witness can forget which node has the current data if it loses power, because its line in \
-         authorized_keys is from an earlier version. Run: systole witness setup";
+    let text = "the witness can forget which node has the current data if it loses power, because an earlier \
+         version of Systole wrote the command in its authorized_keys. To update it, run: systole witness setup";
     if is_old {
         TaskReport::Found(Finding::new(FindingKind::WitnessKey, text))
     } else {

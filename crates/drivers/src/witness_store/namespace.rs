@@ -79,7 +79,7 @@ impl WitnessClient {
                 return Ok(namespace);
             }
         }
-        Err(format!("{NAMESPACES} other clusters already use this witness store: give this cluster its own directory")
+        Err(format!("{NAMESPACES} other clusters already use this witness store. Give this cluster its own directory")
             .into())
     }
 

@@ -20,7 +20,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// setup` has replaced it.
 const RENEW_OLD: Duration = Duration::from_secs(60);
 /// The hint for an account that closes the connection instead of running the script.
-pub const NEEDS_SHELL: &str = "the account needs a shell and a writable home directory; if it allows only SFTP, mount it with sshfs and use `dir:`";
+pub const NEEDS_SHELL: &str = "the account needs a shell and a writable home directory. If it allows only SFTP, \
+     mount the directory with sshfs and use `#@ witness dir:/DIRECTORY`";
 const LINE_MAX: usize = 4096;
 /// The line that the witness script prints once it is running. An SSH login may print anything before it.
 const READY: &str = "ready";
@@ -240,7 +241,10 @@ impl ShellStore {
             _ => format!("cannot start a shell for the witness directory: {error}"),
         })?;
         let output = BufReader::new(
-            child.stdout.take().ok_or_else(|| "cannot read the output of the witness shell".to_owned())?,
+            child
+                .stdout
+                .take()
+                .ok_or_else(|| "cannot read the output of the shell that accesses the witness directory".to_owned())?,
         );
         Ok(ShellProcess { child, output })
     }

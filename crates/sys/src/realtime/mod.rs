@@ -16,27 +16,29 @@ pub const FIFO_PRIORITY: u8 = 10;
 #[derive(Debug, Error)]
 pub enum RealtimeError {
     #[error(
-        "memory is not locked: {0}. Heartbeats can be late when the system swaps; give the process CAP_IPC_LOCK \
+        "memory is not locked: {0}. Heartbeats can be late when the system swaps. Give the process CAP_IPC_LOCK \
          (run as root) or set LimitMEMLOCK=infinity"
     )]
     Memory(#[source] io::Error),
     #[error(
-        "cannot use real-time scheduling: {0}. Heartbeats can be late under load; give the process CAP_SYS_NICE \
+        "cannot use real-time scheduling: {0}. Heartbeats can be late under load. Give the process CAP_SYS_NICE \
          (run as root) or set LimitRTPRIO={1}"
     )]
     Fifo(#[source] io::Error, u8),
     #[error(
-        "cannot use real-time scheduling: this process's cgroup has no real-time budget. Using nice -20 \
-         instead, so heartbeats can be late under load; set cpu.rt_runtime_us for the cgroup, or use a kernel \
-         without CONFIG_RT_GROUP_SCHED"
+        "cannot use real-time scheduling: this process's cgroup has no real-time budget. Using nice -20 instead, \
+         so heartbeats can be late under load. Set cpu.rt_runtime_us for the cgroup, or use a kernel without \
+         CONFIG_RT_GROUP_SCHED"
     )]
     Group,
     #[error("cannot reduce the timer slack: {0}. Heartbeats can be 50 microseconds late, which is harmless")]
     Slack(#[source] io::Error),
-    #[error("cannot disable core dumps: {0}. A core file could contain the cluster's keys")]
+    #[error(
+        "cannot disable core dumps: {0}. A core file could contain the cluster's keys, so keep any core file private"
+    )]
     Dumpable(#[source] io::Error),
     #[error(
-        "cannot lower the OOM score: {0}. The kernel may kill this process when memory runs out; give it \
+        "cannot lower the OOM score: {0}. The kernel may kill this process when memory runs out. Give the process \
          CAP_SYS_RESOURCE (run as root) or set OOMScoreAdjust= in the unit"
     )]
     OutOfMemory(#[source] io::Error),

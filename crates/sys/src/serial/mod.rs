@@ -131,7 +131,7 @@ impl SerialLink {
     }
 
     fn hung_up(&self) -> io::Error {
-        let text = format!("serial port {} has hung up", self.path.display());
+        let text = format!("serial port {} has hung up; check that the adapter is plugged in", self.path.display());
         io::Error::new(io::ErrorKind::BrokenPipe, text)
     }
 }
@@ -187,7 +187,7 @@ fn explain_error(path: &Path, e: &io::Error) -> io::Error {
         Some(libc::EACCES | libc::EPERM) => "run as root or join the group dialout",
         Some(libc::EBUSY) => "another program has exclusive access to it",
         Some(libc::ENOTTY | libc::EIO) => "it is not a serial port, or has no hardware behind it",
-        _ => "check it with `stty -F`",
+        _ => "check the port with `stty -F DEVICE`",
     };
     io::Error::new(e.kind(), format!("cannot open serial port {}: {e}; {advice}", path.display()))
 }

@@ -57,7 +57,7 @@ fn cannot_bind(device: &str, at: SocketAddr, e: &io::Error) -> io::Error {
     let advice = match e.kind() {
         io::ErrorKind::PermissionDenied => "run as root, give the process CAP_NET_BIND_SERVICE, or set udpport",
         io::ErrorKind::AddrInUse => {
-            "another program is using this port; stop it, or set a different udpport on all nodes"
+            "another program is using this port. Stop it, or set a different udpport on all nodes"
         }
         _ => "check the interface's addresses with `ip addr`",
     };
@@ -89,7 +89,7 @@ pub(super) fn broadcast_address(device: &str, services: &[IpAddr]) -> io::Result
     };
     let found =
         own.into_iter().chain(moving).filter_map(|a| of(a.ip, a.prefix, a.broadcast)).find(|b| !b.is_unspecified());
-    found.ok_or_else(|| no_broadcast(device, "it has no IPv4 address yet; give it one, or use mcast6 or ucast6"))
+    found.ok_or_else(|| no_broadcast(device, "it has no IPv4 address yet. Give it one, or use mcast6 or ucast6"))
 }
 
 fn no_broadcast(device: &str, why: &str) -> io::Error {
@@ -101,7 +101,8 @@ pub(super) fn join_v4(socket: &Socket, group: Ipv4Addr, index: u32) -> io::Resul
         io::Error::new(
             e.kind(),
             format!(
-                "cannot join multicast group {group}: {e}; check the interface and the address in the mcast line of ha.cf"
+                "cannot join multicast group {group}: {e}. Check the interface and the address in the mcast line \
+                 of ha.cf"
             ),
         )
     })?;

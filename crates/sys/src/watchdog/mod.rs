@@ -40,15 +40,15 @@ pub enum WatchdogProblem {
     Pipe,
     #[error("is in use by systemd, which already reboots this node if it hangs")]
     Systemd,
-    #[error("is in use by {0}: systoled cannot use it")]
+    #[error("is in use by {0}, so systoled cannot use it")]
     Busy(String),
     #[error("cannot be opened: {0}")]
     Refused(String),
     #[error("cannot be disabled once started (nowayout), so this node will reboot soon after systoled stops")]
     NoWayOut,
     #[error(
-        "is disabled when systoled is killed (no magic close), so it will not reboot this node after a daemon \
-         crash"
+        "is disabled when systoled is killed (its driver lacks the magic close feature), so it will not reboot \
+         this node after a daemon crash"
     )]
     NoMagicClose,
 }
@@ -58,7 +58,7 @@ impl WatchdogProblem {
     pub fn advice(&self) -> &'static str {
         match self {
             WatchdogProblem::Missing => {
-                "this kernel has no softdog module; load the hardware watchdog's driver, and list it in \
+                "this kernel has no softdog module. Load the hardware watchdog's driver, and list it in \
                  /etc/modules-load.d so that it loads at boot"
             }
             WatchdogProblem::Other | WatchdogProblem::Pipe => {
@@ -74,7 +74,8 @@ impl WatchdogProblem {
                  watchdog line from ha.cf"
             }
             WatchdogProblem::NoMagicClose => {
-                "no action is required; to cover crashes too, use a driver with magic close, such as softdog"
+                "no action is required. To reboot after a daemon crash too, use a driver with magic close, such as \
+                 softdog"
             }
         }
     }

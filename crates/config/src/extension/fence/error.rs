@@ -10,7 +10,7 @@ pub(super) enum FenceSyntaxError {
     #[error("the type must be `http`, a fence agent such as `fence_redfish`, or the absolute path of an agent")]
     UnknownType,
     #[error(
-        "this agent requires unfencing (registering each node with the disk), which Systole does not support; use \
+        "this agent requires unfencing (registering each node with the disk), which Systole does not support. Use \
          an agent that powers the node off, such as fence_redfish"
     )]
     NeedsUnfencing,
@@ -28,7 +28,7 @@ pub(super) enum FenceSyntaxError {
     Deadline,
     #[error("`every=` must be between 1s and 43200s")]
     Interval,
-    #[error("remove `action=`: Systole always powers the node off, then on")]
+    #[error("remove `action=`, because Systole always powers the node off, then on")]
     Action,
     #[error("`method=` must be one of {}", .0.join(", "))]
     Method(&'static [&'static str]),
@@ -69,7 +69,7 @@ pub(super) enum FenceOptionError {
     TypographicQuotes,
     #[error("has an unclosed quote")]
     UnclosedQuote,
-    #[error("needs an absolute path after `@`; if the value itself starts with `@`, store it in a file")]
+    #[error("needs an absolute path after `@`. If the value itself starts with `@`, store it in a file")]
     RelativePath,
     #[error("has no value; do not put a space after `=`")]
     NoValue,

@@ -69,7 +69,7 @@ pub(super) fn ha_cf(
             for message in options::punctuation_warnings(options) {
                 let warning = source.at_masked(Severity::Warning, "literal-punctuation", &kind.span, message);
                 found.push(
-                    warning.note("separate options with spaces; if the value is correct, put it in straight quotes"),
+                    warning.note("separate options with spaces. If the value is correct, put it in straight quotes"),
                 );
             }
             let fence_line =

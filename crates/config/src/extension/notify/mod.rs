@@ -55,7 +55,7 @@ pub(super) fn ha_cf(
             let warning =
                 report(Severity::Warning, "the text after the comma is treated as part of the webhook URL".to_owned());
             found.push(
-                warning.note("add a space after the comma; if the comma belongs to the URL, put the URL in quotes"),
+                warning.note("add a space after the comma. If the comma belongs to the URL, put the URL in quotes"),
             );
         }
         match parse_recipient(&value.text) {
@@ -139,7 +139,7 @@ fn delivery_warning(recipient: &NotifyTarget, users: &[String]) -> Option<String
             let name = user.trim_end_matches('=');
             WebhookFormat::named(name)?;
             Some(format!(
-                "`{user}` is treated as a local mail recipient; to select a webhook format, omit the space: \
+                "`{user}` is treated as a local mail recipient. To select a webhook format, omit the space: \
                  {name}=https://..."
             ))
         }

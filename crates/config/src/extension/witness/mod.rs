@@ -138,17 +138,16 @@ fn likely_mistake(witness: &WitnessConfig, last_word: &str) -> Option<String> {
     let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let is_bad_address = |host: &String| host.split('.').all(is_number) && host.parse::<IpAddr>().is_err();
     if let Some(host) = witness.hosts().into_iter().find(is_bad_address) {
-        return Some(format!("`{host}` is neither an IP address nor a host name; to set a port, use HOST:PORT"));
+        return Some(format!("`{host}` is neither an IP address nor a host name. To set a port, use HOST:PORT"));
     }
     match witness {
         WitnessConfig::Machine { name, .. } => match name.as_str() {
             "off" | "none" | "no" | "false" | "disabled" | "on" | "yes" | "true" | "auto" => Some(format!(
-                "`{name}` is treated as the host name of the witness; to run without a witness, remove the \
-                     line"
+                "`{name}` is treated as the host name of the witness. To run without a witness, remove the line"
             )),
             "ssh" | "dir" | "s3" | "etcd" => Some(format!(
-                "`{name}` is treated as the host name of the witness; for a witness store, use `{name}:...` \
-                 without a space"
+                "`{name}` is treated as the host name of the witness. If you meant the witness type, use \
+                 `{name}:...` without a space"
             )),
             _ => None,
         },
@@ -156,7 +155,7 @@ fn likely_mistake(witness: &WitnessConfig, last_word: &str) -> Option<String> {
             if is_number(path) && last_word.ends_with(&format!(":{path}")) =>
         {
             Some(format!(
-                "`{path}` is treated as the witness directory; if it is the port, use ssh:{login}:{path}/DIRECTORY"
+                "`{path}` is treated as the witness directory. If it is the port, use ssh:{login}:{path}/DIRECTORY"
             ))
         }
         WitnessConfig::Store(_) => None,
@@ -195,8 +194,8 @@ fn ssh(text: &str) -> Result<StoreLocation, &'static str> {
     let (user, text) = text.split_once('@').map_or((None, text), |(user, text)| (Some(user), text));
     if user.is_some_and(|user| !is_plain(user)) {
         return Err(
-            "a user name may contain only letters, digits, `.`, `_` and `-`; instead of a password, create an \
-             SSH key with `systole witness setup`",
+            "a user name may contain only letters, digits, `.`, `_` and `-`. Instead of a password, create an SSH \
+             key with `systole witness setup`",
         );
     }
     let end = text.find(']').map_or(0, |at| at + 1);

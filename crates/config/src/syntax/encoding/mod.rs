@@ -34,20 +34,23 @@ pub(crate) fn plain(file: &SourceFile, kind: FileKind, found: &mut Vec<Diagnosti
     match normalise_line_endings(&mut text, kind) {
         LoneCarriageReturns::None => {}
         LoneCarriageReturns::Lines => {
-            let message = format!("{name} has CR line endings, which Heartbeat would read as one long line");
+            let message = format!(
+                "{name} has CR line endings, which Heartbeat would read as one long line; save it with Unix (LF) \
+                 line endings"
+            );
             report(Severity::Warning, ENCODING_CODES[1], message);
         }
         LoneCarriageReturns::InComment(line) => {
             let message = format!(
-                "line {line} of {name} has a carriage return inside a comment; the text after it is also \
-                 treated as a comment"
+                "line {line} of {name} has a carriage return inside a comment, so the text after it is also \
+                 treated as a comment. If that text is a setting, put it on a new line"
             );
             report(Severity::Warning, "carriage-return-in-remark", message);
         }
     }
     // Leave authkeys alone: Heartbeat uses a secret byte for byte, and so must Systole.
     if kind != FileKind::Authkeys && strip_colours(&mut text) {
-        let message = format!("{name} contains terminal colour codes, which Heartbeat cannot parse");
+        let message = format!("{name} contains terminal colour codes, which Heartbeat cannot parse; remove them");
         report(Severity::Warning, ENCODING_CODES[2], message);
     }
     if let Some(spaced) = normalise_spaces(&text, kind) {

@@ -25,13 +25,13 @@ pub enum PreflightError {
     BadMountPoint(PathBuf),
     #[error("{0} does not exist")]
     NoProgram(PathBuf),
-    #[error("{0} has Windows line endings: convert it with dos2unix")]
+    #[error("{0} has Windows line endings; convert it with dos2unix")]
     WindowsLineEndings(PathBuf),
     #[error("{script} needs the interpreter {interpreter:?}, which does not exist")]
     NoInterpreter { script: PathBuf, interpreter: String },
-    #[error("{unit} is masked (systemctl unmask {unit})")]
+    #[error("{unit} is masked (run: systemctl unmask {unit})")]
     UnitMasked { unit: String },
-    #[error("there is no unit {unit}")]
+    #[error("there is no systemd unit {unit}")]
     NoUnit { unit: String },
     #[error("systemd cannot load {unit}: {load_error}")]
     InvalidUnit { unit: String, load_error: String },

@@ -178,9 +178,10 @@ impl ProgramCall {
                 supervise(process, sender).await;
             }
         });
-        receiver
-            .await
-            .map_err(|_| CallError::Wait { program, error: std::io::Error::other("its supervising task ended") })?
+        receiver.await.map_err(|_| CallError::Wait {
+            program,
+            error: std::io::Error::other("the Systole task that supervised it ended unexpectedly"),
+        })?
     }
 
     /// Spawns the process on a blocking thread, because the program's file system may hang. A process that appears

@@ -98,7 +98,9 @@ impl ResourceScript {
             Some(false) => {}
             Some(true) => return AgentStatus::Inconclusive,
             None => {
-                return AgentStatus::Unknown("status failed: the script's file system is not responding".to_owned());
+                return AgentStatus::Unknown(
+                    "the status check failed: the script's file system is not responding".to_owned(),
+                );
             }
         }
         let mut answer = self.run(AgentAction::Status, &[], limits, process_lock).await;
@@ -110,7 +112,7 @@ impl ResourceScript {
             Ok(finished) => self.read(&finished),
             // Like Heartbeat, treat a missing script as having nothing to stop.
             Err(error) if error.is_absent() => AgentStatus::Absent(error.to_string()),
-            Err(error) => AgentStatus::Unknown(format!("status failed: {error}")),
+            Err(error) => AgentStatus::Unknown(format!("the status check failed: {error}")),
         };
         self.answers.fetch_or(matches!(state, AgentStatus::Running | AgentStatus::Stopped), Relaxed);
         if state == AgentStatus::Running {
@@ -130,7 +132,7 @@ impl ResourceScript {
 
     fn read(&self, finished: &FinishedProcess) -> AgentStatus {
         let Some(code) = finished.status.code() else {
-            return AgentStatus::Unknown(format!("status was killed by {}", describe_exit(finished.status)));
+            return AgentStatus::Unknown(format!("the status check was killed by {}", describe_exit(finished.status)));
         };
         if self.convention == StatusConvention::Replica && code == STATUS_UNKNOWN {
             self.stopped_code.store(0, Relaxed);
@@ -163,7 +165,7 @@ impl ResourceScript {
             // A required program or setting is missing. Assume that the service is still running: treating it as
             // stopped could mount its disk on two nodes.
             None if matches!(code, 5 | 6) && self.runs.load(Relaxed) => AgentStatus::Degraded(format!(
-                "status failed with {}{}",
+                "the status check failed with {}{}",
                 describe_exit(finished.status),
                 finished.output.error_suffix()
             )),

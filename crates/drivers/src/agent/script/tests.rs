@@ -77,7 +77,9 @@ fn status_with_side_effects_is_not_called_while_others_run() {
         for killer in [script(&agents, "killer", &kill), deaf] {
             let mut fixture = ExecutorFixture::new(vec![killer_and_shop(&agents, killer)], &default_options());
             assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
-            fixture.note("killer: status reports neither running nor stopped; it is not monitored").await;
+            fixture
+                .note("killer: the status check reports neither running nor stopped. The service is not monitored")
+                .await;
             let before = calls(&agents);
             for _ in 0..5 {
                 let _ = std::fs::remove_file(agents.path("asked"));
@@ -105,7 +107,7 @@ fn a_script_that_says_nothing_but_running_is_watched() {
         let asked = calls(&agents).len();
         until("it is asked on", || calls(&agents).len() > asked + 3).await;
         std::fs::remove_file(agents.path("quiet.on")).unwrap();
-        fixture.note("Failed quiet: status reports neither running nor stopped").await;
+        fixture.note("Failed quiet: the status check reports neither running nor stopped").await;
     });
 }
 
@@ -190,7 +192,10 @@ fn timeout_error_names_the_setting() {
         until("it hangs", || hangs.exists()).await;
         skip_time(LONG).await;
         let (_, JobOutcome::Failed { why }) = fixture.next_done().await else { panic!("it started") };
-        assert!(why.ends_with("to raise the timeout, add below the group in haresources: #@ db: start=120s"), "{why}");
+        assert!(
+            why.ends_with("To raise the timeout, add this line below the group in haresources: #@ db: start=120s"),
+            "{why}"
+        );
     });
 }
 
@@ -219,6 +224,6 @@ fn failed_start_is_ignored_if_the_service_runs() {
         let mut fixture = ExecutorFixture::new(vec![vec![agents.agent("web", &taken)]], &default_options());
         assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         assert!(agents.is_on("web"));
-        fixture.note("Address already in use; ignored because the service is running").await;
+        fixture.note("Address already in use. The service is running nevertheless, so the error is ignored").await;
     });
 }

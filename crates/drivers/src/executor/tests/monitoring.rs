@@ -54,7 +54,7 @@ fn failure_is_reported_once_and_restarts_later_members() {
         };
         asked("b").await;
         std::fs::remove_file(agents.path("b.on")).unwrap();
-        fixture.note("Failed b: status reports that it is not running").await;
+        fixture.note("Failed b: the status check reports that it is not running").await;
         let before = agents.trace().len();
         assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         let trace = agents.trace();

@@ -106,7 +106,10 @@ fn start_waits_for_a_lease_without_blocking_other_groups() {
         assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         fixture.executor.renew_leases(&groups, ended());
         let JobOutcome::Failed { why } = fixture.work(0, JobKind::Start).await else { panic!("no beat, no address") };
-        assert!(why.contains("the daemon stalled for longer than the address lifetime"), "{why}");
+        assert!(
+            why.contains("the daemon stalled for so long that another node may have taken the address over"),
+            "{why}"
+        );
         assert!(!has_address("10.9.0.7/"));
     });
 }

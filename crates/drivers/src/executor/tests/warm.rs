@@ -37,7 +37,7 @@ fn warm_service_runs_on_active_node_and_standby() {
         until("it is asked twice", || asked() >= now + 2).await;
         // On a standby, only the failed warm service is restarted.
         std::fs::remove_file(agents.path("web.on")).unwrap();
-        fixture.note("Failed web: status reports that it is not running").await;
+        fixture.note("Failed web: the status check reports that it is not running").await;
         assert_eq!(fixture.work(0, JobKind::Warm).await, JobOutcome::Done);
         assert_eq!(on(&agents), (false, true));
         assert_eq!(fixture.work(0, JobKind::Cool).await, JobOutcome::Done);
@@ -59,7 +59,7 @@ fn warm_service_that_died_before_failover_is_detected() {
         let start = fixture.begin(0, JobKind::Start);
         std::fs::remove_file(agents.path("web.on")).unwrap();
         assert_eq!(fixture.next_done().await, (start, JobOutcome::Done));
-        fixture.note("Failed web: status reports that it is not running").await;
+        fixture.note("Failed web: the status check reports that it is not running").await;
         assert_eq!(
             fixture.work(0, JobKind::Inspect).await,
             JobOutcome::Found(GroupCondition::Partial),

@@ -246,7 +246,7 @@ async fn a_plug_that_is_off_while_the_node_beats_is_not_believed() {
     plug.lock().off = true;
     let mut node = FenceFixture::new(&line, LONG);
     *node.heard.lock() = true;
-    assert!(node.found().await.contains("Check the plug"));
+    assert!(node.found().await.contains("Check that the fence line"));
     *node.heard.lock() = false;
     assert!(node.request(true).await.is_err() && node.request(false).await.is_err());
     assert!(!node.fences.tested().checks()[0].is_healthy());

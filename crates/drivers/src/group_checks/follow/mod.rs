@@ -38,7 +38,10 @@ async fn follow(group: GroupId, what: CheckSpec, reports: UnboundedSender<TaskRe
             CheckSpec::Cmd(path) => program(path).await,
             CheckSpec::Http(url) => page(url).await,
             // The configuration parser rejects other kinds.
-            other => (LeaderState::Unclear, format!("{other} cannot be used as a leader check")),
+            other => (
+                LeaderState::Unclear,
+                format!("{other} cannot be used in `#@ follow=`; use an http:// URL or cmd=/PATH"),
+            ),
         };
         if let Some(detail) = changes.accept(lead, &detail) {
             // Sending fails only after the main loop has exited.

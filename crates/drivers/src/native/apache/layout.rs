@@ -50,7 +50,7 @@ pub struct ApacheLayout {
 /// A failure to find Apache, read its settings or prepare its directories.
 #[derive(Debug, thiserror::Error)]
 pub enum LayoutError {
-    #[error("Apache is not installed (package apache2 or httpd)")]
+    #[error("Apache is not installed (install the package apache2 or httpd)")]
     NotInstalled,
     #[error("cannot find Apache's configuration file")]
     NoConfiguration,
@@ -58,7 +58,7 @@ pub enum LayoutError {
     Resolve { path: PathBuf, error: std::io::Error },
     #[error("cannot read Apache's settings from {path}: {error}")]
     Query { path: PathBuf, error: Box<CallError> },
-    #[error("{path} cannot be read by the shell{output}")]
+    #[error("Apache's settings file {path} cannot be read by the shell{output}")]
     Envvars { path: PathBuf, output: String },
     #[error("cannot create {path}: {error}")]
     CreateDirectory { path: PathBuf, error: std::io::Error },

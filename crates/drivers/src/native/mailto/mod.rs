@@ -59,7 +59,8 @@ pub struct MailTo {
 /// Why a mail was not sent.
 #[derive(Debug, thiserror::Error)]
 pub enum MailError {
-    #[error("there is no mailer: neither {} nor an SMTP server on {}:{} (install one, or remove MailTo)", .0.sendmail.display(), .0.smtp.0, .0.smtp.1)]
+    #[error("there is no mailer (found neither {} nor an SMTP server on {}:{}). Install one, such as \
+         postfix", .0.sendmail.display(), .0.smtp.0, .0.smtp.1)]
     NoMailer(Mailer),
     #[error("{0:?} is not a mail address")]
     InvalidAddress(String),
@@ -95,8 +96,10 @@ impl MailTo {
         match self.count_one() {
             ..NOTIFICATIONS_MAX => {}
             NOTIFICATIONS_MAX => {
-                let why =
-                    format!("reached the limit of {NOTIFICATIONS_MAX} notifications in 10 min; dropping further ones");
+                let why = format!(
+                    "reached the limit of {NOTIFICATIONS_MAX} notifications in 10 min, so further ones are \
+                         dropped for now. To see why the group keeps starting and stopping, run `systole why`"
+                );
                 log(LogLevel::Warn, format!("MailTo::{}: {why}", self.recipients.join(",")));
             }
             _ => return,

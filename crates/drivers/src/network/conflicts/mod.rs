@@ -78,7 +78,10 @@ impl ConflictDetector {
             self.held = addresses.held.keys().copied().collect();
             let fitted = self.update_listeners(addresses);
             if let Err(why) = &fitted {
-                let text = format!("cannot detect address conflicts: {why}");
+                let text = format!(
+                    "cannot detect address conflicts: {why}. Until that is fixed, another host could use a service \
+                     address unnoticed"
+                );
                 reporter.send(TaskReport::Found(Finding::new(FindingKind::ConflictDetection, text)));
             } else if self.failure_reported {
                 reporter.send(TaskReport::Resolved(FindingKind::ConflictDetection.into()));

@@ -44,8 +44,9 @@ pub async fn watch(addresses: Locked<HeldAddresses>, claims: Locked<ConflictTrac
                 addresses.lock().defend(held.into());
                 if claims.lock().record_unanswered(held.into(), host, Instant::now()) {
                     let text = format!(
-                        "{host} answers pings from this node, but not from the service address {held}, even \
-                         after gratuitous ARP; check for a stale ARP entry on that host or on a switch"
+                        "{host} answers pings from this node, but not from the service address {held}, even after \
+                         gratuitous ARP. Clients may be affected too; check for a stale ARP entry on that host or \
+                         on a switch"
                     );
                     reporter.log(LogLevel::Warn, text);
                 }

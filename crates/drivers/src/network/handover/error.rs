@@ -12,9 +12,9 @@ pub enum HandoverError {
     Network(#[from] NetworkError),
     #[error(transparent)]
     Probe(#[from] AddressProbeError),
-    #[error("{0} is not draining its connections; see its log")]
+    #[error("{0} is not keeping its open connections alive; see the log on {0}")]
     PeerNotDraining(NodeName),
-    #[error("cannot add the local route for connection draining: {0}")]
+    #[error("cannot add the local route that keeps connections open during a switchover: {0}")]
     LocalRoute(NetworkError),
     #[error("cannot list the TCP connections in /proc: {0}")]
     ListConnections(io::Error),
@@ -26,8 +26,8 @@ pub enum HandoverError {
     NftCall(#[from] CallError),
     #[error(transparent)]
     NftFailed(#[from] ExitFailure),
-    #[error("the kernel rejects the nftables rules for connection draining: {output}")]
+    #[error("the kernel rejects the nftables rules that keep connections open during a switchover: {output}")]
     RulesRejected { output: String },
-    #[error("only root can test connection draining; run `sudo systole check`")]
+    #[error("only root can test whether connections stay open during a switchover; run `sudo systole check`")]
     NeedsRoot,
 }

@@ -99,13 +99,15 @@ impl AddressAudit {
                     format!("another program keeps adding {ip} to this node, although its group does not run here");
                 addresses.reporter.log(
                     LogLevel::Error,
-                    format!("{why}; find and stop that program. The address is left in place for 10 min"),
+                    format!("{why}. Find and stop that program. Systole will not remove the address again for 10 min"),
                 );
                 return Some(why);
             }
             let refused = addresses.release(std::slice::from_ref(spec)).err();
-            let removed =
-                format!("another program added {ip} to this node, although its group does not run here; removed it");
+            let removed = format!(
+                "another program added {ip} to this node, although its group does not run here; removed it. If \
+                     this recurs, look for the address in the node's network configuration"
+            );
             match &refused {
                 None => addresses.reporter.log(LogLevel::Warn, removed),
                 Some(why) if refused != self.refused => addresses.reporter.log(LogLevel::Error, why.to_string()),

@@ -29,8 +29,16 @@ pub async fn follow_events(addresses: Locked<HeldAddresses>, mut placement: Inte
     let reporter = addresses.lock().reporter.clone();
     loop {
         let Err(error) = follow(&addresses, &mut placement).await;
-        reporter.log(LogLevel::Error, format!("cannot monitor interfaces and addresses: {error}; retrying"));
-        let text = format!("cannot detect changes to interfaces and addresses: {error}; retrying");
+        reporter.log(
+            LogLevel::Error,
+            format!(
+                "cannot monitor interfaces and addresses: {error}. Systole keeps retrying; restart it if this persists"
+            ),
+        );
+        let text = format!(
+            "cannot detect changes to interfaces and addresses: {error}. Systole keeps retrying; restart it if \
+             this persists"
+        );
         reporter.send(TaskReport::Found(Finding::new(FindingKind::KernelEvents, text)));
         tokio::time::sleep(REOPEN).await;
     }

@@ -28,7 +28,8 @@ pub fn missing(shared: &Locked<HeldAddresses>, removed: &BTreeSet<IpAddr>) {
     let Some((drift, snapshot)) = current_drift(addresses) else { return };
     for ip in removed.intersection(&drift.expired) {
         let text = format!(
-            "{ip} is gone from its interface; the next heartbeat restores it if this node is still the active node"
+            "{ip} is gone from its interface. If this node is still the active node, Systole restores the address \
+             with the next heartbeat. Check with `systole status`"
         );
         addresses.reporter.log(LogLevel::Warn, text);
     }
@@ -49,9 +50,17 @@ pub fn missing(shared: &Locked<HeldAddresses>, removed: &BTreeSet<IpAddr>) {
         if removed_externally && is_missing && addresses.interference.record(Interference::Removed(ip), tick::now()) {
             pause(shared.clone(), addresses, ip);
         } else if is_missing && let Err(why) = restore(addresses, ip, &snapshot) {
-            addresses.reporter.log(LogLevel::Error, format!("{ip} {what}, and restoring it failed: {why}"));
+            addresses.reporter.log(
+                LogLevel::Error,
+                format!(
+                    "{ip} {what}, and restoring it failed: {why}. Clients cannot reach the address on this node; check \
+                 the interface"
+                ),
+            );
         } else {
-            addresses.reporter.log(LogLevel::Warn, format!("{ip} {what}; restored it"));
+            addresses
+                .reporter
+                .log(LogLevel::Warn, format!("{ip} {what}; restored it. No action is needed unless this recurs"));
         }
     }
 }
@@ -70,8 +79,8 @@ fn restore(addresses: &mut HeldAddresses, ip: IpAddr, snapshot: &NetworkSnapshot
 fn pause(shared: Locked<HeldAddresses>, addresses: &mut HeldAddresses, ip: IpAddr) {
     let (times, window) = Interference::Removed(ip).limit();
     let text = format!(
-        "{ip} was removed more than {times} times in {window:?}; find and stop the program that removes it. \
-         Retrying in {window:?}"
+        "{ip} was removed more than {times} times in {window:?}. Find and stop the program that removes it. \
+         Systole adds the address again in {window:?}"
     );
     addresses.reporter.log(LogLevel::Error, text);
     addresses.held.entry(ip).and_modify(|held| held.paused = true);
@@ -90,8 +99,8 @@ pub fn duplicates(addresses: &mut HeldAddresses) {
     for ip in drift.duplicate {
         if addresses.interference.record(Interference::Duplicate(ip), tick::now()) {
             let text = format!(
-                "{ip} failed duplicate address detection again (dadfailed) and stays unusable: another host has \
-                 it, and another program on this node keeps adding it with detection enabled"
+                "{ip} failed duplicate address detection again (dadfailed) and stays unusable. Another host uses \
+                 the address; remove it there. Also stop the other program on this node that keeps adding it"
             );
             addresses.reporter.log(LogLevel::Error, text);
             continue;
@@ -99,7 +108,10 @@ pub fn duplicates(addresses: &mut HeldAddresses) {
         let places = snapshot.find_all(addresses.held.get(&ip).map(|held| &held.spec));
         let text = format!("{ip} failed duplicate address detection (dadfailed) and was unusable");
         match addresses.add_again(&places, &snapshot) {
-            Ok(()) => addresses.reporter.log(LogLevel::Warn, format!("{text}; added it again without detection")),
+            Ok(()) => addresses.reporter.log(
+                LogLevel::Warn,
+                format!("{text}; added it again without detection. Check that no other host uses this address"),
+            ),
             Err(why) => addresses.reporter.log(LogLevel::Error, format!("{text}; {why}")),
         }
     }

@@ -123,7 +123,7 @@ impl BucketStore {
     /// Extracts the sorted object names from an S3 listing.
     fn names(&self, list: &str) -> Result<Vec<String>, StoreError> {
         if tags(list, "IsTruncated").next() != Some("false") {
-            return Err("the bucket listing is incomplete: use a prefix that contains no other objects"
+            return Err("the bucket listing is incomplete. Use a prefix that contains no other objects"
                 .to_owned()
                 .into());
         }

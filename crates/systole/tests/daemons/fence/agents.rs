@@ -72,5 +72,10 @@ fn a_node_that_sbd_has_switched_off_is_not_said_to_be_on_again() {
                message) echo \"$5\" >/var/slot ;;\nesac\n";
     pair.write("/var/sbd", sbd, 0o755);
     pair.alpha.sh("mknod /dev/slots b 0 1; echo clear >/var/slot");
-    assert_command(&pair.alpha, &["fence", "test", "beta", "--yes"], 0, "beta stays off: sbd has cleared its slot");
+    assert_command(
+        &pair.alpha,
+        &["fence", "test", "beta", "--yes"],
+        0,
+        "beta stays off, because sbd cannot power it on",
+    );
 }

@@ -148,7 +148,7 @@ fn refused_apply_changes_nothing() {
     for (file, edit, expected) in [
         ("ha.cf", "s/deadtime/deadtme/", "unknown directive"),
         ("ha.cf", "1i udpport 700", "the nodes could lose contact"),
-        ("ha.cf", "$a ucast eth0 192.168.1.1", "this node has its own"),
+        ("ha.cf", "$a ucast eth0 192.168.1.1", "which differ between the nodes"),
         ("haresources", "s/systemd:/systemd:mail.service &/", "--restart"),
     ] {
         pair.sh(ALPHA, &format!("sed -i.good '{edit}' {file}"));

@@ -204,7 +204,11 @@ fn proxy_arp_is_reported_and_does_not_block_a_failover() {
     pair.alpha.power_cut();
     pair.wait("beta to hold it", |pair| Ok(pair.holders.now()? == ["beta"]));
     pair.wait("beta to say why", |pair| Ok(pair.beta.daemon_log().contains("so failover works without an ARP probe")));
-    assert!(pair.beta.daemon_log().contains("(proxy ARP), so its replies prove nothing"), "{}", pair.beta.daemon_log());
+    assert!(
+        pair.beta.daemon_log().contains("(proxy ARP), so ARP cannot show whether the service address is in use"),
+        "{}",
+        pair.beta.daemon_log()
+    );
 }
 
 #[test]

@@ -79,7 +79,9 @@ fn killed_primary_is_detected_between_status_checks() {
     let site = DatabaseSite::new(&Systole::HourlyMonitor);
     let killed = Instant::now();
     assert!(signal(&site.at(ALPHA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL));
-    site.wait("its failure", || site.at(ALPHA).daemon_log().contains("status reports that it is not running"));
+    site.wait("its failure", || {
+        site.at(ALPHA).daemon_log().contains("the status check reports that it is not running")
+    });
     site.wait_until_healthy();
     serves_all(&site, site.primary());
     timed(&site, "server of the writer killed", killed);

@@ -76,7 +76,7 @@ fn debian_services_are_monitored_by_their_real_state() {
 
     for (server, why) in [
         (cluster.as_str(), format!("postgresql: {cluster}.service exited").as_str()),
-        ("shop", "shop: status reports that it is not running"),
+        ("shop", "shop: the status check reports that it is not running"),
         // systemd itself restarts MariaDB and Redis, so no failure reason is expected from Systole.
         ("mariadb", ""),
         ("redis-server", ""),
@@ -90,7 +90,7 @@ fn debian_services_are_monitored_by_their_real_state() {
     // The daemon of the service `club` exits at once, which only the `status` action of its init script reveals.
     wait_for_log("club failed here");
     let log = daemon_log(&systemd);
-    for words in ["has no process left; retrying", "Resource group club could not be started here."] {
+    for words in ["has no process left. Starting it once more", "Resource group club could not be started here."] {
         assert!(log.contains(words), "never said: {words}\n{log}");
     }
     run_ok(&systemd, "touch /etc/club");

@@ -123,7 +123,7 @@ fn a_switchover_goes_back_when_a_service_fails_late() {
     shows(&pair, &pair.beta, "alpha: base backup, 34%");
     pair.wait_for_log(&pair.alpha, "db is still rejoining: base backup, 34%");
     pair.beta.sh("rm /var/slow");
-    pair.wait("the failure", |pair| Ok(pair.beta.daemon_log().contains("until the peer's replica is in sync")));
+    pair.wait("the failure", |pair| Ok(pair.beta.daemon_log().contains("60 s for the peer's replica to catch up")));
     pair.beta.sh("test -e /run/primary");
     catch_up(&pair);
     runs_on(&pair, &pair.alpha);

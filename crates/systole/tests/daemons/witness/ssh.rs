@@ -63,7 +63,12 @@ fn with_account(preparation: &str) -> (TestPair, TestNode, LabProcess) {
 #[test]
 fn an_account_for_sftp_only_is_told_to_use_a_mount() {
     let (pair, _pi, _sshd) = with_account("echo 'ForceCommand internal-sftp' >>/etc/sshd_config");
-    assert_command(&pair.alpha, &["witness", "setup"], 1, "if it allows only SFTP, mount it with sshfs and use `dir:`");
+    assert_command(
+        &pair.alpha,
+        &["witness", "setup"],
+        1,
+        "If it allows only SFTP, mount the directory with sshfs and use `#@ witness dir:/DIRECTORY`",
+    );
 }
 
 #[test]

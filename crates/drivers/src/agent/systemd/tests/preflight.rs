@@ -33,8 +33,8 @@ async fn a_unit_that_could_not_be_started_says_why_and_is_not_started() {
         ("spoilt", Some("exit code 1: nginx: [emerg] unknown directive in /etc/bad.conf")),
         ("gone", Some("/usr/sbin/none does not exist")),
         ("nonsense", Some("systemd cannot load nonsense.service: ")),
-        ("nosuch", Some("there is no unit nosuch.service")),
-        ("good2", Some("good2.service is masked (systemctl unmask good2.service)")),
+        ("nosuch", Some("there is no systemd unit nosuch.service")),
+        ("good2", Some("good2.service is masked (run: systemctl unmask good2.service)")),
     ] {
         let result = SystemdUnit::new(name, bus.clone())
             .preflight(ActionTimeouts::default().monitor)

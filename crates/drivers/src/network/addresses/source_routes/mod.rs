@@ -81,12 +81,13 @@ impl SourceRoutes {
         let spelt = kernel::format_route(&to, next_hop);
         let lost = format!("the route {spelt} was removed with its source address {source}");
         match netlink(|netlink| netlink.add_route_from(route, instead)) {
-            Ok(AddOutcome::New) => {
-                self.reporter.log(LogLevel::Warn, format!("{lost}; restored it without that source"))
-            }
+            Ok(AddOutcome::New) => self
+                .reporter
+                .log(LogLevel::Warn, format!("{lost}; restored it without that source address. No action is needed")),
             Ok(AddOutcome::Already) => {}
             Err(why) => {
-                let text = format!("{lost} and cannot be restored ({why}); run: ip route add {spelt}");
+                let text =
+                    format!("{lost} and cannot be restored ({why}). To add it yourself, run: ip route add {spelt}");
                 self.reporter.log(LogLevel::Error, text);
             }
         }
@@ -105,7 +106,8 @@ impl SourceRoutes {
         {
             let file = run_dir.join(FILE);
             let text = format!(
-                "cannot write {}: {error}; routes set by resource scripts will not be restored after a crash",
+                "cannot write {}: {error}. Until that is fixed, routes set by resource scripts will not be \
+                 restored after a crash",
                 file.display()
             );
             self.reporter.log(LogLevel::Warn, text);

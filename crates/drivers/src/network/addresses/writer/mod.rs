@@ -138,7 +138,8 @@ impl AddressWriter {
             let interface = kernel::interface_name(place.index);
             let text = format!(
                 "The kernel rejects a lifetime for {address} on {interface} ({error}). The address is permanent \
-                 instead, and will not expire if this daemon hangs or is killed"
+                 instead, and will not expire if this daemon hangs or is killed. In that case, remove it by hand \
+                 so that the peer can take over"
             );
             self.reporter.log(LogLevel::Warn, text);
             self.permanent.insert(address, PermanentAddress { address, interface, why: error.to_string() });

@@ -47,8 +47,10 @@ impl InterfaceTracker {
             let report = place(*group, specs, &snapshot);
             if self.reported.insert(*group, report.clone()).as_ref() != Some(&report) {
                 if let TaskReport::Placed { lacks: Some(why), .. } = &report {
-                    self.reporter
-                        .log(LogLevel::Warn, format!("{why}; this node cannot run the group until that is fixed"));
+                    self.reporter.log(
+                        LogLevel::Warn,
+                        format!("{why}. This node cannot run the group of this address until that is fixed"),
+                    );
                 }
                 self.reporter.send(report);
             }

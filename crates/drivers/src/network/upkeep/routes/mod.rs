@@ -41,7 +41,10 @@ pub async fn watch(addresses: Locked<HeldAddresses>) {
         .map_err(|error| {
             reporter.log(
                 LogLevel::Warn,
-                format!("cannot subscribe to route changes: {error}; polling every second instead"),
+                format!(
+                    "cannot subscribe to route changes: {error}. Systole is polling every second instead, so no \
+                     action is needed"
+                ),
             )
         })
         .ok();
@@ -134,7 +137,10 @@ impl RouteMonitor {
         if why.is_none() {
             ips.iter().for_each(|ip| addresses.interference.repaired((*ip).into()));
             let text = format!("the subnet route of {ip} ({route}) was removed by another program");
-            addresses.reporter.log(LogLevel::Warn, format!("{text}; restored it"));
+            addresses.reporter.log(
+                LogLevel::Warn,
+                format!("{text}; restored it. If this recurs, check the network manager or DHCP client"),
+            );
         }
         let lost = why.is_some().then_some(LostRoute { route, address: Some(ip.into()), why });
         if let (Some(None), Some(lost)) = (self.subnets.insert(subnet, lost.clone()), lost) {

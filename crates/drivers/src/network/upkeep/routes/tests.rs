@@ -71,7 +71,11 @@ fn the_route_to_the_neighbours_of_a_held_address_is_put_back_and_counted() {
                 assert_eq!(repairs(), 1);
                 let lines = logged(&mut reports);
                 assert!(
-                    lines.len() == 1 && lines[0].ends_with("was removed by another program; restored it"),
+                    lines.len() == 1
+                        && lines[0].ends_with(
+                            "was removed by another program; restored it. If this recurs, check the network manager \
+                             or DHCP client"
+                        ),
                     "{lines:?}"
                 );
                 let route = before.lines().find(|line| line.starts_with(&word[..4])).unwrap();

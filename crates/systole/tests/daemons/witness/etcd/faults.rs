@@ -86,7 +86,7 @@ fn a_changed_password_shows_in_status_and_setup_repairs_it_without_a_restart() {
     etcdctl(&pi, "user passwd ha --interactive=false <<<hunter3");
     wait_for_status(&pair, &pair.alpha, 1, "etcd refused the login");
     pair.write("witness.etcd", "guest:guest\n", 0o600);
-    wait_for_status(&pair, &pair.alpha, 1, "the etcd user needs read and write permission on /ha/");
+    wait_for_status(&pair, &pair.alpha, 1, "The etcd user needs read and write permission on /ha/");
     for member in pair.both() {
         member.sh("echo ha:hunter3 | systole witness setup");
     }
@@ -115,7 +115,8 @@ fn a_full_etcd_shows_in_status_with_its_fix() {
         &pair,
         &pair.beta,
         1,
-        "database space exceeded); if etcd is full, run: etcdctl compact, defrag, and alarm disarm",
+        "database space exceeded). If etcd is full, run `etcdctl compact REVISION`, `etcdctl defrag` and \
+         `etcdctl alarm disarm`",
     );
     let deleted: serde_json::Value = serde_json::from_str(&pi.sh(&format!("{ETCDCTL} del film -w json"))).unwrap();
     for words in [&format!("compact --physical {}", deleted["header"]["revision"]), "defrag", "alarm disarm"] {
