@@ -87,7 +87,7 @@ pub fn main() -> ExitCode {
     let _ = rustix::thread::set_name(c"systole-hands");
     // Drop the inherited protection from the OOM killer, so that services do not inherit it too.
     let _ = systole_sys::realtime::oom_score_adj(0);
-    let result = bridge_from_stdin().context("cannot connect to the heart process").and_then(|bridge| {
+    let result = bridge_from_stdin().context("cannot connect to the daemon's main process").and_then(|bridge| {
         bridge.set_nonblocking(true)?;
         // Start one blocking thread now and keep it alive. tokio panics if it has none and cannot create one.
         let runtime =
@@ -200,7 +200,10 @@ async fn run<W: GroupExecutor + readiness::RunnerSource>(
         }
     };
     if matches!(exit_event, InboxEvent::HeartDied) {
-        inbox.log.line(LogLevel::Crit, "Exiting, because the daemon's main process has died.");
+        inbox.log.line(
+            LogLevel::Crit,
+            "Exiting, because the daemon's main process has died. Check that systoled is started again.",
+        );
     }
     inbox.notifications.close(FLUSH_TIMEOUT).await;
     tokio::join!(inbox.hooks.close(FLUSH_TIMEOUT), inbox.group_hooks.close(FLUSH_TIMEOUT));
@@ -264,7 +267,9 @@ async fn stop_after_heart_crash<W: GroupExecutor>(inbox: &mut Inbox, group_execu
     let died_at = tokio::time::Instant::now();
     // Heartbeat logs this exact line, and administrators search for it.
     inbox.log.line(LogLevel::Crit, "Emergency Shutdown: Master Control process died.");
-    inbox.log.line(LogLevel::Crit, "The heart process exited unexpectedly; stopping all resources on this node.");
+    inbox
+        .log
+        .line(LogLevel::Crit, "The daemon's main process exited unexpectedly; stopping all resources on this node.");
     // Nothing can interrupt this stop: the socket to the heart process is closed, and signals are only logged.
     let released = inbox.dispatch_during(group_executor.release_everything()).await;
     inbox.drain_reports();
@@ -282,9 +287,13 @@ async fn stop_after_heart_crash<W: GroupExecutor>(inbox: &mut Inbox, group_execu
     if !messages.is_empty() && died_at.elapsed() < startup.configuration.core.timing.deadtime() {
         match final_heartbeat::send_goodbye(startup, messages, session).await {
             Ok(()) => inbox.log.line(LogLevel::Crit, "Notified the peers that all resources on this node are stopped."),
-            Err(error) => inbox
-                .log
-                .line(LogLevel::Warn, &format!("Cannot notify the peers that all resources are stopped: {error:#}.")),
+            Err(error) => inbox.log.line(
+                LogLevel::Warn,
+                &format!(
+                    "Cannot notify the peers that all resources are stopped: {error:#}. They will notice the \
+                     missing heartbeats instead."
+                ),
+            ),
         }
     }
 }
@@ -294,7 +303,8 @@ fn report_release(inbox: &mut Inbox, released: bool) {
     let text = if released {
         "All resources are stopped."
     } else {
-        "Some resources may still be running on this node, so the peers were not asked to take over."
+        "Some resources may still be running on this node, so the peers were not asked to take over. Stop those \
+         resources manually, then start systoled."
     };
     inbox.log.line(LogLevel::Crit, text);
 }
@@ -340,7 +350,7 @@ async fn read_startup_message(
 ) -> anyhow::Result<StartupMessage> {
     let line = lines::next(reader, &mut Vec::new(), STARTUP_MESSAGE_MAX)
         .await
-        .context("cannot read from the heart process")?;
+        .context("cannot read from the daemon's main process")?;
     let Some(line) = line else { bail!("the daemon's main process exited before sending the configuration") };
     match serde_json::from_slice(&line)
         .context("cannot parse the start-up message; the daemon's main process may be a different version")?

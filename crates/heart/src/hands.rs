@@ -70,7 +70,9 @@ impl HandsProcess {
         self.serial_number += 1;
         self.start_again_at_ns = None;
         if let Err(e) = self.try_start() {
-            self.note = Some(format!("An earlier attempt to start the process that runs the resources failed: {e}."));
+            self.note = Some(format!(
+                "An earlier attempt to start the process that runs the resources failed: {e}. It is running now."
+            ));
             self.start_again_at_ns = Some(now_ns + RESTART_DELAY_NS);
             return;
         }
@@ -159,7 +161,11 @@ impl HandsProcess {
                 self.outgoing.extend_from_slice(&bytes);
                 self.urgent = true;
             }
-            Err(e) => self.note = Some(format!("Cannot encode a message for the hands process: {e}.")),
+            Err(e) => {
+                self.note = Some(format!(
+                    "Cannot encode a message for the daemon's worker process: {e}. Please report this bug."
+                ))
+            }
         }
     }
 
@@ -176,7 +182,10 @@ impl HandsProcess {
     /// Kills a child that has not responded for `for_ns`.
     pub fn kill_hung(&mut self, for_ns: u64) {
         let seconds = for_ns / 1_000_000_000;
-        self.note = Some(format!("The process that runs the resources did not answer for {seconds} s and was killed."));
+        self.note = Some(format!(
+            "The process that runs the resources did not answer for {seconds} s and was killed. It has been \
+             restarted; if this recurs, check this node's load and disks."
+        ));
         self.kill();
     }
 
@@ -217,7 +226,11 @@ impl HandsProcess {
             }
         }
         if self.outgoing.len() > UNREAD_MAX {
-            self.note = Some("The process that runs the resources stopped reading its messages and was killed.".into());
+            self.note = Some(
+                "The process that runs the resources stopped reading its messages and was killed. It has been \
+                 restarted; if this recurs, check this node's load and disks."
+                    .into(),
+            );
             self.kill();
         }
     }

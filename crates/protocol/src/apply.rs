@@ -133,14 +133,18 @@ pub enum ApplyRefusal {
     #[error("its heartbeats are not encrypted; to enable encryption, run: systole keys rotate")]
     NotEncrypted,
     #[error(
-        "it could not save its running configuration, which a rollback needs; free some disk space, then run there: systole restart"
+        "it could not save its running configuration, which a rollback needs. Free some disk space, then run \
+         there: systole restart"
     )]
     NoSavedCopy,
     #[error("another `systole apply`, started on {0}, is in progress; try again when it has ended")]
     Busy(NodeName),
     #[error("it cannot run the `systole` program: {0}")]
     CannotStart(String),
-    #[error("it has lost track of this change, after a reboot, a timeout or a killed process")]
+    #[error(
+        "it has lost track of this change, after a reboot, a timeout or a killed process; compare the nodes with \
+         `systole diff`, then try again"
+    )]
     UnknownTransaction,
     #[error("it does not understand the request; check that all nodes run the same version")]
     Invalid,

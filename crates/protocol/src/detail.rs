@@ -90,9 +90,9 @@ impl FindingDetail {
             }
             FindingDetail::PermanentAddress(PermanentAddress { address, interface, why }) => {
                 let text = format!(
-                    "{address} on {interface} does not expire, because the kernel rejected its lifetime \
-                     ({why}); if this daemon hangs or is killed, the address stays here, and only the peer's \
-                     ARP probe (#@ probe) prevents a duplicate address"
+                    "{address} on {interface} does not expire, because the kernel rejected its lifetime ({why}). \
+                     If this daemon hangs or is killed, the address stays here, and you must remove it manually. \
+                     Until then, only the peer's ARP probe (#@ probe) prevents a duplicate address"
                 );
                 (FindingKind::AddressLifetime.of(address), false, text)
             }
@@ -112,9 +112,9 @@ impl AddressConflict {
         let ago = span(self.last_ms);
         match self.address {
             Some(address) if self.unanswered => format!(
-                "{by} answers this node, but not its service address {address} (for {lasts}); that host or a \
-                 switch may have a stale entry for the address. Check its neighbour table (ip neigh, arp -a) \
-                 and its firewall"
+                "{by} answers this node, but not its service address {address} (for {lasts}). That host or a \
+                 switch may have a stale entry for the address. Check its neighbour table (ip neigh, arp -a) and \
+                 its firewall"
             ),
             Some(address) => format!(
                 "{by} also answers for {address}, which is active on this node (address conflict for {lasts}, \

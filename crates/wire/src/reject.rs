@@ -24,7 +24,10 @@ pub enum DecodeError {
     NoSignature,
     #[error("the frame's signature is malformed: expected a key number and a digest")]
     BadSignature,
-    #[error("the frame is signed with key number {0}, which this node's authkeys does not have")]
+    #[error(
+        "the frame is signed with key number {0}, which this node's authkeys does not have; make authkeys the \
+         same on all nodes"
+    )]
     UnknownKey(u8),
     #[error("the frame is signed with key number {0}; specify an authkeys file to verify it")]
     NoKey(u8),
@@ -43,7 +46,7 @@ pub enum DecodeError {
          corrupted"
     )]
     WrongDigest(u8),
-    #[error("the frame has a valid signature but malformed fields")]
+    #[error("the frame has a valid signature but malformed fields; check that all nodes run the same version")]
     Malformed,
     #[error("a field has a type that is neither text nor binary")]
     BadType,
@@ -55,7 +58,7 @@ pub enum DecodeError {
     BadValue(&'static str),
     #[error("the message has an invalid node name in field `{0}`: {1}")]
     BadNode(&'static str, NameError),
-    #[error("the heartbeat's Systole extension (field `sy`) is malformed")]
+    #[error("the heartbeat's Systole extension (field `sy`) is malformed; check that all nodes run the same version")]
     BadBeat,
 }
 

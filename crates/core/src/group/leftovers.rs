@@ -99,7 +99,7 @@ fn leftover_action(cluster: &Cluster, index: usize) -> LeftoverAction {
     }
     match safety::examine_leftover(cluster, index, has_waited(cluster.context())) {
         Ok(proof) if !cluster.clock.due(leftover.until) => LeftoverAction::Keep(proof),
-        Ok(_) => left("its service address has expired"),
+        Ok(_) => left("its service address has expired while no daemon renewed it"),
         Err(blocker) if cluster.clock.due(leftover.until) => left(&why_unknown(&blocker)),
         Err(_) => LeftoverAction::Wait,
     }

@@ -84,18 +84,20 @@ impl StopReason {
         let to = target.map_or_else(String::new, |n| format!("; moving to {n}"));
         match self {
             StopReason::Operator => format!("requested by an operator{to}"),
-            StopReason::Failback => format!("auto_failback: its home node has recovered{to}"),
+            StopReason::Failback => format!("auto_failback: its preferred node has recovered{to}"),
             StopReason::NoCarrier => format!("no carrier on the interface of its service address{to}"),
             StopReason::FewerPings { ours, theirs } => {
                 format!("this node reaches {ours} ping node(s), but the peer reaches {theirs}{to}")
             }
             StopReason::CutOff => {
-                format!("this node reaches no neighbour on the service network, but the peer does{to}")
+                format!("this node reaches no other host on the service network, but the peer does{to}")
             }
             StopReason::NotLeader(response) => format!("this node is no longer the leader: {response}{to}"),
             StopReason::Leaving => format!("this node is shutting down{to}"),
             StopReason::CheckFailed(reason) => format!("{reason}{to}"),
-            StopReason::AddressesExpired => format!("this node stalled until the service address expired{to}"),
+            StopReason::AddressesExpired => {
+                format!("this node stalled for so long that the kernel removed the service address{to}")
+            }
             StopReason::NoQuorum => "this node lost quorum, so another node may take over".to_owned(),
             StopReason::Outdated => {
                 "the peer was allowed to write without its replica, so the data on this node may be stale".to_owned()

@@ -263,8 +263,11 @@ impl ManagedGroup {
             )
             | (GroupState::Idle(_) | GroupState::Want { .. }, GroupCondition::Stopped) => return GroupStep::default(),
             (GroupState::Held(_), _) => {
-                let when =
-                    if was_inspection { "at the end of the maintenance" } else { "after the hands process restarted" };
+                let when = if was_inspection {
+                    "at the end of the maintenance"
+                } else {
+                    "after the daemon's worker process restarted"
+                };
                 let why = &format!("some of its resources were not running {when}");
                 self.restart(now, why);
                 return GroupStep::job_and_event(JobKind::Start, GroupChange::Acquiring, why);

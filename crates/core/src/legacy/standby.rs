@@ -65,11 +65,13 @@ pub(crate) enum HandoverRefusal {
 impl fmt::Display for HandoverRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            HandoverRefusal::PeerUnstable => "the peer's resources are still in transition; try again shortly",
+            HandoverRefusal::PeerUnstable => "the peer's resources are still starting or stopping; try again shortly",
             HandoverRefusal::StillJoining => "this node is still joining the cluster; try again shortly",
             HandoverRefusal::InProgress => "another switchover is in progress; try again when it has finished",
             HandoverRefusal::PeerLeaving => "the peer is shutting down",
-            HandoverRefusal::PeerUnknown => "no heartbeat has been received from the peer yet",
+            HandoverRefusal::PeerUnknown => {
+                "no heartbeat has been received from the peer yet; check that its daemon runs"
+            }
             HandoverRefusal::LegacyFailback => {
                 "`auto_failback legacy` does not support switchovers; set `auto_failback on` or `off` on both nodes"
             }

@@ -83,9 +83,9 @@ impl Cluster {
             }
             let deadtime = seconds(self.deadtime());
             Some(format!(
-                "{name} did not confirm the restart within {} and would take over after deadtime ({deadtime}): \
-                 it runs an older version, is busy, or does not receive this node's heartbeats; nothing has \
-                 changed",
+                "{name} did not confirm the restart within {} and would take over after deadtime ({deadtime}). It \
+                 runs an older version, is busy, or does not receive this node's heartbeats. Check `{ShowStatus}` \
+                 there, then try again; nothing has changed",
                 seconds(CONFIRMED_WITHIN)
             ))
         });
@@ -223,8 +223,8 @@ fn restart_blocker(cx: RuleContext<'_>) -> Option<String> {
         let name = &peer.name;
         let label = group.settings.label();
         return Some(format!(
-            "{name} is unreachable, and with `#@ probe off` the restarted daemon cannot check whether \
-             {name} runs {label}: it would stop the group and wait for initdead. To accept that outage, \
+            "{name} is unreachable, and with `#@ probe off` the restarted daemon cannot check whether {name} runs \
+             {label}. It would stop the group and wait for the start-up timeout (initdead). To accept that outage, \
              run: {StopAndStart}"
         ));
     }

@@ -108,7 +108,7 @@ impl Peer {
         };
         let name = &self.name;
         Some(format!(
-            "{name} is unreachable and has not been fenced: {why}; if you are sure that it is off, run: \
+            "{name} is unreachable and has not been fenced: {why}. If you are sure that {name} is off, run: \
              {TakeoverNow}"
         ))
     }

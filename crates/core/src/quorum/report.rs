@@ -74,8 +74,8 @@ impl QuorumState {
         let no_grant = self.witness.extended.is_some_and(|answer| answer.disk_failed) && cx.replicas().next().is_some();
         let no_grant = || {
             no_grant.then(|| {
-                "the witness cannot allow a primary to continue without its replica, because its state \
-                 directory is full or read-only"
+                "the witness cannot allow a primary to continue without its replica, because its state directory \
+                 is full or read-only. Free disk space on the witness, or repair that directory"
                     .to_owned()
             })
         };
@@ -90,17 +90,26 @@ impl QuorumState {
             |peer: &Peer| peer.is_alive() && peer.vote(cx.settings).is_some_and(|vote| !vote.reaches_witness);
         let can_challenge = cx.partner().is_some_and(Peer::is_alive);
         Some(match self.rule(cx.settings) {
-            _ if self.overridden && !self.spared => "the quorum was overridden with `takeover --now`".to_owned(),
+            _ if self.overridden && !self.spared => {
+                "the quorum was overridden with `takeover --now`. Bring the missing node or the witness back".to_owned()
+            }
             _ if !of_nodes && self.witness.answered.is_none() => "it has not answered yet".to_owned(),
             _ if let Some(newcomer) = newcomer => {
-                format!("{} has never joined the cluster, so the other two nodes act as a pair", newcomer.name)
+                format!(
+                    "{} has never joined the cluster, so the other two nodes act as a pair, without quorum. Start \
+                     systoled on that node",
+                    newcomer.name
+                )
             }
             QuorumRule::Majority if of_nodes && self.lacks_quorum(cx) => {
-                "this node cannot reach either of the other two nodes".to_owned()
+                "this node cannot reach either of the other two nodes. Check the network, and that they are running"
+                    .to_owned()
             }
             _ if let Some(node) = self.node_behind(cx) => not_persisted(node),
             QuorumRule::Pair if of_nodes => {
-                "failover is not possible until all three nodes have been in contact once".to_owned()
+                "failover is not possible until all three nodes have been in contact once. Start systoled on all \
+                 three"
+                    .to_owned()
             }
             QuorumRule::Pair
                 if let Some(peer) = cx.partner().filter(|peer| self.reaches_witness(cx) && lacks_it(peer)) =>
@@ -112,19 +121,25 @@ impl QuorumState {
                 )
             }
             QuorumRule::Pair => {
-                "quorum is not active yet: both nodes must first reach the witness for one full deadtime".to_owned()
+                "quorum is not active yet. It starts by itself once both nodes have reached the witness for one \
+                 full deadtime"
+                    .to_owned()
             }
             QuorumRule::Rising | QuorumRule::Falling => {
-                "the nodes are switching quorum on or off; failover is not possible until they finish".to_owned()
+                "the nodes are switching quorum on or off; failover is not possible until they finish, which \
+                 needs no action"
+                    .to_owned()
             }
             QuorumRule::Majority if self.is_about_to_step(cx) => {
-                "the nodes are switching quorum off, because one of them lost the witness".to_owned()
+                "the nodes are switching quorum off, because one of them lost the witness. Run `systole witness \
+                 test` on both"
+                    .to_owned()
             }
             QuorumRule::Majority if self.store.rolled_back.is_some() => {
-                "the witness store has lost writes and is being repaired".to_owned()
+                "the witness store has lost writes and is being repaired automatically".to_owned()
             }
             QuorumRule::Majority if can_challenge && !self.is_store_verified(cx) => {
-                "the nodes have not yet verified that they use the same store".to_owned()
+                "the nodes have not yet verified that they use the same store. They do so automatically".to_owned()
             }
             QuorumRule::Majority => return None,
         })
@@ -150,12 +165,16 @@ impl QuorumState {
     fn quorum_caveat(&self, cx: RuleContext<'_>) -> Option<String> {
         if !cx.settings.is_pair() && cx.peers.values().any(Peer::is_alive) {
             let absent = cx.peers.values().find(|peer| !peer.is_alive() && self.who_still_hears(cx, peer).is_none())?;
-            return Some(format!("without {} the failure of either remaining node stops all groups", absent.name));
+            return Some(format!(
+                "without {} the failure of either remaining node stops all groups. Bring that node back",
+                absent.name
+            ));
         }
         let peer =
             cx.partner().filter(|peer| peer.is_alive() && cx.has_witness_store() && !peer.shares_extended_votes(cx))?;
         Some(format!(
-            "cannot verify that both nodes use the same witness store, because {} runs an earlier version",
+            "cannot verify that both nodes use the same witness store, because {} runs an earlier version. \
+             Upgrade that node",
             peer.name
         ))
     }
@@ -206,7 +225,9 @@ impl QuorumState {
     fn peer_quorum_failure(&self, cx: RuleContext<'_>, peer: &Peer, third: &ThirdVoter) -> Option<String> {
         if peer.ignores_quorum(cx.settings) {
             return Some(
-                "ha.cf has different witness, node or timing settings, or Systole is an earlier version".to_owned(),
+                "ha.cf has different witness, node or timing settings, or Systole is an earlier version (compare \
+                 with `systole diff`)"
+                    .to_owned(),
             );
         }
         if !peer.is_alive() {

@@ -54,7 +54,8 @@ impl ManagedGroup {
         let theirs = replica.report_of(peer).and_then(|report| report.detail.as_ref());
         let awaits_setup = (replica.is_origin() && !peer.is_alive()).then(|| {
             let text = format!(
-                "the group starts once {} is set up and runs systoled; until then, use this node's own address",
+                "the group starts once {} is set up and runs systoled; until then, use this node's own address to \
+                 reach the service",
                 peer.name
             );
             on(&cx.settings.me, &ReplicaDetail { kind: DetailKind::Note, text })

@@ -47,10 +47,13 @@ impl PromotionObjection {
                 format!("{peer} has newer data and must be promoted; see `{ShowStatus}` there")
             }
             PromotionObjection::Diverged => {
-                format!("this node and {peer} have different databases or histories; {choose}")
+                format!(
+                    "this node and {peer} have different databases or histories, so neither is promoted \
+                     automatically. To choose, {choose}"
+                )
             }
             PromotionObjection::NotComparable => format!(
-                "cannot tell whether this node or {peer} has the latest commits; start the database on both \
+                "cannot tell whether this node or {peer} has the latest commits. Start the database on both \
                  nodes, or {choose}"
             ),
         }

@@ -47,12 +47,12 @@ impl ManagedGroup {
                 "the replica on this node is not known to have ever been in sync".to_owned()
             }
             Some(announcement) if announcement.in_sync => format!(
-                "{other} was allowed to write without its replica; the replica on this node was in sync at the \
+                "{other} was allowed to write without its replica. The replica on this node was in sync at the \
                  last contact, so it lacks only writes committed since then"
             ),
             _ => format!("the replica on this node is stale: it lacks the writes that {other} committed without it"),
         };
-        Some(format!("{loses}; bring the service back on {other}, or accept the data loss with: {AcceptLoss}"))
+        Some(format!("{loses}. Bring the service back on {other}, or accept the data loss with: {AcceptLoss}"))
     }
 }
 
@@ -140,8 +140,7 @@ impl LocalReplica {
     fn why_grant_is_unanswered(&self, cluster: &Cluster, peer: &Peer) -> Option<String> {
         let other = &peer.name;
         let loss_warning = format!(
-            "{other} may have committed writes that this node lacks; to continue and lose them, run: \
-                 {AcceptLoss}"
+            "{other} may have committed writes that this node lacks. To continue and lose them, run: {AcceptLoss}"
         );
         Some(match self.grant.arbiter()? {
             _ if self.grant.record.request == GrantRequest::Nobody && self.term().number > 0 => return None,
@@ -166,8 +165,8 @@ impl LocalReplica {
             }
             GrantArbiter::Nobody if self.term().number > 0 => {
                 format!(
-                    "{other} is unreachable, and there is no witness or fence device to confirm that it is \
-                     down; if you are sure that it is off, run: {TakeoverNow}"
+                    "{other} is unreachable, and there is no witness or fence device to confirm that it is down. \
+                     If you are sure that it is off, run: {TakeoverNow}"
                 )
             }
             _ => format!("{other} is unreachable; {loss_warning}"),

@@ -63,7 +63,8 @@ impl SplitBrains {
         let store = StateStore::new(DiskDirectory::new(&startup.state_dir), WriterProcess::Hands);
         let stored = read(&store).unwrap_or_else(|| {
             let text = format!(
-                "The file {FILE} in the state directory cannot be read; for past split brains see: systole history"
+                "The file {FILE} in the state directory cannot be read, so the status may omit an earlier split \
+                 brain. To look for one, run: systole history"
             );
             let _ = reports.send(TaskReport::Log { level: LogLevel::Warn, text });
             Vec::new()

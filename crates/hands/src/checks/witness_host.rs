@@ -81,7 +81,8 @@ pub async fn find(configuration: &Configuration, peer_addresses: Vec<IpAddr>) ->
     let (node, _) = hosts.iter().find(|(_, servers)| WitnessConfig::lacks_majority(&lost_with(servers)))?;
     let (member, _) = etcd.members.iter().zip(&down).find(|(_, down)| **down)?;
     Some(format!(
-        "the etcd member {member} is down or unreachable, so the witness is lost when {node} fails: bring that member back"
+        "the etcd member {member} is down or unreachable, so the witness is lost when {node} fails. Bring that \
+         member back"
     ))
 }
 

@@ -111,7 +111,10 @@ pub async fn serve(
         match socket::bind(&path(&run_dir), READERS).await {
             Ok(listener) => break listener,
             Err(error) => {
-                let text = format!("Cannot open the control socket, so `systole status` will not work: {error}");
+                let text = format!(
+                    "Cannot open the control socket, so `systole status` will not work: {error}. Failover is not \
+                     affected, and the daemon keeps trying"
+                );
                 let _ = reports.send(TaskReport::Found(Finding::new(about, text)));
             }
         }
@@ -137,7 +140,10 @@ async fn accept(listener: UnixListener, context: ConnectionContext, reports: Unb
                 Err(_) => reject(stream).await,
             },
             Err(error) => {
-                let text = format!("Cannot accept a connection on the control socket: {error}");
+                let text = format!(
+                    "Cannot accept a connection on the control socket: {error}. `systole` commands may fail; \
+                     failover is not affected."
+                );
                 let _ = reports.send(TaskReport::Log { level: LogLevel::Warn, text });
                 // `accept` most likely failed for lack of file descriptors. Sleep to avoid a busy loop.
                 tokio::time::sleep(Duration::from_millis(200)).await;

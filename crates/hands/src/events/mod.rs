@@ -101,9 +101,10 @@ impl EventFormatter {
                 (Importance::Detail, self.texts(event, 0).people?.1)
             }
             ReportedEvent::Event(event) => self.texts(event, 0).people?,
-            ReportedEvent::Died(node) => {
-                (Importance::Notable, format!("the daemon of {node} died; all its services are stopped"))
-            }
+            ReportedEvent::Died(node) => (
+                Importance::Notable,
+                format!("the daemon of {node} died; all its services are stopped. Check its log for the cause"),
+            ),
             ReportedEvent::Found(Finding { remark: true, text, .. }) => (Importance::Detail, text.clone()),
             ReportedEvent::Found(finding) => (Importance::Problem, finding.text.clone()),
             ReportedEvent::Resolved(finding) if finding.remark => (Importance::Detail, self.resolved(finding)),

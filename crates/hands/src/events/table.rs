@@ -39,13 +39,17 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
         tell Detail "{me} is ready";
     LocalState { state }, state = state.as_str() => log Info "Local status now set to: '{state}'";
     GenerationRaised { generation }, generation = generation.0 =>
-        log Warn "Heartbeat generation: {generation} (raised, because a peer has seen a later generation of this node)";
+        log Warn "Heartbeat generation: {generation} (raised, because a peer remembers a higher value of this node's \
+            start counter). No action is needed.";
     Stalled { for_ms }, time = seconds(*for_ms) =>
-        log Warn "This node did not run for {for_ms} ms; the stall does not count towards any peer's failure timeout."
+        log Warn "This node did not run for {for_ms} ms; the stall does not count towards any peer's failure timeout. \
+            If this recurs, check for overload or a paused virtual machine."
         tell Detail "{me} stalled for {time}";
     HandsDown =>
-        log Error "The process that runs the resources ended; restarting it."
-        tell Problem "the process that manages the services on {me} exited and is being restarted";
+        log Error "The process that runs the resources ended; restarting it. If this recurs, look for the cause in \
+            the lines above."
+        tell Problem "the process that manages the services on {me} exited and is being restarted; if this recurs, \
+            check the log there";
     HandsUp => log Info "The process that runs the resources is ready.";
     RestartBegun { within_ms, lifetime_s }, s = within_ms / 1000 =>
         log Notice "This daemon ends to be started again within {s} s; services keep running, and their addresses stay \
@@ -74,7 +78,7 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
     MediumOpen { link } => log Info "Medium {link} is open.";
     MediumFailed { link, why } =>
         log Error "Medium {link} failed: {why}; retrying. Other links are not affected."
-        tell Problem "{me} cannot use link {link}: {why}";
+        tell Problem "{me} cannot use link {link}: {why}. It keeps trying; check that device and its line in ha.cf";
     Carrier { interface, carrier: true } =>
         log Info "Interface {interface} has a carrier again."
         tell Detail "{interface} of {me} has a carrier again";
@@ -86,10 +90,10 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
         tell Detail "link {link} to {node} is up";
     LinkDead { node, link } =>
         log Warn "Link {node}:{link} dead."
-        tell Problem "link {link} to {node} is down";
+        tell Problem "link {link} to {node} is down; check the cable and switch port";
     PingDead { node } =>
         log Warn "node {node}: is dead (no response to ping)"
-        tell Problem "ping node {node} does not answer";
+        tell Problem "ping node {node} does not answer; check that host and the network path to it";
 
     // Events about the other nodes.
     PeerState { node, state: NodeState::Active } =>
@@ -102,7 +106,8 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
     PeerLeft { node } =>
         log Info "Received shutdown notice from '{node}'."
         tell Notable "{node} was stopped";
-    PeerRestarted { node, generation }, life = generation.0 => log Info "Node {node} was started anew (generation {life}).";
+    PeerRestarted { node, generation }, life = generation.0 =>
+        log Info "Node {node} was started anew (generation {life}). The generation counts the starts of its daemon.";
     PeerRestarting { node, within_ms: Some(ms) }, s = ms / 1000 =>
         log Notice "Node {node} restarts its daemon and is back within {s} s: no failover until then."
         tell Detail "the daemon of {node} is restarting; its services keep running";
@@ -131,8 +136,9 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
                 `systole diff` shows the differences; make the files match first."
         tell Detail "the configuration of {node} differs from that of {me}; see: systole diff";
     OldGeneration { node, heard, known }, heard = heard.0, known = known.0 =>
-        log Warn "Refused a frame of an older life of node {node} (generation {heard}, known {known}): a delayed or \
-             replayed packet from before its restart.";
+        log Warn "Refused a frame of an older life of node {node} (generation {heard}, known {known}): a heartbeat \
+            from before that node's last restart was ignored (the generation counts restarts). No action is needed \
+            unless this recurs.";
     UnknownNode { node } =>
         log Error "Heard node '{node}', which no node line of ha.cf names, or our own name from elsewhere; ignored. \
                 Check the node lines, and look for a cloned machine or another cluster with the same udpport and key.";
@@ -142,13 +148,15 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
         log Info "Quorum is enabled (2 of 3 votes needed): {why}."
         tell Detail "quorum is enabled (2 of 3 votes needed): {why}";
     Event::Rule { why, .. } =>
-        log Warn "Quorum is disabled, so it cannot prevent a split brain: {why}."
-        tell Problem "quorum is disabled, so it cannot prevent a split brain: {why}";
+        log Warn "Quorum is disabled, so it cannot prevent a split brain: {why}. For the cause, run `systole status` \
+            on each node."
+        tell Problem "quorum is disabled, so it cannot prevent a split brain: {why}. For the cause, run `systole \
+            status` on each node";
     StoreRolledBack { from, to } =>
         log Warn "The witness has lost writes: its sequence number went back from {from} to {to}. Systole is \
-             repairing it."
+            repairing it. Service data is not affected; check whether the witness was restored from a backup."
         tell Problem "the witness has lost writes (quorum records, not service data), possibly through a restore from \
-            a backup; Systole is repairing it";
+            a backup; Systole is repairing it, and no action is needed";
     Event::Safeguard { check } if check.is_healthy(), subject = &check.subject =>
         log Info "Failover is ready again: {subject} works."
         tell Detail "{subject} works again";
@@ -157,43 +165,47 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
         tell Problem "failover is at risk, because {subject} is not working: {why}";
     Suspended { over: false, .. } =>
         log Warn "{key}: this node was interrupted. The services keep running, but their addresses are removed until \
-             the peer responds."
-        tell Detail "{name} runs on {me} without its service addresses until the peer responds";
+            the peer confirms that it has not taken over. If this lasts, check this node's network."
+        tell Detail "clients cannot reach {name} on {me}, which was cut off or stalled. Its service addresses return \
+            once the peer confirms that it has not taken over. If this lasts, check the network of {me}";
     Suspended { over: true, .. } =>
         log Info "{key}: the peer does not run it, so the addresses are back."
         tell Detail "the service addresses of {name} are restored on {me}, without a restart";
     QuorumLost { over: false } =>
-        log Warn "Quorum lost: the service addresses are removed until it returns; the services keep running."
-        tell Detail "{me} lost quorum and removed its service addresses";
+        log Warn "Quorum lost: the service addresses are removed until it returns; the services keep running. Check \
+            this node's connection to its peers and the witness."
+        tell Detail "{me} lost quorum and removed its service addresses; check its network";
     QuorumLost { over: true } =>
         log Info "Quorum regained: the service addresses are restored."
         tell Detail "{me} regained quorum and restored its service addresses";
 
     // Events about replication and fencing.
     Event::Replication { node, number, change: ReplicationChange::Began, .. } =>
-        log Info "{key} confirms writes alone until the copy on {node} follows (standalone until the replica is in \
-             sync; write grant {number})."
-        tell Detail "{name} runs standalone on {me} until the replica on {node} is in sync";
+        log Info "{key} confirms writes alone until the copy on {node} follows (it commits without its replica until \
+            that is in sync; write grant {number}). No action is needed."
+        tell Detail "{name} commits writes on {me} only, until the replica on {node} is in sync; no action is needed";
     Event::Replication { node, number, change: ReplicationChange::Alone, .. } =>
         log Warn "{key} has lost its copy on {node}, and confirms writes alone (running without a replica; write \
-             grant {number})."
-        tell Problem "{name} has lost its replica on {node}: {me} runs standalone, and {node} cannot take over";
+            grant {number}). It cannot fail over until the replica is back: check {node}."
+        tell Problem "{name} has lost its replica on {node}, so new writes are stored only on {me}, and {node} cannot \
+            take over. Check `systole status` on {node}";
     Event::Replication { node, change: ReplicationChange::Complete, .. } =>
         log Info "The copy of {key} on {node} is complete."
         tell Detail "the replica of {name} on {node} is in sync";
     Event::Replication { node, number, change: ReplicationChange::Overridden, .. } =>
         log Crit "{node} has seized the right to the data of {key} (right {number}): after this forced takeover, it \
-             lacks the writes that were committed only on this node."
-        tell Problem "{node} took over {name} by force, and lacks the writes that were committed only on {me}";
+            lacks the writes that were committed only on this node. Check whether you need to recover them."
+        tell Problem "{node} took over {name} by force, and lacks the writes that were committed only on {me}. Check \
+            whether you need to recover them";
     Fence { node, step: FenceStep::Shooting } =>
         log Warn "Resetting node {node} (it is unreachable, and must be fenced before failover)"
-        tell Notable "{me} is fencing {node}";
+        tell Notable "{me} is fencing {node} (powering it off), because it is unreachable";
     Fence { node, step: FenceStep::Off } =>
         log Info "node {node} now reset (its fence device reports that it is off)"
-        tell Detail "{node} is fenced";
+        tell Detail "{node} is fenced (powered off)";
     Fence { node, step: FenceStep::Failed { why } } =>
-        log Error "Host {node} not reset! ({why}; retrying)"
-        tell Problem "{node} could not be fenced, so failover is blocked: {why}";
+        log Error "Host {node} not reset! ({why}; retrying) Failover waits for fencing: check the fence device."
+        tell Problem "{node} could not be fenced, so failover is blocked: {why}. Check the fence device";
 
     // Events about peers that run Linux-HA Heartbeat. Like Heartbeat, log the sequence numbers before and after the
     // lost packets.
@@ -263,7 +275,8 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
         log Warn "Node {node} went down {crashes} times while it held the group {line}: failback waits until that \
              node has been up for {s} s. To fail back now, run `systole takeover` there; once it is fixed, run \
              `systole cleanup` here."
-        tell Notable "failback of {name} is delayed, because {node} went down {crashes} times";
+        tell Notable "failback of {name} is delayed, because {node} went down {crashes} times. Find out why in the \
+            log of {node}";
     SplitBrain { node, we_keep: true, .. }, whose = if foreign { "foreign" } else { "our" } =>
         log Crit "Both machines own {whose} resources! (split brain: {key} also runs on {node}, which must stop it)"
         tell Problem "split brain: {name} runs on both {me} and {node}; {node} stops it";
@@ -280,8 +293,8 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
              host."
         tell Detail "host {by} answers for {address}, a service address of {name}";
     Event::ArpProbe { wire: ArpProbeResult::Answered { address, by, .. }, held: false, .. } =>
-        log Warn "The machine {by} answers for {address} of {key} (starting anyway, because of `probe warn`). That \
-            setting in ha.cf only logs address conflicts."
+        log Warn "The machine {by} answers for {address} of {key} (starting anyway, because of `probe warn`). Two \
+            hosts will then use the address: remove it from that machine."
         tell Detail "host {by} answers for {address}, a service address of {name}";
     AddressConflict { address, by, over: false } =>
         log Crit "{by} also answers for {address}, which is ours: remove the address from that host."

@@ -98,8 +98,8 @@ impl Hooks {
             queue.try_send(PeerStateChange { node: node.clone(), state, own: self.own })
         {
             let text = format!(
-                "The script rc.d/{STATUS} is too slow, and is {QUEUE} events behind; dropped the event that {} \
-                 is {}.",
+                "The script rc.d/{STATUS} is too slow, and is {QUEUE} events behind; dropped the event that {} is \
+                 {}. Make the script return sooner.",
                 lost.node,
                 lost.state.as_str()
             );

@@ -167,7 +167,10 @@ impl Inbox {
             Ok(Some(line)) => line,
             Ok(None) => return self.heart_died(),
             Err(error) => {
-                self.log.line(LogLevel::Error, &format!("The connection to the heart process failed: {error}"));
+                self.log.line(
+                    LogLevel::Error,
+                    &format!("The connection to the daemon's main process failed, so it is treated as dead: {error}"),
+                );
                 return self.heart_died();
             }
         };
@@ -181,8 +184,13 @@ impl Inbox {
             Ok(message) => self.handle_message(message),
             Err(error) => {
                 let text = clean(&String::from_utf8_lossy(&line), 200);
-                self.log
-                    .line(LogLevel::Error, &format!("Cannot parse a message from the heart process ({error}): {text}"));
+                self.log.line(
+                    LogLevel::Error,
+                    &format!(
+                        "Cannot parse a message from the daemon's main process ({error}), so it is ignored. \
+                         Please report this bug: {text}"
+                    ),
+                );
                 None
             }
         }
@@ -236,9 +244,10 @@ impl Inbox {
             ToHands::PersistMaintenance { maintenance: pause } => self.maintenance.save(&pause),
             ToHands::PersistPeriods(all) => self.periods.save(move || serde_json::to_string(&all).unwrap_or_default()),
             ToHands::PersistGaps { node, observed } => self.observed_gaps(node, observed),
-            ToHands::Begin(_) => {
-                self.log.line(LogLevel::Error, "Ignored a duplicate start-up message from the daemon's main process.")
-            }
+            ToHands::Begin(_) => self.log.line(
+                LogLevel::Error,
+                "Ignored a duplicate start-up message from the daemon's main process. Please report this bug.",
+            ),
         }
         None
     }
@@ -360,11 +369,11 @@ impl Inbox {
     /// shutdown.
     fn signal(&mut self, name: &str) {
         let who = if self.bridge.is_some() {
-            "the heart process handles signals"
+            "send signals to the main process of systoled instead"
         } else {
             "resources are still being stopped"
         };
-        self.log.line(LogLevel::Debug, &format!("The hands process ignored {name}; {who}."));
+        self.log.line(LogLevel::Debug, &format!("The daemon's worker process ignored {name}; {who}."));
     }
 }
 

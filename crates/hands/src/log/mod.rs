@@ -137,7 +137,10 @@ fn targets(startup: &StartupMessage, syslog: &Path, warn: &Warn) -> Vec<Box<dyn 
     let facility = word.and_then(|word| {
         let known = syslog::facility(word);
         if known.is_none() {
-            warn(&format!("unknown logfacility {}; logging to syslog is disabled", clean(word, 64)));
+            warn(&format!(
+                "unknown logfacility {}; logging to syslog is disabled. Correct that line in ha.cf",
+                clean(word, 64)
+            ));
         }
         known
     });

@@ -174,7 +174,10 @@ impl Notifications {
         self.ending.send_replace(true);
         if timeout(within, &mut self.dispatcher).await.is_err() {
             self.dispatcher.abort();
-            let text = "The daemon is exiting with undelivered notifications; they may be lost.".to_owned();
+            let text =
+                "The daemon is exiting with undelivered notifications; they may be lost. `systole history` lists \
+                 the events."
+                    .to_owned();
             let _ = self.reports.send(TaskReport::Log { level: LogLevel::Warn, text });
         }
     }
@@ -277,7 +280,8 @@ impl NotifyDispatcher {
         for (recipient, queue) in queues.iter().filter(|(recipient, _)| recipient.exists()) {
             if queue.try_send(Arc::clone(&notification)).is_err() {
                 let text = format!(
-                    "{QUEUE} notifications are already queued for {recipient}; dropped: {}",
+                    "{QUEUE} notifications are already queued for {recipient}, so check that recipient. This one \
+                     was dropped: {}",
                     notification.title
                 );
                 // The channel closes when the process exits.

@@ -289,7 +289,7 @@ impl ServiceAddress {
         if (target, response) == OWN_ADDRESS_LOST {
             return Some(format!(
                 "{prober} can no longer probe {label} on {active}: {prober} has lost its own IP address in that \
-                 subnet. Restore the address. If it was removed on purpose: systole cleanup {ip}"
+                 subnet. Restore the address. If it was removed on purpose, run: systole cleanup {ip}"
             ));
         }
         let ServiceTarget::Port(port) = target else {
@@ -311,7 +311,8 @@ impl ServiceAddress {
             _ => format!("does not answer {prober}; check the firewall and the routes (ip rule) of {active}"),
         };
         Some(format!(
-            "clients may not reach {label} on {active}: {at} {cause}. If the port was closed on purpose: systole cleanup {ip}"
+            "clients may not reach {label} on {active}: {at} {cause}. If the port was closed on purpose, run: \
+             systole cleanup {ip}"
         ))
     }
 }

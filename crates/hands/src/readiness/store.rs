@@ -50,8 +50,10 @@ impl PortsFile {
             FileContent::Unreadable(_) => None,
         };
         if content.is_none() {
-            let text =
-                format!("Cannot read the file {FILE} in the state directory; service ports will be detected again.");
+            let text = format!(
+                "Cannot read the file {FILE} in the state directory; service ports will be detected again. No \
+                     action is needed."
+            );
             let _ = reports.send(TaskReport::Log { level: LogLevel::Warn, text });
         }
         PortsFile { content: content.unwrap_or_default(), store, writer: None, reports }

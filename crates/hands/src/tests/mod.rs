@@ -332,7 +332,7 @@ async fn a_broken_line_of_heart_is_logged_and_the_next_one_counts() {
     assert!(matches!(heart.receive().await, ToHeart::Input(Input::JobDone { .. })));
     heart.send(&ToHands::End).await;
     let (dir, _) = heart.ended().await;
-    assert!(log(&dir).contains("Cannot parse a message from the heart process"), "{}", log(&dir));
+    assert!(log(&dir).contains("Cannot parse a message from the daemon's main process"), "{}", log(&dir));
     assert!(!log(&dir).contains('\x1b'));
 }
 
@@ -343,7 +343,11 @@ async fn signals_to_hands_are_noted_and_nothing_else() {
     let mut heart = FakeHeart::ready().await;
     for (signal, name) in [(Signal::TERM, "SIGTERM"), (Signal::INT, "SIGINT"), (Signal::HUP, "SIGHUP")] {
         kill_process(getpid(), signal).unwrap();
-        heart.logs(&format!("The hands process ignored {name}; the heart process handles signals.")).await;
+        heart
+            .logs(&format!(
+                "The daemon's worker process ignored {name}; send signals to the main process of systoled instead."
+            ))
+            .await;
     }
     heart.send(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
     assert!(matches!(heart.receive().await, ToHeart::Input(Input::JobDone { .. })), "it still works");
@@ -374,7 +378,7 @@ async fn a_state_directory_that_cannot_be_written_is_an_error_line() {
     heart.send(&ToHands::PersistGeneration { generation: 5 }).await;
     heart.send(&ToHands::End).await;
     let (dir, _) = heart.ended().await;
-    assert!(log(&dir).contains("ERROR: Cannot save generation 5: "), "{}", log(&dir));
+    assert!(log(&dir).contains("ERROR: Cannot save generation 5 (the daemon's start counter): "), "{}", log(&dir));
 }
 
 #[tokio::test]

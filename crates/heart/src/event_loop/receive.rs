@@ -164,7 +164,13 @@ impl Heart {
                 Ok(Some(KernelEvent::AddressAdded(_) | KernelEvent::AddressGone(_) | KernelEvent::RouteChanged)) => {}
                 Ok(None) => return,
                 Err(e) => {
-                    self.hands.log(LogLevel::Error, format!("cannot read interface events from the kernel: {e}"));
+                    self.hands.log(
+                        LogLevel::Error,
+                        format!(
+                            "cannot read interface events from the kernel: {e}. A lost carrier may go unnoticed. If \
+                         this recurs, run: systole restart"
+                        ),
+                    );
                     return;
                 }
             }
@@ -174,7 +180,13 @@ impl Heart {
     /// Requests the state of all interfaces, at start-up and after lost events.
     pub(super) fn list_interfaces(&mut self) {
         if let Err(why) = self.interfaces.list(&self.wake_event) {
-            self.hands.log(LogLevel::Error, format!("cannot list the interfaces: {why}"));
+            self.hands.log(
+                LogLevel::Error,
+                format!(
+                    "cannot list the interfaces: {why}. A lost carrier may go unnoticed. If this recurs, run: systole \
+                 restart"
+                ),
+            );
         }
     }
 
@@ -182,7 +194,13 @@ impl Heart {
         self.wake_event.reset();
         match self.interfaces.listed(&self.wake_event) {
             Ok(changes) => self.interfaces_changed(changes),
-            Err(why) => self.hands.log(LogLevel::Error, format!("cannot list the interfaces: {why}")),
+            Err(why) => self.hands.log(
+                LogLevel::Error,
+                format!(
+                    "cannot list the interfaces: {why}. A lost carrier may go unnoticed. If this recurs, run: systole \
+                 restart"
+                ),
+            ),
         }
     }
 

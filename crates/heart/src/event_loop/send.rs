@@ -21,8 +21,13 @@ impl Heart {
         let load = self.load.line(wait::monotonic_ns());
         let stamp = MessageStamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load, ttl: self.ttl() };
         if is_beat && let Err(why) = self.pings.send(self.session.keys(), stamp.sent_at_s, wait::monotonic_ns()) {
-            self.hands
-                .log(LogLevel::Warn, format!("cannot open an ICMP socket, so all ping nodes count as dead: {why}"));
+            self.hands.log(
+                LogLevel::Warn,
+                format!(
+                    "cannot open an ICMP socket, so all ping nodes count as dead: {why}. Check that systoled has \
+                     CAP_NET_RAW"
+                ),
+            );
         }
         if is_beat {
             self.address_renewal.heartbeat_sent(wait::monotonic_ns());

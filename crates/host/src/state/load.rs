@@ -64,7 +64,7 @@ pub fn load<D: StateDisk>(
         known: found.iter().map(|(node, peer)| (node.clone(), peer.generation, peer.sequence)).collect(),
         unstopped: found.iter().map(|(node, peer)| (node.clone(), peer.unstopped.clone())).collect(),
     };
-    let recovery = format!("continuing with generation {}", identity.generation.0);
+    let recovery = format!("continuing with generation {} (the daemon's start counter)", identity.generation.0);
     if number.value.is_none() && number.damage.is_none() && backup.value.is_some() {
         warnings.messages.push(format!("{} is missing; {recovery}", directory.join(GENERATION).display()));
     }

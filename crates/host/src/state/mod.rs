@@ -36,7 +36,7 @@ pub const PEERS: &str = "peers";
 /// A failed write to the state directory.
 #[derive(Debug, thiserror::Error)]
 pub enum SaveError {
-    #[error("Cannot save generation {0}: {1}")]
+    #[error("Cannot save generation {0} (the daemon's start counter): {1}")]
     Generation(u64, io::Error),
     #[error("Cannot save the UUID of this node: {0}")]
     Identity(io::Error),

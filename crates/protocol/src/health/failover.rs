@@ -125,7 +125,7 @@ impl fmt::Display for FailoverReadiness<'_> {
         match self {
             Self::Ready { remote_standbys, .. } if !remote_standbys.is_empty() => {
                 let nodes = joined(remote_standbys.iter().copied());
-                write!(f, "ready; for the standby checks, run systole status on {nodes}")
+                write!(f, "ready; to check the standby too, run systole status on {nodes}")
             }
             Self::Ready { within_ms: Some(ms), .. } => {
                 write!(f, "ready; begins within {} s of a power failure", Duration::from_millis(*ms).as_secs_f64())

@@ -129,24 +129,24 @@ impl ReportedGroup<'_> {
         match &group.follows {
             Some(FollowStatus { lead: LeaderState::Unclear, said: response }) if group.here.runs() => {
                 all.push(degraded!(
-                    "{name} stays here until another node becomes the leader; the leader check is inconclusive: \
-                     {response}. `#@ follow=` in haresources asks your application whether this node is its leader: \
-                     check that the application runs here, then check that setting"
+                    "{name} stays here until another node becomes the leader of your application. Here, the \
+                     leader check is inconclusive: {response}. Check that the application runs here, and that `#@ \
+                     follow=` in haresources queries it correctly"
                 ));
             }
             Some(FollowStatus { lead: LeaderState::Unclear, said: response }) if !group.owners.is_empty() => {
                 all.push(degraded!(
-                    "{name} cannot move to this node, because the leader check is inconclusive: {response}. \
-                     `#@ follow=` in haresources asks your application whether this node is its leader: check that \
-                     the application runs here, then check that setting"
+                    "{name} cannot move to this node, because the leader check is inconclusive: {response}. That \
+                     check (`#@ follow=` in haresources) asks your application whether this node is its leader. \
+                     Make sure that the application runs here"
                 ));
             }
             _ => {}
         }
         if group.network.as_ref().is_some_and(|network| network.cut_off) {
             all.push(degraded!(
-                "{name} runs here, but no neighbour answers this node, so clients may be cut off; check its \
-                 switch port"
+                "{name} runs here, but no other host in the subnet answers this node, so clients may be cut off. \
+                 Check this node's switch port"
             ));
         }
         all.extend(group.checks.iter().filter_map(|checks| self.check_problem(checks)));
@@ -170,16 +170,20 @@ impl ReportedGroup<'_> {
     fn check_problem(&self, NodeCheckStatus { node, failures, .. }: &NodeCheckStatus) -> Option<StatusProblem> {
         let name = self.name;
         Some(match failures {
-            None => degraded!("{name}: the `needs=` and `prefers=` checks have no result yet on {node}"),
+            None => degraded!(
+                "{name}: the `needs=` and `prefers=` checks have no result yet on {node}; wait for their first \
+                 run to finish"
+            ),
             Some(CheckFailures { needs: 1.., .. }) => {
                 degraded!(
-                    "{name} cannot run on {node}: a `needs=` check fails there; `systole status` on that node shows why"
+                    "{name} cannot run on {node}: a `needs=` check fails there. For the output of that check from \
+                     haresources, run `systole status` on {node}"
                 )
             }
             Some(CheckFailures { prefers: 1.., .. }) => {
                 degraded!(
-                    "{name} runs on {node} only as a last resort: a `prefers=` check fails there; `systole status` on \
-                     that node shows why"
+                    "{name} runs on {node} only as a last resort: a `prefers=` check fails there. For the output \
+                     of that check from haresources, run `systole status` on {node}"
                 )
             }
             Some(_) => return None,
@@ -198,13 +202,15 @@ impl ReportedGroup<'_> {
         {
             let other = replica_state(replica);
             all.push(degraded!(
-                "{name} has current data only on {node}, so it cannot fail over: the replica is {other}"
+                "{name} has current data only on {node}, so it cannot fail over: the replica is {other}. If it \
+                 makes no progress, check `systole status` on the standby"
             ));
         }
         all.extend(replica.details.iter().filter_map(|NodeDetail { node, kind, text, .. }| match kind {
-            DetailKind::Step | DetailKind::Blocker => {
-                Some(degraded!("{name}: the replica on {node} is not ready: {text}"))
-            }
+            DetailKind::Step | DetailKind::Blocker => Some(degraded!(
+                "the replica on {node} is not ready to take over {name} ({text}). If it is recovering, wait; \
+                     otherwise fix that cause"
+            )),
             DetailKind::Risk => Some(degraded!("{name}: commits or failover are at risk on {node}: {text}")),
             DetailKind::Note => None,
         }));
@@ -212,7 +218,9 @@ impl ReportedGroup<'_> {
             && all.is_empty()
             && primary.is_some()
         {
-            all.push(degraded!("{name}: the replica on this node is not ready: {why}"));
+            all.push(degraded!(
+                "the replica on this node is not ready to take over {name} ({why}). If this lasts, fix that cause"
+            ));
         }
         all
     }
@@ -228,8 +236,8 @@ impl ReportedGroup<'_> {
                 )
             }
             (None, Some(node)) => down!(
-                "{name}: a stop failed on {node}, so no other node may start it; stop it manually, then run on \
-                 {node}: systole cleanup{argument}"
+                "{name}: a stop failed on {node}, so no other node may start it. Stop the group there manually, \
+                 then run on {node}: systole cleanup{argument}"
             ),
             (None, None) => self.without_active_node(),
             (Some(node), _) if able().all(|node| group.starting.contains(node)) => {
@@ -237,8 +245,8 @@ impl ReportedGroup<'_> {
             }
             _ if group.network.as_ref().is_some_and(|network| network.suspended) => {
                 down!(
-                    "{name} runs here without its addresses until the peer confirms that it has not taken over; \
-                     check the network of this node"
+                    "{name} runs here without its addresses, so clients cannot reach it. They return when the \
+                     peer confirms that it has not taken over. Check the network of this node"
                 )
             }
             (Some(_), _) => return None,
@@ -249,7 +257,10 @@ impl ReportedGroup<'_> {
     fn without_active_node(&self) -> StatusProblem {
         let ReportedGroup { group, name, argument, now_ms } = self;
         if let Some((node, by)) = runs_beyond_reach(group) {
-            return degraded!("{name} runs on {node}, which this node cannot reach; {by} still sees {node}");
+            return degraded!(
+                "{name} runs on {node}, which this node cannot reach; {by} still sees {node}. Check the network \
+                 between the nodes"
+            );
         }
         let why = format!("for details, run: systole why{argument}");
         let outdated = group.replica.as_ref().and_then(|replica| replica.outdated.clone());
@@ -262,8 +273,8 @@ impl ReportedGroup<'_> {
             (_, Some(FollowStatus { lead, said: response })) if *lead != LeaderState::Here => {
                 format!(
                     "it is waiting for a leader, and on this node {response}. The group runs only where your \
-                     application is the leader (`#@ follow=` in haresources): check that the application runs and has \
-                     elected one"
+                     application is the leader (`#@ follow=` in haresources). Check that the application runs and \
+                     has elected one"
                 )
             }
             _ => why,
@@ -287,10 +298,19 @@ impl ReportedGroup<'_> {
                 };
                 match serves {
                     Some(false) => {
-                        down!("it is not known where {name} runs: {answers}, but the service does not respond")
+                        down!(
+                            "it is not known where {name} runs: {answers}, but the service does not respond. If \
+                             the peer hangs, power it off so that this node can take over"
+                        )
                     }
-                    Some(true) => degraded!("it is not known where {name} runs: {answers}, and the service responds"),
-                    None => degraded!("it is not known where {name} runs: {answers}"),
+                    Some(true) => degraded!(
+                        "it is not known where {name} runs: {answers}, and the service responds. Check systoled \
+                         and the firewall on the peer; failover waits until the address is free"
+                    ),
+                    None => degraded!(
+                        "it is not known where {name} runs: {answers}. Check systoled and the firewall on the \
+                         peer; failover waits until the address is free"
+                    ),
                 }
             }
         }
@@ -321,24 +341,30 @@ impl ReportedGroup<'_> {
             }
             Fitness::Unable if group.warm.as_ref().is_some_and(|warm| warm.here == WarmState::Unknown) => {
                 degraded!(
-                    "the warm services of {name} are not checked yet ({WARM_HINT}); during maintenance, the \
-                     check waits until it ends"
+                    "the warm services of {name} are not checked yet ({WARM_HINT}). They are checked \
+                     automatically, but not during maintenance"
                 )
             }
             Fitness::Unable if group.warm.is_some() => {
-                degraded!("{name} cannot fail over to this node: its warm service is not ready here ({WARM_HINT})")
+                degraded!(
+                    "{name} cannot fail over to this node: its warm service is not ready here ({WARM_HINT}). If \
+                     this lasts, check the service's log"
+                )
             }
             Fitness::Unable
                 if let Some(PartitionStatus::NoVote { silent } | PartitionStatus::RunsOn { node: silent, .. }) =
                     &group.partition =>
             {
                 degraded!(
-                    "{name} cannot fail over to this node: {silent} is unreachable from here, but the witness \
-                     or third node still sees it; check the network between the two nodes"
+                    "{name} cannot fail over to this node: {silent} is unreachable from here, but the witness or \
+                     third node still sees it. Check the network between the two nodes"
                 )
             }
             Fitness::Unable => {
-                degraded!("{name} cannot run here: the daemon is shutting down or cannot start services at the moment")
+                degraded!(
+                    "{name} cannot run here: the daemon is shutting down or cannot start services at the moment. \
+                     If this lasts, check the daemon's log"
+                )
             }
         })
     }

@@ -54,26 +54,34 @@ pub fn problems(status: &ClusterStatus, age_ms: u64) -> Vec<StatusProblem> {
     let mut all = Vec::new();
     if age_ms >= FRESH_MS {
         all.push(degraded!(
-            "the daemon's heart process is not responding; this status is {} old. That process sends the \
-             heartbeats: check this node's load and the daemon's log",
+            "the daemon's main process is not responding, so this status is {} old and heartbeats may have \
+             stopped. Check this node's load and the daemon's log",
             span(age_ms)
         ));
     }
     all.extend(maintenance::maintenance_problem(status));
     if !status.hands {
         all.push(degraded!(
-            "the daemon's hands process, which manages the services, is not running; it is restarted automatically"
+            "the daemon's worker process, which manages the services, is not running. It is restarted \
+             automatically; if this lasts, check the daemon's log"
         ));
     }
     all.extend(group::of_groups(&status.groups, wall_ms().saturating_sub(age_ms)));
     all.extend(status.nodes.iter().filter(|node| !node.me).flat_map(node::of_node));
     all.extend(safeguards::problems(status));
     for link in status.media.iter().filter(|link| !link.open) {
-        all.push(degraded!("link {} is not open: {}", link.link, link.detail));
+        all.push(degraded!(
+            "link {} is not open: {}. Systole keeps trying; check that device and its line in ha.cf",
+            link.link,
+            link.detail
+        ));
     }
     // While a ping node is silent, groups keep running, but a failed switch cannot be distinguished from a dead peer.
     for ping in status.pings.iter().filter(|ping| !ping.alive) {
-        all.push(degraded!("ping node {} does not answer", ping.name));
+        all.push(degraded!(
+            "ping node {} does not answer; check that host, and that the firewall allows ICMP",
+            ping.name
+        ));
     }
     all.sort_by_key(|problem| std::cmp::Reverse(problem.code));
     all

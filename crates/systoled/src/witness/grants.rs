@@ -56,7 +56,7 @@ impl GrantFile {
             Ok(()) => witness.grants = Some(updated),
             Err(error) if self.logged_errors.admit(Instant::now(), LOG_LIMIT) => eprintln!(
                 "systoled: cannot write {} in the state directory ({error}), so this witness cannot allow {} to \
-                 run without its replica",
+                 run without its replica. Free disk space or repair that directory",
                 self.name, message.from
             ),
             Err(_) => {}

@@ -187,7 +187,10 @@ impl ServedPair {
         let answer = self.witness.receive(Moment(monotonic_ns()), message)?;
         match (before, self.witness.excluded()) {
             (before, Some(out)) if before.as_ref() != Some(out) => {
-                eprintln!("systoled: voted to exclude {out} from the quorum at the request of {}", message.from)
+                eprintln!(
+                    "systoled: voted to exclude {out} from the quorum at the request of {}, which cannot reach it",
+                    message.from
+                )
             }
             (Some(before), None) => {
                 eprintln!("systoled: {before} rejoined the quorum, because {} can reach it again", message.from)

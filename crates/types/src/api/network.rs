@@ -141,8 +141,8 @@ impl fmt::Display for StoreFault {
                 "data written to the witness store cannot be read back: check whether its disk is full"
             }
             StoreFault::NotShared => {
-                "the nodes do not see each other's writes to the witness store: they use different stores, or a \
-                 mount serves cached data"
+                "the nodes do not see each other's writes to the witness store. Check that both use the same \
+                 store, and that no mount serves cached data"
             }
             StoreFault::ForeignWriter => {
                 "another cluster with the same node name uses this witness store: give each cluster its own \

@@ -123,7 +123,10 @@ impl SafeguardCheck {
             (None, Some(_)) if test.is_passed() => (SafeguardHealth::Healthy, None),
             (None, Some(_)) => (
                 SafeguardHealth::Healthy,
-                Some(format!("the device has never been tested; run: systole fence test {node}")),
+                Some(format!(
+                    "the device has never been tested. The test powers {node} off; when you can afford that, run: \
+                     systole fence test {node}"
+                )),
             ),
         };
         SafeguardCheck { safeguard: Safeguard::Fence, subject, result, reason, age_ms }

@@ -49,7 +49,7 @@ impl ManagedGroup {
 
     fn leader_response(&self) -> &str {
         if self.following.response.is_empty() {
-            "the leader check (`#@ follow=`) has not run yet"
+            "the `#@ follow=` check, which asks your application for its leader, has not run yet"
         } else {
             &self.following.response
         }

@@ -26,7 +26,7 @@ impl ManagedGroup {
         match self.state {
             GroupState::Held(_) | GroupState::Found(_) => None,
             _ if self.awaits_first_checks() => {
-                Some("waiting for the first results of its `needs=` and `prefers=` checks")
+                Some("waiting for the first results of the group's `needs=` and `prefers=` checks in haresources")
             }
             _ => self.fails_needed_check().then_some(&self.checks.reason),
         }
@@ -63,11 +63,13 @@ impl ManagedGroup {
     /// Returns why the checks keep the group from moving to a peer.
     pub(crate) fn peer_check_refusal(&self, peer: &Peer, cluster: &Cluster) -> Option<&'static str> {
         match peer.check_failures(self.settings.id) {
-            None => Some("its `needs=` and `prefers=` checks have no result yet"),
-            Some(CheckFailures { needs: 1.., .. }) => Some("a `needs=` check fails there"),
+            None => Some("the `needs=` and `prefers=` checks have no result yet; try again shortly"),
+            Some(CheckFailures { needs: 1.., .. }) => {
+                Some("a `needs=` check fails. For its output, run `systole status` on that node")
+            }
             Some(_) => self
                 .is_less_preferred(&peer.name, &cluster.settings.me, cluster)
-                .then_some("a `prefers=` check fails there"),
+                .then_some("a `prefers=` check fails. For its output, run `systole status` on that node"),
         }
     }
 

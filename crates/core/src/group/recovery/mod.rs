@@ -180,7 +180,10 @@ pub(crate) fn explain_state(cx: RuleContext<'_>, index: usize) -> String {
     // Mention that the always-on services failed to start even though the group runs: standbys will fail likewise.
     let why = match &group.warm.start_error {
         Some(alone) if group.claim_state() == ClaimState::Running => {
-            format!("{why}; its warm services failed to start on this node without the service address: {alone}")
+            format!(
+                "{why}. The services that also run on a standby (`warm=yes`) failed to start here without the \
+                 service address: {alone}"
+            )
         }
         _ => why,
     };

@@ -100,10 +100,13 @@ impl fmt::Display for StartBlocker {
             StartBlocker::NotConfirmed { by } => write!(f, "{by} has not answered yet"),
             StartBlocker::WantedBy { by } => write!(f, "{by} also wants to start the group and has priority"),
             StartBlocker::NotYetHeard { node } => {
-                write!(f, "waiting for the first heartbeat from {node} until initdead expires")
+                write!(f, "waiting for the first heartbeat from {node} until the start-up timeout (initdead) expires")
             }
             StartBlocker::LegacyPeer { node } => {
-                write!(f, "{node} runs legacy Heartbeat, which supports only two-node clusters")
+                write!(
+                    f,
+                    "{node} runs legacy Heartbeat, which supports only two-node clusters; replace it with Systole"
+                )
             }
             StartBlocker::NotAgreed { with } => {
                 write!(f, "{with} runs the group, or has not yet reported which groups it runs")
@@ -114,24 +117,24 @@ impl fmt::Display for StartBlocker {
             StartBlocker::DataNeedsDeadtime { silent } => write!(
                 f,
                 "{silent} appears to have lost power, but the group has a disk or a database, so the failover \
-                 waits for deadtime"
+                 waits for deadtime (the full heartbeat timeout)"
             ),
             StartBlocker::Isolated { silent } => write!(
                 f,
                 "{silent} is unreachable, but this node may be the isolated one: none of its links has been up \
-                 for a full deadtime"
+                 for a full deadtime (heartbeat timeout). Check this node's cables"
             ),
             StartBlocker::PortBlocked { silent } => f.write_str(&port_blocked(silent)),
             StartBlocker::JustMaintained { silent } => write!(
                 f,
                 "{silent} is unreachable and may have kept the service address during maintenance; waiting one \
-                 more deadtime"
+                 more deadtime (heartbeat timeout)"
             ),
             StartBlocker::MayHaveStayed { silent } => write!(
                 f,
                 "{silent} became unreachable during maintenance and may keep the service address until the \
-                 planned end, which no ARP probe can rule out; if you are sure that the group is stopped there, \
-                 run: {Takeover}"
+                 maintenance was due to end. An ARP probe cannot rule that out. If you are sure that the group is \
+                 stopped there, run: {Takeover}"
             ),
             StartBlocker::JustReconnected { silent } => {
                 write!(f, "{silent} is unreachable, but a link has just come back up; waiting for its heartbeats")
@@ -169,7 +172,9 @@ impl fmt::Display for StartBlocker {
                 silent,
                 "it may not know yet that quorum was switched on or off, so it may still run the group",
             )),
-            StartBlocker::NoWriteGrant { why } => f.write_str(why.as_deref().unwrap_or("waiting for the write grant")),
+            StartBlocker::NoWriteGrant { why } => {
+                f.write_str(why.as_deref().unwrap_or("waiting for permission to accept writes (the write grant)"))
+            }
             StartBlocker::Unfenced { why: Some(why), .. } => f.write_str(why),
             StartBlocker::Unfenced { silent, .. } => write!(f, "{silent} is being fenced"),
             StartBlocker::Rejected { node, why } => f.write_str(&rejected_peer(node, *why)),
@@ -184,13 +189,13 @@ impl fmt::Display for StartBlocker {
 
 fn unstopped(on: &NodeName, alive: bool) -> String {
     let vouch = if alive { "" } else { &format!("; if you are sure that the group is stopped there, run: {Takeover}") };
-    format!("the group failed to stop on {on} and may still run there: fix it on {on}, then run `{Cleanup}`{vouch}")
+    format!("the group failed to stop on {on} and may still run there. Fix it on {on}, then run `{Cleanup}`{vouch}")
 }
 
 fn port_blocked(silent: &NodeName) -> String {
     format!(
-        "neither {silent} nor a neighbour answered after the carrier came back, so the switch port may be \
-         blocked (spanning tree); if you are sure that {silent} is powered off, run: {TakeoverNow}"
+        "neither {silent} nor any other host answered after the carrier came back, so the switch port may be \
+         blocked (spanning tree). If you are sure that {silent} is powered off, run: {TakeoverNow}"
     )
 }
 
@@ -207,8 +212,7 @@ fn missing_vote(silent: &NodeName, why: &str) -> String {
 
 fn rejected_peer(node: &NodeName, why: RejectReason) -> String {
     format!(
-        "{node} {} and may be running the group: {}; if you are sure that the group is stopped there, run: \
-         {Takeover}",
+        "{node} {} and may be running the group: {}. If you are sure that the group is stopped there, run: {Takeover}",
         describe_rejection(why),
         rejection_advice(why)
     )
@@ -218,11 +222,13 @@ fn other_name(node: &NodeName, answers: Option<&(String, String)>) -> String {
     let cure = format!("make haresources the same on both nodes, then run `{Reload}` on the node that you changed");
     match answers {
         Some((address, by)) => {
-            format!("{by} answers for {address}, and haresources of {node} has no group of this name: {cure}")
+            format!(
+                "{by} answers for {address}, and haresources of {node} has no group of this name. To fix this, {cure}"
+            )
         }
         None => format!(
-            "{node} runs a group that is not in this node's haresources and may be this group under another \
-             name: {cure}; if you are sure that this group is stopped there, run: {Takeover}"
+            "{node} runs a group that is not in this node's haresources and may be this group under another name. \
+             To fix this, {cure}. If you are sure that this group is stopped there, run: {Takeover}"
         ),
     }
 }
@@ -240,13 +246,13 @@ fn unanswered(silent: &NodeName, why: Option<RejectReason>, answers: &str) -> St
     match why {
         Some(why) => {
             format!(
-                "{silent} {}, and {answers}; failover waits until the address is free: {}",
+                "{silent} {}, and {answers}; failover waits until the address is free. To fix this, {}",
                 describe_rejection(why),
                 rejection_advice(why)
             )
         }
         None => format!(
-            "no heartbeats from {silent}, but {answers}; failover waits until the address is free: check the \
+            "no heartbeats from {silent}, but {answers}; failover waits until the address is free. Check the \
              daemon on {silent}, and the links and firewalls between the nodes"
         ),
     }

@@ -12,8 +12,8 @@ impl fmt::Display for StartEvidence {
             StartEvidence::NeverGone { unheard } => {
                 write!(
                     f,
-                    "its service address never expired, and no other host answers for it (no heartbeat from \
-                     {unheard} yet)"
+                    "its service address stayed up on this node, and no other host answers for it (no heartbeat \
+                     from {unheard} yet)"
                 )
             }
             StartEvidence::Isolated { node } => {
@@ -33,10 +33,10 @@ impl fmt::Display for StartEvidence {
                 write!(f, "released by {by}, which reaches fewer ping nodes")
             }
             StartEvidence::Released { by, because: ReleaseReason::CutOff } => {
-                write!(f, "released by {by}, which reaches no neighbour on the service network")
+                write!(f, "released by {by}, which reaches no other host on the service network")
             }
             StartEvidence::Released { by, because: ReleaseReason::NotLeader } => {
-                write!(f, "released by {by}, which is no longer the leader")
+                write!(f, "released by {by}, which is no longer the leader of the application that the group follows")
             }
             StartEvidence::Released { by, because: ReleaseReason::CheckFailed } => {
                 write!(f, "released by {by}, where a `needs=` or `prefers=` check failed")

@@ -104,18 +104,24 @@ impl ManagedGroup {
         };
         match (kind, outcome) {
             (JobKind::Warm, JobOutcome::Done) => {
-                let why = "its warm services are running on this node".to_owned();
+                let why = "the services that also run on a standby (`warm=yes`) are running on this node".to_owned();
                 self.explain_idle(&why, now);
                 Some(GroupStep::event(GroupChange::Ready, why))
             }
             (JobKind::Warm, JobOutcome::Failed { why }) => {
                 self.failures.note(&self.settings.retries, now, now);
-                Some(self.give_up_on_standby(format!("its warm services failed to start on this node: {why}"), now))
+                Some(self.give_up_on_standby(
+                    format!("the services that also run on a standby (`warm=yes`) failed to start on this node: {why}"),
+                    now,
+                ))
             }
             (JobKind::Warm | JobKind::Cool, JobOutcome::Stuck { why } | JobOutcome::Failed { why }) => {
                 // Count the failure, or else it would be retried without delay for as long as no node runs the group.
                 self.failures.note(&self.settings.retries, now, now);
-                Some(self.give_up_on_standby(format!("its warm services failed to stop on this node: {why}"), now))
+                Some(self.give_up_on_standby(
+                    format!("the services that also run on a standby (`warm=yes`) failed to stop on this node: {why}"),
+                    now,
+                ))
             }
             (JobKind::Warm | JobKind::Cool, _) => Some(GroupStep::default()),
             _ => None,

@@ -25,22 +25,24 @@ pub(crate) fn why_not_there(cluster: &Cluster, index: usize) -> String {
                 format!("{name} has not reported its state yet")
             }
             Some(peer) if cluster.network.is_peer_cut_off(peer, group) => nobody_answers(name),
-            Some(peer) if let Some(reason) = group.peer_check_refusal(peer, cluster) => format!("{name}: {reason}"),
+            Some(peer) if let Some(reason) = group.peer_check_refusal(peer, cluster) => format!("on {name}, {reason}"),
             Some(peer) => match peer.claim(group.settings.id) {
                 Some(claim) if claim.state == ClaimState::Blocked => {
-                    format!("{name}: the group failed to stop there earlier")
+                    format!("the group failed to stop on {name} earlier. Stop it there manually, then run: {Cleanup}")
                 }
                 Some(claim)
                     if claim.fitness == Fitness::Unable
                         && let Some(blocker) = cluster.groups[index].peer_blocker(cluster.context()) =>
                 {
-                    format!("{name}: {}", replica_not_ready(blocker))
+                    format!("on {name}, {}", replica_not_ready(blocker))
                 }
                 Some(claim) if claim.fitness == Fitness::Fit && peer.known_to_hear_us(cluster) == Some(false) => {
                     format!("{name} does not receive the heartbeats of this node: check the firewall on {name}")
                 }
-                Some(claim) => format!("{name}: {}", unfit(group, claim.fitness)),
-                None => format!("{name} does not have this group in its configuration"),
+                Some(claim) => format!("on {name}, {}", unfit(group, claim.fitness)),
+                None => format!(
+                    "{name} does not have this group in its configuration; compare the nodes with `systole diff`"
+                ),
             },
             None => format!("{name} is not a node of this cluster"),
         })
@@ -49,27 +51,31 @@ pub(crate) fn why_not_there(cluster: &Cluster, index: usize) -> String {
 }
 
 pub(crate) fn replica_not_ready(blocker: &str) -> String {
-    format!("its replica is not ready: {blocker}")
+    format!("the replica is not ready: {blocker}")
 }
 
 pub(crate) fn nobody_answers(name: &NodeName) -> String {
-    format!("{name} reaches no neighbour on the service network: check its switch port and cable")
+    format!("{name} reaches no other host on the service network: check its switch port and cable")
 }
 
 pub(crate) fn unfit(group: &ManagedGroup, fitness: Fitness) -> String {
     let why = match fitness {
-        Fitness::Fit => "that node can run the group, but was not selected",
-        Fitness::NoCarrier => "no carrier on the interface of the service address",
+        Fitness::Fit => "the group could run, but that node was not selected; try again",
+        Fitness::NoCarrier => {
+            "there is no carrier on the interface of the service address. Check that node's cable and switch port"
+        }
         Fitness::Failed => {
-            return format!("the group failed there and will be retried later; fix it, then run: {Cleanup}");
+            return format!("the group failed and will be retried later. Fix it, then run: {Cleanup}");
         }
         Fitness::Unable if group.settings.follows => {
-            "that node is not the leader according to the group's `#@ follow=` check; switch the leader over first"
+            "your application is not the leader, and the group runs only on the leader (`#@ follow=`). Change the \
+             leader in the application, for example with `patronictl switchover`, and the group moves with it"
         }
         Fitness::Unable if group.replica.is_some() => {
-            "its replica is not in sync, or it is not ready to start resources"
+            "the replica is not in sync, or the daemon is not ready to start resources. For the cause, run \
+             `systole status` there"
         }
-        Fitness::Unable => "that node is not ready to start resources",
+        Fitness::Unable => "the daemon is not ready to start resources. For the cause, run `systole status` there",
     };
     why.to_owned()
 }

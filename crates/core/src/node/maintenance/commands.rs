@@ -172,8 +172,9 @@ impl Cluster {
                 return None;
             }
             Some(format!(
-                "{name} did not confirm the maintenance within {} s and could still take over: it runs an older \
-                 version, is busy, or does not receive this node's heartbeats; nothing has changed",
+                "{name} did not confirm the maintenance within {} s and could still take over. It runs an older \
+                 version, is busy, or does not receive this node's heartbeats. Check `{ShowStatus}` there, then \
+                 try again; nothing has changed",
                 CONFIRMED_WITHIN.as_secs()
             ))
         };
@@ -210,8 +211,8 @@ impl MaintenanceState {
             names => format!(" (not confirmed by {}: unreachable)", names.join(", ")),
         };
         format!(
-            "restarts and failover of {what} are paused for {}{unheard}: a node that fails in that time is NOT \
-             taken over; to end maintenance early, run: {EndMaintenance}",
+            "restarts and failover of {what} are paused for {}{unheard}. A node that fails in that time is NOT \
+             taken over. To end maintenance early, run: {EndMaintenance}",
             format_duration(self.until.since(cx.clock.now))
         )
     }

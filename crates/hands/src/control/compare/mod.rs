@@ -45,7 +45,10 @@ const WAITING: usize = 16;
 /// Why a peer's configuration or history could not be fetched.
 #[derive(Debug, thiserror::Error)]
 enum FetchError {
-    #[error("{0} does not answer on any network link: it is down, uses a different key, or runs Heartbeat")]
+    #[error(
+        "{0} does not answer on any network link: it is down, uses a different key, or runs Heartbeat. Check with \
+         `systole status`"
+    )]
     NoResponse(NodeName),
     #[error("the response from {0} changed during the transfer; try again")]
     Changed(NodeName),

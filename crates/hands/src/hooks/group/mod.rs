@@ -103,7 +103,11 @@ impl GroupHookRunner {
                 Ok(role) if last.replace(role) == Some(role) => {}
                 Ok(role) => self.call(role).await,
                 Err(RecvError::Lagged(count)) => {
-                    self.warn(format!("The hook of {} is too slow; skipped {count} old calls.", self.group.label()));
+                    self.warn(format!(
+                        "The hook of {} is too slow; skipped {count} old calls. Make its `hook=` program return \
+                         sooner.",
+                        self.group.label()
+                    ));
                 }
                 Err(RecvError::Closed) => return,
             }
@@ -120,8 +124,10 @@ impl GroupHookRunner {
             Err(error) => error.to_string(),
         };
         let error = clean(&error, 500);
-        let text =
-            format!("{label}: the hook failed for `{role}`: {error}; fix it, then call it again with: systole reload");
+        let text = format!(
+            "{label}: the hook failed for `{role}`: {error}. Fix the `hook=` program, then call it again \
+                 with: systole reload"
+        );
         self.send(TaskReport::Found(Finding { group: Some(self.group.key.clone()), ..Finding::new(key, text) }));
     }
 

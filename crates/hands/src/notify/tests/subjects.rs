@@ -57,7 +57,10 @@ async fn resolved_problem_is_not_the_title() {
     for (events, title) in [
         (vec![deaf(true), deaf(false)], "beta receives heartbeats from alpha again"),
         (vec![deaf(true), deaf(false), deaf(true)], "beta does not receive heartbeats from alpha"),
-        (vec![deaf(true), deaf(false), silent("beta", "eth0")], "link eth0 to beta is down"),
+        (
+            vec![deaf(true), deaf(false), silent("beta", "eth0")],
+            "link eth0 to beta is down; check the cable and switch port",
+        ),
         (vec![left, Event::PeerState { node: name("beta"), state: back }], "beta is back"),
     ] {
         let mut alpha = node("alpha");

@@ -169,8 +169,8 @@ impl<D: StateDisk + Clone + Send + 'static> PersistTask<D> {
 
     fn rewrite_message(&self, names: &[&str]) -> String {
         format!(
-            "Rewrote {} in {}: missing, damaged or out of date. Was the directory deleted or restored from a \
-             backup?",
+            "Rewrote {} in {}: missing, damaged or out of date. No action is needed if you deleted or restored \
+             that directory; otherwise check the disk.",
             names.join(", "),
             self.state_dir.display()
         )
@@ -179,7 +179,7 @@ impl<D: StateDisk + Clone + Send + 'static> PersistTask<D> {
     fn failure_message(&self, error: &str) -> String {
         format!(
             "{error}. Free disk space or repair {}; the write will be retried. If the daemon restarts before \
-             then, Heartbeat peers may reject its packets, and it may accept replayed ones.",
+             then, Heartbeat peers may reject its packets, and this node may accept replayed packets.",
             self.state_dir.display()
         )
     }

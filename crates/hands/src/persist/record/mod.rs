@@ -60,7 +60,8 @@ impl RecordingQueue {
                 Ok(_) => Some(queue),
                 Err(error) => {
                     let text = format!(
-                        "cannot start the recording thread: {error}; the node keeps running without a recording"
+                        "cannot start the recording thread: {error}; the node keeps running without its \
+                         diagnostic recording (--record)"
                     );
                     let _ = reports.send(TaskReport::Log { level: LogLevel::Warn, text });
                     None

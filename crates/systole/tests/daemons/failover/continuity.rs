@@ -71,7 +71,7 @@ fn a_node_that_reached_no_neighbour_loses_the_split_brain() {
     let apache = pair.alpha.apache_main();
     pair.beta.node.silence(true).unwrap();
     pair.wait_until_started(&pair.beta);
-    wait_for_status(&pair, &pair.beta, 1, "no neighbour answers this node");
+    wait_for_status(&pair, &pair.beta, 1, "no other host in the subnet answers this node");
     pair.beta.node.silence(false).unwrap();
     pair.wait_for_log(&pair.beta, "split brain resolved: ");
     pair.wait_until_serving("alpha");

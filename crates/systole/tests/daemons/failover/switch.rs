@@ -36,7 +36,7 @@ fn five_heartbeats(pair: &TestPair, link: &str) {
 /// Asserts that the group moves to beta once, and stays there after the switch is repaired.
 fn moves_once(pair: &TestPair, from: Instant, fix: impl FnOnce(&TestPair)) {
     pair.wait_until_serving("beta");
-    pair.wait_for_log(&pair.beta, "released by alpha, which reaches no neighbour on the service network");
+    pair.wait_for_log(&pair.beta, "released by alpha, which reaches no other host on the service network");
     fix(pair);
     five_heartbeats(pair, "eth0");
     pair.wait_until_serving("beta");

@@ -77,7 +77,7 @@ fn a_directory_that_is_removed_or_set_back_under_a_running_node_is_written_again
     pair.wait("the files again", |pair| Ok(FILES.iter().all(|name| !content(&pair.alpha, name).is_empty())));
     assert_eq!((content(&pair.alpha, "hb_uuid"), generation(&pair.alpha)), (uuid.clone(), first));
     pair.wait("a word about it", |pair| {
-        Ok(pair.alpha.daemon_log().contains("Was the directory deleted or restored from a backup?"))
+        Ok(pair.alpha.daemon_log().contains("if you deleted or restored that directory"))
     });
     // Imitate restoring an old backup.
     pair.alpha.sh(&format!("rm {STATE}/life; printf '%15d\\n' 900 >{STATE}/hb_generation"));

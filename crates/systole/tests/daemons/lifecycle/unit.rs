@@ -200,7 +200,7 @@ fn stop_and_reboot_do_not_deadlock_on_a_script_that_calls_systemctl() {
         run_ok(&systemd, how);
         let text = daemon_log(&systemd);
         assert_eq!(text.matches("All HA resources relinquished.").count(), released + 1, "{how}\n{text}");
-        assert!(!text.contains("The heart process exited unexpectedly"), "{how}\n{text}");
+        assert!(!text.contains("The daemon's main process exited unexpectedly"), "{how}\n{text}");
     }
 }
 

@@ -75,7 +75,7 @@ fn a_dead_service_on_the_standby_is_started_again_and_one_that_cannot_be_makes_i
     let cleaned = pair.beta.systole(&["cleanup"]);
     assert_eq!(cleaned.code(), Some(0), "{}{}", cleaned.out, cleaned.err);
     pair.wait("another failure", |pair| {
-        Ok(pair.beta.daemon_log().contains("its warm services failed to start on this node"))
+        Ok(pair.beta.daemon_log().contains("(`warm=yes`) failed to start on this node"))
     });
     pair.alpha.power_cut();
     pair.wait("beta to know it", |pair| Ok(pair.beta.peer_state("alpha") == "dead"));

@@ -73,7 +73,7 @@ fn an_rclone_mount_answers_from_its_cache_and_never_counts() {
     });
     pair.up();
     for member in pair.both() {
-        wait_for_status(&pair, member, 1, "a mount serves cached data");
+        wait_for_status(&pair, member, 1, "no mount serves cached data");
     }
     wait_for_quorum_rule(&pair, "pair");
 }

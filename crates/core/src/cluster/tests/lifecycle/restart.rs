@@ -106,7 +106,7 @@ fn an_earlier_version_is_not_relied_on() {
     let mut world = world();
     world.earlier.insert(name("b"));
     let id = restart(&mut world, None);
-    refused(&mut world, id, "it runs an older version");
+    refused(&mut world, id, "It runs an older version");
     world.run(secs(60));
     assert!(world.serves("a"));
 }

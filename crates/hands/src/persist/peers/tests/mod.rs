@@ -86,7 +86,7 @@ async fn failed_write_is_reported_once_and_retried() {
     let state = dir.path().join("state");
     std::fs::write(&state, "").unwrap();
     let (mut persister, mut reports) = start_persister(dir.path());
-    assert!(next_report(&mut reports).await.starts_with("Cannot save generation 5: "));
+    assert!(next_report(&mut reports).await.starts_with("Cannot save generation 5 (the daemon's start counter): "));
     tokio::time::sleep(RETRY_INTERVAL.get() * 3).await;
     std::fs::remove_file(&state).unwrap();
     let text = next_report(&mut reports).await;

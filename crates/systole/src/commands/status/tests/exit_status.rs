@@ -48,7 +48,7 @@ fn each_fault_has_its_exit_status() {
         ("medium", |s| s.media[0].open = false, 1, "is not open"),
         ("split brain", |s| s.groups[0].owners.push(NodeName::new("beta").unwrap()), 1, "active on 2 nodes at once"),
         ("ping node", |s| s.pings[0].alive = false, 1, "ping node 192.168.1.100 does not answer"),
-        ("hands", |s| s.hands = false, 1, "it is restarted automatically"),
+        ("hands", |s| s.hands = false, 1, "It is restarted automatically"),
         ("a try", |s| s.groups[0].starting.push(s.node.clone()), 2, "is not up yet: alpha is trying"),
         ("nobody", |s| s.groups[0].owners.clear(), 2, "is not running on any node"),
         (

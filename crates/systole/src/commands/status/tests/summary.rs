@@ -64,7 +64,7 @@ fn healthy_pair_with_witness() {
 Group:     shop runs on alpha for at least 2 h 5 min; services: apache2
 Nodes:     alpha (this node) online, beta online
 Quorum:    3 of 3 votes (2 needed); witness pi sees both nodes
-Failover:  ready; for the standby checks, run systole status on beta
+Failover:  ready; to check the standby too, run systole status on beta
 Protection level 3 of 4: no partition causes a split brain";
     assert_eq!(with_level(&pair_with_witness()).replacen('*', "●", 1), expected);
 }
