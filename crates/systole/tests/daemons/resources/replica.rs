@@ -102,7 +102,8 @@ fn a_blocker_refuses_a_switchover_but_not_a_failover() {
     fit(&pair.beta, "blocker: replay is paused\ncomplete");
     for member in pair.both() {
         shows(&pair, member, "commits or failover are at risk on alpha: fsync is off");
-        shows(&pair, member, "the replica on beta is not ready: replay is paused");
+        shows(&pair, member, "the replica on beta is not ready to take over");
+        shows(&pair, member, "(replay is paused");
     }
     shows(&pair, &pair.alpha, "alpha: restart pending");
     refuses(&pair.alpha, "standby", "replay is paused");
@@ -123,7 +124,7 @@ fn a_switchover_goes_back_when_a_service_fails_late() {
     shows(&pair, &pair.beta, "alpha: base backup, 34%");
     pair.wait_for_log(&pair.alpha, "db is still rejoining: base backup, 34%");
     pair.beta.sh("rm /var/slow");
-    pair.wait("the failure", |pair| Ok(pair.beta.daemon_log().contains("until the peer's replica is in sync")));
+    pair.wait("the failure", |pair| Ok(pair.beta.daemon_log().contains("60 s for the peer's replica to catch up")));
     pair.beta.sh("test -e /run/primary");
     catch_up(&pair);
     runs_on(&pair, &pair.alpha);
