@@ -26,7 +26,7 @@ struct DecisionEvent<'a> {
 /// The reason why no current status is available.
 #[derive(Debug, thiserror::Error)]
 pub enum StatusError {
-    #[error("the daemon's heart process is not responding. It sends the heartbeats; check the log of systoled")]
+    #[error("the daemon's main process is not responding. It sends the heartbeats; check the log of systoled")]
     Stale,
     #[error("the daemon does not answer; check the log of systoled")]
     Timeout,

@@ -259,7 +259,7 @@ fn mirror_fails_over_without_a_witness_and_fails_back_only_when_complete() {
     pair.alpha.power_cut();
     runs_on(&pair, &pair.beta);
 
-    pair.alpha.power_on();
+    pair.alpha.node.power_on().unwrap();
     mirror_reports(&pair.alpha, "aside: /var\nunknown");
     pair.alpha.start();
     shows(&pair, &pair.alpha, "They were set aside in /var");

@@ -118,7 +118,7 @@ fn what_does_not_run_here_says_why() {
     group.owners.clear();
     group.why = "peer daemon silent, address alive".into();
     let text = page(&snapshot, 5000, &[(&snapshot.groups[0], None)], &[]);
-    assert!(text.starts_with("The daemon's heart process is not responding; this information is 5.0 s old."), "{text}");
+    assert!(text.starts_with("The daemon's main process is not responding; this information is 5.0 s old."), "{text}");
     assert!(
         text.contains("is not running on any reachable node") && text.contains("! ") && text.contains("address alive")
     );

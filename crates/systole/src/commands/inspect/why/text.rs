@@ -23,7 +23,7 @@ pub fn stale_warning(age_ms: u64) -> String {
         return String::new();
     }
     format!(
-        "The daemon's heart process is not responding; this information is {} old. That process sends the \
+        "The daemon's main process is not responding; this information is {} old. That process sends the \
          heartbeats. Check the log of systoled.\n\n",
         span(age_ms)
     )
