@@ -9,6 +9,7 @@ mod account;
 mod command;
 mod error;
 mod files;
+mod mirror;
 mod plan;
 mod postgresql;
 mod protocol;
@@ -25,6 +26,8 @@ fn main() -> ExitCode {
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["postgresql", verb] => postgresql::run(None, verb),
         ["postgresql", cluster, verb] => postgresql::run(Some(cluster), verb),
+        ["mirror", ref directories @ .., verb] => mirror::run(directories, verb),
+        [command @ (mirror::SERVE | mirror::PAIR)] => mirror::serve(command),
         _ => protocol::fail("usage: postgresql-replica [VERSION/CLUSTER] VERB"),
     }
 }

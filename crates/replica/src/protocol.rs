@@ -59,7 +59,8 @@ pub struct VerbEnvironment {
 }
 
 impl VerbEnvironment {
-    fn from_environment() -> VerbEnvironment {
+    /// Reads the variables. A missing one counts as empty.
+    pub fn from_environment() -> VerbEnvironment {
         let get = |name| std::env::var(name).unwrap_or_default();
         VerbEnvironment {
             peer: get("HA_PEER"),

@@ -1,0 +1,149 @@
+//! Everything that can go wrong with a mirror, each with its fix.
+
+use crate::error::SystemError;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+/// The result of an operation of the mirror.
+pub type Result<T> = std::result::Result<T, MirrorError>;
+
+/// A failure or a finding.
+#[derive(Debug, thiserror::Error)]
+pub enum MirrorError {
+    #[error(transparent)]
+    System(#[from] SystemError),
+    #[error("name the directories in haresources, such as mirror::/var/www::/etc/letsencrypt")]
+    NoDirectories,
+    #[error("cannot mirror `{0}`. Use an absolute path without `..` in haresources.")]
+    NotAbsolute(PathBuf),
+    #[error(
+        "cannot mirror {0}: it holds a database, and a copy of its files would be corrupt. Use mariadb-replica, postgresql-replica or DRBD."
+    )]
+    Database(PathBuf),
+    #[error(
+        "cannot mirror {0}: it has files that belong to one machine. Name only the site's directories, such as /var/www."
+    )]
+    MachineFiles(PathBuf),
+    #[error("{0} is already part of {1}. Remove one of them from haresources.")]
+    Overlap(PathBuf, PathBuf),
+    #[error(
+        "{0} leads through a symbolic link. Put {1} into haresources instead, or the directory that holds both the link and its target."
+    )]
+    Linked(PathBuf, PathBuf),
+    #[error(
+        "{0} is a mount inside a mirrored directory. Unmount it, or name it and its neighbours separately in haresources."
+    )]
+    NestedMount(PathBuf),
+    #[error("{0} does not exist. Mount or create it, or remove it from haresources.")]
+    Missing(PathBuf),
+    #[error(
+        "{0} is not set up for mirroring. Run `systole replica setup` on the node that has the files, then on the other."
+    )]
+    NotSetUp(PathBuf),
+    #[error(
+        "{0} is not on its usual disk, or lacks its marker .systole-mirror. Mount the disk. If it is gone for good, run `systole replica rebuild` on that node."
+    )]
+    Unmounted(PathBuf),
+    #[error(
+        "{0} is empty or gone, with its marker .systole-mirror. Restore the files; the other node keeps its copy until a file appears here."
+    )]
+    Emptied(PathBuf),
+    #[error(
+        "this node has no whole copy of {0}. Start the group on the other node, or finish `systole replica setup` here."
+    )]
+    Incomplete(PathBuf),
+    #[error("{program} is not installed, and the mirror needs it. Run: apt install {package}")]
+    NotInstalled { program: &'static str, package: &'static str },
+    #[error("the disk of {0} is too full for the mirror. Free some space; old versions are in /var/backups/systole.")]
+    DiskFull(PathBuf),
+    #[error(
+        "the disk of /var/backups/systole is nearly full. Free some space, or delete the old versions in its replaced-* directories."
+    )]
+    BackupsNearlyFull,
+    #[error("the user {0} owns mirrored files, but the standby lacks it. Run there: useradd --system {0}")]
+    NoUser(String),
+    #[error("the group {0} owns mirrored files, but the standby lacks it. Run there: groupadd --system {0}")]
+    NoGroup(String),
+    #[error(
+        "too many directories to watch, so the mirror scans them, which is slower. Raise the sysctl fs.inotify.max_user_watches on both nodes."
+    )]
+    WatchLimit,
+    #[error("sshd would refuse the mirror. {0} in /etc/ssh/sshd_config, then run: systemctl reload ssh")]
+    SshdSetting(&'static str),
+    #[error("the mirror needs a working sshd. Run: systemctl enable --now ssh ({0})")]
+    SshdBroken(SystemError),
+    #[error(
+        "sshd does not listen on port {0}, so the other node cannot copy files from this one. Run: systemctl enable --now ssh"
+    )]
+    SshdDown(u16),
+    #[error("{0} lacks the mirror's key. Run `systole replica setup` on that node, and let no tool remove the line.")]
+    KeyRemoved(PathBuf),
+    #[error(
+        "this node's SSH host key has changed. Run `systole replica setup` on the active node, then on the standby."
+    )]
+    OwnHostKey,
+    #[error(
+        "the SSH host key of {0} has changed, so the mirror has stopped. If you expected that, run `systole replica setup` on the active node, then on the standby."
+    )]
+    HostKey(String),
+    #[error(
+        "{0} refuses the mirror's SSH key. Run `systole replica setup` on {0}, then on the other node. Both need the same authkeys. If that does not help, see `journalctl -u ssh` on {0}."
+    )]
+    Denied(String),
+    #[error(
+        "cannot reach {peer} by SSH to mirror files. Check its sshd and firewall. If its port is unusual, set Port for it in /root/.ssh/config. ({detail})"
+    )]
+    Unreachable { peer: String, detail: String },
+    #[error("cannot find an address of {0}. Add it to /etc/hosts.")]
+    NoAddress(String),
+    #[error("the mirror's SSH connection was lost. If that lasts, check the network and the other node.")]
+    Disconnected,
+    #[error(
+        "unexpected data on the mirror's SSH connection. Install the same Systole on both nodes, and let root's .bashrc print nothing."
+    )]
+    Garbled,
+    #[error("the mirror needs a shared secret. Put the same sha1 key into authkeys on both nodes.")]
+    NoSecret,
+    #[error(
+        "the other node does not have the same secret. Copy authkeys to it, and run `systole replica setup` on both."
+    )]
+    WrongSecret,
+    #[error("this key can only read mirrored directories, and only from the active node")]
+    Forbidden,
+    #[error("{0} does not offer these directories. Run `systole replica setup` there first.")]
+    NotOffered(String),
+    #[error(
+        "the mirrored files come from different setups, so nothing is copied. To replace those of the standby, run `systole replica rebuild` there."
+    )]
+    Unrelated,
+    #[error("this node is serving the files. Move the group to the other node, or stop systoled, first.")]
+    IsSource,
+    #[error("mirror on {peer}: {text}")]
+    Peer { peer: String, text: String },
+    #[error("the mirror's changed= program fails. Run it by hand on the standby, and correct it. ({0})")]
+    Hook(String),
+}
+
+impl MirrorError {
+    /// Replaces an error about space, which names some temporary file, by one that names `directory` and the fix.
+    pub fn on_disk_of(self, directory: &Path) -> MirrorError {
+        match &self {
+            MirrorError::System(SystemError::Io { source, .. })
+                if matches!(source.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) =>
+            {
+                MirrorError::DiskFull(directory.to_owned())
+            }
+            _ => self,
+        }
+    }
+
+    /// Whether the connection can no longer be used.
+    pub fn ends_session(&self) -> bool {
+        matches!(self, MirrorError::Disconnected | MirrorError::Garbled)
+    }
+
+    /// Whether the next attempt may well succeed, as after a race with a program that changes files.
+    pub fn may_be_transient(&self) -> bool {
+        matches!(self, MirrorError::System(_) | MirrorError::Peer { .. } | MirrorError::Disconnected)
+    }
+}

@@ -1,0 +1,58 @@
+//! The driver that mirrors directories from the active node to the standby, asynchronously (docs/mirror.md).
+//!
+//! The standby (`follow`, `pull/`) keeps one SSH connection (`ssh/`) to a forced command on its peer (`serve`). In each pass the
+//! source lists the paths that have changed (`tree/`), and the standby fetches with rsync what differs.
+
+mod error;
+mod follow;
+mod owners;
+mod preflight;
+mod programs;
+mod pull;
+mod report;
+mod role;
+mod rsync;
+mod serve;
+mod setup;
+mod ssh;
+mod state;
+mod tree;
+mod wire;
+
+use crate::protocol::{self, VerbEnvironment};
+use error::MirrorError;
+pub use ssh::sshd::{PAIR, SERVE};
+use state::{Mirror, Share};
+use std::path::Path;
+use std::process::ExitCode;
+
+/// Runs a script action, such as `start`, on the directories of one resource.
+pub fn run(directories: &[&str], verb: &str) -> ExitCode {
+    if directories.is_empty() {
+        return protocol::fail(MirrorError::NoDirectories);
+    }
+    let mirror = Mirror { shares: directories.iter().map(|path| Share::new(Path::new(path))).collect() };
+    let environment = VerbEnvironment::from_environment();
+    protocol::finish(match verb {
+        "status" => return protocol::status(role::is_source(&mirror)),
+        "start" => role::start(&mirror),
+        "stop" => role::stop(&mirror),
+        "run" => report::run(mirror, environment),
+        "setup" => setup::setup(&mirror, &environment),
+        "rebuild" => setup::rebuild(&mirror, &environment),
+        "remove" => setup::remove(&mirror, &environment),
+        "check" => {
+            for finding in preflight::findings(&mirror, &environment) {
+                protocol::print(finding);
+                protocol::print("");
+            }
+            Ok(())
+        }
+        _ => return protocol::fail(format_args!("unknown verb `{verb}`")),
+    })
+}
+
+/// Runs the forced command [`SERVE`] or [`PAIR`] for sshd.
+pub fn serve(command: &str) -> ExitCode {
+    protocol::finish(serve::run(command == SERVE))
+}

@@ -1,0 +1,30 @@
+//! Programs and threads that exchange data with the driver while they run.
+
+use super::error::{MirrorError, Result};
+use crate::command::PATH;
+use crate::error::IoContext;
+use std::path::PathBuf;
+use std::process::Command;
+
+/// Returns the path of an installed program.
+pub fn find(program: &'static str, package: &'static str) -> Result<PathBuf> {
+    let found = std::env::split_paths(PATH).map(|directory| directory.join(program)).find(|path| path.is_file());
+    found.ok_or(MirrorError::NotInstalled { program, package })
+}
+
+/// Fails unless the program is installed.
+pub fn require(program: &'static str, package: &'static str) -> Result<()> {
+    find(program, package).map(drop)
+}
+
+/// Prepares a program with a clean environment.
+pub fn command(program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.env_clear().env("PATH", PATH).env("LC_ALL", "C").current_dir("/");
+    command
+}
+
+/// Starts a thread.
+pub fn thread(work: impl FnOnce() + Send + 'static) -> Result<std::thread::JoinHandle<()>> {
+    Ok(std::thread::Builder::new().spawn(work).context("start", "a thread")?)
+}

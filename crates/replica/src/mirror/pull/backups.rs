@@ -1,0 +1,198 @@
+//! Keeps what a pass overwrites or deletes, in `/var/backups/systole/KIND-DATE-HOUR/FULL/PATH`.
+
+use super::space::DiskSpace;
+use crate::command::ExternalProgram;
+use crate::files;
+use crate::mirror::error::{MirrorError, Result};
+use crate::mirror::state::Mirror;
+use crate::mirror::tree::attributes::file_content;
+use crate::mirror::tree::directory::{OpenDirectory, if_present};
+use crate::mirror::tree::flush::Unsynced;
+use crate::mirror::wire::{Attributes, Content, TreeEntry};
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The directory of all backups.
+pub const BACKUPS: &str = "/var/backups/systole";
+/// Seven days, counted from the end of a directory's hour.
+const RETENTION: Duration = Duration::from_secs((7 * 24 + 1) * 3600);
+/// Of a file that changes constantly, the first versions of each hour are kept, and the last.
+const VERSIONS_PER_HOUR: u32 = 10;
+
+/// Why a file is kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BackupKind {
+    /// The source has changed or deleted it. Only these expire.
+    Replaced,
+    /// The peer never had it. It is reported until the administrator deletes it.
+    Aside,
+    /// It was there before the first copy.
+    BeforeSetup,
+}
+
+impl BackupKind {
+    fn prefix(self) -> &'static str {
+        match self {
+            BackupKind::Replaced => "replaced-",
+            BackupKind::Aside => "aside-",
+            BackupKind::BeforeSetup => "before-setup-",
+        }
+    }
+
+    fn all(self) -> impl Iterator<Item = PathBuf> {
+        files::list(BACKUPS).into_iter().filter(move |path| files::name(path).starts_with(self.prefix()))
+    }
+
+    /// Lists the backups of this kind that have files of the mirror.
+    pub fn of(self, mirror: &Mirror) -> Vec<PathBuf> {
+        self.all()
+            .filter(|backup| mirror.shares.iter().any(|share| backup.join(relative(&share.path)).exists()))
+            .collect()
+    }
+}
+
+fn relative(path: &Path) -> &Path {
+    path.strip_prefix("/").unwrap_or(path)
+}
+
+/// Deletes the expired backups, and fails if the others are about to fill the disk.
+pub fn prune() -> Result<()> {
+    let age = |path: &Path| path.metadata().ok()?.modified().ok()?.elapsed().ok();
+    BackupKind::Replaced.all().filter(|path| age(path) > Some(RETENTION)).try_for_each(|path| files::remove(&path))?;
+    let is_low =
+        OpenDirectory::trusted(BACKUPS).and_then(|backups| DiskSpace::of(&backups)).is_ok_and(|space| space.is_low());
+    if is_low && BackupKind::Replaced.all().next().is_some() { Err(MirrorError::BackupsNearlyFull) } else { Ok(()) }
+}
+
+/// Whether `new` begins with all of `old`, so that replacing it loses nothing.
+pub fn extends(new: &File, old: &File) -> io::Result<bool> {
+    const CHUNK: usize = 1 << 16;
+    let length = old.metadata()?.len();
+    if new.metadata()?.len() < length {
+        return Ok(false);
+    }
+    for offset in (0..length).step_by(CHUNK) {
+        let read = |file: &File| {
+            let mut chunk = vec![0; (length - offset).min(CHUNK as u64) as usize];
+            file.read_exact_at(&mut chunk, offset).map(|()| chunk)
+        };
+        if read(new)? != read(old)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Returns `NAME`, `NAME.~2~` and so on, shortened to fit a directory entry.
+fn numbered(name: &OsStr, number: u32) -> OsString {
+    if number == 1 {
+        return name.to_owned();
+    }
+    let mut numbered = OsStr::from_bytes(&name.as_bytes()[..name.len().min(240)]).to_owned();
+    numbered.push(format!(".~{number}~"));
+    numbered
+}
+
+/// The backups of one pass.
+#[derive(Debug, Default)]
+pub struct BackupWriter {
+    hour: Option<String>,
+    pub unsynced: Unsynced,
+}
+
+impl BackupWriter {
+    /// Opens the backup of `directory`. New directories get the originals' owners, so that `cp -a` can restore them.
+    fn directory(&mut self, kind: BackupKind, directory: &Path) -> io::Result<OpenDirectory> {
+        let hour = match &self.hour {
+            Some(hour) => hour,
+            None => self
+                .hour
+                .insert(ExternalProgram::privileged("date").arg("+%Y%m%d-%H00").output().map_err(io::Error::other)?),
+        };
+        let top = Path::new(BACKUPS).join(format!("{}{hour}", kind.prefix()));
+        if !top.exists() {
+            fs::create_dir_all(&top)?;
+            fs::set_permissions(&top, PermissionsExt::from_mode(0o700))?;
+            top.ancestors().take(3).try_for_each(|path| self.unsynced.add(&File::open(path)?))?;
+        }
+        let mut backup = OpenDirectory::trusted(top)?;
+        let mut original = OpenDirectory::trusted("/")?;
+        for name in relative(directory) {
+            original = original.child(name)?;
+            let is_usable = |name: &OsString| backup.at(name).symlink_metadata().map_or(true, |found| found.is_dir());
+            let name =
+                (1..u32::MAX).map(|number| numbered(name, number)).find(is_usable).ok_or(ErrorKind::AlreadyExists)?;
+            if !backup.at(&name).exists() {
+                fs::create_dir(backup.at(&name))?;
+                copy_attributes(
+                    &Attributes::read(&original.at("."), &original.0.metadata()?)?,
+                    &backup.child(&name)?.0,
+                )?;
+                self.unsynced.add(&backup.0)?;
+            }
+            backup = backup.child(name)?;
+        }
+        Ok(backup)
+    }
+
+    /// Keeps a file or link of the tree at `tree`, whose directory is `parent`. The original stays in place.
+    pub fn keep(&mut self, kind: BackupKind, tree: &Path, parent: &OpenDirectory, entry: &TreeEntry) -> io::Result<()> {
+        let backup = self.directory(kind, &tree.join(entry.path.parent()))?;
+        self.unsynced.add(&backup.0)?;
+        let name = entry.path.name();
+        for number in 1..u32::MAX {
+            let slot = numbered(name, number);
+            if let Some(taken) = if_present(backup.at(&slot).symlink_metadata())? {
+                // An interrupted pass may have kept this version already.
+                if taken.is_file()
+                    && file_content(&taken) == entry.content
+                    && extends(&backup.file(&slot)?, &parent.file(name)?)?
+                {
+                    return self.unsynced.add(&backup.file(&slot)?);
+                }
+                if kind != BackupKind::Replaced || number < VERSIONS_PER_HOUR || taken.is_dir() {
+                    continue;
+                }
+                fs::remove_file(backup.at(&slot))?;
+            }
+            return fs::hard_link(parent.at(name), backup.at(&slot))
+                .or_else(|_| self.copy(parent, entry, &backup, &slot));
+        }
+        Err(ErrorKind::AlreadyExists.into())
+    }
+
+    fn copy(
+        &mut self,
+        parent: &OpenDirectory,
+        entry: &TreeEntry,
+        backup: &OpenDirectory,
+        slot: &OsStr,
+    ) -> io::Result<()> {
+        let path = backup.at(slot);
+        if let Content::Link(target) = &entry.content {
+            return std::os::unix::fs::symlink(OsStr::from_bytes(target), path);
+        }
+        let mut original = parent.file(entry.path.name())?;
+        let metadata = original.metadata()?;
+        if metadata.len() > DiskSpace::of(backup)?.usable() {
+            return Err(ErrorKind::StorageFull.into());
+        }
+        let mut copy = File::create_new(&path)?;
+        if let Err(error) = io::copy(&mut original, &mut copy) {
+            return fs::remove_file(path).and(Err(error));
+        }
+        copy_attributes(&entry.attributes, &copy)?;
+        copy.set_modified(metadata.modified()?)?;
+        self.unsynced.add(&copy)
+    }
+}
+
+/// The file system of the backups may lack extended attributes.
+fn copy_attributes(attributes: &Attributes, file: &File) -> io::Result<()> {
+    attributes.write(file).or_else(|_| Attributes { extended: Vec::new(), ..*attributes }.write(file))
+}

@@ -1,0 +1,154 @@
+//! `run`: prints reports for the daemon, while other threads copy, check and tidy up.
+
+use super::error::{MirrorError, Result};
+use super::follow::{Contact, Follower, Observed};
+use super::pull::apply::discard_incoming;
+use super::pull::backups::{self, BackupKind};
+use super::state::{Fact, Mirror, ORIGIN, since};
+use super::tree::marker;
+use super::{preflight, programs, role};
+use crate::command::ExternalProgram;
+use crate::protocol::{self, VerbEnvironment};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+/// From this lag in milliseconds on, the standby is not complete.
+const MAX_LAG: u64 = 60_000;
+/// A failure that may be transient is reported when it happens this often in a row.
+const PERSISTENT: u32 = 3;
+const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+const HOOK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Runs until standard output is closed.
+pub fn run(mirror: Mirror, environment: VerbEnvironment) -> Result<()> {
+    let observed = Mutex::new(Observed { synced: mirror.get(Fact::HandedOver), ..Observed::default() });
+    let follower = Arc::new(Follower { mirror, environment, observed });
+    for work in [Follower::run, maintain, run_hook] {
+        let follower = Arc::clone(&follower);
+        programs::thread(move || work(&follower))?;
+    }
+    loop {
+        let (printed, before) = (Instant::now(), verdict(&follower));
+        print(&follower, &before);
+        while printed.elapsed() < REPORT_INTERVAL && verdict(&follower) == before {
+            if poll(&mut [PollFd::new(&std::io::stdout(), PollFlags::empty())], Some(&TICK)) == Ok(1) {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// The part of a report that changes with the passes.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct MirrorVerdict {
+    pub blockers: Vec<String>,
+    pub is_complete: bool,
+    pub is_pulling: bool,
+}
+
+impl MirrorVerdict {
+    /// Judges a standby that is `lag` milliseconds behind.
+    pub fn of_standby(observed: &Observed, lag: Option<u64>) -> MirrorVerdict {
+        let is_complete = lag.is_some_and(|lag| lag < MAX_LAG);
+        let failure =
+            observed.failure.iter().filter(|(error, count)| *count >= PERSISTENT || !error.may_be_transient());
+        let mut blockers: Vec<_> =
+            failure.map(|(error, _)| error).chain(&observed.missing_owners).map(ToString::to_string).collect();
+        if blockers.is_empty() && !is_complete && observed.contact != Contact::Idle {
+            let step = if observed.contact == Contact::Pulling { "comparing" } else { "connecting" };
+            blockers.push(format!(
+                "the mirrored files are catching up ({}). Wait for that to finish.",
+                observed.progress.as_deref().unwrap_or(step)
+            ));
+        }
+        MirrorVerdict { blockers, is_complete, is_pulling: observed.contact == Contact::Pulling }
+    }
+}
+
+fn has_originals(mirror: &Mirror) -> bool {
+    mirror.has(Fact::Source) || mirror.get(Fact::Position) == Some(ORIGIN)
+}
+
+fn lag(follower: &Follower) -> Option<u64> {
+    if has_originals(&follower.mirror) { follower.mirror.get(Fact::Acknowledged) } else { follower.observed().synced }
+        .map(since)
+}
+
+fn verdict(follower: &Follower) -> MirrorVerdict {
+    let lag = lag(follower);
+    let is_original = has_originals(&follower.mirror);
+    let observed = follower.observed();
+    if is_original && observed.contact != Contact::Pulling {
+        return MirrorVerdict { is_complete: lag.is_some_and(|lag| lag < MAX_LAG), ..MirrorVerdict::default() };
+    }
+    MirrorVerdict::of_standby(&observed, lag)
+}
+
+fn print(follower: &Follower, verdict: &MirrorVerdict) {
+    let mirror = &follower.mirror;
+    let standing = mirror.standing();
+    let defect = role::require_promotable(mirror).err();
+    let mut lines = Vec::from_iter(standing.identity.map(|identity| format!("identity: {identity}")));
+    if defect.is_none() && !standing.is_source && !verdict.is_pulling {
+        lines.extend(standing.position.map(|position| format!("position: 1 {position}")));
+        lines.extend((standing.position == Some(ORIGIN)).then(|| "origin: yes".to_owned()));
+    }
+    let severity = if standing.is_source { "risk" } else { "blocker" };
+    // The progress of a first copy says more than that it is incomplete.
+    let shown =
+        defect.iter().filter(|defect| !matches!(defect, MirrorError::Incomplete(_)) || verdict.blockers.is_empty());
+    lines.extend(shown.map(|defect| format!("{severity}: {defect}")));
+    lines.extend(verdict.blockers.iter().map(|blocker| format!("blocker: {blocker}")));
+    {
+        let observed = follower.observed();
+        lines.extend(observed.risks.iter().chain(&observed.hook_failure).map(|risk| format!("risk: {risk}")));
+        lines.extend(observed.lacks_watches.then(|| format!("note: {}", MirrorError::WatchLimit)));
+    }
+    lines.extend(lag(follower).map(|lag| format!("lag: {lag}")));
+    lines.dedup();
+    lines.iter().for_each(protocol::print);
+    BackupKind::Aside.of(mirror).iter().for_each(|path| protocol::report_aside(path));
+    protocol::print(if verdict.is_complete && defect.is_none() { "complete" } else { "unknown" });
+}
+
+/// Prunes the backups, and checks that the peer could copy from this node.
+fn maintain(follower: &Follower) {
+    // At boot, sshd may start after the daemon. After a promotion, the services need the processor.
+    std::thread::sleep(RECHECK_INTERVAL);
+    for share in follower.mirror.shares.iter().filter(|share| share.has(Fact::Source)) {
+        // What an interrupted pass has left only takes up space.
+        let _ = marker::open(share).map(|root| discard_incoming(&root));
+    }
+    loop {
+        let risks: Vec<_> =
+            [backups::prune(), preflight::access(&follower.environment)].into_iter().filter_map(Result::err).collect();
+        let pause = if risks.is_empty() { CHECK_INTERVAL } else { RECHECK_INTERVAL };
+        follower.observed().risks = risks;
+        std::thread::sleep(pause);
+    }
+}
+
+/// Runs the `changed=` command after changes, and again until it succeeds.
+fn run_hook(follower: &Follower) {
+    let Some(command) = std::env::var_os("HA_CHANGED").filter(|command| !command.is_empty()) else { return };
+    loop {
+        let is_due = follower.mirror.has(Fact::Changed) || follower.observed().hook_failure.is_some();
+        if is_due && follower.mirror.clear(&[Fact::Changed]).is_ok() {
+            // `--foreground` keeps the command in the process group that the daemon kills.
+            let limited =
+                ExternalProgram::privileged("timeout").args(["--foreground", "--verbose", "--kill-after=5", "50"]);
+            let failure = limited.arg(&command).each_line(|_| {}).err().map(|error| match error {
+                crate::error::SystemError::Failed { output, .. } => output,
+                other => other.to_string(),
+            });
+            follower.observed().hook_failure = failure.map(MirrorError::Hook);
+            std::thread::sleep(HOOK_INTERVAL);
+        } else {
+            std::thread::sleep(REPORT_INTERVAL);
+        }
+    }
+}

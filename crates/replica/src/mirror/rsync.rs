@@ -1,0 +1,95 @@
+//! Both ends of rsync, which transfers the content of regular files.
+//!
+//! The sender is rsync's daemon on the SSH channel, because only that mode locks itself into a directory with chroot. The
+//! receiver writes to a directory that only root can enter, and creates no links.
+
+use super::error::{MirrorError, Result};
+use super::state::{DURABLE, Share};
+use super::tree::directory::OpenDirectory;
+use super::wire::TreePath;
+use crate::error::{IoContext, SystemError};
+use crate::files;
+use std::fs::File;
+use std::io::{Seek, Write};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+
+/// With `numeric ids`, the C library loads nothing from inside the chroot.
+const CONFIGURATION: &str = "\
+log file = /dev/null
+reverse lookup = no
+[files]
+path = /proc/self/cwd
+use chroot = yes
+read only = yes
+numeric ids = yes
+uid = 0
+gid = 0
+timeout = 600
+refuse options = * iconv !times !ignore-times !sparse !relative !dirs !files-from !from0 !ignore-missing-args !timeout !no-r
+";
+const EXIT_VANISHED: i32 = 24;
+
+fn configuration() -> PathBuf {
+    Path::new(DURABLE).join("rsyncd.conf")
+}
+
+/// Writes the sender's configuration, unless it is up to date.
+pub fn configure() -> Result<()> {
+    if !files::read_text(configuration()).is_ok_and(|text| text == CONFIGURATION) {
+        files::write(&configuration(), CONFIGURATION, 0o600)?;
+    }
+    Ok(())
+}
+
+/// Fails unless rsync is installed.
+pub fn require() -> Result<()> {
+    super::programs::require("rsync", "rsync")
+}
+
+/// Replaces this process by a sender that can read only `root`.
+pub fn send(root: &OpenDirectory) -> Result<()> {
+    configure()?;
+    let mut rsync = super::programs::command("rsync");
+    rsync.args(["--server", "--daemon"]).arg(format!("--config={}", configuration().display())).arg(".");
+    Ok(Err(rsync.current_dir(root.at(".")).exec()).context("run", "rsync")?)
+}
+
+/// Copies files into `destination`, through the SSH connection that listens at `socket`. Files that have vanished are skipped.
+pub fn fetch<'a>(
+    socket: &Path,
+    share: &Share,
+    paths: impl Iterator<Item = &'a TreePath>,
+    destination: &OpenDirectory,
+) -> Result<()> {
+    // Without the prefix, a name that begins with `#` or `;` would be a comment.
+    let names: Vec<&[u8]> = paths.flat_map(|path| [b"./", path.as_bytes(), b"\0"]).collect();
+    let run = || {
+        let mut list = File::from(rustix::fs::memfd_create("files", rustix::fs::MemfdFlags::CLOEXEC)?);
+        list.write_all(&names.concat())?;
+        list.rewind()?;
+        super::programs::command("rsync")
+            .args([
+                "--times",
+                "--ignore-times",
+                "--sparse",
+                "--files-from=-",
+                "--from0",
+                "--ignore-missing-args",
+                "--timeout=600",
+            ])
+            .arg(format!("--rsh=ssh -F /dev/null -o ProxyCommand=false -S {}", socket.display()))
+            .arg(format!("--rsync-path=fetch {:x}", share.key))
+            .args(["peer::files/", "."])
+            .current_dir(destination.at("."))
+            .stdin(list)
+            .output()
+    };
+    let output = run().context("run", "rsync")?;
+    if matches!(output.status.code(), Some(0 | EXIT_VANISHED)) {
+        return Ok(());
+    }
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let output = errors.lines().next().map_or_else(|| output.status.to_string(), str::to_owned);
+    Err(MirrorError::System(SystemError::Failed { program: format!("copying {}", share.path.display()), output }))
+}

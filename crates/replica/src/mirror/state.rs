@@ -1,0 +1,235 @@
+//! What a node remembers about each mirrored directory.
+//!
+//! The state belongs to a directory and not to a line of haresources, so that directories can be added and dropped. A value is
+//! the target of a symbolic link, which is replaced atomically and needs no free block.
+
+use super::error::{MirrorError, Result};
+use super::wire::Standing;
+use crate::error::IoContext;
+use crate::files;
+use std::fmt::Display;
+use std::fs::File;
+use std::io::Read;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+
+/// The directory of the keys and of the state that survives a reboot.
+pub const DURABLE: &str = "/var/lib/systole-mirror";
+/// The directory of the state that a reboot ends.
+pub const VOLATILE: &str = "/run/systole-mirror";
+/// The position of the node that has the original files, until its first start.
+pub const ORIGIN: u64 = 1;
+
+/// A stored value. Times are those of [`now`].
+#[derive(Debug, Clone, Copy)]
+pub enum Fact {
+    /// The mirrored directory.
+    Path,
+    /// The random word in the marker.
+    Identity,
+    /// A word shared by the directories that were set up together.
+    Family,
+    /// The number of components of the mount point.
+    MountDepth,
+    /// A hash that identifies the mounted file system.
+    Volume,
+    /// See [`Standing::position`].
+    Position,
+    /// The highest position seen on the peer.
+    PeerPosition,
+    /// `setup` lets the peer read the directory, until this node starts or follows.
+    Offered,
+    /// This node is active.
+    Source,
+    /// When `stop` asked for the final pass.
+    Stopping,
+    /// When the last pass began that the standby acknowledged.
+    Acknowledged,
+    /// The standby cannot make the final pass.
+    GaveUp,
+    /// When the standby was last heard.
+    Heard,
+    /// When this node stopped after a successful final pass.
+    HandedOver,
+    /// The `changed=` command is due.
+    Changed,
+}
+
+/// One mirrored directory.
+#[derive(Debug, Clone)]
+pub struct Share {
+    pub path: PathBuf,
+    pub key: u64,
+}
+
+impl Share {
+    /// Normalises the path, which need not exist.
+    pub fn new(path: &Path) -> Share {
+        let path: PathBuf = path.components().collect();
+        Share { key: hash(&[path.as_os_str().as_bytes()]), path }
+    }
+
+    /// Lists every directory that is set up on this node.
+    pub fn all() -> Vec<Share> {
+        let paths = files::list(DURABLE).into_iter().filter_map(|state| state.join("path").read_link().ok());
+        paths.map(|path| Share::new(&path)).collect()
+    }
+
+    /// Returns the directory of the durable state.
+    pub fn durable(&self) -> PathBuf {
+        format!("{DURABLE}/{:016x}", self.key).into()
+    }
+
+    /// Returns the directory of the volatile state.
+    pub fn volatile(&self) -> PathBuf {
+        format!("{VOLATILE}/{:016x}", self.key).into()
+    }
+
+    fn location(&self, fact: Fact) -> PathBuf {
+        match fact {
+            Fact::Path => self.durable().join("path"),
+            Fact::Identity => self.durable().join("identity"),
+            Fact::Family => self.durable().join("family"),
+            Fact::MountDepth => self.durable().join("mount-depth"),
+            Fact::Volume => self.durable().join("volume"),
+            Fact::Position => self.durable().join("position"),
+            Fact::PeerPosition => self.durable().join("peer-position"),
+            Fact::Offered => self.durable().join("offered"),
+            Fact::Source => self.volatile().join("source"),
+            Fact::Stopping => self.volatile().join("stopping"),
+            Fact::Acknowledged => self.volatile().join("acknowledged"),
+            Fact::GaveUp => self.volatile().join("gave-up"),
+            Fact::Heard => self.volatile().join("heard"),
+            Fact::HandedOver => self.volatile().join("handed-over"),
+            Fact::Changed => self.volatile().join("changed"),
+        }
+    }
+
+    /// Reads a value.
+    pub fn get<T: FromStr>(&self, fact: Fact) -> Option<T> {
+        self.location(fact).read_link().ok()?.to_str()?.parse().ok()
+    }
+
+    /// Whether a value is stored.
+    pub fn has(&self, fact: Fact) -> bool {
+        self.location(fact).is_symlink()
+    }
+
+    /// Stores a value, unless it is unchanged.
+    pub fn set(&self, fact: Fact, value: impl Display) -> Result<()> {
+        let (location, value) = (self.location(fact), value.to_string());
+        if self.get::<String>(fact).as_ref() == Some(&value) {
+            return Ok(());
+        }
+        if !files::parent(&location).exists() {
+            files::create_directory(files::parent(&location))?;
+        }
+        Ok(files::link(&location, Path::new(&value))?)
+    }
+
+    /// Removes a value.
+    pub fn clear(&self, fact: Fact) -> Result<()> {
+        Ok(files::remove(&self.location(fact))?)
+    }
+
+    /// Whether the peer may read the directory.
+    pub fn is_serving(&self) -> bool {
+        self.has(Fact::Source) || self.has(Fact::Offered)
+    }
+}
+
+/// The directories of one `mirror` resource.
+#[derive(Debug, Clone)]
+pub struct Mirror {
+    pub shares: Vec<Share>,
+}
+
+impl Mirror {
+    /// Returns the highest value among the directories.
+    pub fn get(&self, fact: Fact) -> Option<u64> {
+        self.shares.iter().filter_map(|share| share.get(fact)).max()
+    }
+
+    /// Whether any directory has the value.
+    pub fn has(&self, fact: Fact) -> bool {
+        self.shares.iter().any(|share| share.has(fact))
+    }
+
+    /// Stores a value for every directory.
+    pub fn set(&self, fact: Fact, value: impl Display) -> Result<()> {
+        self.shares.iter().try_for_each(|share| share.set(fact, &value))
+    }
+
+    /// Removes values from every directory.
+    pub fn clear(&self, facts: &[Fact]) -> Result<()> {
+        facts.iter().try_for_each(|fact| self.shares.iter().try_for_each(|share| share.clear(*fact)))
+    }
+
+    /// Summarises the state. A directory that was just added does not count, except that it is not served.
+    pub fn standing(&self) -> Standing {
+        Standing {
+            identity: self.shares.iter().find_map(|share| share.get(Fact::Identity)),
+            position: self.get(Fact::Position),
+            is_source: self.has(Fact::Source),
+            is_serving: self.shares.iter().all(Share::is_serving),
+        }
+    }
+
+    /// Fails unless every directory is set up.
+    pub fn require_setup(&self) -> Result<()> {
+        let missing = self.shares.iter().find(|share| !share.has(Fact::Identity));
+        missing.map_or(Ok(()), |share| Err(MirrorError::NotSetUp(share.path.clone())))
+    }
+
+    /// Takes a lock on every directory, without waiting.
+    pub fn lock(&self, lock: MirrorLock) -> Result<Vec<File>> {
+        let name = match lock {
+            MirrorLock::Pull => "pull.lock",
+            MirrorLock::Command => "command.lock",
+        };
+        let take = |share: &Share| {
+            files::create_directory(&share.volatile())?;
+            Ok(files::lock(&share.volatile().join(name))?)
+        };
+        self.shares.iter().map(take).collect()
+    }
+}
+
+/// The locks that keep two processes from changing the same directory.
+#[derive(Debug, Clone, Copy)]
+pub enum MirrorLock {
+    /// Held by the process that copies from the peer.
+    Pull,
+    /// Held by an administrator's command. It makes `run` release the other lock.
+    Command,
+}
+
+/// Returns the milliseconds since boot, which processes can compare and no clock adjustment changes.
+pub fn now() -> u64 {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    time.tv_sec.unsigned_abs() * 1000 + time.tv_nsec as u64 / 1_000_000
+}
+
+/// Returns the milliseconds that have passed since a time of [`now`].
+pub fn since(time: u64) -> u64 {
+    now().saturating_sub(time)
+}
+
+/// Computes FNV-1a. The results are stored, so the standard library's hash, which may change, does not do.
+pub fn hash(parts: &[&[u8]]) -> u64 {
+    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
+    for part in parts {
+        for byte in *part {
+            hash = (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+        }
+    }
+    hash
+}
+
+/// Returns unpredictable bytes.
+pub fn random<const N: usize>() -> Result<[u8; N]> {
+    let mut bytes = [0; N];
+    File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes)).context("read", "/dev/urandom")?;
+    Ok(bytes)
+}

@@ -1,0 +1,123 @@
+//! Tells a mirrored directory from an empty mount point.
+//!
+//! Deployments delete the marker, so the node also remembers the mount on which it last saw it. On that mount, a directory that
+//! has files gets its marker back.
+
+use super::directory::{OpenDirectory, if_present};
+use crate::error::IoContext;
+use crate::files;
+use crate::mirror::error::{MirrorError, Result};
+use crate::mirror::state::{Fact, Share, hash};
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+/// The name of the marker.
+pub const MARKER: &str = ".systole-mirror";
+/// The directory in which the standby receives files, before it renames them into place.
+pub const INCOMING: &str = ".systole-mirror-incoming";
+
+/// Whether a path in the tree belongs to the mirror itself, and so is not copied.
+pub fn is_reserved(path: &[u8]) -> bool {
+    path == MARKER.as_bytes() || path == INCOMING.as_bytes()
+}
+
+struct Mount {
+    point: PathBuf,
+    /// The mounted directory of the file system, which tells bind mounts apart.
+    root: String,
+}
+
+fn mounts() -> Result<Vec<Mount>> {
+    let parse = |line: &str| {
+        let mut fields = line.split(' ').skip(3).map(|field| field.replace("\\040", " ").replace("\\134", "\\"));
+        Some(Mount { root: fields.next()?, point: fields.next()?.into() })
+    };
+    Ok(files::read_text("/proc/self/mountinfo")?.lines().filter_map(parse).collect())
+}
+
+/// Returns the current values of [`Fact::MountDepth`] and [`Fact::Volume`].
+fn volume(path: &Path) -> Result<(usize, u64)> {
+    let above = mounts()?.into_iter().filter(|mount| path.starts_with(&mount.point));
+    let nearest = above.max_by_key(|mount| mount.point.iter().count());
+    let Mount { point, root } = nearest.unwrap_or_else(|| Mount { point: "/".into(), root: String::new() });
+    let id = rustix::fs::statvfs(&point).context("examine", &point)?.f_fsid;
+    Ok((point.iter().count(), hash(&[point.as_os_str().as_bytes(), root.as_bytes(), &id.to_be_bytes()])))
+}
+
+/// Fails if something is mounted inside the directory. No marker would notice that mount vanishing.
+pub fn refuse_nested_mounts(share: &Share) -> Result<()> {
+    let nested = mounts()?.into_iter().find(|mount| mount.point != share.path && mount.point.starts_with(&share.path));
+    nested.map_or(Ok(()), |mount| Err(MirrorError::NestedMount(mount.point)))
+}
+
+/// Opens the directory if it exists, without looking at its marker.
+pub fn open_unchecked(share: &Share) -> Result<Option<OpenDirectory>> {
+    let opened = if_present(OpenDirectory::trusted("/").and_then(|root| root.descend(&share.path)));
+    let opened = opened.context("open", &share.path)?;
+    if opened.is_none()
+        && let Ok(real) = share.path.canonicalize()
+        && real != share.path
+    {
+        return Err(MirrorError::Linked(share.path.clone(), real));
+    }
+    Ok(opened)
+}
+
+/// Opens the directory, if it is the one that was set up.
+pub fn open(share: &Share) -> Result<OpenDirectory> {
+    let path = || share.path.clone();
+    let identity: String = share.get(Fact::Identity).ok_or_else(|| MirrorError::NotSetUp(path()))?;
+    let root = open_unchecked(share)?;
+    let (depth, volume) = volume(&share.path)?;
+    // A mount point can hide an old copy of the files, marker included.
+    if Some(depth) < share.get(Fact::MountDepth) {
+        return Err(MirrorError::Unmounted(path()));
+    }
+    // Neither write is needed to use the directory, so a full disk must not fail them.
+    match root {
+        Some(root) if read(&root).is_ok_and(|text| text.trim() == identity) => {
+            let _ = share.set(Fact::Volume, volume).and_then(|()| share.set(Fact::MountDepth, depth));
+            Ok(root)
+        }
+        _ if share.get(Fact::Volume) != Some(volume) => Err(MirrorError::Unmounted(path())),
+        Some(root) if root.names().context("read", path())?.iter().any(|name| !is_reserved(name.as_bytes())) => {
+            let _ = write(&root, &identity);
+            Ok(root)
+        }
+        _ => Err(MirrorError::Emptied(path())),
+    }
+}
+
+/// Declares the directory at this path to be the mirrored one, and creates it if necessary.
+pub fn adopt(share: &Share, identity: &str) -> Result<OpenDirectory> {
+    let enter = |parent: OpenDirectory, name| {
+        parent.child(name).or_else(|_| {
+            std::fs::create_dir(parent.at(name)).and_then(|()| parent.0.sync_all()).and_then(|()| parent.child(name))
+        })
+    };
+    let root = OpenDirectory::trusted("/").and_then(|root| share.path.iter().try_fold(root, enter));
+    let root = root.context("create", &share.path)?;
+    if !read(&root).is_ok_and(|text| text.trim() == identity) {
+        write(&root, identity).context("write", share.path.join(MARKER))?;
+    }
+    let (depth, volume) = volume(&share.path)?;
+    share.set(Fact::Path, share.path.display())?;
+    share.set(Fact::MountDepth, depth)?;
+    share.set(Fact::Volume, volume)?;
+    share.set(Fact::Identity, identity)?;
+    Ok(root)
+}
+
+fn read(root: &OpenDirectory) -> io::Result<String> {
+    io::read_to_string(root.file(MARKER)?.take(100))
+}
+
+fn write(root: &OpenDirectory, identity: &str) -> io::Result<()> {
+    if_present(std::fs::remove_file(root.at(MARKER)))?;
+    let mut file = File::create_new(root.at(MARKER))?;
+    writeln!(file, "{identity}")?;
+    file.sync_all()?;
+    root.0.sync_all()
+}

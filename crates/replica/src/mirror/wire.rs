@@ -1,0 +1,222 @@
+//! The messages between the standby and the forced command on its peer. Each is a length, then a `postcard` value.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
+use std::ffi::OsStr;
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+/// The first bytes from the forced command. The number changes with the format of the messages.
+pub const GREETING: &[u8; 17] = b"systole-mirror 1\n";
+const MAX_MESSAGE: usize = 1 << 20;
+
+/// What the peer asks sshd to run. Directories are named by their keys, never by paths.
+#[derive(Debug, PartialEq, Eq)]
+pub enum RemoteCommand {
+    Pair,
+    Session(Vec<u64>),
+    Fetch(u64),
+}
+
+impl RemoteCommand {
+    /// Parses `SSH_ORIGINAL_COMMAND`.
+    pub fn parse(line: &str) -> Option<RemoteCommand> {
+        let key = |word: &&str| u64::from_str_radix(word, 16).ok();
+        match &line.split(' ').collect::<Vec<_>>()[..] {
+            ["pair"] => Some(RemoteCommand::Pair),
+            ["session", keys @ ..] if !keys.is_empty() => {
+                keys.iter().map(key).collect::<Option<_>>().map(RemoteCommand::Session)
+            }
+            ["fetch", word, "--server", "--daemon", "."] => key(word).map(RemoteCommand::Fetch),
+            _ => None,
+        }
+    }
+}
+
+/// A path below a mirrored directory, without `.` or `..`. The empty path is the directory itself.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Vec<u8>")]
+pub struct TreePath(Vec<u8>);
+
+impl TryFrom<Vec<u8>> for TreePath {
+    type Error = io::Error;
+
+    fn try_from(bytes: Vec<u8>) -> io::Result<TreePath> {
+        let is_plain = |name: &[u8]| !matches!(name, b"" | b"." | b"..");
+        let is_valid = bytes.is_empty() || (!bytes.contains(&0) && bytes.split(|byte| *byte == b'/').all(is_plain));
+        if is_valid { Ok(TreePath(bytes)) } else { Err(ErrorKind::InvalidFilename.into()) }
+    }
+}
+
+impl TreePath {
+    /// Returns the relative path.
+    pub fn as_path(&self) -> &Path {
+        Path::new(OsStr::from_bytes(&self.0))
+    }
+
+    /// Returns the bytes, which may be in any encoding.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// Appends the name of a directory entry.
+    pub fn join(&self, name: &[u8]) -> TreePath {
+        TreePath(if self.0.is_empty() { name.to_vec() } else { [&self.0, &b"/"[..], name].concat() })
+    }
+
+    /// Returns the last component, or `.` for the mirrored directory.
+    pub fn name(&self) -> &OsStr {
+        self.as_path().file_name().unwrap_or(OsStr::new("."))
+    }
+
+    /// Returns everything before the last component.
+    pub fn parent(&self) -> &Path {
+        self.as_path().parent().unwrap_or(Path::new(""))
+    }
+}
+
+/// The order of a depth-first walk: a directory is directly followed by its content.
+impl Ord for TreePath {
+    fn cmp(&self, other: &TreePath) -> Ordering {
+        if self == other { Ordering::Equal } else { self.as_path().cmp(other.as_path()) }
+    }
+}
+
+impl PartialOrd for TreePath {
+    fn partial_cmp(&self, other: &TreePath) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// The type of a directory entry, with what identifies its content.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Content {
+    Directory,
+    File { size: u64, seconds: i64, nanoseconds: i64 },
+    Link(Vec<u8>),
+}
+
+/// Ownership and permissions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attributes {
+    pub user: u32,
+    pub group: u32,
+    pub mode: u32,
+    /// ACLs and `user.*` attributes, as names and values in order.
+    pub extended: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+/// A file, directory or symbolic link.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TreeEntry {
+    pub path: TreePath,
+    pub content: Content,
+    pub attributes: Attributes,
+}
+
+/// Whether an ID or name is that of a user or of a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum OwnerKind {
+    User,
+    Group,
+}
+
+/// A part of a tree to compare.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scope {
+    pub path: TreePath,
+    pub is_recursive: bool,
+}
+
+/// What a node knows about its own copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standing {
+    pub identity: Option<String>,
+    /// Odd on the node that was the source last, and one less on a node that has copied from it. `None` without a whole copy.
+    pub position: Option<u64>,
+    pub is_source: bool,
+    /// Whether the peer may read every directory.
+    pub is_serving: bool,
+}
+
+/// A message from the standby.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PullRequest {
+    /// Sent every second, so that `stop` knows whether to wait.
+    Alive,
+    /// Asks for the peer's standing after a pause, which a promotion or a final pass cuts short.
+    Wait {
+        milliseconds: u32,
+    },
+    /// The standby had everything this long ago, when it handed the group over.
+    HandedOver {
+        milliseconds: u32,
+    },
+    /// Adds a scope to the next listing of the directory with this index.
+    Include(usize, Scope),
+    /// Asks for one listing of each directory.
+    List,
+    /// Everything listed is on the standby's disk.
+    Acknowledge,
+    Failed,
+}
+
+/// A message to the standby.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SourceReply {
+    Standing(Standing),
+    /// The entries that follow are all that exists in this scope.
+    Scope(Scope),
+    /// The name of an ID, before its first use.
+    Owner(OwnerKind, u32, String),
+    /// A file that `was_written` is fetched even if its size and time are unchanged.
+    Entry {
+        entry: TreeEntry,
+        was_written: bool,
+    },
+    /// Ends the listing of a directory, whose marker was still in place.
+    End {
+        is_watched: bool,
+    },
+    /// Ends the listing of a directory, which must not be used.
+    Refused(String),
+}
+
+/// The public keys and the ports of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeKeys {
+    pub client: String,
+    pub hosts: Vec<String>,
+    pub ports: Vec<u16>,
+}
+
+/// A node's keys, authenticated for one pairing.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Introduction {
+    pub keys: NodeKeys,
+    pub nonce: [u8; 32],
+    pub mac: Vec<u8>,
+}
+
+/// Writes one message, without flushing.
+pub fn send(output: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
+    let mut frame = postcard::to_extend(message, vec![0; 4]).map_err(io::Error::other)?;
+    let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    output.write_all(&frame)
+}
+
+/// Reads one message of bounded size.
+pub fn receive<T: DeserializeOwned>(input: &mut impl Read) -> io::Result<T> {
+    let mut length = [0; 4];
+    input.read_exact(&mut length)?;
+    let length = u32::from_be_bytes(length) as usize;
+    if length > MAX_MESSAGE {
+        return Err(ErrorKind::InvalidData.into());
+    }
+    let mut frame = vec![0; length];
+    input.read_exact(&mut frame)?;
+    postcard::from_bytes(&frame).map_err(|_| ErrorKind::InvalidData.into())
+}

@@ -1,0 +1,55 @@
+//! Switchovers and failovers.
+
+use crate::machines::running;
+
+#[test]
+fn a_switchover_misses_nothing_and_raises_no_alarm() {
+    let (_permit, alpha, beta) = running("");
+    beta.sh("grep beta $B/before-setup-*/var/www/html/index.html");
+    for (round, (old, new)) in [(&alpha, &beta), (&beta, &alpha), (&alpha, &beta)].into_iter().enumerate() {
+        old.kill();
+        assert_eq!(old.sh(&format!("echo {round} | tee /var/www/last >/var/www/{round}; m stop")), "");
+        new.kill();
+        assert_eq!(new.listing(), old.listing());
+        old.fails("m status", "stopped");
+        assert_eq!(new.change(&format!("m start; echo new >/var/www/last; rm /var/www/{round}; m status")), "running");
+        old.run();
+        old.matches(new);
+        old.is_fine();
+        new.is_fine();
+        assert!(!old.reports().contains("blocker") && !old.reports().contains("unknown"), "{}", old.reports());
+    }
+    beta.change("m stop");
+    beta.says("position: 1 9");
+    alpha.says("position: 1 8");
+}
+
+#[test]
+fn a_returning_node_sets_aside_only_what_the_peer_never_had() {
+    let (_permit, mut alpha, beta) = running("");
+    alpha.change("cd /var/www; echo old | tee changed deleted edited; m stop; m start");
+    beta.kill();
+    alpha.sh("cd /var/www; mkdir new; echo late | tee new/upload edited sess_1");
+    alpha.0.power_cut().unwrap();
+    beta.change("m start; cd /var/www; echo newer >changed; rm deleted");
+    beta.says("unknown");
+    alpha.boot();
+    alpha.fails("m status", "stopped");
+    alpha.run();
+    alpha.matches(&beta);
+    alpha.says("aside: /var/backups/systole/aside-");
+    let reports = alpha.reports();
+    assert!(
+        reports.split("unknown").next().unwrap().contains("blocker: the mirrored files are catching up"),
+        "{reports}"
+    );
+    let kept = |kind| alpha.sh(&format!("grep -r . $B/{kind}-* | sed 's,.*/www/,,' | sort | xargs"));
+    assert_eq!(kept("aside"), "edited:late new/upload:late");
+    assert_eq!(kept("replaced"), "changed:old deleted:old sess_1:late");
+    alpha.change("touch -d '8 days ago' $B/*; mkdir $B/replaced-young");
+    alpha.until("! ls $B/replaced-2*");
+    alpha.sh("rm -r $B/aside-* $B/replaced-young");
+    alpha.is_fine();
+    alpha.0.power_cut().unwrap();
+    assert!(beta.change("m stop").contains("no final pass"));
+}
