@@ -2,12 +2,15 @@
 
 use crate::account::{Account, as_root};
 use crate::error::{IoContext, Result, SystemError};
+use crate::wait::Deadline;
 use std::collections::VecDeque;
 use std::ffi::OsStr;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -88,6 +91,37 @@ impl ExternalProgram {
         })
     }
 
+    /// Feeds this program's output to `sink`, and passes the number of bytes so far to `progress`. Both are killed if
+    /// nothing flows for the timeout of `sink`.
+    pub fn pipe_into(mut self, mut sink: ExternalProgram, mut progress: impl FnMut(u64)) -> Result<()> {
+        let (mut output, writer) = std::io::pipe().context("run", &self.name)?;
+        let (reader, mut input) = std::io::pipe().context("run", &sink.name)?;
+        self.command.stdout(writer);
+        sink.command.stdin(reader).stdout(Stdio::null());
+        let mut deadline = Deadline::new("the transfer of data", sink.timeout);
+        let (mut source, mut sink) = (PipelineStage::start(self)?, PipelineStage::start(sink)?);
+        let total = Arc::new(AtomicU64::new(0));
+        let counter = Arc::clone(&total);
+        let copy = move || -> std::io::Result<()> {
+            while let bytes @ 1.. = std::io::copy(&mut (&mut output).take(1 << 16), &mut input)? {
+                counter.fetch_add(bytes, Ordering::Relaxed);
+            }
+            Ok(())
+        };
+        let copier = std::thread::Builder::new().spawn(copy).context("read the output of", &source.name)?;
+        while source.is_running() || sink.is_running() {
+            let bytes = total.load(Ordering::Relaxed);
+            progress(bytes);
+            deadline.extend_on(&bytes.to_string());
+            deadline.pause()?;
+        }
+        // The failure of one program makes the other fail too. A broken pipe shows that the sink was first.
+        match copier.join() {
+            Ok(Err(error)) => sink.result().and(Err(error).context("write to", &sink.name)),
+            _ => source.result().and(sink.result()),
+        }
+    }
+
     fn run(self, mut consume: impl FnMut(&str) -> ControlFlow<()>) -> Result<()> {
         let ExternalProgram { name, mut command, timeout } = self;
         let (reader, writer) = std::io::pipe().context("run", &name)?;
@@ -125,6 +159,46 @@ impl ExternalProgram {
         }
         let output = if last.is_empty() { status.to_string() } else { Vec::from(last).join(" ") };
         Err(SystemError::Failed { program: name, output })
+    }
+}
+
+/// A running program of a pipeline, which is killed when this is dropped.
+struct PipelineStage {
+    name: String,
+    child: Child,
+    last_error: mpsc::Receiver<Option<Vec<u8>>>,
+}
+
+impl PipelineStage {
+    fn start(program: ExternalProgram) -> Result<PipelineStage> {
+        let ExternalProgram { name, mut command, .. } = program;
+        let (reader, writer) = std::io::pipe().context("run", &name)?;
+        let (sender, last_error) = mpsc::channel();
+        let lines = BufReader::new(reader).split(b'\n').map_while(std::io::Result::ok);
+        let read = move || sender.send(lines.filter(|line| !line.is_empty()).last());
+        std::thread::Builder::new().spawn(read).context("read the output of", &name)?;
+        let child = as_root(|| command.stderr(writer).spawn().context("run", &name))?;
+        Ok(PipelineStage { name, child, last_error })
+    }
+
+    fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+
+    fn result(&mut self) -> Result<()> {
+        let status = self.child.wait().context("wait for", &self.name)?;
+        if status.success() {
+            return Ok(());
+        }
+        let line = self.last_error.recv().ok().flatten();
+        let output = line.map_or(status.to_string(), |line| String::from_utf8_lossy(&line).into_owned());
+        Err(SystemError::Failed { program: self.name.clone(), output })
+    }
+}
+
+impl Drop for PipelineStage {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
     }
 }
 

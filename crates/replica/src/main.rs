@@ -9,6 +9,7 @@ mod account;
 mod command;
 mod error;
 mod files;
+mod mariadb;
 mod mirror;
 mod plan;
 mod postgresql;
@@ -24,6 +25,8 @@ fn main() -> ExitCode {
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     let arguments: Vec<String> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["mariadb", verb] => mariadb::run(verb),
+        ["mariadb", ..] => protocol::fail("usage: mariadb-replica VERB. It takes no argument in haresources."),
         ["postgresql", verb] => postgresql::run(None, verb),
         ["postgresql", cluster, verb] => postgresql::run(Some(cluster), verb),
         ["mirror", ref directories @ .., verb] => mirror::run(directories, verb),

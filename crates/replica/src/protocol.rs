@@ -3,6 +3,7 @@
 
 use std::fmt::{self, Display};
 use std::io::Write;
+use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -44,6 +45,7 @@ pub trait Driver {
 
 /// The environment variables that the daemon passes to a script action, such as `rejoin`.
 pub struct VerbEnvironment {
+    pub node: String,
     pub peer: String,
     /// Addresses that may be the peer's. This node's own are among them.
     pub peer_hosts: Vec<String>,
@@ -58,11 +60,28 @@ pub struct VerbEnvironment {
     pub is_current: bool,
 }
 
+/// Returns whether the address is local, in which case the kernel picks it as its own source. Connecting a UDP socket
+/// sends nothing.
+fn is_local(address: &SocketAddr) -> bool {
+    let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" });
+    let source = socket.and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
+    address.ip().is_loopback() || source.is_ok_and(|source| source.ip() == address.ip())
+}
+
 impl VerbEnvironment {
+    /// Returns those of `peer_hosts` that resolve, and do not belong to this node.
+    pub fn remote_hosts(&self) -> impl Iterator<Item = &String> {
+        const ANY_PORT: u16 = 9;
+        self.peer_hosts.iter().filter(|host| {
+            (host.as_str(), ANY_PORT).to_socket_addrs().is_ok_and(|mut all| !all.any(|address| is_local(&address)))
+        })
+    }
+
     /// Reads the variables. A missing one counts as empty.
     pub fn from_environment() -> VerbEnvironment {
         let get = |name| std::env::var(name).unwrap_or_default();
         VerbEnvironment {
+            node: get("HA_CURHOST"),
             peer: get("HA_PEER"),
             peer_hosts: get("HA_PEER_HOSTS").split_whitespace().map(str::to_owned).collect(),
             is_home: get("HA_CURHOST") == get("HA_HOME"),

@@ -22,16 +22,22 @@ pub enum DataMarker {
     /// The newest records of the local transaction log were received from the peer, rather than written here.
     Replica,
     RebuildRequested,
+    /// The server is or was the primary, and its log may end with commits that were waiting for the replica.
+    Unconfirmed,
+    /// A crash may have damaged tables that the transaction log does not protect.
+    Suspect,
 }
 
 impl DataMarker {
     /// Every marker.
-    pub const ALL: [DataMarker; 5] = [
+    pub const ALL: [DataMarker; 7] = [
         DataMarker::Incomplete,
         DataMarker::Rewound,
         DataMarker::Origin,
         DataMarker::Replica,
         DataMarker::RebuildRequested,
+        DataMarker::Unconfirmed,
+        DataMarker::Suspect,
     ];
 }
 
@@ -68,6 +74,8 @@ impl DataDirectory {
             DataMarker::Origin => "origin",
             DataMarker::Replica => "replica",
             DataMarker::RebuildRequested => "rebuild",
+            DataMarker::Unconfirmed => "unconfirmed",
+            DataMarker::Suspect => "suspect",
         })
     }
 

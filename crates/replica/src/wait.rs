@@ -44,6 +44,13 @@ impl Deadline {
     }
 }
 
+/// Runs a call that has no timeout of its own in a thread, which is abandoned after `limit`.
+pub fn bounded<T: Send + 'static>(limit: Duration, call: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    let (sender, result) = std::sync::mpsc::channel();
+    std::thread::Builder::new().spawn(move || sender.send(call()).is_ok()).ok()?;
+    result.recv_timeout(limit).ok()
+}
+
 /// Returns whether `condition` came true within `limit`.
 pub fn within(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let deadline = Deadline::new("a condition", limit);

@@ -8,7 +8,6 @@ use super::session::{self, HEALTH_CHECK_TIMEOUT, QUERY_TIMEOUT, SqlSession};
 use super::wal::{Lsn, TimelineHistory};
 use crate::protocol::VerbEnvironment;
 use serde::Deserialize;
-use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use tokio_postgres::error::SqlState;
 
 const TIMELINE: &str = "('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int";
@@ -73,23 +72,12 @@ pub fn connect(cluster: &PgCluster, host: &str) -> Result<SqlSession> {
     }
 }
 
-/// Returns whether the address is local, in which case the kernel picks it as its own source. Connecting a UDP socket
-/// sends nothing.
-fn is_local(address: &SocketAddr) -> bool {
-    let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" });
-    let source = socket.and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
-    address.ip().is_loopback() || source.is_ok_and(|source| source.ip() == address.ip())
-}
-
 impl PeerServer {
     /// Connects to the peer, skipping addresses that belong to this node.
     pub fn find(cluster: &PgCluster, request: &VerbEnvironment) -> Result<PeerServer> {
         let port = port(cluster);
-        let is_remote = |host: &&String| {
-            (host.as_str(), port).to_socket_addrs().is_ok_and(|mut all| !all.any(|address| is_local(&address)))
-        };
         let mut failures = Vec::new();
-        for host in request.peer_hosts.iter().filter(is_remote) {
+        for host in request.remote_hosts() {
             match PeerServer::at(cluster, &request.peer, host) {
                 Ok(Some(peer)) => return Ok(peer),
                 Ok(None) => {}

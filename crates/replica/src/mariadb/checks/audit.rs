@@ -1,0 +1,123 @@
+//! The slower checks of files, tables and accounts. Their result is reused for a while.
+
+use super::version::ServerVersion;
+use crate::command::ExternalProgram;
+use crate::error::SystemError;
+use crate::files;
+use crate::mariadb::error::Result;
+use crate::mariadb::finding::{MariaFinding, some_names};
+use crate::mariadb::instance::{MariaInstance, RuntimeFlag, runtime_file};
+use crate::mariadb::peer::MariaPeer;
+use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
+use crate::mariadb::settings::{self, DROP_IN, OPTION_FILE, ServerOptions};
+use crate::mariadb::{access, events, server};
+use std::path::Path;
+use std::time::Duration;
+
+const CACHE: &str = "audit.json";
+const INTERVAL: Duration = Duration::from_secs(30);
+/// The time that a promotion gets to resume the events.
+const SETTLING: Duration = Duration::from_secs(10);
+/// Settings that applications would notice after a failover.
+const COMPARED: [&str; 6] =
+    ["lower_case_table_names", "sql_mode", "collation_server", "time_zone", "max_allowed_packet", "port"];
+
+/// Makes the next audit a fresh one.
+pub fn forget() {
+    // A concurrent action may have removed the file.
+    let _ = files::remove(&runtime_file(CACHE));
+}
+
+/// Returns the findings of a recent audit, or of a new one.
+pub fn recent(instance: &MariaInstance, primary: Option<&mut MariaPeer>) -> Vec<MariaFinding> {
+    let cache = runtime_file(CACHE);
+    let text = files::read_text(&cache).ok().filter(|_| files::is_newer_than(&cache, INTERVAL));
+    if let Some(findings) = text.and_then(|text| serde_json::from_str(&text).ok()) {
+        return findings;
+    }
+    let mut findings = configuration(instance);
+    match server_findings(instance, primary) {
+        Ok(more) => findings.extend(more),
+        Err(error) => return [findings, vec![MariaFinding::Unchecked(error.to_string())]].concat(),
+    }
+    // If /run is full, the audit is merely repeated.
+    let _ = files::write(&cache, serde_json::to_string(&findings).unwrap_or_default(), 0o600);
+    findings
+}
+
+/// Lets the server's program check its options, away from the real data.
+pub fn syntax() -> Option<MariaFinding> {
+    let mut cause = None;
+    let scratch = runtime_file("syntax");
+    files::create_directory(&scratch).ok()?;
+    let options = ["--help", "--verbose", "--skip-log-bin", "--skip-log-error", "--datadir"];
+    let result = ExternalProgram::unprivileged("mariadbd").args(options).arg(scratch).each_line(|line| {
+        cause = cause.take().or_else(|| server::first_error(line));
+    });
+    let Err(SystemError::Failed { output, .. }) = result else { return None };
+    Some(MariaFinding::InvalidConfiguration(cause.unwrap_or(output)))
+}
+
+/// Checks what the next start would use. It needs no server, and also works before setup.
+pub fn configuration(instance: &MariaInstance) -> Vec<MariaFinding> {
+    let (options, version) = match ServerOptions::read().and_then(|options| Ok((options, ServerVersion::installed()?)))
+    {
+        Ok(both) => both,
+        Err(error) => return vec![MariaFinding::InvalidConfiguration(error.to_string())],
+    };
+    let mut findings = options.unsupported();
+    findings.extend(version.review().or_else(syntax));
+    if settings::is_set_up() {
+        findings.extend(options.overriding());
+        findings.extend((options.instance() != *instance).then(|| MariaFinding::Outdated(OPTION_FILE.into())));
+        findings.extend((!Path::new(DROP_IN).exists()).then(|| MariaFinding::Outdated(DROP_IN.into())));
+    }
+    findings
+}
+
+/// Lists the user's tables that are not InnoDB.
+pub fn unprotected_tables(session: &mut MariaSession) -> Result<Vec<String>> {
+    session.column(
+        "SELECT CONCAT(table_schema, '.', table_name) FROM information_schema.tables WHERE engine <> 'InnoDB'
+             AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema') ORDER BY 1",
+    )
+}
+
+/// Reports the tables and accounts that the guarantee does not cover.
+pub fn content(session: &mut MariaSession) -> Result<Vec<MariaFinding>> {
+    let tables = some_names(&unprotected_tables(session)?).map(MariaFinding::NotInnoDb);
+    let accounts = some_names(&access::bypassing_read_only(session)?).map(MariaFinding::BypassesReadOnly);
+    Ok(tables.into_iter().chain(accounts).collect())
+}
+
+/// Reports which of these variables differ from the primary's.
+pub fn differences(local: &mut MariaSession, primary: &mut MariaSession, names: &[&str]) -> Result<Vec<MariaFinding>> {
+    let theirs = primary.variables(names.iter().copied())?;
+    let differing =
+        local.variables(names.iter().copied())?.0.into_iter().filter(|(name, value)| theirs.text(name) != value);
+    Ok(differing.map(|(name, local)| MariaFinding::Differs { peer: theirs.text(&name).into(), name, local }).collect())
+}
+
+fn server_findings(instance: &MariaInstance, primary: Option<&mut MariaPeer>) -> Result<Vec<MariaFinding>> {
+    let mut session = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
+    let mut findings = content(&mut session)?;
+    if let Err(error) = MariaSession::by_tcp(instance, "127.0.0.1", HEALTH_CHECK_TIMEOUT) {
+        findings.push(MariaFinding::NoReservedLogin { port: instance.port, cause: error.to_string() });
+    }
+    if RuntimeFlag::Primary.is_set() && !files::is_newer_than(&RuntimeFlag::Primary.path(), SETTLING) {
+        findings.extend(some_names(&events::suspended(&mut session)?).map(MariaFinding::EventsDisabled));
+    }
+    if let Some(primary) = primary {
+        findings.extend(differences(&mut session, &mut primary.session, &COMPARED)?);
+        findings.extend(session.value::<ServerVersion>("@@version")?.compare(&primary.session.value("@@version")?));
+        findings.extend(primary.has_other_accounts(&mut session)?.then_some(MariaFinding::AccountsDiffer));
+        if primary.session.value::<String>("@@event_scheduler")? == "ON" && !ServerOptions::read()?.wants_events() {
+            findings.push(MariaFinding::Differs {
+                name: "event_scheduler".into(),
+                local: "OFF".into(),
+                peer: "ON".into(),
+            });
+        }
+    }
+    Ok(findings)
+}

@@ -1,0 +1,163 @@
+//! The script actions that report on the server: `status`, `fit` (replication state) and `check`.
+
+use super::audit;
+use super::sync::{ReplicaWatch, SyncReport};
+use crate::mariadb::error::{Error, Result};
+use crate::mariadb::finding::MariaFinding;
+use crate::mariadb::instance::{MariaInstance, RuntimeFlag};
+use crate::mariadb::observation::{ServerObservation, Upstream};
+use crate::mariadb::peer::MariaPeer;
+use crate::mariadb::recovery::{relay, watermark};
+use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
+use crate::mariadb::{events, server, settings};
+use crate::protocol::{DriverReport, DriverSyncState, VerbEnvironment};
+use crate::store::DataMarker;
+use crate::wait;
+use std::time::{Duration, Instant};
+
+/// How long `fit` waits for a change while the replica is in sync.
+const WATCH: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(250);
+/// Less free space than this is reported.
+const LOW_BYTES: u64 = 64 << 20;
+/// MariaDB has no timelines: a promotion continues the sequence numbers.
+const TIMELINE: u32 = 1;
+
+/// Returns whether the local server runs as the primary.
+pub fn is_primary(instance: &MariaInstance) -> Result<bool> {
+    if !RuntimeFlag::Primary.is_set() {
+        return Ok(false);
+    }
+    let identity = instance.identity()?;
+    if RuntimeFlag::InSync.is_set() {
+        // MariaDB would wait for space for ever, although the replica could take over.
+        instance.require_room()?;
+    }
+    let session = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT);
+    match session.and_then(|mut session| session.value::<u32>("@@global.gtid_domain_id")) {
+        Ok(domain) => Ok(domain == identity),
+        // A server that refuses us is alive, and serves its existing clients.
+        Err(Error::Server { .. }) => Ok(true),
+        Err(Error::Silent) => Err(Error::Silent),
+        Err(_) if wait::within(Duration::from_secs(1), || matches!(server::is_alive(instance), Ok(false))) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the replication state, and adds details and problems to `report`.
+pub fn fit(
+    instance: &MariaInstance,
+    request: &VerbEnvironment,
+    report: &mut DriverReport<MariaFinding>,
+) -> Result<DriverSyncState> {
+    let store = instance.store();
+    report.set_aside = store.preserved();
+    let identity = instance.identity()?;
+    report.identity = Some(identity.to_string());
+    report.is_origin = store.has(DataMarker::Origin);
+    report.is_follower = store.has(DataMarker::Replica);
+    report.is_primary = RuntimeFlag::Primary.is_set();
+    report.findings.extend(instance.lacks_room(LOW_BYTES));
+    // Our session may have been killed although the server is healthy.
+    let observed = observe(instance, identity, request.was_in_sync).or_else(|error| match error {
+        Error::Silent => Err(error),
+        _ => observe(instance, identity, false),
+    });
+    if !report.is_primary && !report.is_origin && !matches!(observed, Ok((DriverSyncState::InSync, _))) {
+        let mut session = observed.is_ok().then(|| MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)).transpose()?;
+        report.position = Some((TIMELINE, relay::history(instance, session.as_mut())?.sequence(identity)));
+    }
+    match observed {
+        Ok((state, findings)) => {
+            report.findings.extend(findings);
+            Ok(state)
+        }
+        Err(Error::Connection(_)) if !server::is_alive(instance)? => Err(Error::NotRunning),
+        Err(error @ Error::Server { .. }) => Err(MariaFinding::CannotQuery(error.to_string()).into()),
+        Err(error) => Err(error),
+    }
+}
+
+/// With `linger`, repeats `look` for up to `WATCH` while the replica stays in sync without a problem.
+fn watch(linger: bool, mut look: impl FnMut() -> Result<SyncReport>) -> Result<SyncReport> {
+    let started = Instant::now();
+    loop {
+        let (state, findings) = look()?;
+        if !linger || state != DriverSyncState::InSync || !findings.is_empty() || started.elapsed() >= WATCH {
+            return Ok((state, findings));
+        }
+        std::thread::sleep(POLL);
+    }
+}
+
+fn observe(instance: &MariaInstance, identity: u32, linger: bool) -> Result<SyncReport> {
+    let local = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
+    if instance.store().has(DataMarker::Origin) {
+        return Ok((DriverSyncState::Disconnected, audit::recent(instance, None)));
+    }
+    if !RuntimeFlag::Primary.is_set() {
+        return observe_replica(instance, identity, local, linger);
+    }
+    let mut replica = ReplicaWatch { instance, identity, local, replica: None };
+    let (state, mut findings) = watch(linger, || replica.assess())?;
+    // Otherwise commits are blocked until the daemon has this answer.
+    if state == DriverSyncState::InSync || RuntimeFlag::Standalone.is_set() {
+        findings.extend(audit::recent(instance, None));
+    }
+    Ok((state, findings))
+}
+
+fn observe_replica(
+    instance: &MariaInstance,
+    identity: u32,
+    mut local: MariaSession,
+    linger: bool,
+) -> Result<SyncReport> {
+    let mut host = String::new();
+    let (state, mut findings) = watch(linger, || {
+        let upstream = Upstream::observe(&mut local)?;
+        let server = ServerObservation::take(&mut local)?;
+        let findings = server.replica_findings(identity, upstream.as_ref());
+        let Some(upstream) = upstream.filter(|upstream| server.replicates(upstream)) else {
+            return Ok((DriverSyncState::Disconnected, findings));
+        };
+        watermark::raise(upstream.received.sequence(identity));
+        host = upstream.host;
+        Ok((DriverSyncState::InSync, findings))
+    })?;
+    if state != DriverSyncState::InSync || instance.store().has(DataMarker::RebuildRequested) {
+        return Ok((DriverSyncState::Disconnected, findings));
+    }
+    match MariaPeer::at(instance, &host, HEALTH_CHECK_TIMEOUT) {
+        // The receiver also reconnects to a former primary that has restarted read-only.
+        Ok(primary) if primary.identity != identity => return Ok((DriverSyncState::Disconnected, findings)),
+        Ok(mut primary) => match events::remember_disabled(instance, &mut primary.session) {
+            Ok(()) => findings.extend(audit::recent(instance, Some(&mut primary))),
+            Err(error) => findings.push(MariaFinding::Unchecked(error.to_string())),
+        },
+        Err(error) => findings.push(MariaFinding::CannotQueryPeer { port: instance.port, cause: error.to_string() }),
+    }
+    Ok((state, findings))
+}
+
+/// Returns the problems that `check` reports. It also works before setup.
+pub fn check(instance: &MariaInstance) -> Result<Vec<MariaFinding>> {
+    let mut findings = audit::configuration(instance);
+    findings.extend(instance.lacks_room(LOW_BYTES));
+    audit::forget();
+    let more = if settings::is_set_up() {
+        instance.identity().and_then(|identity| observe(instance, identity, false)).map(|(_, findings)| findings)
+    } else {
+        findings.insert(0, MariaFinding::NotSetUp);
+        MariaSession::local(instance, HEALTH_CHECK_TIMEOUT).and_then(|mut session| audit::content(&mut session))
+    };
+    match more {
+        Ok(mut more) => {
+            more.retain(|finding| !findings.contains(finding));
+            findings.extend(more);
+        }
+        Err(error) if server::is_alive(instance)? => findings.push(MariaFinding::CannotQuery(error.to_string())),
+        Err(_) => {}
+    }
+    Ok(findings)
+}

@@ -1,0 +1,117 @@
+//! Lets a primary find out whether its replica has every commit. MariaDB's own status is ON even without a replica, so
+//! the primary asks the replica what it has received.
+
+use crate::mariadb::error::{Error, Result};
+use crate::mariadb::finding::MariaFinding;
+use crate::mariadb::instance::{MariaInstance, RuntimeFlag};
+use crate::mariadb::observation::{ServerObservation, SyncEvidence, SyncVerdict, Upstream};
+use crate::mariadb::recovery::watermark;
+use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
+use crate::mariadb::{access, binlog};
+use crate::protocol::DriverSyncState;
+use crate::wait::Deadline;
+use std::path::Path;
+use std::time::Duration;
+
+/// How long a replica gets to catch up before it is reported as behind.
+const CATCH_UP: Duration = Duration::from_millis(100);
+
+/// A replication state, and the problems that were seen with it.
+pub type SyncReport = (DriverSyncState, Vec<MariaFinding>);
+
+/// A primary's view of its replica.
+pub struct ReplicaWatch<'a> {
+    pub instance: &'a MariaInstance,
+    pub identity: u32,
+    pub local: MariaSession,
+    pub replica: Option<MariaSession>,
+}
+
+impl ReplicaWatch<'_> {
+    /// Observes both servers until the state is clear.
+    pub fn assess(&mut self) -> Result<SyncReport> {
+        let first = ServerObservation::take(&mut self.local)?;
+        let (state, finding) = self.decide(&first)?;
+        if RuntimeFlag::InSync.is_set() {
+            // A primary that is failing must not make its replica stale.
+            self.instance.require_room()?;
+            if state != DriverSyncState::InSync {
+                self.local.execute("DO 0")?;
+            }
+        }
+        RuntimeFlag::InSync.set(state == DriverSyncState::InSync)?;
+        Ok((state, finding.into_iter().chain(first.primary_findings()).collect()))
+    }
+
+    /// Returns the replica's upstream, if it confirms commits.
+    fn ask(&mut self) -> Result<Option<Upstream>> {
+        let mut session = match self.replica.take() {
+            Some(session) => session,
+            None => {
+                let user = access::replication_user(self.identity);
+                let query =
+                    format!("SELECT host FROM information_schema.processlist WHERE user = '{user}' ORDER BY id");
+                let Some(address) = self.local.column(&query)?.pop() else { return Ok(None) };
+                let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
+                let mut session = MariaSession::by_tcp(self.instance, host, HEALTH_CHECK_TIMEOUT)?;
+                if !ServerObservation::take(&mut session)?.sends_confirmations {
+                    return Ok(None);
+                }
+                session
+            }
+        };
+        let upstream = Upstream::observe(&mut session)?;
+        self.replica = Some(session);
+        Ok(upstream.filter(|upstream| upstream.is_receiving))
+    }
+
+    fn decide(&mut self, first: &ServerObservation) -> Result<(DriverSyncState, Option<MariaFinding>)> {
+        let lost = |finding| Ok((DriverSyncState::Disconnected, finding));
+        let deadline = Deadline::new("the replica", HEALTH_CHECK_TIMEOUT);
+        let target = first.logged.sequence(self.identity);
+        let was_in_sync = RuntimeFlag::InSync.is_set();
+        let mut first_offset = None;
+        let mut now = first.clone();
+        while now.confirming_replicas == 1 {
+            let port = self.instance.port;
+            let unasked = |error: Error| Some(MariaFinding::CannotQueryPeer { port, cause: error.to_string() });
+            let (upstream, finding) = match self.ask() {
+                Ok(None) => break,
+                Ok(Some(upstream)) if upstream.defect().is_some() => return lost(upstream.defect()),
+                Ok(Some(upstream)) => (upstream, None),
+                // A replica that refuses the login is alive, and commits still wait for it.
+                Err(error @ Error::Server { .. }) if was_in_sync => (Upstream::default(), unasked(error)),
+                Err(error) => return lost(unasked(error)),
+            };
+            let received = upstream.received.sequence(self.identity);
+            let evidence = SyncEvidence {
+                is_standalone: RuntimeFlag::Standalone.is_set(),
+                is_synchronous: first.is_synchronous() && now.is_synchronous(),
+                was_in_sync,
+                has_caught_up: received >= target,
+                has_received_more: *first_offset.get_or_insert(upstream.read_up_to.1) != upstream.read_up_to.1,
+                commits_are_stuck: now.waiting_commits > 0 && now.confirmed_commits == first.confirmed_commits,
+            };
+            match evidence.verdict() {
+                SyncVerdict::InSync => {
+                    watermark::raise(received.min(target));
+                    return Ok((DriverSyncState::InSync, finding));
+                }
+                SyncVerdict::Bypassed => break,
+                SyncVerdict::Behind if evidence.has_caught_up || deadline.elapsed() >= CATCH_UP => {
+                    return Ok((DriverSyncState::Behind { bytes: self.unsent_bytes(&upstream) }, finding));
+                }
+                _ if deadline.pause().is_err() => return lost(Some(MariaFinding::Stalled)),
+                _ => now = ServerObservation::take(&mut self.local)?,
+            }
+        }
+        lost(None)
+    }
+
+    fn unsent_bytes(&self, upstream: &Upstream) -> u64 {
+        let (file, offset) = &upstream.read_up_to;
+        let logs = binlog::list(&self.instance.directory, binlog::BINARY);
+        let unsent = logs.iter().filter(|path| binlog::number(path) >= binlog::number(Path::new(file)));
+        unsent.filter_map(|path| Some(path.metadata().ok()?.len())).sum::<u64>().saturating_sub(*offset)
+    }
+}

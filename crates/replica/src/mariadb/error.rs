@@ -1,0 +1,103 @@
+//! The ways in which an action of the MariaDB driver fails.
+
+use super::finding::MariaFinding;
+use crate::error::SystemError;
+use crate::protocol::Bytes;
+use mysql_common::proto::codec::error::PacketCodecError;
+use std::path::PathBuf;
+
+/// The result of an action of the MariaDB driver.
+pub type Result<T> = std::result::Result<T, Error>;
+
+/// A failure, displayed as its cause and then its fix.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    System(#[from] SystemError),
+    #[error(transparent)]
+    Finding(#[from] MariaFinding),
+    #[error("{message} (MariaDB error {code})")]
+    Server { code: u16, message: String },
+    #[error("no connection to MariaDB: {0}")]
+    Connection(String),
+    #[error("MariaDB does not answer")]
+    Silent,
+    #[error("MariaDB gave an unexpected answer for {0}")]
+    Unexpected(String),
+    #[error("MariaDB is not installed. Run: apt-get install mariadb-server")]
+    NotInstalled,
+    #[error("mariadb-replica needs systemd, which has not booted this machine")]
+    NoSystemd,
+    #[error("MariaDB is stopped")]
+    NotRunning,
+    #[error("MariaDB did not start: {0}. See: journalctl -u mariadb")]
+    StartFailed(String),
+    #[error("the temporary MariaDB server that loads the copy has failed: {0}")]
+    TemporaryServer(String),
+    #[error("MariaDB is not started while its package is being upgraded")]
+    Upgrading,
+    #[error("MariaDB survives SIGKILL, so its disk probably hangs. Reboot this node.")]
+    Unkillable,
+    #[error("{0} has no complete copy of the database. Mount its disk, or let this node copy from the primary.")]
+    Incomplete(PathBuf),
+    #[error(
+        "MariaDB's data end at transaction {has}, but this node had {had}. Promote the peer. To continue without \
+         those commits, delete {watermark}"
+    )]
+    LostCommits { has: u64, had: u64, watermark: PathBuf },
+    #[error("MariaDB's relay log is damaged after transaction {0}. Promote the peer; this node then catches up.")]
+    RelayGap(u64),
+    #[error("MariaDB on this node is not the primary")]
+    NotPrimary,
+    #[error("MariaDB on this node is the primary. Run this on the standby.")]
+    IsPrimary,
+    #[error("MariaDB did not apply the setting {0}")]
+    NotApplied(&'static str),
+    #[error("no address of {0} is known. Add a ucast line to ha.cf, or the name to /etc/hosts.")]
+    PeerUnknown(String),
+    #[error(
+        "cannot reach MariaDB at {host}, TCP port {port}: {cause}. Open that port between the nodes, and run \
+         `systole replica setup` on {peer} first."
+    )]
+    PeerUnreachable { peer: String, host: String, port: u16, cause: Box<Error> },
+    #[error("MariaDB on {0} is not the primary. See `systole status` there.")]
+    PeerNotPrimary(String),
+    #[error("both servers have the same server_id. Run `systole replica setup` on both nodes.")]
+    SameServerId,
+    #[error("the primary cannot send the transactions that this node needs: {0}")]
+    LogUnavailable(String),
+    #[error("replication does not start: {0}")]
+    NotStreaming(String),
+    #[error("a copy of the database needs {needed} in {path}, but only {free} are free. Make room there.")]
+    NoRoom { path: PathBuf, needed: Bytes, free: Bytes },
+    #[error(
+        "cannot log in to MariaDB as root: {0}. Put the lines `[client]` and `password=...` into /root/.my.cnf, and \
+         repeat the setup. You can delete the file afterwards."
+    )]
+    NoAdministrator(SystemError),
+    #[error("HA_SECRET is empty. Run this through `systole replica setup`.")]
+    NoSecret,
+    #[error("MariaDB was not changed. Fix the errors above, and repeat the setup.")]
+    Preflight,
+    #[error("the setup failed and was undone: {0}")]
+    Undone(Box<Error>),
+    #[error("the setup failed: {cause}. Undoing it failed too: {undo}")]
+    UndoFailed { cause: Box<Error>, undo: Box<Error> },
+}
+
+impl From<mysql::Error> for Error {
+    fn from(error: mysql::Error) -> Error {
+        use std::io::ErrorKind::{TimedOut, WouldBlock};
+        let of_io = |error: &std::io::Error| match error.kind() {
+            TimedOut | WouldBlock => Error::Silent,
+            _ => Error::Connection(error.to_string()),
+        };
+        match error {
+            mysql::Error::MySqlError(error) => Error::Server { code: error.code, message: error.message },
+            mysql::Error::IoError(error) | mysql::Error::CodecError(PacketCodecError::Io(error)) => of_io(&error),
+            mysql::Error::DriverError(mysql::DriverError::ConnectTimeout) => Error::Silent,
+            mysql::Error::DriverError(mysql::DriverError::CouldNotConnect(Some((_, _, kind)))) => of_io(&kind.into()),
+            error => Error::Connection(error.to_string()),
+        }
+    }
+}

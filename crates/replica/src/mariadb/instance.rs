@@ -1,0 +1,150 @@
+//! Where the server and its data are, and what the driver remembers about them.
+
+use super::error::{Error, Result};
+use super::finding::MariaFinding;
+use super::settings::{self, ServerOptions};
+use crate::account::{Account, as_root};
+use crate::command::ExternalProgram;
+use crate::error::IoContext;
+use crate::files;
+use crate::store::{DataDirectory, DataMarker};
+use rustix::process::{Gid, Uid};
+use std::path::{Path, PathBuf};
+
+/// The directory for the facts that end with a reboot.
+pub const RUNTIME: &str = "/run/systole-mariadb";
+/// The driver's directory. It is inside the data directory, which is often a mount point and cannot be renamed.
+pub const STORE: &str = ".systole";
+/// The file in the data directory that names the GTID domain of this database.
+pub const IDENTITY: &str = "systole.identity";
+/// With less free space than this, the server is about to hang in a write.
+const FULL_BYTES: u64 = 1 << 20;
+
+/// A fact about the server process. It is an empty file, so it can be set while `/run` is full.
+#[derive(Debug, Clone, Copy)]
+pub enum RuntimeFlag {
+    Primary,
+    /// The daemon has allowed commits without the replica.
+    Standalone,
+    /// The replica had every commit at one moment, and commits have waited for it ever since.
+    InSync,
+    /// The driver itself is starting the unit.
+    MayStart,
+    /// The server had closed all tables when it was killed.
+    Flushed,
+}
+
+impl RuntimeFlag {
+    /// Returns the file that stores the flag.
+    pub fn path(self) -> PathBuf {
+        runtime_file(match self {
+            RuntimeFlag::Primary => "primary",
+            RuntimeFlag::Standalone => "standalone",
+            RuntimeFlag::InSync => "in-sync",
+            RuntimeFlag::MayStart => "may-start",
+            RuntimeFlag::Flushed => "flushed",
+        })
+    }
+
+    /// Whether the file exists.
+    pub fn is_set(self) -> bool {
+        self.path().exists()
+    }
+
+    /// Creates or removes the file. Another action may do the same concurrently.
+    pub fn set(self, value: bool) -> Result<()> {
+        let result = if value { files::touch(&self.path()) } else { files::remove(&self.path()) };
+        if self.is_set() == value { Ok(()) } else { Ok(result?) }
+    }
+
+    /// Clears the flags that describe a primary.
+    pub fn clear_role() -> Result<()> {
+        [Self::Primary, Self::Standalone, Self::InSync].into_iter().try_for_each(|flag| flag.set(false))
+    }
+}
+
+/// Returns a path in [`RUNTIME`].
+pub fn runtime_file(name: &str) -> PathBuf {
+    Path::new(RUNTIME).join(name)
+}
+
+/// Creates a missing directory for an account, in a place where only root may.
+pub fn create_owned(path: &Path, owner: Account) -> Result<()> {
+    Ok(as_root(|| {
+        files::create_directory(path)?;
+        rustix::fs::chown(path, Some(owner.uid), Some(owner.gid)).context("change the owner of", path)
+    })?)
+}
+
+fn server_account() -> Option<Account> {
+    let id = |option| ExternalProgram::privileged("id").args([option, "mysql"]).output().ok()?.parse().ok();
+    Some(Account { uid: Uid::from_raw(id("-u")?), gid: Gid::from_raw(id("-g")?) })
+}
+
+/// The server of `mariadb.service`.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct MariaInstance {
+    pub directory: PathBuf,
+    pub socket: PathBuf,
+    /// MariaDB's `extra_port`, which has its own connection slots. The nodes use only this port.
+    pub port: u16,
+}
+
+impl MariaInstance {
+    /// Locates the server and takes its account. Unless `afresh` is set, the locations are those that setup recorded,
+    /// so that a broken option file cannot prevent a failover.
+    pub fn open(afresh: bool) -> Result<MariaInstance> {
+        if !settings::is_set_up() && !Path::new("/usr/sbin/mariadbd").exists() {
+            return Err(Error::NotInstalled);
+        }
+        match Account::owning(Path::new(RUNTIME)) {
+            Some(account) => account.assume()?,
+            None => {
+                as_root(|| Ok(()))?;
+                let account = server_account().ok_or(Error::NotInstalled)?;
+                create_owned(Path::new(RUNTIME), account)?;
+                account.assume()?;
+            }
+        }
+        match settings::recorded_instance() {
+            Some(instance) if !afresh => Ok(instance),
+            _ => Ok(ServerOptions::read()?.instance()),
+        }
+    }
+
+    /// Returns the place of the markers and old copies. Its own path holds old data while they are being replaced.
+    pub fn store(&self) -> DataDirectory {
+        DataDirectory::new(&self.directory.join(STORE).join("data"))
+    }
+
+    /// Creates the driver's directory, and the data directory if that was deleted.
+    pub fn create_store(&self) -> Result<()> {
+        if Account::owning(&self.directory).is_none() {
+            create_owned(&self.directory, Account::current())?;
+        }
+        Ok(files::create_directory(&self.directory.join(STORE))?)
+    }
+
+    /// Returns the GTID domain that setup chose for this database. Fails unless the data are complete.
+    pub fn identity(&self) -> Result<u32> {
+        let is_complete = self.directory.join("mysql").is_dir() && !self.store().has(DataMarker::Incomplete);
+        let domain = files::read_text(self.directory.join(IDENTITY)).ok().and_then(|text| text.trim().parse().ok());
+        domain.filter(|_| is_complete).ok_or_else(|| Error::Incomplete(self.directory.clone()))
+    }
+
+    /// Excludes a concurrent setup, rejoin or removal.
+    pub fn lock(&self) -> Result<std::fs::File> {
+        Ok(files::lock(&runtime_file("lock"))?)
+    }
+
+    /// Reports a disk with less than `bytes` free.
+    pub fn lacks_room(&self, bytes: u64) -> Option<MariaFinding> {
+        let is_full = files::free_bytes(&self.directory).is_ok_and(|free| free < bytes);
+        is_full.then(|| MariaFinding::DiskFull(self.directory.clone()))
+    }
+
+    /// Fails if the disk is full.
+    pub fn require_room(&self) -> Result<()> {
+        self.lacks_room(FULL_BYTES).map_or(Ok(()), |finding| Err(finding.into()))
+    }
+}

@@ -1,0 +1,100 @@
+//! The driver for Debian's `mariadb.service`, with semi-synchronous replication that never times out.
+//!
+//! The configuration describes a read-only server without an upstream. A role is set by SQL, so it ends with the
+//! process. See docs/develop/mariadb.md.
+
+mod access;
+mod binlog;
+mod checks;
+mod error;
+mod events;
+mod finding;
+mod gtid;
+mod instance;
+mod observation;
+mod peer;
+mod primary;
+mod recovery;
+mod server;
+mod session;
+mod settings;
+mod setup;
+
+use crate::protocol::{self, Driver, DriverReport, DriverSyncState, VerbEnvironment};
+use checks::monitor;
+use error::{Error, Result};
+use finding::MariaFinding;
+use instance::MariaInstance;
+use recovery::rejoin;
+use std::process::ExitCode;
+
+/// Runs a script action, such as `start`. Only `setup`, `check` and `remove` work before setup.
+pub fn run(verb: &str) -> ExitCode {
+    match verb {
+        _ if settings::is_set_up() => {}
+        "setup" | "check" | "remove" => {}
+        "stop" => return ExitCode::SUCCESS,
+        "status" => return protocol::status(Ok::<_, Error>(false)),
+        _ => return protocol::fail(MariaFinding::NotSetUp),
+    }
+    match (MariaInstance::open(verb == "setup"), verb) {
+        (Ok(instance), server::BEFORE_START) => protocol::finish(server::before_start(&instance)),
+        (Ok(instance), primary::FINISH_JOB) => protocol::finish(primary::finish_promotion(&instance)),
+        (Ok(instance), _) => protocol::dispatch(&instance, verb),
+        (Err(error), "status") => protocol::status(Err(error)),
+        (Err(error), "check") => {
+            protocol::print(error);
+            ExitCode::SUCCESS
+        }
+        (Err(error), _) => protocol::fail(error),
+    }
+}
+
+impl Driver for MariaInstance {
+    type Error = Error;
+    type Finding = MariaFinding;
+
+    fn start(&self) -> Result<()> {
+        primary::start(self)
+    }
+
+    fn stop(&self) -> Result<()> {
+        primary::stop(self)
+    }
+
+    fn is_primary(&self) -> Result<bool> {
+        monitor::is_primary(self)
+    }
+
+    fn fit(&self, request: &VerbEnvironment, report: &mut DriverReport<MariaFinding>) -> Result<DriverSyncState> {
+        monitor::fit(self, request, report)
+    }
+
+    fn alone(&self) -> Result<()> {
+        primary::alone(self)
+    }
+
+    fn both(&self) -> Result<()> {
+        primary::both(self)
+    }
+
+    fn rejoin(&self, request: &VerbEnvironment) -> Result<()> {
+        rejoin::rejoin(self, request)
+    }
+
+    fn rebuild(&self) -> Result<()> {
+        rejoin::request_rebuild(self)
+    }
+
+    fn setup(&self, request: &VerbEnvironment) -> Result<()> {
+        setup::setup(self, request)
+    }
+
+    fn remove(&self, request: &VerbEnvironment) -> Result<()> {
+        setup::remove(self, request)
+    }
+
+    fn check(&self, _: &VerbEnvironment) -> Result<Vec<MariaFinding>> {
+        monitor::check(self)
+    }
+}

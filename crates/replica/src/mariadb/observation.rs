@@ -1,0 +1,188 @@
+//! What a server reports about replication, and the pure decisions that follow from it.
+//!
+//! Nothing here uses `SHOW MASTER STATUS` or `SHOW BINARY LOGS`, which hang while commits wait.
+
+use super::error::Result;
+use super::finding::MariaFinding;
+use super::gtid::GtidState;
+use super::session::{MariaSession, SqlRow};
+use super::settings::{DURABLE, RequiredSetting, SEMI_SYNC, STANDBY, WAITING};
+
+/// A replica that applies commits this late would delay a switchover.
+const LAG_SECONDS: u64 = 10;
+const FILTERS: &str = "Replicate_Do_DB Replicate_Ignore_DB Replicate_Do_Table Replicate_Ignore_Table \
+    Replicate_Wild_Do_Table Replicate_Wild_Ignore_Table Replicate_Rewrite_DB Replicate_Ignore_Server_Ids \
+    Replicate_Do_Domain_Ids Replicate_Ignore_Domain_Ids SQL_Delay";
+
+/// The state of the thread that applies the relay log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Applier {
+    #[default]
+    Running,
+    Stopped,
+    Broken(String),
+}
+
+/// A replica's connection to its primary, from `SHOW SLAVE STATUS`.
+#[derive(Debug, Clone, Default)]
+pub struct Upstream {
+    pub host: String,
+    pub is_receiving: bool,
+    pub receiver_error: (u16, String),
+    /// The last complete transactions in the relay log.
+    pub received: GtidState,
+    /// The file and offset in the primary's binary log.
+    pub read_up_to: (String, u64),
+    pub applier: Applier,
+    pub lag_seconds: u64,
+    /// The name of a setting that skips or delays transactions.
+    pub filter: Option<&'static str>,
+}
+
+impl Upstream {
+    /// Returns `None` if replication is not configured.
+    pub fn observe(session: &mut MariaSession) -> Result<Option<Upstream>> {
+        let Some(row) = session.rows("SHOW SLAVE STATUS")?.pop() else { return Ok(None) };
+        Ok(Some(Upstream {
+            host: row.get("Master_Host")?,
+            is_receiving: row.text("Slave_IO_Running") == "Yes" && !row.text("Master_Log_File").is_empty(),
+            receiver_error: (row.get("Last_IO_Errno")?, row.get("Last_IO_Error")?),
+            received: row.get("Gtid_IO_Pos")?,
+            read_up_to: (row.get("Master_Log_File")?, row.get("Read_Master_Log_Pos")?),
+            applier: match (row.text("Slave_SQL_Running"), row.text("Last_SQL_Errno")) {
+                ("Yes", _) => Applier::Running,
+                (_, "0") => Applier::Stopped,
+                _ => Applier::Broken(row.get("Last_SQL_Error")?),
+            },
+            lag_seconds: row.get("Seconds_Behind_Master").unwrap_or(0),
+            filter: FILTERS.split(' ').find(|name| !matches!(row.text(name), "" | "0")),
+        }))
+    }
+
+    /// Returns why a promotion might lack commits, although the replica goes on confirming them.
+    pub fn defect(&self) -> Option<MariaFinding> {
+        match &self.applier {
+            Applier::Broken(error) => Some(MariaFinding::ApplierBroken(error.clone())),
+            _ => self.filter.map(|name| MariaFinding::Filtered(name.to_owned())),
+        }
+    }
+}
+
+/// The settings, history and semi-synchronous state of a server.
+#[derive(Debug, Clone, Default)]
+pub struct ServerObservation {
+    pub variables: SqlRow,
+    /// The transactions in the binary log.
+    pub logged: GtidState,
+    /// The last transactions that came by replication.
+    pub replicated: GtidState,
+    pub commits_wait: bool,
+    pub sends_confirmations: bool,
+    pub confirming_replicas: u64,
+    pub waiting_commits: u64,
+    pub confirmed_commits: u64,
+}
+
+impl ServerObservation {
+    /// Reads the status before the history, so that every commit that did not wait is part of the history.
+    pub fn take(session: &mut MariaSession) -> Result<ServerObservation> {
+        let rows = session.rows("SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync%'")?;
+        let status =
+            SqlRow(rows.iter().map(|row| (row.text("Variable_name").into(), row.text("Value").into())).collect());
+        let names = WAITING.iter().chain(&DURABLE).chain(&STANDBY).map(|(name, _)| *name);
+        let variables = session.variables(names.chain(["gtid_binlog_state", "gtid_slave_pos", "server_id"]))?;
+        Ok(ServerObservation {
+            logged: variables.get("gtid_binlog_state")?,
+            replicated: variables.get("gtid_slave_pos")?,
+            commits_wait: status.text("Rpl_semi_sync_master_status") == "ON",
+            sends_confirmations: status.text("Rpl_semi_sync_slave_status") == "ON",
+            confirming_replicas: status.get("Rpl_semi_sync_master_clients")?,
+            waiting_commits: status.get("Rpl_semi_sync_master_wait_sessions")?,
+            confirmed_commits: status.get("Rpl_semi_sync_master_yes_tx")?,
+            variables,
+        })
+    }
+
+    fn deviations(&self, wanted: &[RequiredSetting]) -> Vec<MariaFinding> {
+        let finding = |&(name, wanted): &RequiredSetting| {
+            let actual = self.variables.text(name).to_owned();
+            (actual != wanted).then(|| MariaFinding::Setting { name: name.into(), actual, wanted: wanted.into() })
+        };
+        wanted.iter().filter_map(finding).collect()
+    }
+
+    /// Whether every commit waits for a replica, however long that takes.
+    pub fn is_synchronous(&self) -> bool {
+        self.commits_wait && self.variables.text(SEMI_SYNC) == "1" && self.deviations(&WAITING).is_empty()
+    }
+
+    /// Returns the problems of a primary.
+    pub fn primary_findings(&self) -> Vec<MariaFinding> {
+        let mut findings = self.deviations(&[&WAITING[..], &DURABLE, &[("read_only", "0")]].concat());
+        findings.extend((self.confirming_replicas > 1).then_some(MariaFinding::ForeignReplica));
+        findings
+    }
+
+    /// Whether a replica receives and confirms commits that a promotion would apply.
+    pub fn replicates(&self, upstream: &Upstream) -> bool {
+        self.sends_confirmations && upstream.is_receiving && upstream.defect().is_none()
+    }
+
+    /// Returns the problems of a replica.
+    pub fn replica_findings(&self, identity: u32, upstream: Option<&Upstream>) -> Vec<MariaFinding> {
+        let mut findings = self.deviations(&[&DURABLE[..], &STANDBY].concat());
+        let Some(upstream) = upstream else { return findings };
+        findings.extend(upstream.defect());
+        if upstream.is_receiving && upstream.applier == Applier::Stopped {
+            findings.push(MariaFinding::ApplierStopped);
+        }
+        if upstream.lag_seconds >= LAG_SECONDS && !self.logged.continues(&upstream.received) {
+            findings.push(MariaFinding::ApplierLags(upstream.lag_seconds));
+        }
+        let own = self.variables.get("server_id").ok();
+        let mut written_here = self.logged.ends().filter(|gtid| gtid.domain != identity && Some(gtid.server) == own);
+        if written_here.any(|gtid| !self.replicated.contains(gtid)) {
+            findings.push(MariaFinding::ErrantWrites);
+        }
+        findings
+    }
+}
+
+/// What a primary has seen of its replica since it began to look.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct SyncEvidence {
+    pub is_standalone: bool,
+    pub is_synchronous: bool,
+    /// The replica had every commit at an earlier look, and commits have waited ever since.
+    pub was_in_sync: bool,
+    /// The replica has received all that the primary had at the beginning.
+    pub has_caught_up: bool,
+    pub has_received_more: bool,
+    /// Commits wait, and none has been confirmed.
+    pub commits_are_stuck: bool,
+}
+
+/// The primary's conclusion about a connected replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SyncVerdict {
+    InSync,
+    Behind,
+    /// Someone else has let commits bypass the replica.
+    Bypassed,
+    /// Nothing has moved yet. If that lasts, the replica counts as lost.
+    Undecided,
+}
+
+impl SyncEvidence {
+    /// A replica that stands still is never merely behind, or the daemon would make commits wait for it.
+    pub fn verdict(self) -> SyncVerdict {
+        let has_all = self.has_caught_up || self.was_in_sync;
+        match (self.is_standalone, self.is_synchronous) {
+            (false, false) => SyncVerdict::Bypassed,
+            (false, true) if has_all && (self.has_received_more || !self.commits_are_stuck) => SyncVerdict::InSync,
+            (true, _) if self.has_caught_up => SyncVerdict::Behind,
+            _ if self.has_received_more => SyncVerdict::Behind,
+            _ => SyncVerdict::Undecided,
+        }
+    }
+}

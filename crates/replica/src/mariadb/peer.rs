@@ -1,0 +1,77 @@
+//! Finds the peer's server, and compares it with the local one.
+
+use super::access;
+use super::error::{Error, Result};
+use super::instance::MariaInstance;
+use super::session::{MariaSession, QUERY_TIMEOUT, literal};
+use super::settings;
+use crate::protocol::VerbEnvironment;
+use std::time::Duration;
+
+/// An open connection to the other node's server.
+#[derive(Debug)]
+pub struct MariaPeer {
+    pub host: String,
+    pub session: MariaSession,
+    /// The GTID domain in which it writes. That is 0 unless it is the primary.
+    pub identity: u32,
+}
+
+impl MariaPeer {
+    /// Connects to one address.
+    pub fn at(instance: &MariaInstance, host: &str, timeout: Duration) -> Result<MariaPeer> {
+        let mut session = MariaSession::by_tcp(instance, host, timeout)?;
+        Ok(MariaPeer { host: host.to_owned(), identity: session.value("@@global.gtid_domain_id")?, session })
+    }
+
+    /// Connects to the peer, which must be the primary.
+    pub fn primary(instance: &MariaInstance, request: &VerbEnvironment) -> Result<MariaPeer> {
+        let name = || request.peer.clone();
+        let mut failure = None;
+        for host in request.remote_hosts() {
+            let error = match MariaPeer::at(instance, host, QUERY_TIMEOUT) {
+                Ok(mut peer) => match peer.session.value::<u32>("@@global.server_id")? {
+                    // An address behind NAT can lead back to this node.
+                    id if id == settings::server_id(&request.node) => Error::SameServerId,
+                    _ if peer.identity == 0 => return Err(Error::PeerNotPrimary(name())),
+                    _ => return Ok(peer),
+                },
+                Err(error) => error,
+            };
+            // An error from the server explains more than one from the network.
+            if failure.is_none() || matches!(error, Error::Server { .. }) {
+                failure = Some((host.clone(), Box::new(error)));
+            }
+        }
+        Err(match failure {
+            Some((host, cause)) => Error::PeerUnreachable { peer: name(), host, port: instance.port, cause },
+            None => Error::PeerUnknown(name()),
+        })
+    }
+
+    /// Makes this the upstream of a stopped replica, from the end of the replica's binary log.
+    pub fn become_upstream(&self, instance: &MariaInstance, replica: &mut MariaSession) -> Result<()> {
+        replica.copy_variable("gtid_binlog_pos", "gtid_slave_pos")?;
+        replica.execute(&format!(
+            "CHANGE MASTER TO MASTER_HOST = {}, MASTER_PORT = {}, MASTER_USER = '{}', MASTER_PASSWORD = {},
+                 MASTER_USE_GTID = slave_pos, MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1, MASTER_DELAY = 0",
+            literal(&self.host),
+            instance.port,
+            access::replication_user(self.identity),
+            literal(&access::password()?),
+        ))
+    }
+
+    /// Whether the replica's accounts certainly differ. They are in Aria tables, where a crash can undo a change that
+    /// is in the binary log.
+    pub fn has_other_accounts(&mut self, replica: &mut MariaSession) -> Result<bool> {
+        let theirs = access::fingerprint(&mut self.session)?;
+        if access::fingerprint(replica)? == theirs {
+            return Ok(false);
+        }
+        let position = literal(&self.session.value::<String>("@@gtid_binlog_pos")?);
+        Ok(replica.value::<i8>(&format!("MASTER_GTID_WAIT({position}, 1)"))? == 0
+            && access::fingerprint(replica)? != theirs
+            && access::fingerprint(&mut self.session)? == theirs)
+    }
+}

@@ -1,0 +1,126 @@
+//! The script actions for the primary: `start` (promote), `stop` (demote), `alone` and `both`.
+
+use super::checks::audit;
+use super::error::{Error, Result};
+use super::events;
+use super::instance::{MariaInstance, RuntimeFlag};
+use super::observation::ServerObservation;
+use super::recovery::{relay, watermark};
+use super::server::{self, CrashRecovery};
+use super::session::{HEALTH_CHECK_TIMEOUT, MariaSession, QUERY_TIMEOUT};
+use super::settings::{DURABLE, SEMI_SYNC, WAITING};
+use crate::store::DataMarker;
+use crate::{command, files, wait};
+use std::time::Duration;
+
+/// The name of the driver action that finishes a promotion in the background.
+pub const FINISH_JOB: &str = "finish-promotion";
+/// How long `stop` waits for running writes. They never end if the replica is gone.
+const STOP_GRACE: Duration = Duration::from_secs(1);
+
+/// Logs in to the local server. Starts it if necessary, and replaces one that hangs.
+pub fn running_session(instance: &MariaInstance) -> Result<MariaSession> {
+    match MariaSession::local(instance, HEALTH_CHECK_TIMEOUT) {
+        Ok(_) => {}
+        Err(error) => {
+            // A server in crash recovery is silent too, but its unit is not active yet.
+            if matches!(error, Error::Silent) && server::unit()?.systemctl("is-active").output().is_ok() {
+                server::kill(instance)?;
+            }
+            server::ensure_running(instance, CrashRecovery::Commit)?;
+        }
+    }
+    MariaSession::local(instance, QUERY_TIMEOUT)
+}
+
+/// Makes this server the primary, with every commit that it has confirmed as a replica.
+pub fn start(instance: &MariaInstance) -> Result<()> {
+    let identity = instance.identity()?;
+    instance.require_room()?;
+    let store = instance.store();
+    let mut session = running_session(instance)?;
+    files::remove(&server::truncation_file())?;
+    if store.has(DataMarker::Replica) {
+        relay::drain(instance, &mut session)?;
+    }
+    let observation = ServerObservation::take(&mut session)?;
+    watermark::verify(observation.logged.sequence(identity))?;
+    store.set(DataMarker::Unconfirmed)?;
+    store.clear(&[DataMarker::Origin, DataMarker::Replica, DataMarker::RebuildRequested, DataMarker::Suspect])?;
+    session.execute(&format!("SET GLOBAL gtid_domain_id = {identity}"))?;
+    if observation.variables.text("read_only") != "0" && !observation.commits_wait {
+        // A session keeps the GTID domain with which it began.
+        session.disconnect_clients()?;
+    }
+    session.apply(&DURABLE)?;
+    make_commits_wait(&mut session)?;
+    session.apply(&[("read_only", "0")])?;
+    RuntimeFlag::Primary.set(true)?;
+    audit::forget();
+    Ok(command::in_background(&["mariadb", FINISH_JOB])?)
+}
+
+/// Does what clients need not wait for. The receiver takes a second to end if the old primary is silent.
+pub fn finish_promotion(instance: &MariaInstance) -> Result<()> {
+    let mut session = primary_session(instance)?;
+    let resumed = events::resume(instance, &mut session);
+    relay::discard(instance, &mut session).and(resumed)
+}
+
+/// Kills a server that may be the primary. Any gentler end would report success to the commits that wait.
+pub fn stop(instance: &MariaInstance) -> Result<()> {
+    if !RuntimeFlag::Primary.is_set() && !instance.store().has(DataMarker::Unconfirmed) {
+        return Ok(());
+    }
+    let target = instance.clone();
+    // Unlike read_only, this lock stops administrators too. It is granted only when no commit waits.
+    let lock = wait::bounded(STOP_GRACE, move || -> Result<MariaSession> {
+        let mut session = MariaSession::local(&target, STOP_GRACE)?;
+        session.execute("FLUSH TABLES WITH READ LOCK")?;
+        Ok(session)
+    });
+    server::kill(instance)?;
+    RuntimeFlag::clear_role()?;
+    audit::forget();
+    if let Some(Ok(_)) = lock {
+        RuntimeFlag::Flushed.set(true)?;
+        // A broken disk must not fail the stop. The marker then only keeps the unit from starting by itself.
+        let _ = instance.store().clear(&[DataMarker::Unconfirmed]);
+    }
+    Ok(())
+}
+
+fn primary_session(instance: &MariaInstance) -> Result<MariaSession> {
+    let session = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
+    if RuntimeFlag::Primary.is_set() { Ok(session) } else { Err(Error::NotPrimary) }
+}
+
+/// Lets commits complete without the replica, including those that wait.
+pub fn alone(instance: &MariaInstance) -> Result<()> {
+    let mut session = primary_session(instance)?;
+    RuntimeFlag::Standalone.set(true)?;
+    RuntimeFlag::InSync.set(false)?;
+    session.apply(&[(SEMI_SYNC, "0")])
+}
+
+/// Makes commits wait for the replica.
+pub fn both(instance: &MariaInstance) -> Result<()> {
+    make_commits_wait(&mut primary_session(instance)?)
+}
+
+fn make_commits_wait(session: &mut MariaSession) -> Result<()> {
+    if !ServerObservation::take(session)?.is_synchronous() {
+        RuntimeFlag::InSync.set(false)?;
+        session.apply(&WAITING)?;
+        session.apply(&[(SEMI_SYNC, "1")])?;
+        if !ServerObservation::take(session)?.commits_wait {
+            // After a timeout the switch is on but has no effect, and no commit waits.
+            session.apply(&[(SEMI_SYNC, "0")])?;
+            session.apply(&[(SEMI_SYNC, "1")])?;
+        }
+        if !ServerObservation::take(session)?.is_synchronous() {
+            return Err(Error::NotApplied(SEMI_SYNC));
+        }
+    }
+    RuntimeFlag::Standalone.set(false)
+}

@@ -1,0 +1,181 @@
+//! Replaces the local data by a dump of the primary, which stays writable.
+//!
+//! A temporary server loads the dump into a staging directory. The old data stay until that is complete, if there is
+//! room for both.
+
+use crate::command::ExternalProgram;
+use crate::error::IoContext;
+use crate::files;
+use crate::mariadb::access::PASSWORD_FILE;
+use crate::mariadb::checks::{audit, version::ServerVersion};
+use crate::mariadb::error::{Error, Result};
+use crate::mariadb::instance::{IDENTITY, MariaInstance, STORE, runtime_file};
+use crate::mariadb::observation::Upstream;
+use crate::mariadb::peer::MariaPeer;
+use crate::mariadb::server::{self, SLOW_STEP};
+use crate::mariadb::session::{self, MariaSession, QUERY_TIMEOUT, literal};
+use crate::plan::OldData;
+use crate::protocol::{self, Bytes, StepProgress};
+use crate::store::DataMarker;
+use crate::wait::Deadline;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Room for the system tables and temporary files of a new server.
+const RESERVE: u64 = 64 << 20;
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
+const STEP: &str = "copying the database";
+const DUMP_OPTIONS: &str = "--all-databases --single-transaction --master-data=1 --gtid --routines --events --hex-blob \
+    --max-allowed-packet=1G --default-character-set=utf8mb4 --ignore-table=mysql.gtid_slave_pos";
+/// The temporary server is unreachable, confirms no commit, and syncs only when it ends.
+const SERVER_OPTIONS: &str = "--skip-networking --extra-port=0 --event-scheduler=0 --rpl-semi-sync-slave-enabled=0 \
+    --innodb-flush-log-at-trx-commit=0 --sync-binlog=0 --sync-relay-log=0 --debug-no-sync --max-allowed-packet=1G \
+    --max-statement-time=0 --slave-exec-mode=IDEMPOTENT --enforce-storage-engine= --innodb-strict-mode=0";
+
+fn staging(instance: &MariaInstance) -> PathBuf {
+    instance.store().sibling("new")
+}
+
+/// Removes what an interrupted rebuild has left.
+pub fn remove_staging(instance: &MariaInstance) -> Result<()> {
+    server::kill_in(&staging(instance))?;
+    Ok(files::remove(&staging(instance))?)
+}
+
+/// Copies the primary's data and puts them in place. Returns where the old data are kept.
+pub fn rebuild(instance: &MariaInstance, peer: &mut MariaPeer, fate: OldData) -> Result<Option<PathBuf>> {
+    let version = ServerVersion::installed()?;
+    if let Some(finding) = version.compare(&peer.session.value("@@version")?) {
+        return Err(finding.into());
+    }
+    protocol::step(STEP);
+    remove_staging(instance)?;
+    let must_delete_first = check_room(instance, peer, fate)?;
+    // There may be no memory for two servers.
+    server::shut_down(instance, if fate == OldData::Replace { SLOW_STEP } else { QUERY_TIMEOUT })?;
+    if must_delete_first {
+        retire(instance, fate)?;
+    }
+    if let Err(error) = load(instance, peer, &version) {
+        return remove_staging(instance).and(Err(error));
+    }
+    // Someone may have started the unit meanwhile.
+    server::shut_down(instance, QUERY_TIMEOUT)?;
+    let aside = retire(instance, fate)?;
+    move_data(&staging(instance), &instance.directory)?;
+    files::write(&instance.directory.join(IDENTITY), peer.identity.to_string(), 0o644)?;
+    let store = instance.store();
+    store.clear(&[DataMarker::Origin, DataMarker::Unconfirmed, DataMarker::Suspect, DataMarker::RebuildRequested])?;
+    store.set(DataMarker::Replica)?;
+    store.clear(&[DataMarker::Incomplete])?;
+    remove_staging(instance).map(|()| aside)
+}
+
+/// Returns whether the copy fits only after the old data are deleted.
+fn check_room(instance: &MariaInstance, peer: &mut MariaPeer, fate: OldData) -> Result<bool> {
+    let size = "SUM(data_length + index_length) + @@innodb_log_file_size FROM information_schema.tables";
+    let needed = peer.session.value::<u64>(size)?.saturating_add(RESERVE);
+    let free = files::free_bytes(&instance.directory)?;
+    if free >= needed {
+        return Ok(false);
+    }
+    let usage = ExternalProgram::unprivileged("du").args(["-sD", "-B1", "--exclude", STORE, "--exclude=lost+found"]);
+    let used = usage.arg(&instance.directory).output()?.split('\t').next().and_then(|bytes| bytes.parse().ok());
+    if fate == OldData::Discard && used >= Some(needed - free) {
+        return Ok(true);
+    }
+    Err(Error::NoRoom { path: instance.directory.clone(), needed: Bytes(needed), free: Bytes(free) })
+}
+
+/// Moves the server's files. Those of the file system, the package and TLS stay.
+fn move_data(from: &Path, to: &Path) -> Result<()> {
+    for path in files::list(from) {
+        let name = files::name(&path);
+        if !(name.starts_with('.') || name == "lost+found" || name.ends_with(".flag") || name.ends_with(".pem")) {
+            files::remove(&to.join(&name))?;
+            files::rename(&path, &to.join(name))?;
+        }
+    }
+    Ok(())
+}
+
+fn retire(instance: &MariaInstance, fate: OldData) -> Result<Option<PathBuf>> {
+    let store = instance.store();
+    store.set(DataMarker::Incomplete)?;
+    files::create_directory(store.path())?;
+    move_data(&instance.directory, store.path())?;
+    Ok(store.retire(store.fate(fate), || Ok(()))?)
+}
+
+fn load(instance: &MariaInstance, peer: &mut MariaPeer, version: &ServerVersion) -> Result<()> {
+    let directory = staging(instance);
+    let (socket, log) = (runtime_file("staging.sock"), directory.join(".log.err"));
+    let paths =
+        [("datadir", &directory), ("socket", &socket), ("log-error", &log), ("pid-file", &directory.join(".pid"))];
+    let paths = paths.map(|(name, path)| format!("--{name}={}", path.display()));
+    let failure = || {
+        let cause = server::first_error(&files::read_text(&log).unwrap_or_default());
+        Error::TemporaryServer(cause.unwrap_or_else(|| "it has logged no error".to_owned()))
+    };
+    files::create_directory(&directory)?;
+    let options = ["--skip-test-db", "--auth-root-socket-user=mysql", "--force", "--skip-log-bin", "--debug-no-sync"];
+    let install = ExternalProgram::unprivileged("mariadb-install-db").args(&paths).args(options);
+    install.timeout(STALL_TIMEOUT).output().map_err(|_| failure())?;
+    let mut server = ExternalProgram::unprivileged("mariadbd").args(&paths).args(SERVER_OPTIONS.split(' ')).spawn()?;
+    let deadline = Deadline::new("a temporary MariaDB server", STALL_TIMEOUT);
+    let mut session = loop {
+        match MariaSession::by_socket(&socket, STALL_TIMEOUT) {
+            Ok(session) => break session,
+            Err(_) if matches!(server.try_wait(), Ok(None)) => deadline.pause()?,
+            Err(_) => return Err(failure()),
+        }
+    };
+    if let Some(finding) = audit::differences(&mut session, &mut peer.session, &["lower_case_table_names"])?.pop() {
+        return Err(finding.into());
+    }
+    let dump = ExternalProgram::unprivileged("mariadb-dump")
+        .args([
+            format!("--defaults-file={PASSWORD_FILE}"),
+            format!("--host={}", peer.host),
+            format!("--port={}", instance.port),
+        ])
+        .args(DUMP_OPTIONS.split(' ').chain(version.dumps_history().then_some("--dump-history")));
+    let client = session::client(&socket).arg("--init-command=SET sql_log_bin = 0").timeout(STALL_TIMEOUT);
+    let mut progress = StepProgress::new(STEP);
+    dump.pipe_into(client, |bytes| progress.update(&format!("{} so far", Bytes(bytes))))?;
+    session.execute("RESET MASTER")?;
+    session.copy_variable("gtid_slave_pos", "gtid_binlog_state")?;
+    // A firewall may have dropped the idle connection.
+    peer.session = MariaSession::by_tcp(instance, &peer.host, QUERY_TIMEOUT)?;
+    if !audit::unprotected_tables(&mut peer.session)?.is_empty() {
+        reconcile(instance, peer, &mut session)?;
+    }
+    session.execute("SHUTDOWN")?;
+    let deadline = Deadline::new("the temporary MariaDB server to end", SLOW_STEP);
+    loop {
+        match server.try_wait().context("wait for", "mariadbd")? {
+            None => deadline.pause()?,
+            Some(status) if status.success() => break,
+            Some(_) => return Err(failure()),
+        }
+    }
+    Ok(rustix::fs::syncfs(std::fs::File::open(&directory).context("open", &directory)?).context("sync", &directory)?)
+}
+
+/// Tables that are not InnoDB are dumped later than the snapshot. This applies the transactions of that interval,
+/// tolerating those that the tables already have.
+fn reconcile(instance: &MariaInstance, peer: &mut MariaPeer, session: &mut MariaSession) -> Result<()> {
+    let end = literal(&peer.session.value::<String>("@@gtid_binlog_pos")?);
+    session.execute("FLUSH LOCAL PRIVILEGES")?;
+    peer.become_upstream(instance, session)?;
+    session.execute("START SLAVE")?;
+    let mut deadline = Deadline::new("the copy to catch up", STALL_TIMEOUT);
+    while session.value::<i8>(&format!("MASTER_GTID_WAIT({end}, 1)"))? != 0 {
+        if let Some(finding) = Upstream::observe(session)?.and_then(|upstream| upstream.defect()) {
+            return Err(finding.into());
+        }
+        deadline.extend_on(&session.value::<String>("@@gtid_slave_pos")?);
+        deadline.pause()?;
+    }
+    session.execute("STOP SLAVE")
+}

@@ -1,0 +1,30 @@
+//! The last transaction that both nodes were seen to have. It exposes restored data and deleted logs until a reboot,
+//! after which the daemon compares the nodes.
+
+use crate::files;
+use crate::mariadb::error::{Error, Result};
+use crate::mariadb::instance::runtime_file;
+
+const FILE: &str = "watermark";
+
+fn read() -> u64 {
+    files::read_text(runtime_file(FILE)).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
+}
+
+/// Records a sequence number. If `/run` is full, the older one stays valid.
+pub fn raise(sequence: u64) {
+    if sequence > read() {
+        let _ = files::write(&runtime_file(FILE), sequence.to_string(), 0o600);
+    }
+}
+
+/// Fails if data that end at `has` lack a recorded transaction.
+pub fn verify(has: u64) -> Result<()> {
+    let had = read();
+    if has >= had { Ok(()) } else { Err(Error::LostCommits { has, had, watermark: runtime_file(FILE) }) }
+}
+
+/// Forgets the record.
+pub fn clear() -> Result<()> {
+    Ok(files::remove(&runtime_file(FILE))?)
+}

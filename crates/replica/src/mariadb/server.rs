@@ -1,0 +1,172 @@
+//! Starts and ends the server's process.
+
+use super::binlog::{self, LogScan};
+use super::error::{Error, Result};
+use super::finding::MariaFinding;
+use super::instance::{MariaInstance, RuntimeFlag, runtime_file};
+use super::settings::{self, ServerOptions};
+use crate::account::as_root;
+use crate::command::ExternalProgram;
+use crate::error::IoContext;
+use crate::store::DataMarker;
+use crate::unit::{self, DatabaseUnit};
+use crate::{files, wait};
+use rustix::process::{Pid, Signal, kill_process};
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The name of the driver action that the unit runs before each start.
+pub const BEFORE_START: &str = "before-start";
+/// The time allowed for crash recovery or a clean shutdown. The unit's own timeout ends one that stalls.
+pub const SLOW_STEP: Duration = Duration::from_secs(3600);
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What crash recovery does with transactions that are in the binary log, but not committed in InnoDB.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CrashRecovery {
+    Commit,
+    /// Confirmed commits can be among them, so this is safe only when the peer is the primary.
+    Truncate,
+}
+
+/// Returns the option file that selects [`CrashRecovery::Truncate`].
+pub fn truncation_file() -> PathBuf {
+    runtime_file("truncate.cnf")
+}
+
+/// Returns `mariadb.service`.
+pub fn unit() -> Result<DatabaseUnit> {
+    DatabaseUnit::named("mariadb.service".to_owned()).ok_or(Error::NoSystemd)
+}
+
+/// Makes systemd read a changed drop-in.
+pub fn reload_unit() -> Result<()> {
+    Ok(ExternalProgram::privileged("systemctl").arg("daemon-reload").output().map(drop)?)
+}
+
+fn find(matches: impl Fn(&Path) -> bool) -> Result<Vec<PathBuf>> {
+    let namespace = |process: &Path| process.join("ns/pid").read_link().ok();
+    let is_server = |process: &PathBuf| {
+        files::read_text(process.join("comm")).is_ok_and(|name| matches!(name.trim(), "mariadbd" | "mysqld"))
+            && namespace(process) == namespace(Path::new("/proc/self"))
+            && matches(process)
+    };
+    // The server has a capability, so its own account may not inspect it.
+    Ok(as_root(|| Ok(files::list("/proc").into_iter().filter(is_server).collect()))?)
+}
+
+fn works_in(process: &Path, directory: &Path) -> bool {
+    process.join("cwd").read_link().is_ok_and(|cwd| directory.canonicalize().is_ok_and(|path| path == cwd))
+}
+
+/// Finds the server even if its directory was moved, or if it was started outside its unit.
+fn processes(instance: &MariaInstance) -> Result<Vec<PathBuf>> {
+    find(|process| {
+        works_in(process, &instance.directory)
+            || files::read_text(process.join("cgroup")).is_ok_and(|groups| groups.contains("/mariadb.service\n"))
+    })
+}
+
+/// Whether the server's process exists.
+pub fn is_alive(instance: &MariaInstance) -> Result<bool> {
+    Ok(!processes(instance)?.is_empty())
+}
+
+fn kill_all(processes: &[PathBuf]) -> Result<()> {
+    for pid in processes.iter().filter_map(|process| Pid::from_raw(files::name(process).parse().ok()?)) {
+        let _ = kill_process(pid, Signal::KILL);
+    }
+    // A zombie has one thread and no working directory.
+    let is_gone = |process: &PathBuf| files::list(process.join("task")).len() <= 1 && !process.join("cwd").exists();
+    let ended = as_root(|| Ok(wait::within(KILL_TIMEOUT, || processes.iter().all(is_gone))))?;
+    if ended { Ok(()) } else { Err(Error::Unkillable) }
+}
+
+/// Sends SIGKILL to the server, and waits until it is gone.
+pub fn kill(instance: &MariaInstance) -> Result<()> {
+    kill_all(&processes(instance)?)
+}
+
+/// Kills a temporary server.
+pub fn kill_in(directory: &Path) -> Result<()> {
+    kill_all(&find(|process| works_in(process, directory))?)
+}
+
+/// Stops the unit, and kills the server if that takes longer than `grace`.
+pub fn shut_down(instance: &MariaInstance, grace: Duration) -> Result<()> {
+    let stopped = unit()?.systemctl("stop").timeout(grace).output();
+    kill(instance)?;
+    if stopped.is_err() {
+        unit()?.systemctl("stop").output()?;
+    }
+    Ok(())
+}
+
+/// Starts the unit unless it runs, and waits until the server accepts connections.
+pub fn ensure_running(instance: &MariaInstance, recovery: CrashRecovery) -> Result<()> {
+    if unit::is_being_upgraded("mariadb-server") {
+        return Err(Error::Upgrading);
+    }
+    let fatal = MariaFinding::Overridden("init_rpl_role".to_owned());
+    if settings::is_set_up() && ServerOptions::read()?.overriding().contains(&fatal) {
+        return Err(fatal.into());
+    }
+    let unit = unit()?;
+    if !is_alive(instance)? {
+        // systemd may not have noticed yet that the process is gone.
+        unit.systemctl("stop").output()?;
+    }
+    unit.reset();
+    match recovery {
+        CrashRecovery::Commit => files::remove(&truncation_file())?,
+        CrashRecovery::Truncate => files::write(&truncation_file(), "[mariadbd]\ninit_rpl_role=SLAVE\n", 0o644)?,
+    }
+    RuntimeFlag::MayStart.set(true)?;
+    let started = unit.systemctl("start").timeout(SLOW_STEP).output();
+    RuntimeFlag::MayStart.set(false)?;
+    files::remove(&truncation_file())?;
+    started.map(drop).map_err(|error| Error::StartFailed(logged_error(&unit).unwrap_or(error.to_string())))
+}
+
+fn logged_error(unit: &DatabaseUnit) -> Option<String> {
+    let id = unit.systemctl("show").args(["--value", "--property=InvocationID"]).output().ok()?;
+    let journal =
+        ExternalProgram::privileged("journalctl").args(["-o", "cat", &format!("_SYSTEMD_INVOCATION_ID={id}")]);
+    first_error(&journal.output().ok()?)
+}
+
+/// Returns the first error in the server's log.
+pub fn first_error(log: &str) -> Option<String> {
+    log.lines().find_map(|line| Some(line.split_once("[ERROR] ")?.1.to_owned()))
+}
+
+/// Prepares the files for a start, whoever has requested it.
+pub fn before_start(instance: &MariaInstance) -> Result<()> {
+    if is_alive(instance)? {
+        return Ok(());
+    }
+    if !RuntimeFlag::MayStart.is_set() {
+        files::remove(&truncation_file())?;
+    }
+    RuntimeFlag::MayStart.set(false)?;
+    RuntimeFlag::clear_role()?;
+    // These files are not crash-safe. Without them the server also leaves the relay logs alone, which START SLAVE
+    // would delete.
+    for name in ["master.info", "relay-log.info"] {
+        files::remove(&instance.directory.join(name))?;
+    }
+    let scan = LogScan::newest(&instance.directory)?;
+    if let Some(last) = binlog::list(&instance.directory, binlog::BINARY).pop().filter(|_| scan.is_in_use) {
+        if !RuntimeFlag::Flushed.is_set() && scan.transactions.iter().any(|entry| entry.changes_unprotected_rows()) {
+            instance.store().set(DataMarker::Suspect)?;
+        }
+        // MariaDB leaves a torn end in place, and then cannot send that file to a replica.
+        if last.metadata().context("read", &last)?.len() > scan.intact_length {
+            files::copy(&last, &instance.store().sibling("torn"))?;
+            let file = File::options().write(true).open(&last).context("open", &last)?;
+            file.set_len(scan.intact_length).and_then(|()| file.sync_all()).context("truncate", &last)?;
+        }
+    }
+    RuntimeFlag::Flushed.set(false)
+}

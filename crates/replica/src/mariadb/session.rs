@@ -1,0 +1,163 @@
+//! SQL sessions in which every call has a timeout.
+
+use super::access;
+use super::error::{Error, Result};
+use super::instance::MariaInstance;
+use super::settings::{self, RequiredSetting};
+use crate::command::ExternalProgram;
+use crate::wait;
+use mysql::prelude::Queryable;
+use mysql::{Conn, OptsBuilder, Row, Value};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::str::FromStr;
+use std::time::Duration;
+
+/// A server that is silent for this long counts as hung.
+pub const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
+/// The timeout of a statement that changes something.
+pub const QUERY_TIMEOUT: Duration = Duration::from_secs(25);
+/// Overrides the server's defaults that would change the meaning of our statements.
+const PRELUDE: &str = "SET NAMES utf8mb4, sql_mode = '', autocommit = 1, max_statement_time = 0, wait_timeout = 86400, \
+    sql_select_limit = 1000000000, sql_big_selects = 1, sql_safe_updates = 0, tx_read_only = 0";
+
+/// Returns a string literal.
+pub fn literal(text: &str) -> String {
+    Value::from(text).as_sql(false)
+}
+
+/// Returns a quoted name.
+pub fn identifier(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+/// Prepares the `mariadb` client, to run a stream of SQL as the administrator.
+pub fn client(socket: &Path) -> ExternalProgram {
+    let options =
+        ["--no-defaults", "--user=mysql", "--binary-mode", "--comments", "--max-allowed-packet=1G", "--socket"];
+    ExternalProgram::unprivileged("mariadb").args(options).arg(socket).timeout(Duration::from_secs(3600))
+}
+
+/// Values by name, as text. NULL is empty.
+#[derive(Debug, Clone, Default)]
+pub struct SqlRow(pub BTreeMap<String, String>);
+
+impl SqlRow {
+    /// Returns a value, or an empty text.
+    pub fn text(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// Parses a value that must exist.
+    pub fn get<T: FromStr>(&self, name: &str) -> Result<T> {
+        self.0.get(name).and_then(|text| text.parse().ok()).ok_or_else(|| Error::Unexpected(name.to_owned()))
+    }
+}
+
+/// A connection to a server. It must not be used again after [`Error::Silent`].
+#[derive(Debug)]
+pub struct MariaSession(Conn);
+
+impl MariaSession {
+    fn connect(options: OptsBuilder, timeout: Duration) -> Result<MariaSession> {
+        let options = options.prefer_socket(false).max_allowed_packet(Some(16 << 20));
+        let options = options.read_timeout(Some(timeout)).write_timeout(Some(timeout));
+        let options = options.tcp_connect_timeout(Some(HEALTH_CHECK_TIMEOUT));
+        // Connecting to the Unix socket of a frozen server blocks once its backlog is full.
+        let mut session = MariaSession(wait::bounded(timeout, || Conn::new(options)).ok_or(Error::Silent)??);
+        session.execute(&format!("{PRELUDE}, lock_wait_timeout = {}", timeout.as_secs().div_ceil(2).max(1)))?;
+        Ok(session)
+    }
+
+    /// Logs in as `mysql@localhost`, which the server recognises by our user ID.
+    pub fn by_socket(socket: &Path, timeout: Duration) -> Result<MariaSession> {
+        MariaSession::connect(OptsBuilder::new().socket(socket.to_str()).user(Some("mysql")), timeout)
+    }
+
+    /// Logs in as `systole` on the reserved port.
+    pub fn by_tcp(instance: &MariaInstance, host: &str, timeout: Duration) -> Result<MariaSession> {
+        let options = OptsBuilder::new().ip_or_hostname(Some(host)).tcp_port(instance.port);
+        MariaSession::connect(options.user(Some("systole")).pass(Some(access::password()?)), timeout)
+    }
+
+    /// Logs in to the local server, by the reserved port if clients have taken all other slots.
+    pub fn local(instance: &MariaInstance, timeout: Duration) -> Result<MariaSession> {
+        MariaSession::by_socket(&instance.socket, timeout).or_else(|error| match error {
+            Error::Silent => Err(error),
+            _ => MariaSession::by_tcp(instance, "127.0.0.1", timeout).map_err(|_| error),
+        })
+    }
+
+    /// Runs one statement.
+    pub fn execute(&mut self, sql: &str) -> Result<()> {
+        self.rows(sql).map(drop)
+    }
+
+    /// Runs one query.
+    pub fn rows(&mut self, sql: &str) -> Result<Vec<SqlRow>> {
+        let convert = |row: Row| {
+            let text = |index| match row.as_ref(index) {
+                Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
+                _ => String::new(),
+            };
+            let columns = row.columns_ref().iter().enumerate();
+            SqlRow(columns.map(|(index, column)| (column.name_str().into_owned(), text(index))).collect())
+        };
+        Ok(self.0.query_map(sql, convert)?)
+    }
+
+    /// Runs a query that has one column.
+    pub fn column(&mut self, sql: &str) -> Result<Vec<String>> {
+        Ok(self.rows(sql)?.into_iter().flat_map(|row| row.0.into_values()).collect())
+    }
+
+    /// Evaluates an expression.
+    pub fn value<T: FromStr>(&mut self, expression: &str) -> Result<T> {
+        let text = self.column(&format!("SELECT {expression}"))?.pop();
+        text.and_then(|text| text.parse().ok()).ok_or_else(|| Error::Unexpected(expression.to_owned()))
+    }
+
+    /// Reads global variables. Switches read as 0 or 1.
+    pub fn variables<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) -> Result<SqlRow> {
+        let columns: Vec<_> = names.into_iter().map(|name| format!("@@global.{name} AS `{name}`")).collect();
+        let mut row = self.rows(&format!("SELECT {}", columns.join(",")))?.pop().unwrap_or_default();
+        row.0.values_mut().for_each(|value| *value = settings::normalise(value));
+        Ok(row)
+    }
+
+    /// Changes those global variables that differ, in order, and reads them back.
+    pub fn apply(&mut self, wanted: &[RequiredSetting]) -> Result<()> {
+        let actual = self.variables(wanted.iter().map(|(name, _)| *name))?;
+        for (name, value) in wanted.iter().filter(|(name, value)| actual.text(name) != *value) {
+            self.execute(&format!("SET GLOBAL {name} = {value}"))?;
+            if self.variables([*name])?.text(name) != *value {
+                return Err(Error::NotApplied(name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets one global variable to the value of another. Doing that in one statement can deadlock the server.
+    pub fn copy_variable(&mut self, from: &str, to: &str) -> Result<()> {
+        let value = literal(self.variables([from])?.text(from));
+        self.execute(&format!("SET GLOBAL {to} = {value}"))
+    }
+
+    /// Ends the threads that match a condition on the process list. Never use it on a primary, where it would confirm
+    /// waiting commits.
+    pub fn kill_threads(&mut self, condition: &str) -> Result<()> {
+        const NO_SUCH_THREAD: u16 = 1094;
+        for id in self.column(&format!("SELECT id FROM information_schema.processlist WHERE {condition}"))? {
+            match self.execute(&format!("KILL {id}")) {
+                Err(Error::Server { code: NO_SUCH_THREAD, .. }) => {}
+                result => result?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Disconnects applications and backups from a replica.
+    pub fn disconnect_clients(&mut self) -> Result<()> {
+        self.kill_threads("user NOT IN ('system user', 'event_scheduler', 'mysql', 'systole', 'unauthenticated user')")
+    }
+}

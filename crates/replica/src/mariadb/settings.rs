@@ -1,0 +1,261 @@
+//! The settings that the guarantee rests on, and the files that give them to MariaDB and systemd.
+
+use super::binlog::{BINARY, RELAY};
+use super::error::Result;
+use super::finding::MariaFinding;
+use super::instance::{MariaInstance, RuntimeFlag, STORE};
+use super::server;
+use crate::account::as_root;
+use crate::command::ExternalProgram;
+use crate::error::IoContext;
+use crate::files;
+use crate::protocol::VerbEnvironment;
+use crate::store::DataMarker;
+use std::net::{IpAddr, ToSocketAddrs};
+use std::path::Path;
+
+/// Systole's option file, which MariaDB reads last.
+pub const OPTION_FILE: &str = "/etc/mysql/mariadb.conf.d/zz-systole.cnf";
+/// Systole's changes to the unit.
+pub const DROP_IN: &str = "/etc/systemd/system/mariadb.service.d/systole.conf";
+const INSTANCE_PREFIX: &str = "# instance: ";
+const DEFAULT_PORT: u16 = 3307;
+
+/// The name of a global variable, and its value as the server prints it.
+pub type RequiredSetting = (&'static str, &'static str);
+
+/// The switch that makes commits wait for the replica.
+pub const SEMI_SYNC: &str = "rpl_semi_sync_master_enabled";
+/// Without these, a commit can be confirmed or seen before the replica has it. The timeout is the largest that a
+/// 32-bit server accepts, 49 days.
+pub const WAITING: [RequiredSetting; 3] = [
+    ("rpl_semi_sync_master_wait_point", "AFTER_SYNC"),
+    ("rpl_semi_sync_master_timeout", "4294967295"),
+    ("rpl_semi_sync_master_wait_no_slave", "1"),
+];
+/// What both roles need.
+pub const DURABLE: [RequiredSetting; 8] = [
+    ("binlog_format", "ROW"),
+    ("binlog_checksum", "CRC32"),
+    ("gtid_strict_mode", "1"),
+    ("sync_binlog", "1"),
+    ("sync_relay_log", "1"),
+    ("innodb_flush_log_at_trx_commit", "1"),
+    ("rpl_semi_sync_slave_enabled", "1"),
+    ("slave_exec_mode", "STRICT"),
+];
+/// What a replica needs, and every server starts with. A write to it goes to GTID domain 0, where it is easy to see
+/// and does not collide with the primary's next transaction.
+pub const STANDBY: [RequiredSetting; 4] =
+    [("read_only", "1"), ("event_scheduler", "0"), (SEMI_SYNC, "0"), ("gtid_domain_id", "0")];
+const AT_START: [RequiredSetting; 8] = [
+    ("log_bin", BINARY),
+    ("log_bin_index", "systole-bin.index"),
+    ("relay_log", RELAY),
+    ("relay_log_index", "systole-relay.index"),
+    ("log_slave_updates", "1"),
+    ("skip_slave_start", "1"),
+    ("relay_log_recovery", "0"),
+    ("init_rpl_role", "MASTER"),
+];
+/// Settings that a later option file may change. Small logs are read quickly after a crash.
+const TUNING: [RequiredSetting; 7] = [
+    ("max_binlog_size", "32M"),
+    ("max_relay_log_size", "16M"),
+    ("slave_net_timeout", "5"),
+    ("rpl_semi_sync_slave_kill_conn_timeout", "1"),
+    ("extra_max_connections", "20"),
+    ("max_connect_errors", "4294967295"),
+    // Without this, turning the binary log on would forbid applications to create triggers and functions.
+    ("log_bin_trust_function_creators", "1"),
+];
+/// Prefixes of options that filter replication, lock the driver out, or put data outside the data directory.
+const UNSUPPORTED: &str = "binlog_do_db binlog_ignore_db replicate_do_ replicate_ignore_ replicate_wild_ \
+    replicate_rewrite_db slave_skip_errors skip_log_bin disable_log_bin log_basename binlog_storage_engine \
+    encrypt_binlog wsrep_on skip_networking skip_grant_tables require_secure_transport innodb_force_recovery \
+    innodb_data_home_dir innodb_log_group_home_dir innodb_undo_directory aria_log_dir_path master_info_file \
+    relay_log_info_file";
+
+/// Spells the value of a switch as 0 or 1.
+pub fn normalise(value: &str) -> String {
+    match value.to_ascii_uppercase().as_str() {
+        "ON" | "TRUE" => "1".to_owned(),
+        "OFF" | "FALSE" => "0".to_owned(),
+        _ => value.to_owned(),
+    }
+}
+
+/// Whether Systole's option file exists.
+pub fn is_set_up() -> bool {
+    Path::new(OPTION_FILE).exists()
+}
+
+/// Returns the locations that setup found.
+pub fn recorded_instance() -> Option<MariaInstance> {
+    let text = files::read_text(OPTION_FILE).ok()?;
+    serde_json::from_str(text.lines().find_map(|line| line.strip_prefix(INSTANCE_PREFIX))?).ok()
+}
+
+/// Returns the `server_id` of a node.
+pub fn server_id(node: &str) -> u32 {
+    crc32fast::hash(node.as_bytes()).max(2)
+}
+
+fn required() -> impl Iterator<Item = RequiredSetting> {
+    WAITING.into_iter().chain(DURABLE).chain(STANDBY).chain(AT_START)
+}
+
+/// The user's server options, in the order in which MariaDB reads them.
+#[derive(Debug, Default)]
+pub struct ServerOptions {
+    options: Vec<(String, String)>,
+    /// How many of them come before Systole's file, if MariaDB reads that.
+    before_ours: Option<usize>,
+}
+
+impl ServerOptions {
+    /// Asks MariaDB's own parser.
+    pub fn read() -> Result<ServerOptions> {
+        Ok(ServerOptions::parse(&ExternalProgram::unprivileged("my_print_defaults").arg("--mysqld").output()?))
+    }
+
+    /// Systole's options are those between two copies of a line that no other file has.
+    fn parse(text: &str) -> ServerOptions {
+        let mut parsed = ServerOptions::default();
+        let mut is_ours = false;
+        for option in text.lines().filter_map(|line| line.strip_prefix("--")) {
+            let (name, value) = option.split_once('=').unwrap_or((option, "1"));
+            if (name, value) == ("ignore_db_dirs", STORE) {
+                is_ours = !is_ours;
+                parsed.before_ours = Some(parsed.options.len());
+            } else if !is_ours {
+                parsed.options.push((name.replace('-', "_").trim_start_matches("loose_").to_owned(), normalise(value)));
+            }
+        }
+        parsed
+    }
+
+    /// Returns the user's last value of an option.
+    pub fn get(&self, wanted: &str) -> Option<&str> {
+        self.options.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the configured locations.
+    pub fn instance(&self) -> MariaInstance {
+        let port = self.get("extra_port").and_then(|port| port.parse().ok()).filter(|port| *port != 0);
+        MariaInstance {
+            directory: Path::new(self.get("datadir").unwrap_or("/var/lib/mysql")).components().collect(),
+            socket: self.get("socket").unwrap_or("/run/mysqld/mysqld.sock").into(),
+            port: port.unwrap_or(DEFAULT_PORT),
+        }
+    }
+
+    /// Whether the user wants scheduled events to run.
+    pub fn wants_events(&self) -> bool {
+        self.get("event_scheduler") == Some("1")
+    }
+
+    /// Whether the user's configuration admits only clients on this machine.
+    pub fn is_loopback_only(&self) -> bool {
+        let is_loopback = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        self.get("bind_address").is_some_and(|hosts| hosts.split(',').all(is_loopback))
+    }
+
+    /// Reports the options that Systole cannot work with.
+    pub fn unsupported(&self) -> Vec<MariaFinding> {
+        let is_unsupported = |name: &str, value: &str| {
+            UNSUPPORTED.split(' ').any(|prefix| name.starts_with(prefix)) && !matches!(self.get(name), Some("0" | ""))
+                || name == "innodb_data_file_path" && value.contains('/')
+        };
+        let options = self.options.iter().filter(|(name, value)| is_unsupported(name, value));
+        options.map(|(name, _)| MariaFinding::Unsupported(name.clone())).collect()
+    }
+
+    /// Reports the options that override Systole's.
+    pub fn overriding(&self) -> Vec<MariaFinding> {
+        let Some(before) = self.before_ours else {
+            return vec![MariaFinding::InvalidConfiguration(format!("my.cnf does not include {OPTION_FILE}"))];
+        };
+        let overrides = |name: &str, value: &str| {
+            name == "server_id"
+                || name == "bind_address" && self.is_loopback_only()
+                || required().any(|(ours, wanted)| ours == name && !wanted.eq_ignore_ascii_case(value))
+        };
+        let options = self.options.iter().skip(before).filter(|(name, value)| overrides(name, value));
+        options.map(|(name, _)| MariaFinding::Overridden(name.clone())).collect()
+    }
+}
+
+fn option_file(instance: &MariaInstance, request: &VerbEnvironment, options: &ServerOptions) -> String {
+    let mut lines: String = required().chain(TUNING).map(|(name, value)| format!("{name}={value}\n")).collect();
+    if options.is_loopback_only() {
+        lines += &format!("# {DROP_IN} admits only this machine and its peer.\nbind_address=*\n");
+    }
+    if options.get("expire_logs_days").or(options.get("binlog_expire_logs_seconds")).is_none() {
+        lines += "expire_logs_days=10\n";
+    }
+    format!(
+        "# Written by `systole replica setup`, for this node only. Put your own settings into another file.\n\
+         {INSTANCE_PREFIX}{recorded}\n[mariadbd]\nignore_db_dirs={STORE}\nserver_id={id}\nextra_port={port}\n{lines}\
+         # These files exist only until the first promotion, and during a rejoin.\n\
+         !include {origin}\n!include {truncate}\n\
+         # This line is repeated to mark the end of Systole's options.\nignore_db_dirs={STORE}\n",
+        recorded = serde_json::to_string(instance).unwrap_or_default(),
+        id = server_id(&request.node),
+        port = instance.port,
+        origin = instance.store().marker_path(DataMarker::Origin).display(),
+        truncate = server::truncation_file().display(),
+    )
+}
+
+fn drop_in(instance: &MariaInstance, request: &VerbEnvironment, options: &ServerOptions) -> Result<String> {
+    let mut text = format!(
+        "# Written by `systole replica setup`.\n[Service]\n\
+         # Only Systole knows whether a crashed primary must keep or roll back its unconfirmed commits.\n\
+         Restart=no\n\
+         ExecCondition=/bin/sh -c 'test ! -e \"{unconfirmed}\" || test -e {may_start} || \
+         ! echo \"This server was the primary, so only Systole starts it. See: systole status\"'\n\
+         ExecStartPre=-+\"{driver}\" mariadb {before_start}\n\
+         # A normal shutdown of a primary would confirm commits that the replica lacks.\n\
+         ExecStop=-+\"{driver}\" mariadb stop\nSuccessExitStatus=SIGKILL\nSendSIGKILL=yes\n",
+        unconfirmed = instance.store().marker_path(DataMarker::Unconfirmed).display(),
+        may_start = RuntimeFlag::MayStart.path().display(),
+        driver = std::env::current_exe().context("read", "/proc/self/exe")?.display(),
+        before_start = server::BEFORE_START,
+    );
+    if options.is_loopback_only() {
+        let addresses = request.peer_hosts.iter().flat_map(|host| (host.as_str(), 0).to_socket_addrs()).flatten();
+        let addresses: String = addresses.map(|address| format!(" {}", address.ip())).collect();
+        text += &format!(
+            "# This replaces bind-address=127.0.0.1.\nIPAddressDeny=any\nIPAddressAllow=localhost{addresses}\n"
+        );
+    }
+    Ok(text)
+}
+
+/// Writes the drop-in and the option file. Fails if the user's files override them.
+pub fn install(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
+    let options = ServerOptions::read()?;
+    let unit = drop_in(instance, request, &options)?;
+    as_root(|| {
+        std::fs::create_dir_all(files::parent(Path::new(DROP_IN))).context("create", DROP_IN)?;
+        files::write(Path::new(DROP_IN), unit, 0o644)?;
+        files::write(Path::new(OPTION_FILE), option_file(instance, request, &options), 0o644)
+    })?;
+    server::reload_unit()?;
+    ServerOptions::read()?.overriding().pop().map_or(Ok(()), |finding| Err(finding.into()))
+}
+
+#[cfg(test)]
+#[test]
+fn only_later_and_different_options_override_ours() {
+    let ours = "--ignore_db_dirs=.systole\n--bind_address=*\n--event_scheduler=0\n--ignore_db_dirs=.systole";
+    let options = ServerOptions::parse(&format!(
+        "--bind-address=127.0.0.1\n--sync_binlog=0\n--event-scheduler\n--wsrep_on=OFF\n--binlog-do-db=shop\n{ours}\n\
+         --read-only=ON\n--binlog_format=row\n--loose-init-rpl-role=SLAVE"
+    ));
+    assert!(options.wants_events() && options.is_loopback_only());
+    assert_eq!(options.overriding(), [MariaFinding::Overridden("init_rpl_role".into())]);
+    assert_eq!(options.unsupported(), [MariaFinding::Unsupported("binlog_do_db".into())]);
+    assert!(matches!(ServerOptions::parse("").overriding()[..], [MariaFinding::InvalidConfiguration(_)]));
+}

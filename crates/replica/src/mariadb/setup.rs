@@ -1,0 +1,231 @@
+//! `setup` puts the server under Systole, and `remove` makes it a plain server again.
+
+use super::access::{self, PASSWORD_FILE};
+use super::checks::audit;
+use super::error::{Error, Result};
+use super::finding::{MariaFinding, some_names};
+use super::instance::{IDENTITY, MariaInstance, RuntimeFlag};
+use super::peer::MariaPeer;
+use super::recovery::{dump, rejoin, relay, watermark};
+use super::server::{self, CrashRecovery, SLOW_STEP};
+use super::session::{MariaSession, QUERY_TIMEOUT};
+use super::settings::{self, DROP_IN, OPTION_FILE, ServerOptions};
+use super::{binlog, primary};
+use crate::account::as_root;
+use crate::files::{self, FileSnapshot};
+use crate::plan::OldData;
+use crate::protocol::{VerbEnvironment, print};
+use crate::store::DataMarker;
+use std::hash::{BuildHasher, RandomState};
+use std::path::{Path, PathBuf};
+
+/// Keeps the outdated server read-only after `remove`.
+const STALE_FILE: &str = "/etc/mysql/mariadb.conf.d/zz-stale-replica.cnf";
+/// Keeps data that were set aside from appearing as a database after `remove`.
+const LEFTOVER_FILE: &str = "/etc/mysql/mariadb.conf.d/zz-old-copies.cnf";
+
+/// Prepares the server for replication under Systole, or repairs an existing setup.
+pub fn setup(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
+    if request.secret.is_empty() {
+        return Err(Error::NoSecret);
+    }
+    server::unit()?;
+    if request.remote_hosts().next().is_none() {
+        return Err(Error::PeerUnknown(request.peer.clone()));
+    }
+    if settings::is_set_up() && instance.identity().is_ok() {
+        refresh(instance, request)?;
+    } else {
+        let _lock = instance.lock()?;
+        preflight(instance)?;
+        first_setup(instance, request)?;
+    }
+    audit::forget();
+    print("This node's MariaDB is ready.");
+    Ok(())
+}
+
+fn preflight(instance: &MariaInstance) -> Result<()> {
+    let mut findings = audit::configuration(instance);
+    findings.retain(|finding| !matches!(finding, MariaFinding::Outdated(_)));
+    findings.extend(instance.lacks_room(64 << 20));
+    let mut session = MariaSession::by_socket(&instance.socket, QUERY_TIMEOUT).ok();
+    let own_port = session.as_mut().and_then(|session| session.value("@@extra_port").ok());
+    if own_port != Some(instance.port) && std::net::TcpListener::bind(("0.0.0.0", instance.port)).is_err() {
+        findings.push(MariaFinding::PortInUse(instance.port));
+    }
+    findings.iter().for_each(|finding| print(format_args!("error: {finding}")));
+    if findings.is_empty() { Ok(()) } else { Err(Error::Preflight) }
+}
+
+/// Rewrites the files and repairs the accounts, without a restart.
+fn refresh(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
+    instance.create_store()?;
+    access::write_password(&request.secret)?;
+    settings::install(instance, request)?;
+    if server::is_alive(instance)? {
+        let is_writable = RuntimeFlag::Primary.is_set() || instance.store().has(DataMarker::Origin);
+        let mut session = access::administrator(instance, is_writable)?;
+        if is_writable {
+            access::create_accounts(&mut session, instance.identity()?)?;
+        }
+    }
+    Ok(())
+}
+
+fn remove_files(paths: &[&str]) -> Result<()> {
+    Ok(as_root(|| paths.iter().try_for_each(|path| files::remove(Path::new(path))))?)
+}
+
+fn first_setup(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
+    let paths = [OPTION_FILE, DROP_IN, PASSWORD_FILE, STALE_FILE, LEFTOVER_FILE];
+    let snapshot = as_root(|| FileSnapshot::take(paths.map(PathBuf::from)))?;
+    let was_running = server::is_alive(instance)?;
+    let undo = || -> Result<()> {
+        as_root(|| snapshot.restore())?;
+        instance.store().clear(&[DataMarker::Origin])?;
+        // This removes only an empty directory.
+        let _ = std::fs::remove_dir(files::parent(instance.store().path()));
+        server::reload_unit()?;
+        if was_running { server::ensure_running(instance, CrashRecovery::Commit) } else { Ok(()) }
+    };
+    match convert(instance, request) {
+        // A failure from here on keeps the copy, which may have taken hours. The daemon continues with it.
+        Ok(Some(mut peer)) => rejoin::follow(instance, &mut peer),
+        Ok(None) => Ok(()),
+        Err(cause) => Err(match undo() {
+            Ok(()) => Error::Undone(Box::new(cause)),
+            Err(undo) => Error::UndoFailed { cause: Box::new(cause), undo: Box::new(undo) },
+        }),
+    }
+}
+
+/// Returns the peer if the data were copied from it.
+fn convert(instance: &MariaInstance, request: &VerbEnvironment) -> Result<Option<MariaPeer>> {
+    access::write_password(&request.secret)?;
+    remove_files(&[STALE_FILE, LEFTOVER_FILE])?;
+    // Even the home node copies from a primary, because its disk may have been replaced.
+    let mut peer = match MariaPeer::primary(instance, request) {
+        Err(Error::PeerUnreachable { .. }) if request.is_home => {
+            return set_up_origin(instance, request).map(|()| None);
+        }
+        peer => peer?,
+    };
+    install(instance, request)?;
+    if let Some(aside) = dump::rebuild(instance, &mut peer, OldData::Replace)? {
+        print(format_args!(
+            "This node's previous data are in {}. Delete them when you no longer need them.",
+            aside.display()
+        ));
+    }
+    Ok(Some(peer))
+}
+
+fn install(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
+    print(format_args!("Writing {OPTION_FILE} and {DROP_IN}."));
+    instance.create_store()?;
+    watermark::clear()?;
+    settings::install(instance, request)
+}
+
+/// Sets up the node that has the user's data. Its server stays writable until the daemon starts the group.
+fn set_up_origin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
+    server::ensure_running(instance, CrashRecovery::Commit)?;
+    let mut session = access::administrator(instance, true)?;
+    if let Some(upstream) = session.rows("SHOW ALL SLAVES STATUS")?.pop() {
+        return Err(MariaFinding::ForeignUpstream(upstream.get("Master_Host")?).into());
+    }
+    let options = ServerOptions::read()?;
+    let identity = (RandomState::new().hash_one(&request.node) >> 33).max(1) as u32;
+    let events = u8::from(options.wants_events());
+    let writable = format!("[mariadbd]\nread_only=0\ngtid_domain_id={identity}\nevent_scheduler={events}\n");
+    instance.create_store()?;
+    files::remove(&instance.directory.join(IDENTITY))?;
+    instance.store().clear(&DataMarker::ALL)?;
+    files::write(&instance.store().marker_path(DataMarker::Origin), writable, 0o644)?;
+    install(instance, request)?;
+    if options.is_loopback_only() {
+        let (peer, port) = (&request.peer, instance.port);
+        print(format_args!(
+            "MariaDB will listen on all addresses, but its unit admits only this machine and {peer}, which uses TCP port {port}."
+        ));
+        if let Some(accounts) = some_names(&access::remote_accounts(&mut session)?) {
+            print(format_args!(
+                "That filter may not work in a container. Use a firewall there, because these accounts allow remote logins: {accounts}"
+            ));
+        }
+    }
+    print("Restarting MariaDB once, to turn its binary log on. It stays writable afterwards.");
+    server::shut_down(instance, SLOW_STEP)?;
+    server::ensure_running(instance, CrashRecovery::Commit)?;
+    let finish = || -> Result<()> {
+        let mut session = MariaSession::local(instance, QUERY_TIMEOUT)?;
+        if session.value::<u32>("@@gtid_domain_id * @@log_bin")? != identity {
+            return Err(Error::NotApplied("gtid_domain_id"));
+        }
+        access::drop_accounts(&mut session)?;
+        access::create_accounts(&mut session, identity)?;
+        Ok(files::write(&instance.directory.join(IDENTITY), identity.to_string(), 0o644)?)
+    };
+    finish().or_else(|error| {
+        // The first error is the one to report.
+        let _ =
+            MariaSession::local(instance, QUERY_TIMEOUT).and_then(|mut session| access::drop_accounts(&mut session));
+        server::shut_down(instance, SLOW_STEP).and(Err(error))
+    })
+}
+
+/// Makes the server a plain one: writable on the node with the current data, stopped on the other. Deletes no data.
+pub fn remove(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
+    if !settings::is_set_up() {
+        print("MariaDB is not set up for Systole. Nothing was changed.");
+        return Ok(());
+    }
+    let _lock = instance.lock()?;
+    let store = instance.store();
+    if request.is_current {
+        primary::start(instance)?;
+        primary::alone(instance)?;
+        primary::finish_promotion(instance)?;
+        access::drop_accounts(&mut MariaSession::local(instance, QUERY_TIMEOUT)?)?;
+    } else {
+        primary::stop(instance)?;
+        // Crash recovery needs the binary log, which is about to be turned off.
+        let recovered = instance.identity().and_then(|_| primary::running_session(instance)).and_then(|mut session| {
+            if store.has(DataMarker::Replica) {
+                relay::drain(instance, &mut session)?;
+            }
+            relay::discard(instance, &mut session)
+        });
+        if let Err(error) = recovered {
+            print(format_args!("warning: {error}"));
+        }
+        let text = "# These data were a replica, and are outdated.\n[mariadbd]\nread_only=1\nevent_scheduler=0\nskip_slave_start\n";
+        as_root(|| files::write(Path::new(STALE_FILE), text, 0o644))?;
+    }
+    // Without these, the unit shuts the server down cleanly, as a major upgrade requires.
+    RuntimeFlag::clear_role()?;
+    store.clear(&DataMarker::ALL)?;
+    server::shut_down(instance, SLOW_STEP)?;
+    if std::fs::remove_dir(files::parent(store.path())).is_err() {
+        let text = "# This directory has old data, and is no database.\n[mariadbd]\nignore-db-dirs=.systole\n";
+        as_root(|| files::write(Path::new(LEFTOVER_FILE), text, 0o644))?;
+    }
+    remove_files(&[OPTION_FILE, DROP_IN, PASSWORD_FILE])?;
+    files::remove(&instance.directory.join(IDENTITY))?;
+    server::reload_unit()?;
+    if request.is_current {
+        server::ensure_running(instance, CrashRecovery::Commit)?;
+        let logs = instance.directory.join(binlog::BINARY);
+        print(format_args!(
+            "MariaDB is a plain, writable server. You can delete its old binary logs, {}.*",
+            logs.display()
+        ));
+    } else {
+        print(format_args!(
+            "MariaDB is stopped, and {STALE_FILE} keeps it read-only. The current data are on {}.",
+            request.peer
+        ));
+    }
+    Ok(())
+}
