@@ -7,6 +7,7 @@ pub mod files;
 pub mod frames;
 pub mod keepalived;
 pub mod lines;
+pub mod mirror;
 pub mod netlink;
 pub mod postgresql;
 pub mod sealed;

@@ -64,6 +64,8 @@ pub enum MirrorError {
     NoUser(String),
     #[error("the group {0} owns mirrored files, but the standby lacks it. Run there: groupadd --system {0}")]
     NoGroup(String),
+    #[error("the mirror cannot look up users and groups. Check the services in /etc/nsswitch.conf. ({0})")]
+    Accounts(std::io::Error),
     #[error(
         "too many directories to watch, so the mirror scans them, which is slower. Raise the sysctl fs.inotify.max_user_watches on both nodes."
     )]
@@ -139,7 +141,7 @@ impl MirrorError {
 
     /// Whether the connection can no longer be used.
     pub fn ends_session(&self) -> bool {
-        matches!(self, MirrorError::Disconnected | MirrorError::Garbled)
+        matches!(self, MirrorError::Disconnected | MirrorError::Garbled | MirrorError::Accounts(_))
     }
 
     /// Whether the next attempt may well succeed, as after a race with a program that changes files.

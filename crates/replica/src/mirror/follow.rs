@@ -93,6 +93,7 @@ impl Follower {
         self.mirror.require_setup()?;
         let _lock = self.mirror.lock(MirrorLock::Pull)?;
         let mut session = PullSession::open(&self.mirror, &self.environment)?;
+        self.observed().failure.take_if(|(error, _)| !error.ends_session());
         let mut pause = 0;
         // When the last full pass ended, and how long it took.
         let mut last_full: Option<(u64, u64)> = None;

@@ -16,6 +16,8 @@ mod serve;
 mod setup;
 mod ssh;
 mod state;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod wire;
 

@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 
 /// From this lag in milliseconds on, the standby is not complete.
 const MAX_LAG: u64 = 60_000;
+/// A standby that is still copying at this lag may not finish within the time that `stop` waits.
+const BACKLOG_LAG: u64 = 20_000;
 /// A failure that may be transient is reported when it happens this often in a row.
 const PERSISTENT: u32 = 3;
 const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
@@ -54,11 +56,12 @@ impl MirrorVerdict {
     /// Judges a standby that is `lag` milliseconds behind.
     pub fn of_standby(observed: &Observed, lag: Option<u64>) -> MirrorVerdict {
         let is_complete = lag.is_some_and(|lag| lag < MAX_LAG);
+        let has_backlog = observed.progress.is_some() && lag > Some(BACKLOG_LAG);
         let failure =
             observed.failure.iter().filter(|(error, count)| *count >= PERSISTENT || !error.may_be_transient());
         let mut blockers: Vec<_> =
             failure.map(|(error, _)| error).chain(&observed.missing_owners).map(ToString::to_string).collect();
-        if blockers.is_empty() && !is_complete && observed.contact != Contact::Idle {
+        if blockers.is_empty() && (!is_complete || has_backlog) && observed.contact != Contact::Idle {
             let step = if observed.contact == Contact::Pulling { "comparing" } else { "connecting" };
             blockers.push(format!(
                 "the mirrored files are catching up ({}). Wait for that to finish.",
@@ -109,8 +112,8 @@ fn print(follower: &Follower, verdict: &MirrorVerdict) {
         lines.extend(observed.lacks_watches.then(|| format!("note: {}", MirrorError::WatchLimit)));
     }
     lines.extend(lag(follower).map(|lag| format!("lag: {lag}")));
-    lines.dedup();
-    lines.iter().for_each(protocol::print);
+    let mut printed = std::collections::BTreeSet::new();
+    lines.iter().filter(|line| printed.insert(*line)).for_each(protocol::print);
     BackupKind::Aside.of(mirror).iter().for_each(|path| protocol::report_aside(path));
     protocol::print(if verdict.is_complete && defect.is_none() { "complete" } else { "unknown" });
 }

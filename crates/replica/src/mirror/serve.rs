@@ -7,7 +7,7 @@ use super::tree::flush::Unsynced;
 use super::tree::ledger::{VersionLedger, fingerprint};
 use super::tree::watch::TreeWatcher;
 use super::tree::{marker, walk::walk};
-use super::wire::{self, Content, OwnerKind, PullRequest, RemoteCommand, Scope, SourceReply};
+use super::wire::{self, Attributes, Content, OwnerKind, PullRequest, RemoteCommand, Scope, SourceReply};
 use super::{owners, programs, rsync};
 use crate::error::IoContext;
 use rustix::time::{ClockId, clock_gettime};
@@ -192,16 +192,7 @@ impl ServedTree {
         for scope in &scopes {
             wire::send(output, &SourceReply::Scope(scope.clone())).map_err(|_| MirrorError::Disconnected)?;
             walk(&root, scope, Some(&mut self.watcher), |parent, mut entry| {
-                let mut names = Vec::new();
-                entry.attributes.map_owners(|kind, id| {
-                    if self.named.insert((kind, id)) {
-                        names.extend(
-                            owners::look_up(kind, &id.to_string()).map(|(name, _)| SourceReply::Owner(kind, id, name)),
-                        );
-                    }
-                    id
-                });
-                names.iter().try_for_each(|name| wire::send(output, name))?;
+                name_owners(&mut entry.attributes, &mut self.named, output)?;
                 let was_written = written(&entry.path);
                 if was_written || matches!(entry.content, Content::File { seconds, .. } if seconds > recently) {
                     unsynced.add(&parent.0)?;
@@ -217,4 +208,26 @@ impl ServedTree {
         let _ = unsynced.sync();
         if scopes.is_empty() { Ok(()) } else { marker::open(share).map(drop) }
     }
+}
+
+/// Sends the names of the users and groups that are not yet `named`.
+fn name_owners(
+    attributes: &mut Attributes,
+    named: &mut BTreeSet<(OwnerKind, u32)>,
+    output: &mut impl Write,
+) -> io::Result<()> {
+    let mut new = BTreeSet::new();
+    attributes.map_owners(|kind, id| {
+        if !named.contains(&(kind, id)) {
+            new.insert((kind, id));
+        }
+        id
+    });
+    for (kind, id) in new {
+        if let Some((name, _)) = owners::look_up(kind, &id.to_string())? {
+            wire::send(output, &SourceReply::Owner(kind, id, name))?;
+        }
+        named.insert((kind, id));
+    }
+    Ok(())
 }

@@ -91,6 +91,13 @@ pub fn setup(mirror: &Mirror, environment: &VerbEnvironment) -> Result<()> {
     let peer = contact.as_ref().map(|(_, peer)| peer.clone()).unwrap_or_default();
     match SetupRole::choose(&own, &peer, environment.is_home) {
         SetupRole::Offer => {
+            if let Err(error) = &contact
+                && own.position.is_some_and(|position| position % 2 == 0)
+            {
+                print(format_args!(
+                    "warning: this node was the standby, and cannot ask whether its files are current: {error}"
+                ));
+            }
             offer(mirror, &own, &peer)?;
             pairing::invite(&sshd, &environment.secret)?;
             print(format_args!(

@@ -28,3 +28,54 @@ fn every_kind_of_change_arrives_over_one_login() {
     alpha.sh("test -s /var/www/.systole-mirror");
     assert_eq!(alpha.sh("grep -c Accepted /tmp/sshd.log"), logins);
 }
+
+#[test]
+fn damage_on_the_standby_is_repaired_and_edits_are_set_aside() {
+    let (_permit, alpha, beta) =
+        running("mount -t tmpfs disk /var/www; mkdir /var/www/a /var/outside; echo 1 | tee /var/www/{a/f,g}");
+    beta.sh("rm /var/www/g; echo 1 >/var/www/g.dpkg-new");
+    beta.until("test -e /var/www/g");
+    beta.sh("rm /var/www/g.dpkg-new; ! ls $B/aside-*");
+    beta.sh("echo edit >/var/www/g");
+    beta.says("aside:");
+    beta.change("rm -r /var/www/a; ln -s /var/outside /var/www/a");
+    beta.matches(&alpha);
+    beta.sh("grep edit $B/aside-*/var/www/g; rmdir /var/outside; rm -r $B/aside-*");
+    beta.is_fine();
+    beta.change("cd /var/www; touch -r g /tmp/t; echo 2 >g; touch -r /tmp/t g");
+    alpha.fails("m rebuild", "this node is serving");
+    beta.sh("m rebuild");
+    assert_eq!(beta.listing(), alpha.listing());
+}
+
+#[test]
+fn files_that_never_rest_hold_up_nothing_and_have_few_backups() {
+    let (_permit, alpha, beta) = running("");
+    alpha.sh("cd /var/www; touch /tmp/busy
+        (while [ -e /tmp/busy ]; do
+            echo $((++n)) >>log; echo $n >counter; mkdir d$n; echo 1 >d$n/f; rm -rf d$((n - 1)); sleep 0.05
+        done; touch /tmp/done) &>/dev/null &");
+    beta.until("ls $B/replaced-*/var/www/counter.~10~");
+    for round in 1..3 {
+        alpha.sh(&format!("touch /var/www/upload{round}"));
+        beta.until(&format!("test -e /var/www/upload{round}"));
+    }
+    beta.is_fine();
+    alpha.until("rm -f /tmp/busy; test -e /tmp/done");
+    beta.matches(&alpha);
+    assert_eq!(beta.sh("find $B -name 'log*' -o -name '*~11~' -o -name 'aside-*'"), "");
+}
+
+#[test]
+fn the_changed_program_runs_after_a_change_until_it_succeeds() {
+    let (_permit, alpha, beta) = running("");
+    beta.change(r"printf '#!/bin/sh\ncp /etc/letsencrypt/cert /tmp\n' >/etc/changed; chmod +x /etc/changed");
+    beta.says("risk: the mirror's changed= program fails");
+    alpha.sh("echo renewed >/etc/letsencrypt/cert");
+    beta.until("grep renewed /tmp/cert");
+    beta.is_fine();
+
+    beta.kill();
+    beta.sh("m run | grep -m1 ^complete");
+    alpha.until("! grep -a 'mirror-[s]erve' /proc/*/cmdline | grep -q .");
+}

@@ -53,3 +53,26 @@ fn a_returning_node_sets_aside_only_what_the_peer_never_had() {
     alpha.0.power_cut().unwrap();
     assert!(beta.change("m stop").contains("no final pass"));
 }
+
+#[test]
+fn an_acknowledged_pass_is_on_the_disk() {
+    ["mkfs.ext4", "debugfs"].into_iter().for_each(systole_lab::require_program);
+    if !std::path::Path::new("/dev/loop-control").exists() {
+        systole_lab::skip("there are no loop devices");
+    }
+    let (_permit, alpha, beta) = running(
+        "if [ $HOSTNAME = beta ]; then
+            mknod /dev/loop-control c 10 237; for n in {0..127}; do mknod /dev/loop$n b 7 $n; done
+            mkfs.ext4 -q /tmp/disk 16M; mount -o loop,commit=600,noauto_da_alloc /tmp/disk /var/www
+        fi",
+    );
+    for count in [2, 300] {
+        alpha.change(&format!(
+            "m start; mkdir /var/www/{count}; echo data | tee /var/www/{count}/{{1..{count}}}; m stop"
+        ));
+        // The image lacks what is only in the file system's cache, as a disk does after a power failure.
+        beta.sh("cp /tmp/disk /tmp/cut; e2fsck -y /tmp/cut || [ $? = 1 ]");
+        let read = format!("debugfs -R 'rdump {count} /tmp' /tmp/cut &>/dev/null; cat /tmp/{count}/* | grep -c data");
+        assert_eq!(beta.sh(&read), count.to_string());
+    }
+}

@@ -129,12 +129,8 @@ impl<'a> TreeUpdate<'a> {
     }
 
     fn tolerate<T>(&mut self, path: &TreePath, result: io::Result<T>) -> Option<T> {
-        result
-            .map_err(|error| {
-                let error = Err::<(), _>(error).context("write", self.full_path(path)).err();
-                self.failure = self.failure.take().or(error.map(MirrorError::from));
-            })
-            .ok()
+        let path = self.full_path(path);
+        result.context("write", path).map_err(|error| self.failure.get_or_insert(error.into())).ok()
     }
 
     fn sync(&mut self) -> Result<()> {

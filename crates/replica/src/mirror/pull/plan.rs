@@ -80,7 +80,9 @@ impl Listing<'_> {
     fn next(&mut self) -> Result<SourceReply> {
         loop {
             match self.connection.receive()? {
-                SourceReply::Owner(kind, id, name) => self.owners.learn(kind, id, name),
+                SourceReply::Owner(kind, id, name) => {
+                    self.owners.learn(kind, id, name).map_err(MirrorError::Accounts)?
+                }
                 SourceReply::Entry { mut entry, was_written } => {
                     entry.attributes.map_owners(|kind, id| self.owners.local(kind, id));
                     return Ok(SourceReply::Entry { entry, was_written });

@@ -44,7 +44,8 @@ fn is_mirrored(name: &[u8]) -> bool {
 }
 
 fn extended_names(list: impl Fn(&mut [u8]) -> rustix::io::Result<usize>) -> io::Result<Vec<Vec<u8>>> {
-    if matches!(list(&mut []), Ok(0) | Err(Errno::NOTSUP)) {
+    // Few files have any, so a tiny buffer goes first. With an empty one, rustix always returns 0.
+    if matches!(list(&mut [0]), Ok(0) | Err(Errno::NOTSUP)) {
         return Ok(Vec::new());
     }
     let mut buffer = vec![0; XATTR_MAX];

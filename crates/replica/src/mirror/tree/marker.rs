@@ -18,9 +18,13 @@ pub const MARKER: &str = ".systole-mirror";
 /// The directory in which the standby receives files, before it renames them into place.
 pub const INCOMING: &str = ".systole-mirror-incoming";
 
-/// Whether a path in the tree belongs to the mirror itself, and so is not copied.
+/// Whether a path in the tree is neither copied nor deleted. An upgrade on the standby would fail without dpkg's
+/// temporary files.
 pub fn is_reserved(path: &[u8]) -> bool {
-    path == MARKER.as_bytes() || path == INCOMING.as_bytes()
+    path == MARKER.as_bytes()
+        || path == INCOMING.as_bytes()
+        || path.ends_with(b".dpkg-new")
+        || path.ends_with(b".dpkg-tmp")
 }
 
 struct Mount {

@@ -9,6 +9,9 @@ use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 
+/// rsync cannot copy a path that is much longer.
+const MAX_PATH: usize = 4000;
+
 /// Calls `visit` for each entry in the scope, in the order of [`TreePath`].
 ///
 /// A directory is watched before it is read, so every later change causes an event.
@@ -22,6 +25,9 @@ pub fn walk(
         let Some(entry) = describe(parent, path)?.filter(|entry| !is_reserved(entry.path.as_bytes())) else {
             return Ok(None);
         };
+        if entry.path.as_bytes().len() > MAX_PATH {
+            return Err(rustix::io::Errno::NAMETOOLONG.into());
+        }
         let below = (scope.is_recursive && entry.content == Content::Directory).then(|| entry.path.clone());
         visit(parent, entry)?;
         let Some(path) = below else { return Ok(None) };

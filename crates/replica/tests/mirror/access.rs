@@ -1,0 +1,48 @@
+//! What the mirror's keys can do, and changes to sshd.
+
+use crate::machines::running;
+
+/// Logs in to alpha with the mirror's key. `get` is rsync with the command for /var/www.
+const CLIENT: &str = r#"
+cd /var/lib/systole-mirror
+SSH="ssh -i $PWD/id_ed25519 -o UserKnownHostsFile=$PWD/known_hosts -o HostKeyAlias=systole-peer -o BatchMode=yes"
+KEY=$(find * -name path -lname /var/www -printf %h) A=192.168.1.1
+get() { rsync -e "$SSH" --rsync-path="fetch $KEY" "$@"; }
+"#;
+
+#[test]
+fn the_key_reads_only_the_directories_and_only_from_the_active_node() {
+    let (_permit, alpha, beta) = running("");
+    alpha.sh("echo private >/var/private; ln -s /var /var/www/absolute; ln -s .. /var/www/relative");
+    let read = format!("{CLIENT} get $A::files/html/index.html /tmp/got");
+    beta.sh(&read);
+    for (command, message) in [
+        ("$SSH $A cat /var/private", "can only read mirrored directories"),
+        ("$SSH -W $A:22 $A", "administratively prohibited"),
+        ("get $A::files/../private /tmp/got", "No such file"),
+        ("get $A::files/absolute/private /tmp/got", "failed"),
+        ("get $A::files/relative/private /tmp/got", "failed"),
+        ("get /etc/hosts $A::files/", "read only"),
+        ("get --remove-source-files $A::files/html/index.html /tmp/got", "rsync error"),
+    ] {
+        beta.fails(&format!("{CLIENT} {command}"), message);
+    }
+    beta.sh("grep alpha /tmp/got");
+    alpha.fails("SSH_ORIGINAL_COMMAND='session 1' systole mirror-pair", "can only read");
+    alpha.change("test -e /var/www/html/index.html; m stop");
+    beta.fails(&read, "only from the active node");
+}
+
+#[test]
+fn a_changed_host_key_or_a_removed_key_is_reported_and_setup_repairs_it() {
+    let (_permit, alpha, beta) = running("");
+    alpha.sh("rm /etc/ssh/key; ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/key; m check | grep 'host key has changed'");
+    alpha.restart_sshd();
+    beta.change("rm /root/.ssh/authorized_keys");
+    beta.says("blocker: the SSH host key of alpha has changed");
+    beta.says("risk: /root/.ssh/authorized_keys lacks the mirror's key");
+    alpha.sh("m setup");
+    beta.sh("m setup");
+    beta.is_fine();
+    alpha.is_fine();
+}

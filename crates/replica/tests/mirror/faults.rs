@@ -1,0 +1,81 @@
+//! Each fault is a finding with its fix, destroys nothing, and ends when it is fixed.
+
+use crate::machines::running;
+
+#[test]
+fn a_vanished_mount_or_an_emptied_directory_deletes_nothing() {
+    let (_permit, alpha, beta) = running("mkdir /tmp/disk; mount --bind /tmp/disk /var/www; echo 1 >/var/www/upload");
+    let before = beta.listing();
+    alpha.sh("cp /var/www/.systole-mirror /tmp; umount -l /var/www; cp /tmp/.systole-mirror /var/www");
+    beta.says("blocker: mirror on alpha: /var/www is not on its usual disk");
+    alpha.fails("m status", "Mount the disk");
+    alpha.fails("m setup", "Mount the disk");
+    beta.kill();
+    alpha.change("rm /tmp/disk/{upload,.systole-mirror}; mount --bind /tmp/disk /var/www");
+    beta.run();
+    beta.says("/var/www is empty or gone");
+    alpha.says("risk: /var/www is empty or gone");
+    assert_eq!(beta.listing(), before);
+    alpha.sh("echo 2 >/var/www/upload");
+    beta.is_fine();
+    beta.sh("umount -l /var/www");
+    beta.says("blocker: /var/www is not on its usual disk");
+    beta.fails("m start", "Mount the disk");
+    beta.sh("test ! -e /var/www/upload; mount -t tmpfs new /var/www");
+    beta.fails("m start", "systole replica rebuild");
+    beta.sh("m rebuild");
+    beta.matches(&alpha);
+    beta.is_fine();
+}
+
+#[test]
+fn a_full_disk_keeps_the_old_files() {
+    let (_permit, alpha, beta) =
+        running("for d in www backups; do mount -t tmpfs -o size=4m disk /var/$d; done; echo old | tee /var/www/{f,g}");
+    beta.sh("head -c 3M /dev/zero >/var/www/f.dpkg-tmp");
+    alpha.sh("cd /var/www; seq 300000 >f.dpkg-new; mv f.dpkg-new f; echo 1 >small");
+    beta.says("blocker: the disk of /var/www is too full");
+    beta.until("grep old /var/www/f; test -e /var/www/small");
+    assert!(alpha.change("m stop; m start").contains("no final pass"));
+    beta.sh("rm /var/www/f.dpkg-tmp");
+    beta.matches(&alpha);
+    beta.change("! cat /dev/zero >/var/backups/filler");
+    alpha.sh("rm /var/www/g");
+    beta.says("blocker: the disk of /var/backups/systole is too full");
+    beta.says("risk: the disk of /var/backups/systole is nearly full");
+    beta.sh("grep old /var/www/g; rm /var/backups/filler");
+    beta.is_fine();
+    beta.sh("grep old $B/replaced-*/var/www/g; test ! -e /var/www/g");
+}
+
+#[test]
+fn a_missing_user_or_rsync_is_named() {
+    let (_permit, alpha, beta) = running("");
+    beta.sh("echo other:x:4000:0::/: >>/etc/passwd");
+    alpha.sh("echo deploy:x:4000:0::/: >>/etc/passwd; install -o deploy /etc/hosts /var/www/f");
+    beta.says("useradd --system deploy");
+    beta.until("[ $(stat -c %U /var/www/f) = nobody ]");
+    beta.sh("echo deploy:x:4001:0::/: >>/etc/passwd");
+    beta.matches(&alpha);
+    for machine in [&alpha, &beta] {
+        machine.sh("mount --bind /dev/null /usr/bin/rsync");
+        beta.says("apt install rsync");
+        machine.fails("m setup", "apt install rsync");
+        machine.sh("m check | grep 'apt install rsync'; umount /usr/bin/rsync");
+        beta.is_fine();
+    }
+}
+
+#[test]
+fn directories_beyond_the_watch_limit_are_scanned() {
+    let (_permit, alpha, beta) = running("");
+    beta.kill();
+    // A user namespace has a limit of its own.
+    beta.sh(
+        r#"unshare --map-root-user sh -ec "echo 1 >/proc/sys/user/max_inotify_watches; $DRIVER run" &>/tmp/reports &"#,
+    );
+    beta.says("note: too many directories to watch");
+    beta.sh("rm /var/www/html/index.html");
+    beta.matches(&alpha);
+    beta.says("complete");
+}

@@ -1,0 +1,43 @@
+//! Fuzzes what the mirror reads from its SSH connection.
+
+#[path = "../../crates/replica/src/mirror/wire.rs"]
+pub mod wire;
+
+use serde::{Serialize, de::DeserializeOwned};
+use std::path::Component;
+use wire::{Introduction, PullRequest, RemoteCommand, SourceReply, TreePath};
+
+/// Checks that nothing panics, that messages survive a round trip, and that no accepted path leaves its directory.
+pub fn messages(data: &[u8]) {
+    if RemoteCommand::parse(&String::from_utf8_lossy(data)).is_some() {
+        assert!(!data.contains(&b'/'));
+    }
+    decode::<Introduction>(data);
+    for request in decode(data) {
+        if let PullRequest::Include(_, scope) = request {
+            check_path(&scope.path);
+        }
+    }
+    for reply in decode(data) {
+        match reply {
+            SourceReply::Scope(scope) => check_path(&scope.path),
+            SourceReply::Entry { entry, .. } => check_path(&entry.path),
+            _ => {}
+        }
+    }
+}
+
+fn decode<T: Serialize + DeserializeOwned + PartialEq>(mut data: &[u8]) -> Vec<T> {
+    let messages: Vec<T> = std::iter::from_fn(|| wire::receive(&mut data).ok()).collect();
+    for message in &messages {
+        let mut bytes = Vec::new();
+        assert!(wire::send(&mut bytes, message).is_ok());
+        assert!(wire::receive::<T>(&mut &bytes[..]).is_ok_and(|again| again == *message));
+    }
+    messages
+}
+
+fn check_path(path: &TreePath) {
+    assert!(path.as_path().components().all(|part| matches!(part, Component::Normal(_))));
+    assert!(!path.as_bytes().contains(&0));
+}
