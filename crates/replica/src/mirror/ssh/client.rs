@@ -9,7 +9,7 @@ use crate::protocol::VerbEnvironment;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read, Seek};
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, ToSocketAddrs};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::sync::{Arc, Mutex};
 
@@ -31,15 +31,9 @@ const REPLY_TIMEOUT: Timespec = Timespec { tv_sec: 300, tv_nsec: 0 };
 
 /// Resolves the peer's possible names, and leaves out this node's own addresses.
 pub fn peer_addresses(environment: &VerbEnvironment) -> impl Iterator<Item = IpAddr> {
-    let is_own = |address: &SocketAddr| {
-        // Connecting a UDP socket sends nothing. It only selects the source address.
-        let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" });
-        let source = socket.and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
-        address.ip().is_loopback() || source.is_ok_and(|source| source.ip() == address.ip())
-    };
     let resolved =
-        environment.peer_hosts.iter().flat_map(|host| (host.as_str(), 22).to_socket_addrs().into_iter().flatten());
-    resolved.filter(move |address| !is_own(address)).map(|address| address.ip())
+        environment.remote_hosts().flat_map(|host| (host.as_str(), 22).to_socket_addrs().into_iter().flatten());
+    resolved.map(|address| address.ip())
 }
 
 /// Returns the ports that the peer may use: those of this node's sshd, and those in root's SSH configuration.
