@@ -51,7 +51,7 @@ export KEY =
 export PREFIX = /usr/local
 export DESTDIR =
 
-.PHONY: help demo test test-full test-manual upgrade interop soak stalls chaos chaos-data test-postgresql test-drbd pictures sim sim-mutants fuzz fuzz-replay bless check format clippy doc shellcheck tidy deny advisories bench bench-lab bench-failover deb test-deb release test-release arm test-arm install uninstall cargo-deny
+.PHONY: help demo test test-full test-manual upgrade interop soak stalls chaos chaos-data chaos-site test-postgresql test-site test-drbd pictures sim sim-mutants fuzz fuzz-replay bless check format clippy doc shellcheck tidy deny advisories bench bench-lab bench-site bench-failover deb test-deb release test-release arm test-arm install uninstall cargo-deny
 .DEFAULT_GOAL := help
 
 help: ## list the targets
@@ -91,6 +91,12 @@ chaos: setup-test-full ## inject random faults into real daemons and report each
 
 chaos-data: setup-test-full ## count lost commits of PostgreSQL under random faults, with Systole and with Patroni (option: CHAOS_MINUTES=60)
 	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(RUN_TESTS)
+
+chaos-site: setup-test-full ## count lost comments and uploads of WordPress under random faults (option: CHAOS_MINUTES=15)
+	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(RUN_TESTS)
+
+test-site: setup-test-full ## test rarer faults of MariaDB and of mirrored directories, and the recipes of their manuals
+	$(RUN_TESTS)
 
 test-postgresql: setup-test-full ## test the recipes of the PostgreSQL manual, rarer faults, and versions 13 and 18 from conda-forge
 	scripts/postgresql.sh
@@ -158,6 +164,9 @@ bench: ## measure a pair's failover times, heartbeat latency and idle cost
 	cargo bench --locked --workspace
 
 bench-lab: setup-test-full setup-failover ## measure failover and witness timings on an idle machine (option: ONLY=NAME)
+	$(RUN_TESTS)
+
+bench-site: setup-test-full ## measure the lag and the idle cost of mirrored directories
 	$(RUN_TESTS)
 
 bench-failover: setup-failover ## compare Systole with Heartbeat, keepalived and Pacemaker (shorter: FAILOVER=short)

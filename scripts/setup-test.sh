@@ -18,6 +18,8 @@ test-full)
     packages="$packages etcd-client etcd-server haproxy keepalived mariadb-server patroni postgresql redis-server"
     # Tools to simulate full disks and lost writes for PostgreSQL.
     packages="$packages e2fsprogs mount"
+    # A whole web site.
+    packages="$packages certbot libapache2-mod-php rsync wordpress wordpress-theme-twentytwentythree"
     # Fence agents, and a simulated BMC.
     packages="$packages cluster-glue fence-agents ipmitool openipmi openssl"
     # Witnesses: a directory behind SSH, and mounts with and without a cache.
@@ -81,7 +83,23 @@ for service in apache2 caddy corosync corosync-qdevice corosync-qnetd etcd hapro
     nginx redis-server ssh; do
     is_here "$service" || new="$new $service"
 done
+new_timers=
+for timer in certbot.timer phpsessionclean.timer; do
+    [ -e "/lib/systemd/system/$timer" ] || new_timers="$new_timers $timer"
+done
+# Installing mod_php enables it, and switches Apache to the prefork MPM. Undo both: the tests enable PHP on their own machines.
+has_mod_php() { ls /etc/apache2/mods-available/php*.load >/dev/null 2>&1; }
+previous_mpm=
+has_mod_php || previous_mpm=$(a2query -M 2>/dev/null) || previous_mpm=event
 stay_off() {
+    if [ -n "$previous_mpm" ] && has_mod_php; then
+        { a2dismod -q 'php*' && a2dismod -q mpm_prefork && a2enmod -q "mpm_$previous_mpm"; } ||
+            echo "setup: could not return Apache to mpm_$previous_mpm without PHP; see /etc/apache2/mods-enabled" >&2
+    fi
+    for timer in $new_timers; do
+        [ ! -e "/lib/systemd/system/$timer" ] || systemctl --quiet disable "$timer" ||
+            echo "setup: $timer will start at boot; to prevent it: systemctl disable $timer" >&2
+    done
     for service in $new; do
         is_here "$service" || continue
         if [ ! -e "/etc/init.d/$service" ] && systemctl --quiet disable "$service"; then

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use systole_lab::{Lab, LabClient, StopSignal};
 
-const NAMES: [&str; 2] = ["alpha", "beta"];
+pub const NAMES: [&str; 2] = ["alpha", "beta"];
 /// The manual's tag for commands that run on a client.
 const ELSEWHERE: &str = "elsewhere";
 /// The package's file name in the manual.
-const PACKAGE: &str = "systole.deb";
+pub const PACKAGE: &str = "systole.deb";
 /// The manual's only remote command. It is emulated, because these machines have no SSH.
 const COPY: &str = "scp -pr /etc/ha.d root@beta:/etc";
 
@@ -23,14 +23,14 @@ const ALONE: &str = "[Unit]\nDefaultDependencies=no\n";
 const APACHE: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nPrivateTmp=no\n";
 
 /// A fenced code block and the machines that it is tagged for. Untagged blocks are not run.
-struct CodeBlock {
-    kind: String,
-    on: Vec<usize>,
-    elsewhere: bool,
-    text: String,
+pub struct CodeBlock {
+    pub kind: String,
+    pub on: Vec<usize>,
+    pub elsewhere: bool,
+    pub text: String,
 }
 
-fn blocks(page: &str) -> Vec<CodeBlock> {
+pub fn blocks(page: &str) -> Vec<CodeBlock> {
     let mut found: Vec<CodeBlock> = Vec::new();
     let mut open = false;
     for line in page.lines() {
@@ -51,7 +51,7 @@ fn blocks(page: &str) -> Vec<CodeBlock> {
 }
 
 /// Builds a Debian package of the program under test, with the units and scripts of the released package.
-fn package(directory: &Path, version: &str) -> PathBuf {
+pub fn package(directory: &Path, version: &str) -> PathBuf {
     let root = directory.join("root");
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging");
     let script = r#"set -eu
@@ -84,6 +84,13 @@ fn package(directory: &Path, version: &str) -> PathBuf {
 /// The journal's units, which test machines lack by default. The manual's commands read the journal.
 const JOURNAL: [&str; 3] = ["systemd-journald.service", "systemd-journald.socket", "systemd-journald-dev-log.socket"];
 
+/// Returns the path and text of each unit that gives a test machine a journal.
+pub fn journal_units() -> [(String, String); 3] {
+    JOURNAL.map(|unit| {
+        (format!("/etc/systemd/system/{unit}"), std::fs::read_to_string(format!("/lib/systemd/system/{unit}")).unwrap())
+    })
+}
+
 /// Boots a fresh Debian machine with a non-interactive apt, the package in /srv, and a mounted NAS.
 fn machine(name: &str, package: &Path, nas: &Path) -> Throwaway {
     let files = [
@@ -94,9 +101,7 @@ fn machine(name: &str, package: &Path, nas: &Path) -> Throwaway {
         ("/etc/apt/apt.conf.d/99test", "APT::Get::Assume-Yes \"true\";\nAPT::Install-Recommends \"false\";\n"),
         (&format!("/srv/{PACKAGE}"), ""),
     ];
-    let journal = JOURNAL.map(|unit| std::fs::read_to_string(format!("/lib/systemd/system/{unit}")).unwrap());
-    let journal = JOURNAL.iter().zip(&journal).map(|(unit, text)| (format!("/etc/systemd/system/{unit}"), text));
-    let journal: Vec<_> = journal.collect();
+    let journal = journal_units();
     let files: Vec<_> = files.into_iter().chain(journal.iter().map(|(path, text)| (&**path, text.as_str()))).collect();
     let booted = Throwaway::boot(&files, &[(&format!("/srv/{PACKAGE}"), package), ("/mnt/nas", nas)]);
     // Removing that file skips the slow indexing of man pages.
@@ -117,7 +122,7 @@ fn plug(lab: &Lab, machines: &[Throwaway; 2]) {
     }
 }
 
-fn plug_one(lab: &Lab, number: usize, machine: &Throwaway) {
+pub fn plug_one(lab: &Lab, number: usize, machine: &Throwaway) {
     let pid = machine.path("").components().nth(2).unwrap().as_os_str().to_str().unwrap().to_owned();
     let port = format!("machine{number}");
     for words in [
@@ -131,7 +136,7 @@ fn plug_one(lab: &Lab, number: usize, machine: &Throwaway) {
 }
 
 /// Waits three times the usual timeout, because two machines boot while other tests run.
-fn eventually(mut condition: impl FnMut() -> bool) -> bool {
+pub fn eventually(mut condition: impl FnMut() -> bool) -> bool {
     (0..3).any(|_| soon(&mut condition))
 }
 

@@ -1,8 +1,10 @@
 //! An in-memory ext4 disk. It can fill up, loses unsynced data in a power failure, and is not slowed by other I/O.
 
 use crate::pair::TestNode;
+use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 use systole_lab::{require_program, skip};
@@ -16,6 +18,7 @@ const SIZE: u64 = 6 << 30;
 /// A disk on a loop device. The kernel removes the device when its last user closes it, however the test ends.
 pub struct LoopDisk {
     device: File,
+    path: PathBuf,
     place: &'static str,
 }
 
@@ -23,6 +26,11 @@ fn run(command: &mut Command) -> String {
     let done = command.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").output().unwrap();
     assert!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
     String::from_utf8(done.stdout).unwrap()
+}
+
+/// Shuts down the file system of this open directory, as a power cut would.
+pub fn drop_unsynced_data(mounted: File) {
+    run(Command::new("perl").args(["-e", SHUT_DOWN]).stdin(mounted));
 }
 
 impl LoopDisk {
@@ -42,7 +50,17 @@ impl LoopDisk {
         let path = run(Command::new("losetup").args(["--find", "--show"]).arg(image.path()));
         let device = File::open(path.trim()).unwrap();
         run(Command::new("losetup").args(["--detach", path.trim()]));
-        LoopDisk { device, place }
+        LoopDisk { device, path: path.trim().into(), place }
+    }
+
+    /// Returns the device's path on the host.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns whether any mount namespace still uses the disk.
+    pub fn is_mounted(&self) -> bool {
+        rustix::fs::open(&self.path, OFlags::EXCL | OFlags::CLOEXEC, Mode::empty()).is_err()
     }
 
     /// Two machines that mount one disk see the same files, as on a NAS.
@@ -65,7 +83,7 @@ impl LoopDisk {
         // Drop the process that launched the daemon: it is frozen along with the node, and would keep the file system
         // mounted.
         member.daemon = None;
-        run(Command::new("perl").args(["-e", SHUT_DOWN]).stdin(mounted));
+        drop_unsynced_data(mounted);
         cut
     }
 

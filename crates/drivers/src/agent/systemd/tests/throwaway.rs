@@ -13,7 +13,8 @@ const TARGET: &str = "[Unit]\nRequires=dbus.socket\nWants=dbus.service\nAfter=db
 /// One throw-away systemd; dropping it ends it and all that runs in it.
 pub struct Throwaway {
     child: Child,
-    cgroup: PathBuf,
+    /// The control group of everything that this systemd starts.
+    pub cgroup: PathBuf,
     systemd: i32,
     _dir: tempfile::TempDir,
     _turn: TestPermit,
@@ -23,6 +24,11 @@ impl Throwaway {
     /// Boots a private systemd. `files` are pairs of name and content; `programs` are pairs of a path in its root and
     /// the executable to put there.
     pub fn boot(files: &[(&str, &str)], programs: &[(&str, &Path)]) -> Throwaway {
+        Throwaway::boot_from(None, files, programs)
+    }
+
+    /// Like `boot`, but keeps all changes to the root file system on `disk`, if that names an ext4 device.
+    pub fn boot_from(disk: Option<&Path>, files: &[(&str, &str)], programs: &[(&str, &Path)]) -> Throwaway {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         systole_lab::require_program("/lib/systemd/systemd");
         systole_lab::require_program("/usr/bin/dbus-daemon");
@@ -40,6 +46,9 @@ impl Throwaway {
         let line = |(path, source): &(&str, &Path)| format!("{path} {}\n", source.display());
         write("bind", &programs.iter().map(line).collect::<String>());
         write("throwaway.sh", include_str!("throwaway.sh"));
+        if let Some(disk) = disk {
+            std::os::unix::fs::symlink(disk, dir.path().join("disk")).unwrap();
+        }
 
         let name = format!("systole-test-{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
         let top = Command::new("findmnt").args(["-n", "-t", "cgroup2", "-o", "TARGET"]).output().unwrap().stdout;

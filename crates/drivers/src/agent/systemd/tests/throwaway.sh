@@ -3,6 +3,7 @@
 # this script's process.
 # Arguments: a directory, and the name of a new control group. DIRECTORY/root holds files to add to the overlay. DIRECTORY/bind has
 # a line "PATH SOURCE" for each bind mount from the host.
+# If DIRECTORY/disk links to an ext4 device, the overlay is kept there for the next boot, and the device is visible at /run/disk.
 # THROWAWAY_ROOT selects another root file system, and THROWAWAY_INIT another first process.
 set -eu
 if [ "${3:-}" != inside ]; then
@@ -12,8 +13,14 @@ if [ "${3:-}" != inside ]; then
     exec unshare --mount --pid --fork --uts --ipc --net --cgroup --kill-child sh "$0" "$1" "$2" inside
 fi
 mount --make-rprivate /
-mount -t tmpfs tmpfs /mnt
-mkdir /mnt/upper /mnt/work /mnt/root
+if [ -b "$1/disk" ]; then
+    mount -t ext4 -o noinit_itable,discard "$1/disk" /mnt
+    # As on a real root file system, all files have one device number, and every directory can be renamed.
+    options=,xino=on,redirect_dir=on
+else
+    mount -t tmpfs tmpfs /mnt
+fi
+mkdir -p /mnt/upper /mnt/work /mnt/root
 root=/mnt/root
 # In a user namespace no directory of the overlay can be renamed without this.
 grep -q 4294967295 /proc/self/uid_map || options=,userxattr
@@ -25,6 +32,10 @@ mount -t sysfs -o ro sysfs $root/sys
 mount -t tmpfs tmpfs $root/sys/fs/cgroup 2> /dev/null || true
 mount -t cgroup2 cgroup2 $root/sys/fs/cgroup
 mount -t tmpfs tmpfs $root/run
+if [ -b "$1/disk" ]; then
+    mkdir $root/run/disk
+    mount --bind /mnt $root/run/disk
+fi
 # A boot empties /tmp before it starts the bus. With a build in this machine's /tmp, that would take longer than a test waits.
 mkdir -p $root/tmp
 mount -t tmpfs tmpfs $root/tmp

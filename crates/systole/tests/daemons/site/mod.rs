@@ -1,0 +1,93 @@
+//! A whole web site under systemd: Debian's WordPress, Apache and MariaDB, set up as docs/php-site.md describes.
+
+mod audit;
+mod chaos;
+mod fault;
+mod fixture;
+mod server;
+mod visitors;
+
+use audit::{Audit, Loss};
+use fault::{NodeRole, SiteFault};
+use fixture::{WebSite, section, wait, wait_for_posts};
+use std::time::Instant;
+
+/// Returns the number of visits in the client's PHP session. Uses HTTPS, and accepts only alpha's certificate.
+fn visit(site: &WebSite, address: &str) -> String {
+    site.on_client(&format!(
+        "curl -sS -b cookies -c cookies --cacert nas/fullchain.pem --resolve blog.example.com:443:{address} \
+         https://blog.example.com/visits.php 2>&1"
+    ))
+}
+
+#[track_caller]
+fn assert_only_active_node_runs(site: &WebSite, unit: &str) {
+    let active = site.active();
+    for (node, server) in site.servers.iter().enumerate() {
+        assert_eq!(server.attempt(&format!("systemctl is-active {unit}")).0, node == active, "{unit}");
+    }
+}
+
+#[test]
+fn setup_takes_six_commands() {
+    let commands = |text: &str| text.replace("\\\n", "").trim().split(['\n', ';', '&', '|']).count();
+    assert_eq!(section("Set up").iter().map(|block| block.on.len() * commands(&block.text)).sum::<usize>(), 6);
+}
+
+#[test]
+fn php_site_guide_works_and_survives_a_power_cut() {
+    let mut site = WebSite::single_server();
+    site.servers[0].sh("cp /etc/letsencrypt/live/blog.example.com/fullchain.pem /mnt/nas");
+    assert_eq!(visit(&site, "192.168.1.1"), "1");
+    site.follow("Set up");
+    let visitors = site.start_visitors();
+    let mut audit = Audit::default();
+
+    site.follow("Test");
+    assert_eq!(site.active(), 1);
+    assert_eq!(visit(&site, "192.168.1.236"), "2");
+    let visited = Instant::now();
+    wait_for_posts(&visitors);
+    site.wait_until_fine();
+    assert_eq!(audit.check(&site, &visitors, None), []);
+
+    site.follow("Cron jobs");
+    site.wait_until_fine();
+    site.servers[1].sh("systemctl start --wait blog-cron.service");
+    for server in &site.servers {
+        server.sh("sync -f /");
+    }
+
+    wait("a pass after the visit", || site.mirrored_until() > visited);
+    let (_, failure) = SiteFault::PowerCut.run(NodeRole::Active, &mut site, &visitors);
+    assert_eq!(site.active(), 0);
+    assert_eq!(visit(&site, "192.168.1.236"), "3");
+    audit.check(&site, &visitors, failure.as_ref());
+    assert_eq!(audit.violations(), []);
+    for unit in ["apache2", "certbot.timer", "blog-cron.timer"] {
+        assert_only_active_node_runs(&site, unit);
+    }
+}
+
+#[test]
+#[ignore = "make test-site"]
+fn backup_restores_what_was_deleted_on_both_nodes() {
+    let site = WebSite::single_server();
+    site.follow("Set up");
+    let mut visitors = site.start_visitors();
+    site.follow("Test");
+    visitors.stop();
+    site.wait_until_fine();
+    site.follow("Backups");
+
+    let beta = &site.servers[1];
+    beta.sh("mariadb wordpress -e 'DELETE FROM wp_comments'; rm /var/lib/wordpress/wp-content/uploads/post*");
+    let losses = Audit::default().check(&site, &visitors, None);
+    assert!(losses.contains(&Loss::Row) && losses.contains(&Loss::WithoutFailover), "{losses:?}");
+    let deleted = Instant::now();
+    wait("the standby to delete the files", || site.mirrored_until() > deleted);
+
+    beta.sh("mariadb </mnt/nas/blog-*.sql; tar -C / -xf /mnt/nas/blog-*.tar.gz");
+    site.wait_until_fine();
+    assert_eq!(Audit::default().check(&site, &visitors, None), []);
+}

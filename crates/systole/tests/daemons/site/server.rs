@@ -1,0 +1,95 @@
+//! A Debian server with systemd, whose whole root file system loses unsynced data in a power cut.
+
+use crate::install::{NAMES, PACKAGE, journal_units, plug_one};
+use crate::lifecycle::unit::throwaway::{Throwaway, soon};
+use crate::postgresql::disk::{LoopDisk, drop_unsynced_data};
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use systole_lab::Lab;
+
+pub struct Server {
+    number: usize,
+    /// `None` while the power is off.
+    machine: Option<Throwaway>,
+    disk: LoopDisk,
+}
+
+impl Server {
+    pub fn new(number: usize) -> Server {
+        Server { number, machine: None, disk: LoopDisk::new("/") }
+    }
+
+    pub fn name(&self) -> &'static str {
+        NAMES[self.number]
+    }
+
+    /// Returns the name of its port on the switch.
+    pub fn port(&self) -> String {
+        format!("machine{}", self.number)
+    }
+
+    pub fn is_on(&self) -> bool {
+        self.machine.is_some()
+    }
+
+    fn machine(&self) -> &Throwaway {
+        self.machine.as_ref().expect("the server is off")
+    }
+
+    /// Boots as far as the network, without starting the enabled units. `shared` holds the package and the NAS.
+    pub fn power_on(&mut self, network: &Lab, shared: &Path) {
+        assert!(soon(|| !self.disk.is_mounted()), "the disk of {} is still in use", self.name());
+        let units = journal_units();
+        let files: Vec<_> = units.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
+        let mounts = [(&*format!("/srv/{PACKAGE}"), &*shared.join(PACKAGE)), ("/mnt/nas", &*shared.join("nas"))];
+        self.machine = Some(Throwaway::boot_from(Some(self.disk.path()), &files, &mounts));
+        plug_one(network, self.number, self.machine());
+        self.sh(&format!(
+            "echo {} >/etc/hostname; hostname -F /etc/hostname; ip link set eth0 address 02:00:00:00:00:1{}",
+            self.name(),
+            self.number
+        ));
+    }
+
+    pub fn freeze(&self, frozen: bool) {
+        std::fs::write(self.machine().cgroup.join("cgroup.freeze"), if frozen { "1" } else { "0" }).unwrap();
+    }
+
+    pub fn power_cut(&mut self, network: &Lab) {
+        self.freeze(true);
+        // Unplug first, or the kernel would close the connections of the killed processes.
+        network.on_switch(&["ip", "link", "delete", &self.port()]).unwrap().ok("ip link").unwrap();
+        drop_unsynced_data(File::open(self.path("/run/disk")).unwrap());
+        self.machine = None;
+    }
+
+    /// Translates a path on the server into one that the test can open.
+    pub fn path(&self, inside: &str) -> PathBuf {
+        self.machine().path(inside)
+    }
+
+    /// Runs a script as root. Returns whether it succeeded, and all its output.
+    pub fn attempt(&self, script: &str) -> (bool, String) {
+        let output = self.machine().run(&["timeout", "600", "bash", "-ec", &format!("exec 2>&1; cd /srv\n{script}")]);
+        (output.status.success(), String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    }
+
+    #[track_caller]
+    pub fn sh(&self, script: &str) -> String {
+        let (succeeded, output) = self.attempt(script);
+        assert!(succeeded, "on {}: {script}\n{output}", self.name());
+        output
+    }
+
+    /// Returns the output of `systole status --json`, or null.
+    pub fn status(&self) -> serde_json::Value {
+        serde_json::from_slice(&self.machine().run(&["systole", "status", "--json"]).stdout).unwrap_or_default()
+    }
+
+    pub fn log(&self) -> String {
+        self.freeze(false);
+        let script = "set +e; systole status; journalctl -o short-precise --no-hostname -n 70 -u systoled
+            journalctl -o short-precise --no-hostname -n 50 -u mariadb | grep -v Note..InnoDB";
+        format!("--- {}\n{}", self.name(), self.attempt(script).1)
+    }
+}
