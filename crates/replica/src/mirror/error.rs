@@ -93,7 +93,7 @@ pub enum MirrorError {
     )]
     Denied(String),
     #[error(
-        "cannot reach {peer} by SSH to mirror files. Check its sshd and firewall. If its port is unusual, set Port for it in /root/.ssh/config. ({detail})"
+        "cannot reach {peer} by SSH to mirror files. Check its sshd and firewall. If its port is unusual, set Port for it in ~root/.ssh/config. ({detail})"
     )]
     Unreachable { peer: String, detail: String },
     #[error("cannot find an address of {0}. Add it to /etc/hosts.")]

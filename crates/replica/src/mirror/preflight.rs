@@ -29,7 +29,7 @@ const MACHINE_DIRECTORIES: [&str; 15] = [
     "/etc/network",
     "/etc/ssh",
     "/proc",
-    "/root/.ssh",
+    "/root",
     "/run",
     "/sys",
     "/usr/bin",

@@ -111,8 +111,9 @@ pub fn setup(mirror: &Mirror, environment: &VerbEnvironment) -> Result<()> {
         SetupRole::Conflict => return Err(MirrorError::Unrelated),
     }
     // A dropped directory keeps its state, because the daemon may still run the old line.
-    dropped(mirror).iter().try_for_each(|share| share.clear(Fact::Offered))?;
-    mirror.set(Fact::Family, mirror.get(Fact::Family).unwrap_or(u64::from_be_bytes(random()?)))
+    dropped(mirror).iter().try_for_each(|share| share.clear(Fact::Offered).and(share.set(Fact::Dropped, "yes")))?;
+    mirror.set(Fact::Family, family(mirror).unwrap_or(u64::from_be_bytes(random()?)))?;
+    mirror.clear(&[Fact::Dropped])
 }
 
 fn ask(mirror: &Mirror, environment: &VerbEnvironment) -> Result<(PullSession, Standing)> {
@@ -124,9 +125,14 @@ fn list(mirror: &Mirror) -> String {
     mirror.shares.iter().map(|share| share.path.to_string_lossy()).collect::<Vec<_>>().join(", ")
 }
 
+/// A directory that comes from another group's mirror does not bring its family along.
+fn family(mirror: &Mirror) -> Option<u64> {
+    mirror.shares.iter().filter(|share| !share.has(Fact::Dropped)).find_map(|share| share.get(Fact::Family))
+}
+
 /// Returns the directories that were once set up with the mirror's, and are no longer among them.
 fn dropped(mirror: &Mirror) -> Vec<Share> {
-    let Some(family) = mirror.get(Fact::Family) else { return Vec::new() };
+    let Some(family) = family(mirror) else { return Vec::new() };
     let is_dropped = |share: &Share| {
         share.get(Fact::Family) == Some(family) && mirror.shares.iter().all(|kept| kept.key != share.key)
     };

@@ -30,6 +30,8 @@ pub enum Fact {
     Identity,
     /// A word shared by the directories that were set up together.
     Family,
+    /// The last setup of its family left this directory out.
+    Dropped,
     /// The number of components of the mount point.
     MountDepth,
     /// A hash that identifies the mounted file system.
@@ -91,6 +93,7 @@ impl Share {
             Fact::Path => self.durable().join("path"),
             Fact::Identity => self.durable().join("identity"),
             Fact::Family => self.durable().join("family"),
+            Fact::Dropped => self.durable().join("dropped"),
             Fact::MountDepth => self.durable().join("mount-depth"),
             Fact::Volume => self.durable().join("volume"),
             Fact::Position => self.durable().join("position"),

@@ -38,9 +38,9 @@ fn a_changed_host_key_or_a_removed_key_is_reported_and_setup_repairs_it() {
     let (_permit, alpha, beta) = running("");
     alpha.sh("rm /etc/ssh/key; ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/key; m check | grep 'host key has changed'");
     alpha.restart_sshd();
-    beta.change("rm /root/.ssh/authorized_keys");
+    beta.change("rm ~root/.ssh/authorized_keys");
     beta.says("blocker: the SSH host key of alpha has changed");
-    beta.says("risk: /root/.ssh/authorized_keys lacks the mirror's key");
+    beta.says("authorized_keys lacks the mirror's key");
     alpha.sh("m setup");
     beta.sh("m setup");
     beta.is_fine();

@@ -20,14 +20,14 @@ fn setup_checks_first_and_remove_undoes_it() {
         ("echo Port 2222 >>/etc/ssh/sshd_config", "does not listen on port 2222", "true"),
     ] {
         alpha.fails(&format!("{fault}; m setup"), message);
-        alpha.sh(&format!("{repair}; test ! -e /var/lib/systole-mirror; test ! -e /root/.ssh"));
+        alpha.sh(&format!("{repair}; test ! -e /var/lib/systole-mirror; test ! -e ~root/.ssh"));
     }
     alpha.restart_sshd();
     alpha.fails("m stop; m start", "is not set up");
-    beta.fails("m setup", "set Port for it in /root/.ssh/config");
-    beta.sh(r"rmdir /etc/letsencrypt; mkdir /root/.ssh; printf 'Host alpha\nPort 2222\n' >/root/.ssh/config");
+    beta.fails("m setup", "set Port for it in ~root/.ssh/config");
+    beta.sh(r"rmdir /etc/letsencrypt; mkdir ~root/.ssh; printf 'Host alpha\nPort 2222\n' >~root/.ssh/config");
     beta.fails("m setup", "Run `systole replica setup` on alpha");
-    alpha.sh("mkdir /root/.ssh; printf '# mine' >/root/.ssh/authorized_keys; echo web:x:4000: >>/etc/group; chgrp web /var/www");
+    alpha.sh("mkdir ~root/.ssh; printf '# mine' >~root/.ssh/authorized_keys; echo web:x:4000: >>/etc/group; chgrp web /var/www");
     alpha.change("m setup; m setup");
     alpha.says("origin: yes");
     beta.fails("HA_SECRET=other m setup", "the same authkeys");
@@ -38,12 +38,12 @@ fn setup_checks_first_and_remove_undoes_it() {
     alpha.kill();
     for machine in [&alpha, &beta] {
         assert_eq!(
-            machine.sh("m check; grep -o 'systole-mirror.*' /root/.ssh/authorized_keys"),
+            machine.sh("m check; grep -o 'systole-mirror.*' ~root/.ssh/authorized_keys"),
             "systole-mirror-serve"
         );
         machine.sh("m remove; m remove; test ! -e /var/lib/systole-mirror; test ! -e /var/www/.systole-mirror; grep -r alpha /var/www");
     }
-    assert_eq!(alpha.sh("cat /root/.ssh/authorized_keys"), "# mine");
+    assert_eq!(alpha.sh("cat ~root/.ssh/authorized_keys"), "# mine");
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn a_reinstalled_home_node_gets_the_files_back_and_directories_can_change() {
     let (_permit, alpha, beta) = running("");
     alpha.kill();
     alpha.sh(
-        "m stop; rm -r /{var/lib,run}/systole-mirror /root/.ssh /var/www; mkdir /var/www; echo stock >/var/www/index",
+        "m stop; rm -r /{var/lib,run}/systole-mirror ~root/.ssh /var/www; mkdir /var/www; echo stock >/var/www/index",
     );
     beta.change("m start; echo 1 >/var/www/upload");
     let before = beta.listing();
@@ -74,4 +74,5 @@ fn a_reinstalled_home_node_gets_the_files_back_and_directories_can_change() {
     alpha.matches(&beta);
     alpha.is_fine();
     alpha.sh("test ! -e /etc/letsencrypt/f; m remove; test ! -e /etc/letsencrypt/.systole-mirror");
+    beta.sh("for verb in setup remove; do systole mirror /etc/letsencrypt $verb; done; m status");
 }
