@@ -158,8 +158,12 @@ fn witness_machine_joins_a_unicast_pair_with_the_same_line() {
 #[test]
 fn node_with_a_replica_gets_only_the_files() {
     let lab = installed_pair();
-    let init = "systole init beta 192.168.1.236 postgresql-replica --witness dir:/mnt/nas/ha >/mnt/nas/line";
-    succeeds(&lab.machines[0], init);
+    let alpha = &lab.machines[0];
+    let init = "systole init beta 192.168.1.236 postgresql-replica --witness dir:/mnt/nas/ha";
+    is_refused(alpha, init, "--peer-address");
+    succeeds(alpha, "touch /var/www/html/shop.php");
+    is_refused(alpha, init, "--mirror /var/www");
+    succeeds(alpha, &format!("{init} --mirror none --peer-address 192.168.1.2 >/mnt/nas/line"));
     assert!(succeeds(&lab.machines[1], JOIN).contains("systole replica setup"));
     for node in &lab.machines {
         succeeds(node, "test -s /etc/ha.d/haresources; ! systemctl is-active systoled");

@@ -21,6 +21,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::process::ExitCode;
 use systole_config::{Configuration, WitnessConfig, find_node};
+use systole_host::links::resolve;
 use systole_host::machine::host_facts::{self, interfaces};
 use systole_host::paths::Paths;
 use systole_types::NodeName;
@@ -76,6 +77,23 @@ impl InitArgs {
         Ok(())
     }
 
+    /// Makes sure that replication can connect to the peer. Broadcast heartbeats alone need no address.
+    fn require_peer_address(&mut self) -> Result<()> {
+        let Some(peer) = &self.peer else { return Ok(()) };
+        let (data, _) = self.data.arrange(&self.services, &SiteFinder(Path::new("/")))?;
+        if data.is_empty() || !self.peer_address.is_empty() {
+            return Ok(());
+        }
+        // The addresses go into ha.cf even if the name resolves, because the peer may be unable to resolve this node's.
+        let mut known = resolve::addresses(peer).into_iter().find(|address| !address.is_loopback());
+        while known.is_none() && stdin().is_terminal() {
+            known = ask(&format!("IP address of {peer} itself, for the replication"))?.parse().ok();
+        }
+        let missing = || format!("replication needs the IP address of {peer}; add: --peer-address IP");
+        self.peer_address.push(known.with_context(missing)?);
+        Ok(())
+    }
+
     /// Asks for the peer, address, services and witness, unless the command line names the services.
     fn ask_for_missing(&mut self) -> Result<()> {
         if !self.services.is_empty() {
@@ -117,6 +135,7 @@ fn init(mut arguments: InitArgs, paths: &Paths, installation: &mut Installation<
         arguments.ask_for_missing()?;
     }
     arguments.offer_replication()?;
+    arguments.require_peer_address()?;
     let cluster = plan(&arguments, paths)?;
     let files = cluster.files(KeyType::Sealed.new_file()?)?;
     let node = ValidatedNode::check(&files, paths, arguments.force)?;
