@@ -188,7 +188,7 @@ fn check_ha_cf(
         found.push(source_text.at(Severity::Warning, "one-node", &only.span, message).label("add a second node"));
     }
     if file.failback.is_none() {
-        let message = "`auto_failback` is not set, so a group moves back to its preferred node when that node \
+        let message = "`auto_failback` is not set, so a group moves back to its home (preferred) node when that node \
              recovers (the default, `legacy`)";
         found.push(
             Diagnostic::of_file(Severity::Note, "no-failback", source_text.file, source_text.path, message)

@@ -231,7 +231,7 @@ fn seconds(turn: &RecordedTurn) -> String {
 
 impl fmt::Display for ReplaySummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} inputs, {} outputs, identical", self.inputs, self.outputs)?;
+        write!(f, "{} inputs, {} outputs, identical to the recorded decisions", self.inputs, self.outputs)?;
         match self.lost {
             Some(0) => f.write_str("; this recording continues an earlier file")?,
             Some(lost) => write!(f, "; the recording begins after a gap of {lost} inputs or more")?,

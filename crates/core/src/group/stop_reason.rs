@@ -84,7 +84,7 @@ impl StopReason {
         let to = target.map_or_else(String::new, |n| format!("; moving to {n}"));
         match self {
             StopReason::Operator => format!("requested by an operator{to}"),
-            StopReason::Failback => format!("auto_failback: its preferred node has recovered{to}"),
+            StopReason::Failback => format!("auto_failback: its home node has recovered{to}"),
             StopReason::NoCarrier => format!("no carrier on the interface of its service address{to}"),
             StopReason::FewerPings { ours, theirs } => {
                 format!("this node reaches {ours} ping node(s), but the peer reaches {theirs}{to}")

@@ -72,7 +72,9 @@ pub fn load<D: StateDisk>(
         warnings.damaged(store, name, damage, &recovery);
     }
     warnings.damaged(store, rule::RULE, agreed.damage, "this node requires quorum until it reaches its peers");
-    warnings.damaged(store, grants::GRANTS_FILE, records.damage, "the replicas on this node are treated as stale");
+    let effect = "it recorded which node has current data, so this node takes over no replicated group until it has \
+         reached its peer and caught up, which is automatic";
+    warnings.damaged(store, grants::GRANTS_FILE, records.damage, effect);
     let broken = damage.is_some();
     warnings.damaged(store, PEERS, damage, "replayed heartbeats may be accepted until the peers are reached");
     if let Err(error) = write(store, &identity, broken.then(|| peers::text(&found))) {

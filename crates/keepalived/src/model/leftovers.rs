@@ -52,7 +52,7 @@ const KEYWORDS: &[(&str, Treatment, &str)] = &[
     (
         "preempt_delay",
         Differs,
-        "There is no separate delay. A group fails back once its preferred node has been healthy for the \
+        "There is no separate delay. A group fails back once its home (preferred) node has been healthy for the \
          heartbeat timeout (`deadtime` in ha.cf)",
     ),
     ("dont_track_primary", Differs, "Systole always tracks the interfaces of a group's addresses"),

@@ -207,10 +207,10 @@ impl ReportedGroup<'_> {
             ));
         }
         all.extend(replica.details.iter().filter_map(|NodeDetail { node, kind, text, .. }| match kind {
-            DetailKind::Step | DetailKind::Blocker => Some(degraded!(
-                "the replica on {node} is not ready to take over {name} ({text}). If it is recovering, wait; \
-                     otherwise fix that cause"
-            )),
+            DetailKind::Step => {
+                Some(degraded!("the replica on {node} is not ready to take over {name} yet. In progress: {text}"))
+            }
+            DetailKind::Blocker => Some(degraded!("the replica on {node} is not ready to take over {name}: {text}")),
             DetailKind::Risk => Some(degraded!("{name}: commits or failover are at risk on {node}: {text}")),
             DetailKind::Note => None,
         }));

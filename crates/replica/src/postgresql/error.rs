@@ -95,8 +95,8 @@ pub enum Error {
     )]
     OtherDatabase,
     #[error(
-        "pg_wal has no segment for position {0}. Check whether WAL files were deleted from PostgreSQL's data \
-         directory."
+        "pg_wal has no segment for position {0}. WAL files may have been deleted. If this is the standby, run: \
+         systole replica rebuild"
     )]
     MissingWal(Lsn),
 

@@ -147,7 +147,7 @@ impl NetlinkSocket {
                 return Ok(found);
             }
         }
-        Err(io::Error::other("cannot read the kernel's network configuration: it keeps changing during the read"))
+        Err(io::Error::other("the kernel's network configuration kept changing while it was read; try again"))
     }
 
     /// Reads a complete reply. The flag is true if the dump was interrupted by a change.

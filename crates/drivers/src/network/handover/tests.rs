@@ -92,6 +92,6 @@ fn switchover_warns_if_the_peer_is_not_draining() {
         fixture.begin_with(0, JobKind::Start, Some("beta"));
         assert_eq!(fixture.next_done().await.1, JobOutcome::Done);
         assert_eq!((is_here(), tables().as_str()), (true, ""));
-        fixture.note("the switchover from beta drops open connections: beta is not draining").await;
+        fixture.note("the switchover from beta drops open connections: beta is not keeping its open connections").await;
     });
 }

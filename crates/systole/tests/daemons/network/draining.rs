@@ -204,5 +204,5 @@ fn without_the_packet_filter_it_is_a_plain_move_and_the_log_says_so() {
     pair.assert_single_holder(from);
     assert!(download.finish().is_err(), "this is what the other tests would see without it");
     pair.wait_for_log(&pair.alpha, "the switchover to beta will drop open connections: nft failed with");
-    pair.wait_for_log(&pair.beta, "the switchover from alpha drops open connections: alpha is not draining");
+    pair.wait_for_log(&pair.beta, "the switchover from alpha drops open connections: alpha is not keeping");
 }

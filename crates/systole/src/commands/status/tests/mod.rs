@@ -282,7 +282,7 @@ fn the_lists_of_a_released_daemon_become_findings_and_are_spelled_again_as_they_
          0.5 s ago);",
         "X answers this node, but not its service address 192.0.2.7",
         "X answers for unused addresses (proxy ARP",
-        "192.0.2.7 on eth0 does not expire, because the kernel rejected its lifetime (no);",
+        "192.0.2.7 on eth0 does not expire, because the kernel rejected its lifetime (no).",
         "the default route is gone",
         "the disk is full",
         "shop is running but unhealthy: slow",
