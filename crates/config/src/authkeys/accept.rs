@@ -66,7 +66,12 @@ impl AuthkeysParser<'_> {
     pub(super) fn trailing(&mut self, word: &SourceWord, rest: &[SourceWord]) {
         if rest.iter().any(|w| w.text.starts_with("#@")) {
             let message = "a `#@` setting must be on a line of its own";
-            self.report("extension-not-alone", word, message, "move the setting to a new line");
+            self.report(
+                "extension-not-alone",
+                word,
+                message,
+                "a `#@` follows in the hidden rest of this line; move it to a new line",
+            );
         }
     }
 }

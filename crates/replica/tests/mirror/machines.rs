@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 use systole_lab::{Lab, LabNode, MachineSpec, StopSignal, TestPermit, require_program};
 
-const PATIENCE: Duration = Duration::from_secs(180);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
 const PRELUDE: &str = r#"
 set -e
 export HA_CURHOST=$HOSTNAME HA_HOME=alpha HA_PEER_HOSTS="192.168.1.1 192.168.1.2" HA_SECRET=shared HA_PEER=alpha
@@ -77,7 +77,7 @@ impl Machine {
     fn wait(&self, mut check: impl FnMut() -> (bool, String)) {
         let started = Instant::now();
         while let (false, detail) = check() {
-            assert!(started.elapsed() < PATIENCE, "{} waited for: {detail}\n{}", self.0.name(), self.report());
+            assert!(started.elapsed() < WAIT_TIMEOUT, "{} waited for: {detail}\n{}", self.0.name(), self.report());
             std::thread::sleep(Duration::from_millis(200));
         }
     }

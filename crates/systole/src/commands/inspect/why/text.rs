@@ -72,7 +72,7 @@ pub fn group(
     let Some(group_decisions) = group_decisions else {
         return out + "  This node has made no decision to start or stop the group since the daemon started.\n";
     };
-    refusals(&mut out, "Refused since the last change", &group_decisions.refused);
+    refusals(&mut out, "This node has since refused to start the group", &group_decisions.refused);
     // Show the latest start and the latest stop.
     let last = |start: bool| group_decisions.records.iter().rposition(|record| record.is_start() == start);
     let mut places: Vec<usize> = [last(true), last(false)].into_iter().flatten().collect();
