@@ -24,7 +24,7 @@ pub enum DataMarker {
     RebuildRequested,
     /// The server is or was the primary, and its log may end with commits that were waiting for the replica.
     Unconfirmed,
-    /// A crash may have damaged tables that the transaction log does not protect.
+    /// The tables may not match the transaction log, because of a crash or a replication filter.
     Suspect,
 }
 

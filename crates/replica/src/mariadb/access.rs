@@ -13,7 +13,7 @@ use std::path::Path;
 pub const PASSWORD_FILE: &str = "/etc/mysql/systole-client.cnf";
 /// The longest password that `CHANGE MASTER` accepts in every version.
 const PASSWORD_LENGTH: usize = 32;
-const PEER_PRIVILEGES: &str = "SELECT, SHOW VIEW, TRIGGER, EVENT, RELOAD, BINLOG MONITOR, SLAVE MONITOR";
+const PEER_PRIVILEGES: &str = "SELECT, EXECUTE, SHOW VIEW, TRIGGER, EVENT, RELOAD, BINLOG MONITOR, SLAVE MONITOR";
 
 /// Returns the stored password.
 pub fn password() -> Result<String> {

@@ -87,9 +87,10 @@ pub enum Error {
 
 impl From<mysql::Error> for Error {
     fn from(error: mysql::Error) -> Error {
-        use std::io::ErrorKind::{TimedOut, WouldBlock};
+        use std::io::ErrorKind::{NotFound, TimedOut, WouldBlock};
         let of_io = |error: &std::io::Error| match error.kind() {
             TimedOut | WouldBlock => Error::Silent,
+            NotFound => Error::Connection("it has no socket, as during a start or stop".to_owned()),
             _ => Error::Connection(error.to_string()),
         };
         match error {

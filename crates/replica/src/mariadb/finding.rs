@@ -57,9 +57,7 @@ pub enum MariaFinding {
         "a third server confirms commits in place of the standby. Set rpl_semi_sync_slave_enabled=0 on it, and reconnect it."
     )]
     ForeignReplica,
-    #[error(
-        "cannot query the peer's MariaDB. Open TCP port {port} in both directions, and repeat `systole replica setup`: {cause}"
-    )]
+    #[error("cannot query the peer's MariaDB. If it is healthy, open TCP port {port} in both directions: {cause}")]
     CannotQueryPeer { port: u16, cause: String },
     #[error("cannot query MariaDB. If this lasts, run `systole replica setup`: {0}")]
     CannotQuery(String),

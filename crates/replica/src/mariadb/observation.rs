@@ -59,6 +59,11 @@ impl Upstream {
         }))
     }
 
+    /// Reports a filter that may have dropped confirmed commits for good. A delay drops none.
+    pub fn skipping(&self) -> Option<MariaFinding> {
+        self.filter.filter(|name| *name != "SQL_Delay").map(|name| MariaFinding::Filtered(name.to_owned()))
+    }
+
     /// Returns why a promotion might lack commits, although the replica goes on confirming them.
     pub fn defect(&self) -> Option<MariaFinding> {
         match &self.applier {
@@ -183,6 +188,80 @@ impl SyncEvidence {
             (true, _) if self.has_caught_up => SyncVerdict::Behind,
             _ if self.has_received_more => SyncVerdict::Behind,
             _ => SyncVerdict::Undecided,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_replica_is_in_sync_only_with_every_commit_and_behind_only_while_it_moves() {
+        use SyncVerdict::{Behind, Bypassed, InSync, Undecided};
+        let none = SyncEvidence::default();
+        let waits = SyncEvidence { is_synchronous: true, ..none };
+        let proven = SyncEvidence { was_in_sync: true, ..waits };
+        let alone = SyncEvidence { is_standalone: true, ..none };
+        // The columns: the replica stands still, receives, or has caught up.
+        for (evidence, expected) in [
+            (waits, [Undecided, Behind, InSync]),
+            (proven, [InSync, InSync, InSync]),
+            (SyncEvidence { commits_are_stuck: true, ..proven }, [Undecided, InSync, Undecided]),
+            (SyncEvidence { is_synchronous: false, ..proven }, [Bypassed, Bypassed, Bypassed]),
+            (alone, [Undecided, Behind, Behind]),
+            (SyncEvidence { is_standalone: true, ..proven }, [Undecided, Behind, Behind]),
+        ] {
+            let cases = [
+                evidence,
+                SyncEvidence { has_received_more: true, ..evidence },
+                SyncEvidence { has_caught_up: true, ..evidence },
+            ];
+            assert_eq!(cases.map(SyncEvidence::verdict), expected, "{evidence:?}");
+        }
+    }
+
+    fn server(changes: &[RequiredSetting]) -> ServerObservation {
+        let all = [&WAITING[..], &DURABLE, &STANDBY, &[("server_id", "2")], changes].concat();
+        let variables = SqlRow(all.into_iter().map(|(name, value)| (name.into(), value.into())).collect());
+        ServerObservation { variables, commits_wait: true, sends_confirmations: true, ..ServerObservation::default() }
+    }
+
+    #[test]
+    fn any_change_to_the_waiting_ends_the_guarantee() {
+        let primary = server(&[(SEMI_SYNC, "1")]);
+        assert!(primary.is_synchronous());
+        assert!(!ServerObservation { commits_wait: false, ..primary }.is_synchronous());
+        for (name, _) in WAITING {
+            assert!(!server(&[(SEMI_SYNC, "1"), (name, "0")]).is_synchronous(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_replica_reports_what_would_hinder_its_promotion() {
+        use MariaFinding::{ApplierBroken, ApplierLags, ApplierStopped, ErrantWrites, Filtered};
+        let good = || Upstream { is_receiving: true, received: "7-1-9".parse().unwrap(), ..Upstream::default() };
+        for (logged, upstream, replicates, expected) in [
+            ("7-1-8", good(), true, None),
+            ("7-2-8,0-2-3", good(), true, None),
+            ("7-1-8,0-2-4", good(), true, Some(ErrantWrites)),
+            ("7-1-8", Upstream { lag_seconds: 60, ..good() }, true, Some(ApplierLags(60))),
+            ("7-1-9", Upstream { lag_seconds: 60, ..good() }, true, None),
+            ("7-1-8", Upstream { applier: Applier::Stopped, ..good() }, true, Some(ApplierStopped)),
+            (
+                "7-1-8",
+                Upstream { applier: Applier::Broken("x".into()), ..good() },
+                false,
+                Some(ApplierBroken("x".into())),
+            ),
+            ("7-1-8", Upstream { filter: Some("SQL_Delay"), ..good() }, false, Some(Filtered("SQL_Delay".into()))),
+            ("7-1-8", Upstream { is_receiving: false, ..good() }, false, None),
+        ] {
+            let replicated = "7-1-7,0-2-3".parse().unwrap();
+            let replica = ServerObservation { logged: logged.parse().unwrap(), replicated, ..server(&[]) };
+            assert_eq!(replica.replica_findings(7, Some(&upstream)), Vec::from_iter(expected), "{logged} {upstream:?}");
+            assert_eq!(replica.replicates(&upstream), replicates, "{upstream:?}");
         }
     }
 }

@@ -6,6 +6,7 @@ use super::instance::MariaInstance;
 use super::session::{MariaSession, QUERY_TIMEOUT, literal};
 use super::settings;
 use crate::protocol::VerbEnvironment;
+use std::net::ToSocketAddrs;
 use std::time::Duration;
 
 /// An open connection to the other node's server.
@@ -28,8 +29,10 @@ impl MariaPeer {
     pub fn primary(instance: &MariaInstance, request: &VerbEnvironment) -> Result<MariaPeer> {
         let name = || request.peer.clone();
         let mut failure = None;
-        for host in request.remote_hosts() {
-            let error = match MariaPeer::at(instance, host, QUERY_TIMEOUT) {
+        // The server gets an address, because its unit may have no access to DNS.
+        for address in request.remote_hosts().flat_map(|host| (host.as_str(), 0).to_socket_addrs()).flatten() {
+            let host = address.ip().to_string();
+            let error = match MariaPeer::at(instance, &host, QUERY_TIMEOUT) {
                 Ok(mut peer) => match peer.session.value::<u32>("@@global.server_id")? {
                     // An address behind NAT can lead back to this node.
                     id if id == settings::server_id(&request.node) => Error::SameServerId,
@@ -40,7 +43,7 @@ impl MariaPeer {
             };
             // An error from the server explains more than one from the network.
             if failure.is_none() || matches!(error, Error::Server { .. }) {
-                failure = Some((host.clone(), Box::new(error)));
+                failure = Some((host, Box::new(error)));
             }
         }
         Err(match failure {

@@ -4,7 +4,7 @@ use super::checks::audit;
 use super::error::{Error, Result};
 use super::events;
 use super::instance::{MariaInstance, RuntimeFlag};
-use super::observation::ServerObservation;
+use super::observation::{ServerObservation, Upstream};
 use super::recovery::{relay, watermark};
 use super::server::{self, CrashRecovery};
 use super::session::{HEALTH_CHECK_TIMEOUT, MariaSession, QUERY_TIMEOUT};
@@ -20,7 +20,8 @@ const STOP_GRACE: Duration = Duration::from_secs(1);
 
 /// Logs in to the local server. Starts it if necessary, and replaces one that hangs.
 pub fn running_session(instance: &MariaInstance) -> Result<MariaSession> {
-    match MariaSession::local(instance, HEALTH_CHECK_TIMEOUT) {
+    // After a full disk, logins work while the receiver still hangs.
+    match MariaSession::local(instance, HEALTH_CHECK_TIMEOUT).and_then(|mut session| Upstream::observe(&mut session)) {
         Ok(_) => {}
         Err(error) => {
             // A server in crash recovery is silent too, but its unit is not active yet.
@@ -41,6 +42,9 @@ pub fn start(instance: &MariaInstance) -> Result<()> {
     let mut session = running_session(instance)?;
     files::remove(&server::truncation_file())?;
     if store.has(DataMarker::Replica) {
+        if let Some(finding) = Upstream::observe(&mut session)?.and_then(|upstream| upstream.skipping()) {
+            return Err(finding.into());
+        }
         relay::drain(instance, &mut session)?;
     }
     let observation = ServerObservation::take(&mut session)?;

@@ -113,20 +113,32 @@ pub fn ensure_running(instance: &MariaInstance, recovery: CrashRecovery) -> Resu
         return Err(fatal.into());
     }
     let unit = unit()?;
-    if !is_alive(instance)? {
-        // systemd may not have noticed yet that the process is gone.
-        unit.systemctl("stop").output()?;
-    }
+    wait_until_settled(instance, &unit)?;
     unit.reset();
     match recovery {
         CrashRecovery::Commit => files::remove(&truncation_file())?,
         CrashRecovery::Truncate => files::write(&truncation_file(), "[mariadbd]\ninit_rpl_role=SLAVE\n", 0o644)?,
     }
     RuntimeFlag::MayStart.set(true)?;
-    let started = unit.systemctl("start").timeout(SLOW_STEP).output();
+    let started = unit.systemctl("start").arg("--job-mode=fail").timeout(SLOW_STEP).output();
     RuntimeFlag::MayStart.set(false)?;
     files::remove(&truncation_file())?;
-    started.map(drop).map_err(|error| Error::StartFailed(logged_error(&unit).unwrap_or(error.to_string())))
+    match started {
+        Err(error) if unit.systemctl("is-failed").output().is_ok() => {
+            Err(Error::StartFailed(logged_error(&unit).unwrap_or(error.to_string())))
+        }
+        // Someone may have cancelled the start, which says nothing about the data.
+        started => Ok(started.map(drop)?),
+    }
+}
+
+/// Waits for another's start or stop of the unit, and until systemd has noticed a killed server.
+fn wait_until_settled(instance: &MariaInstance, unit: &DatabaseUnit) -> Result<()> {
+    let deadline = wait::Deadline::new("mariadb.service to start or stop", SLOW_STEP);
+    while !(unit.is_down()? || unit.systemctl("is-active").output().is_ok() && is_alive(instance)?) {
+        deadline.pause()?;
+    }
+    Ok(())
 }
 
 fn logged_error(unit: &DatabaseUnit) -> Option<String> {
@@ -153,7 +165,7 @@ pub fn before_start(instance: &MariaInstance) -> Result<()> {
     RuntimeFlag::clear_role()?;
     // These files are not crash-safe. Without them the server also leaves the relay logs alone, which START SLAVE
     // would delete.
-    for name in ["master.info", "relay-log.info"] {
+    for name in ["master.info", "relay-log.info", "multi-master.info", "master-replay.info", "relay-log-replay.info"] {
         files::remove(&instance.directory.join(name))?;
     }
     let scan = LogScan::newest(&instance.directory)?;

@@ -35,7 +35,7 @@ pub fn identifier(name: &str) -> String {
 pub fn client(socket: &Path) -> ExternalProgram {
     let options =
         ["--no-defaults", "--user=mysql", "--binary-mode", "--comments", "--max-allowed-packet=1G", "--socket"];
-    ExternalProgram::unprivileged("mariadb").args(options).arg(socket).timeout(Duration::from_secs(3600))
+    ExternalProgram::unprivileged("mariadb").args(options).arg(socket)
 }
 
 /// Values by name, as text. NULL is empty.

@@ -18,6 +18,8 @@ use std::path::Path;
 pub const OPTION_FILE: &str = "/etc/mysql/mariadb.conf.d/zz-systole.cnf";
 /// Systole's changes to the unit.
 pub const DROP_IN: &str = "/etc/systemd/system/mariadb.service.d/systole.conf";
+/// The unit's own `nsswitch.conf`, without DNS.
+pub const NAME_SERVICES: &str = "/etc/mysql/systole-nsswitch.conf";
 const INSTANCE_PREFIX: &str = "# instance: ";
 const DEFAULT_PORT: u16 = 3307;
 
@@ -227,7 +229,9 @@ fn drop_in(instance: &MariaInstance, request: &VerbEnvironment, options: &Server
         let addresses = request.peer_hosts.iter().flat_map(|host| (host.as_str(), 0).to_socket_addrs()).flatten();
         let addresses: String = addresses.map(|address| format!(" {}", address.ip())).collect();
         text += &format!(
-            "# This replaces bind-address=127.0.0.1.\nIPAddressDeny=any\nIPAddressAllow=localhost{addresses}\n"
+            "# This replaces bind-address=127.0.0.1.\nIPAddressDeny=any\nIPAddressAllow=localhost{addresses}\n\
+             # That also blocks DNS. MariaDB would try it, and log a warning, for each connection of the peer.\n\
+             BindReadOnlyPaths=-{NAME_SERVICES}:/etc/nsswitch.conf\n"
         );
     }
     Ok(text)
@@ -237,7 +241,11 @@ fn drop_in(instance: &MariaInstance, request: &VerbEnvironment, options: &Server
 pub fn install(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
     let options = ServerOptions::read()?;
     let unit = drop_in(instance, request, &options)?;
+    let services = files::read_text("/etc/nsswitch.conf").unwrap_or_default();
+    let services: Vec<_> =
+        services.lines().filter(|line| !line.starts_with("hosts:")).chain(["hosts: files\n"]).collect();
     as_root(|| {
+        files::write(Path::new(NAME_SERVICES), services.join("\n"), 0o644)?;
         std::fs::create_dir_all(files::parent(Path::new(DROP_IN))).context("create", DROP_IN)?;
         files::write(Path::new(DROP_IN), unit, 0o644)?;
         files::write(Path::new(OPTION_FILE), option_file(instance, request, &options), 0o644)

@@ -9,7 +9,7 @@ use super::peer::MariaPeer;
 use super::recovery::{dump, rejoin, relay, watermark};
 use super::server::{self, CrashRecovery, SLOW_STEP};
 use super::session::{MariaSession, QUERY_TIMEOUT};
-use super::settings::{self, DROP_IN, OPTION_FILE, ServerOptions};
+use super::settings::{self, DROP_IN, NAME_SERVICES, OPTION_FILE, ServerOptions};
 use super::{binlog, primary};
 use crate::account::as_root;
 use crate::files::{self, FileSnapshot};
@@ -78,7 +78,7 @@ fn remove_files(paths: &[&str]) -> Result<()> {
 }
 
 fn first_setup(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
-    let paths = [OPTION_FILE, DROP_IN, PASSWORD_FILE, STALE_FILE, LEFTOVER_FILE];
+    let paths = [OPTION_FILE, DROP_IN, NAME_SERVICES, PASSWORD_FILE, STALE_FILE, LEFTOVER_FILE];
     let snapshot = as_root(|| FileSnapshot::take(paths.map(PathBuf::from)))?;
     let was_running = server::is_alive(instance)?;
     let undo = || -> Result<()> {
@@ -211,7 +211,7 @@ pub fn remove(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()>
         let text = "# This directory has old data, and is no database.\n[mariadbd]\nignore-db-dirs=.systole\n";
         as_root(|| files::write(Path::new(LEFTOVER_FILE), text, 0o644))?;
     }
-    remove_files(&[OPTION_FILE, DROP_IN, PASSWORD_FILE])?;
+    remove_files(&[OPTION_FILE, DROP_IN, NAME_SERVICES, PASSWORD_FILE])?;
     files::remove(&instance.directory.join(IDENTITY))?;
     server::reload_unit()?;
     if request.is_current {

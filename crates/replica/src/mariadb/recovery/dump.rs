@@ -3,6 +3,7 @@
 //! A temporary server loads the dump into a staging directory. The old data stay until that is complete, if there is
 //! room for both.
 
+use super::relay;
 use crate::command::ExternalProgram;
 use crate::error::IoContext;
 use crate::files;
@@ -10,10 +11,10 @@ use crate::mariadb::access::PASSWORD_FILE;
 use crate::mariadb::checks::{audit, version::ServerVersion};
 use crate::mariadb::error::{Error, Result};
 use crate::mariadb::instance::{IDENTITY, MariaInstance, STORE, runtime_file};
-use crate::mariadb::observation::Upstream;
 use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::server::{self, SLOW_STEP};
-use crate::mariadb::session::{self, MariaSession, QUERY_TIMEOUT, literal};
+use crate::mariadb::session::{self, MariaSession, QUERY_TIMEOUT};
+use crate::mariadb::settings::ServerOptions;
 use crate::plan::OldData;
 use crate::protocol::{self, Bytes, StepProgress};
 use crate::store::DataMarker;
@@ -26,7 +27,7 @@ const RESERVE: u64 = 64 << 20;
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 const STEP: &str = "copying the database";
 const DUMP_OPTIONS: &str = "--all-databases --single-transaction --master-data=1 --gtid --routines --events --hex-blob \
-    --max-allowed-packet=1G --default-character-set=utf8mb4 --ignore-table=mysql.gtid_slave_pos";
+    --flush-privileges --max-allowed-packet=1G --default-character-set=utf8mb4 --ignore-table=mysql.gtid_slave_pos";
 /// The temporary server is unreachable, confirms no commit, and syncs only when it ends.
 const SERVER_OPTIONS: &str = "--skip-networking --extra-port=0 --event-scheduler=0 --rpl-semi-sync-slave-enabled=0 \
     --innodb-flush-log-at-trx-commit=0 --sync-binlog=0 --sync-relay-log=0 --debug-no-sync --max-allowed-packet=1G \
@@ -46,6 +47,10 @@ pub fn remove_staging(instance: &MariaInstance) -> Result<()> {
 pub fn rebuild(instance: &MariaInstance, peer: &mut MariaPeer, fate: OldData) -> Result<Option<PathBuf>> {
     let version = ServerVersion::installed()?;
     if let Some(finding) = version.compare(&peer.session.value("@@version")?) {
+        return Err(finding.into());
+    }
+    // With such an option the copy would be useless, or the temporary server would open the real server's files.
+    if let Some(finding) = ServerOptions::read()?.unsupported().pop() {
         return Err(finding.into());
     }
     protocol::step(STEP);
@@ -165,17 +170,10 @@ fn load(instance: &MariaInstance, peer: &mut MariaPeer, version: &ServerVersion)
 /// Tables that are not InnoDB are dumped later than the snapshot. This applies the transactions of that interval,
 /// tolerating those that the tables already have.
 fn reconcile(instance: &MariaInstance, peer: &mut MariaPeer, session: &mut MariaSession) -> Result<()> {
-    let end = literal(&peer.session.value::<String>("@@gtid_binlog_pos")?);
-    session.execute("FLUSH LOCAL PRIVILEGES")?;
+    let end = peer.session.value("@@gtid_binlog_pos")?;
+
     peer.become_upstream(instance, session)?;
     session.execute("START SLAVE")?;
-    let mut deadline = Deadline::new("the copy to catch up", STALL_TIMEOUT);
-    while session.value::<i8>(&format!("MASTER_GTID_WAIT({end}, 1)"))? != 0 {
-        if let Some(finding) = Upstream::observe(session)?.and_then(|upstream| upstream.defect()) {
-            return Err(finding.into());
-        }
-        deadline.extend_on(&session.value::<String>("@@gtid_slave_pos")?);
-        deadline.pause()?;
-    }
+    relay::wait_until_applied(session, &end)?;
     session.execute("STOP SLAVE")
 }

@@ -53,7 +53,11 @@ pub fn rejoin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()>
     dump::remove_staging(instance)?;
     instance.require_room()?;
     instance.create_store()?;
-    let reused = reuse_data(instance, request, &mut peer);
+    let reused = match reuse_data(instance, request, &mut peer) {
+        // One failure does not condemn the data: the server may have been killed while it started.
+        Err(Error::StartFailed(_)) => reuse_data(instance, request, &mut peer),
+        reused => reused,
+    };
     let is_broken = reused.is_err();
     if let Some(fate) = reused.or_else(|error| fate_after(instance, error).map(Some))? {
         dump::rebuild(instance, &mut peer, fate)?;
@@ -70,7 +74,8 @@ pub fn rejoin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()>
 fn fate_after(instance: &MariaInstance, error: Error) -> Result<OldData> {
     let is_curable = matches!(error, Error::StartFailed(_) | Error::Finding(MariaFinding::ApplierBroken(_)))
         && !files::is_newer_than(&runtime_file(REPLACED), REPLACE_INTERVAL);
-    if !is_curable && !instance.store().has(DataMarker::RebuildRequested) {
+    let is_passing = matches!(error, Error::Upgrading | Error::Connection(_) | Error::Silent);
+    if is_passing || !is_curable && !instance.store().has(DataMarker::RebuildRequested) {
         return Err(error);
     }
     if let Some(finding) = audit::syntax() {
@@ -108,6 +113,9 @@ fn reuse_data(instance: &MariaInstance, request: &VerbEnvironment, peer: &mut Ma
     }
     protocol::step("starting MariaDB");
     let mut session = primary::running_session(instance)?;
+    if Upstream::observe(&mut session)?.is_some_and(|upstream| upstream.skipping().is_some()) {
+        store.set(DataMarker::Suspect)?;
+    }
     if store.has(DataMarker::Suspect) {
         return Ok(Some(OldData::Discard));
     }
@@ -116,7 +124,9 @@ fn reuse_data(instance: &MariaInstance, request: &VerbEnvironment, peer: &mut Ma
     {
         protocol::step(format_args!("fetching the relay log again: {error}"));
     }
-    match follow(instance, peer) {
+    // A transaction that broke the applier may take long to fail again.
+    let received = if evidence.was_replica { ours } else { GtidState::default() };
+    match follow(instance, peer).and_then(|()| relay::wait_until_applied(&mut session, &received)) {
         Err(Error::LogUnavailable(_)) => {
             Ok(Some(if evidence.overridden { OldData::Preserve } else { OldData::Discard }))
         }
@@ -169,8 +179,6 @@ pub fn follow(instance: &MariaInstance, peer: &mut MariaPeer) -> Result<()> {
     events::remember_disabled(instance, &mut peer.session)?;
     peer.become_upstream(instance, &mut session)?;
     if let Some(finding) = Upstream::observe(&mut session)?.and_then(|upstream| upstream.defect()) {
-        // A filter may have skipped transactions already.
-        instance.store().set(DataMarker::Suspect)?;
         return Err(finding.into());
     }
     session.execute("START SLAVE")?;

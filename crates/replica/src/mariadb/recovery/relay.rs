@@ -1,20 +1,24 @@
 //! Applies the relay log, which may have the only copy of confirmed commits.
 //!
-//! MariaDB deletes that log when a replication thread starts while both are stopped, so none is ever started here.
+//! MariaDB deletes that log when a replication thread starts while both are stopped, so its own threads are never
+//! started again. A second replication connection, without a receiver, applies a copy instead.
 
-use crate::command::ExternalProgram;
 use crate::files;
 use crate::mariadb::binlog::{self, LogScan, RELAY};
 use crate::mariadb::error::{Error, Result};
+use crate::mariadb::finding::MariaFinding;
 use crate::mariadb::gtid::GtidState;
 use crate::mariadb::instance::MariaInstance;
 use crate::mariadb::observation::{Applier, Upstream};
 use crate::mariadb::server::SLOW_STEP;
-use crate::mariadb::session::{self, MariaSession};
+use crate::mariadb::session::{MariaSession, QUERY_TIMEOUT};
 use crate::mariadb::settings::STANDBY;
 use crate::protocol::StepProgress;
 use crate::store::DataMarker;
 use crate::wait::Deadline;
+
+/// The name of the second connection. MariaDB derives its file names from it.
+const REPLAY: &str = "replay";
 
 fn scan(instance: &MariaInstance) -> Result<LogScan> {
     Ok(LogScan::of(&binlog::list(&instance.directory, RELAY))?)
@@ -47,11 +51,8 @@ pub fn drain(instance: &MariaInstance, session: &mut MariaSession) -> Result<()>
     let mut deadline = Deadline::new("the replica to apply its relay log", SLOW_STEP);
     let mut progress = StepProgress::new("applying the relay log");
     let identity = instance.identity()?;
-    loop {
-        // Their locks can hold the applier up.
-        session.disconnect_clients()?;
-        session.apply(&STANDBY)?;
-        let Some(upstream) = Upstream::observe(session)? else { break };
+    session.apply(&STANDBY)?;
+    while let Some(upstream) = Upstream::observe(session)? {
         let applied: GtidState = session.value("@@gtid_binlog_state")?;
         if upstream.applier != Applier::Running || upstream.filter.is_some() {
             session.execute("STOP SLAVE SQL_THREAD")?;
@@ -64,6 +65,8 @@ pub fn drain(instance: &MariaInstance, session: &mut MariaSession) -> Result<()>
             // Someone has switched to replication by file and offset, where only the log tells what was received.
             session.execute("STOP SLAVE SQL_THREAD")?;
         }
+        // Their locks can hold the applier up.
+        session.disconnect_clients()?;
         let left = upstream.received.sequence(identity).saturating_sub(applied.sequence(identity));
         let left = format!("{left} transactions left");
         progress.update(&left);
@@ -74,28 +77,62 @@ pub fn drain(instance: &MariaInstance, session: &mut MariaSession) -> Result<()>
 }
 
 fn replay(instance: &MariaInstance, session: &mut MariaSession, identity: u32) -> Result<()> {
+    end_replay(instance, session)?;
     let applied: GtidState = session.value("@@gtid_binlog_state")?;
     let pending = scan(instance)?.missing_from(&applied);
-    let Some(last) = pending.transactions.last() else { return Ok(()) };
+    if pending.transactions.is_empty() {
+        return Ok(());
+    }
     let ours = pending.transactions.iter().filter(|transaction| transaction.gtid.domain == identity);
     for (previous, transaction) in (applied.sequence(identity)..).zip(ours) {
         if transaction.gtid.sequence != previous + 1 {
             return Err(Error::RelayGap(previous));
         }
     }
-    let file = instance.store().sibling("replay");
+    let mut end = GtidState::default();
+    pending.transactions.iter().for_each(|transaction| end.add(transaction.gtid));
+    let name = format!("{RELAY}-{REPLAY}.000001");
+    let file = instance.directory.join(&name);
     pending.export(&file)?;
-    // All rows of one statement arrive in one packet.
-    let packet: u64 = session.value("@@global.max_allowed_packet")?;
-    session.apply(&[("max_allowed_packet", "1073741824")])?;
-    let client = session::client(&instance.socket).arg("--init-command=SET max_statement_time = 0, tx_read_only = 0");
-    let replayed =
-        ExternalProgram::unprivileged("mariadb-binlog").arg("--no-defaults").arg(&file).pipe_into(client, drop);
-    session.execute(&format!("SET GLOBAL max_allowed_packet = {packet}"))?;
-    files::remove(&file)?;
-    replayed?;
-    let applied: GtidState = session.value("@@gtid_binlog_state")?;
-    if applied.contains(last.gtid) { Ok(()) } else { Err(Error::RelayGap(applied.sequence(identity))) }
+    files::write(&file.with_extension("index"), format!("./{name}\n"), 0o600)?;
+    session.disconnect_clients()?;
+    let mut replayer = MariaSession::local(instance, QUERY_TIMEOUT)?;
+    replayer.execute(&format!("SET default_master_connection = '{REPLAY}'"))?;
+    replayer.execute(&format!(
+        "CHANGE MASTER TO MASTER_HOST = 'unused.invalid', MASTER_USE_GTID = no,
+             RELAY_LOG_FILE = '{name}', RELAY_LOG_POS = 4"
+    ))?;
+    replayer.execute("START SLAVE SQL_THREAD")?;
+    wait_until_applied(&mut replayer, &end).and(end_replay(instance, session))
+}
+
+/// Removes the second connection and its copy of the log, also after an interruption.
+fn end_replay(instance: &MariaInstance, session: &mut MariaSession) -> Result<()> {
+    if session.rows("SHOW ALL SLAVES STATUS")?.iter().any(|row| row.text("Connection_name") == REPLAY) {
+        session.execute(&format!("STOP SLAVE '{REPLAY}'"))?;
+        session.execute(&format!("RESET SLAVE '{REPLAY}' ALL"))?;
+    }
+    remove_logs(instance, &format!("{RELAY}-{REPLAY}"))
+}
+
+fn remove_logs(instance: &MariaInstance, base: &str) -> Result<()> {
+    files::remove(&instance.directory.join(base).with_extension("index"))?;
+    Ok(binlog::list(&instance.directory, base).iter().try_for_each(|path| files::remove(path))?)
+}
+
+/// Waits until running replication has applied `end`. Fails if the applier breaks.
+pub fn wait_until_applied(session: &mut MariaSession, end: &GtidState) -> Result<()> {
+    let mut deadline = Deadline::new("the replica to catch up", SLOW_STEP);
+    while !session.value::<GtidState>("@@gtid_binlog_state")?.continues(end) {
+        match Upstream::observe(session)?.map(|upstream| upstream.applier) {
+            Some(Applier::Running) => {}
+            Some(Applier::Broken(error)) => return Err(MariaFinding::ApplierBroken(error).into()),
+            Some(Applier::Stopped) | None => return Err(MariaFinding::ApplierStopped.into()),
+        }
+        deadline.extend_on(&session.value::<String>("@@gtid_slave_pos")?);
+        deadline.pause()?;
+    }
+    Ok(())
 }
 
 /// Forgets the upstream and deletes the relay log. Its transactions must be applied here, or be on the primary.
@@ -105,6 +142,5 @@ pub fn discard(instance: &MariaInstance, session: &mut MariaSession) -> Result<(
         session.execute("RESET SLAVE ALL")?;
     }
     // The server does not know the files from before its start.
-    files::remove(&instance.directory.join(RELAY).with_extension("index"))?;
-    Ok(binlog::list(&instance.directory, RELAY).iter().try_for_each(|path| files::remove(path))?)
+    remove_logs(instance, RELAY)
 }

@@ -3,6 +3,8 @@
 mod apply;
 mod data;
 mod joining;
+mod mariadb;
+mod node;
 mod pages;
 
 use crate::lifecycle::unit::throwaway::{Throwaway, soon};

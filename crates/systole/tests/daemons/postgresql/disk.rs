@@ -10,7 +10,7 @@ use std::time::Instant;
 use systole_lab::{require_program, skip};
 
 /// Perl code that imitates a power cut: it calls `EXT4_IOC_SHUTDOWN` without flushing the data or the journal.
-const SHUT_DOWN: &str = "ioctl(STDIN, 0x8004587d, my $how = pack('I', 2)) or die $!";
+pub const SHUT_DOWN: &str = "ioctl(STDIN, 0x8004587d, my $how = pack('I', 2)) or die $!";
 
 /// The space that docs/postgresql.md requires for an hour of failovers. With `discard`, only used blocks take memory.
 const SIZE: u64 = 6 << 30;
@@ -65,13 +65,18 @@ impl LoopDisk {
 
     /// Two machines that mount one disk see the same files, as on a NAS.
     pub fn mount(&self, member: &TestNode) {
+        member.sh(&self.mount_command());
+    }
+
+    /// Returns a shell command that mounts the disk on a test machine.
+    pub fn mount_command(&self) -> String {
         let number = self.device.metadata().unwrap().rdev();
         let place = self.place;
         let major = rustix::fs::major(number);
         let minor = rustix::fs::minor(number);
-        member.sh(&format!(
+        format!(
             "mknod /dev/disk{minor} b {major} {minor} && mkdir -p {place} && mount -o noinit_itable,discard /dev/disk{minor} {place}"
-        ));
+        )
     }
 
     /// Cuts the power of the node that has mounted the disk, and returns the time.

@@ -1,0 +1,81 @@
+//! What the driver reports about servers in trouble.
+
+use super::with_pair;
+
+const FILL: &str = "fallocate -l 6G $DATA/.filler || true; cat /dev/zero >$DATA/.filler2 || true";
+
+#[test]
+#[ignore = "make test-site"]
+fn changed_settings_are_reported_and_repaired() {
+    with_pair(|alpha, beta| {
+        for change in ["enabled = 0", "timeout = 1000", "wait_point = AFTER_COMMIT", "wait_no_slave = 0"] {
+            alpha.expect(&format!("sql 'SET GLOBAL rpl_semi_sync_master_{change}'; driver fit"), 0, "\nunknown");
+            alpha.sh("driver alone");
+            alpha.shows("\nbehind ");
+            alpha.synchronize();
+        }
+        beta.expect("sql 'SET GLOBAL sync_relay_log = 0'; driver fit", 0, "risk: MariaDB has sync_relay_log=0");
+        beta.sql("STOP SLAVE; SET GLOBAL rpl_semi_sync_slave_enabled = 0; START SLAVE");
+        for node in [alpha, beta] {
+            node.expect("driver fit", 0, "\nunknown");
+        }
+        beta.rejoin(false, false);
+        assert_eq!(beta.sh("driver check"), "");
+        beta.expect("sql 'SET GLOBAL sql_mode = ANSI'; driver check", 0, "sql_mode differs");
+        beta.expect("sql 'SET sql_log_bin = 0; DROP USER app@localhost'; driver check", 0, "accounts differ");
+        beta.expect(
+            r"printf '[mysqld]\ninit-rpl-role=SLAVE\n' >$ETC/zzz.cnf; driver check",
+            0,
+            "overrides init_rpl_role",
+        );
+        beta.expect("rm $ETC/zzz.cnf; echo misspelt=1 >>$ETC/70-test.cnf; driver check", 0, "misspelt");
+        beta.expect("systemctl stop mariadb; driver rejoin", 1, "misspelt");
+    });
+}
+
+#[test]
+#[ignore = "make test-site"]
+fn a_primary_without_free_connections_is_managed_and_a_frozen_one_is_killed() {
+    with_pair(|alpha, beta| {
+        alpha.sql("SET GLOBAL max_connections = 10");
+        alpha.until("mariadb -e 'DO SLEEP(999)' &>/dev/null & sleep 0.2; ! sql 'DO 0'", "Too many connections");
+        alpha.expect("driver alone; driver status", 0, "running");
+        beta.sh("systemctl restart mariadb; driver rejoin");
+        alpha.synchronize();
+
+        alpha.expect("systemctl kill -s STOP mariadb; driver status", 4, "does not answer");
+        alpha.expect("driver stop; driver status", 3, "stopped");
+        beta.promote();
+        alpha.rejoin(false, false);
+
+        alpha.sh("systemctl kill -s STOP mariadb");
+        beta.expect("driver fit", 0, "\nunknown");
+        alpha.rejoin(false, false);
+    });
+}
+
+#[test]
+#[ignore = "make test-site"]
+fn a_full_disk_fails_a_primary_and_makes_a_replica_stale() {
+    with_pair(|alpha, beta| {
+        let write = |id| format!("app 'INSERT INTO orders VALUES ({id}, SPACE(20000))' &>/dev/null &");
+        beta.sh(FILL);
+        alpha.sh(&write(1));
+        alpha.shows("\nunknown");
+        alpha.expect("driver alone; driver fit", 0, "\nunknown");
+        beta.shows("blocker: the disk of /var/lib/mysql is full");
+        beta.expect("driver rejoin", 1, "is full");
+        beta.sh("rm $DATA/.filler*");
+        beta.rejoin(false, false);
+
+        alpha.sh(FILL);
+        alpha.sh(&write(2));
+        alpha.expect("driver status", 4, "is full");
+        alpha.expect("driver stop; driver start", 1, "is full");
+        beta.fill_run();
+        beta.promote();
+        alpha.sh("rm $DATA/.filler*");
+        alpha.rejoin(false, false);
+        assert_eq!(alpha.orders(), "1");
+    });
+}

@@ -1,0 +1,90 @@
+//! Replicas that cannot simply resume.
+
+use super::with_pair;
+
+const DELETE_ASIDE: &str = "rm -r $DATA/.systole/data.aside-*";
+
+#[test]
+#[ignore = "make test-site"]
+fn writes_that_exist_nowhere_else_are_set_aside() {
+    with_pair(|alpha, beta| {
+        beta.sql("INSERT INTO orders (id) VALUES (1)");
+        alpha.order(2);
+        beta.shows("blocker: someone wrote to the standby");
+        beta.sh("driver rebuild");
+        beta.rejoin(true, true);
+        beta.sh(DELETE_ASIDE);
+
+        beta.sql("SET sql_log_bin = 0; INSERT INTO orders VALUES (3, 'unlogged')");
+        alpha.order(3);
+        assert!(alpha.shows("cannot apply a transaction").ends_with("unknown"));
+        beta.expect("driver start", 1, "Duplicate entry");
+        beta.rejoin(true, true);
+        beta.sh(DELETE_ASIDE);
+
+        alpha.isolate();
+        alpha.sh("driver alone");
+        alpha.order(4);
+        alpha.cut_power();
+        beta.promote();
+        alpha.boot();
+        alpha.expect("HA_ASIDE=yes driver rejoin", 0, "aside: ");
+        alpha.expect("mariadb-binlog -v $DATA/.systole/data.aside-*/systole-bin.0*", 0, "@1=4");
+        assert_eq!(alpha.orders(), "2,3");
+    });
+}
+
+#[test]
+#[ignore = "make test-site"]
+fn purged_logs_and_deleted_data_lead_to_a_copy() {
+    with_pair(|alpha, beta| {
+        beta.sh("systemctl stop mariadb");
+        alpha.sh("driver alone");
+        alpha.order(1);
+        alpha.until("sql 'FLUSH LOCAL LOGS; PURGE BINARY LOGS BEFORE NOW()'; test ! -e $DATA/systole-bin.000001", "");
+        beta.rejoin(true, false);
+
+        beta.expect("systemctl stop mariadb; rm -r $DATA/*; driver start", 1, "no complete copy");
+        beta.rejoin(true, false);
+
+        beta.sql("STOP SLAVE; SET GLOBAL replicate_ignore_db = 'shop'; START SLAVE");
+        alpha.order(2);
+        assert!(alpha.shows("skips or delays").ends_with("unknown"));
+        beta.expect("driver start", 1, "skips or delays");
+        beta.rejoin(true, false);
+    });
+}
+
+#[test]
+#[ignore = "make test-site"]
+fn statements_that_cannot_roll_back_lead_to_a_copy() {
+    with_pair(|alpha, beta| {
+        alpha.isolate();
+        alpha.leave_waiting("INSERT INTO orders (id) VALUES (1)");
+        alpha.leave_waiting("CREATE TABLE waiting (id INT)");
+        alpha.cut_power();
+        beta.promote();
+        alpha.boot();
+        alpha.rejoin(true, false);
+
+        // The replica receives this statement, but its confirmation is lost.
+        alpha.isolate();
+        beta.leave_waiting("CREATE USER waiting@localhost");
+        beta.cut_power();
+        alpha.promote();
+        alpha.boot();
+        beta.boot();
+        assert!(!beta.sh("driver rejoin").contains("aside: "));
+        let accounts = "SELECT User FROM mysql.global_priv ORDER BY 1";
+        assert_eq!(beta.sql(accounts), alpha.sql(accounts));
+
+        alpha.sql("CREATE TABLE legacy (id SERIAL) ENGINE=MyISAM; INSERT INTO legacy VALUES (7)");
+        beta.until("sql 'SELECT * FROM legacy'", "7");
+        beta.cut_power();
+        beta.boot();
+        alpha.sh("(while [ ! -e enough ]; do echo 'INSERT INTO legacy VALUES ();'; sleep 0.01; done | mariadb shop) &>/dev/null &");
+        beta.rejoin(true, false);
+        alpha.until("touch enough; ! pgrep -x mariadb", "");
+        beta.until("sql 'CHECKSUM TABLE legacy'", &alpha.sql("CHECKSUM TABLE legacy"));
+    });
+}
