@@ -121,13 +121,13 @@ impl ServerOptions {
         Ok(ServerOptions::parse(&ExternalProgram::unprivileged("my_print_defaults").arg("--mysqld").output()?))
     }
 
-    /// Systole's options are those between two copies of a line that no other file has.
+    /// Systole's options are those between two lines that no other file has.
     fn parse(text: &str) -> ServerOptions {
         let mut parsed = ServerOptions::default();
         let mut is_ours = false;
         for option in text.lines().filter_map(|line| line.strip_prefix("--")) {
             let (name, value) = option.split_once('=').unwrap_or((option, "1"));
-            if (name, value) == ("ignore_db_dirs", STORE) {
+            if name == "ignore_db_dirs" && value.starts_with(STORE) {
                 is_ours = !is_ours;
                 parsed.before_ours = Some(parsed.options.len());
             } else if !is_ours {
@@ -201,7 +201,7 @@ fn option_file(instance: &MariaInstance, request: &VerbEnvironment, options: &Se
          {INSTANCE_PREFIX}{recorded}\n[mariadbd]\nignore_db_dirs={STORE}\nserver_id={id}\nextra_port={port}\n{lines}\
          # These files exist only until the first promotion, and during a rejoin.\n\
          !include {origin}\n!include {truncate}\n\
-         # This line is repeated to mark the end of Systole's options.\nignore_db_dirs={STORE}\n",
+         # This line only marks the end of Systole's options.\nignore_db_dirs={STORE}-end\n",
         recorded = serde_json::to_string(instance).unwrap_or_default(),
         id = server_id(&request.node),
         port = instance.port,
@@ -257,7 +257,7 @@ pub fn install(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()
 #[cfg(test)]
 #[test]
 fn only_later_and_different_options_override_ours() {
-    let ours = "--ignore_db_dirs=.systole\n--bind_address=*\n--event_scheduler=0\n--ignore_db_dirs=.systole";
+    let ours = "--ignore_db_dirs=.systole\n--bind_address=*\n--event_scheduler=0\n--ignore_db_dirs=.systole-end";
     let options = ServerOptions::parse(&format!(
         "--bind-address=127.0.0.1\n--sync_binlog=0\n--event-scheduler\n--wsrep_on=OFF\n--binlog-do-db=shop\n{ours}\n\
          --read-only=ON\n--binlog_format=row\n--loose-init-rpl-role=SLAVE"

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 /// How long `fit` waits for a change while the replica is in sync.
 const WATCH: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(250);
+const POLL: Duration = Duration::from_millis(500);
 /// Less free space than this is reported.
 const LOW_BYTES: u64 = 64 << 20;
 /// MariaDB has no timelines: a promotion continues the sequence numbers.

@@ -61,7 +61,7 @@ fn a_primary_that_restarts_in_place_confirms_no_waiting_commit_and_loses_no_conf
         alpha.until("sql 'SHOW PROCESSLIST' | grep -c INSERT", "21");
         alpha.expect("systemctl restart mariadb; driver status", 3, "stopped");
         alpha.until("! pgrep -x mariadb", "");
-        alpha.sh("test ! -e confirmed");
+        alpha.sh("test ! -e confirmed; ! systemctl is-active mariadb");
         alpha.promote();
         alpha.sql("DELETE FROM orders; CREATE USER late@localhost; INSERT INTO orders (id) VALUES (2)");
         alpha.cut_power();
