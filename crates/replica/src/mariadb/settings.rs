@@ -18,6 +18,8 @@ use std::path::Path;
 pub const OPTION_FILE: &str = "/etc/mysql/mariadb.conf.d/zz-systole.cnf";
 /// Systole's changes to the unit.
 pub const DROP_IN: &str = "/etc/systemd/system/mariadb.service.d/systole.conf";
+/// The unit's own `nsswitch.conf`, without DNS.
+pub const NAME_SERVICES: &str = "/etc/mysql/systole-nsswitch.conf";
 const INSTANCE_PREFIX: &str = "# instance: ";
 const DEFAULT_PORT: u16 = 3307;
 
@@ -119,13 +121,13 @@ impl ServerOptions {
         Ok(ServerOptions::parse(&ExternalProgram::unprivileged("my_print_defaults").arg("--mysqld").output()?))
     }
 
-    /// Systole's options are those between two copies of a line that no other file has.
+    /// Systole's options are those between two lines that no other file has.
     fn parse(text: &str) -> ServerOptions {
         let mut parsed = ServerOptions::default();
         let mut is_ours = false;
         for option in text.lines().filter_map(|line| line.strip_prefix("--")) {
             let (name, value) = option.split_once('=').unwrap_or((option, "1"));
-            if (name, value) == ("ignore_db_dirs", STORE) {
+            if name == "ignore_db_dirs" && value.starts_with(STORE) {
                 is_ours = !is_ours;
                 parsed.before_ours = Some(parsed.options.len());
             } else if !is_ours {
@@ -199,7 +201,7 @@ fn option_file(instance: &MariaInstance, request: &VerbEnvironment, options: &Se
          {INSTANCE_PREFIX}{recorded}\n[mariadbd]\nignore_db_dirs={STORE}\nserver_id={id}\nextra_port={port}\n{lines}\
          # These files exist only until the first promotion, and during a rejoin.\n\
          !include {origin}\n!include {truncate}\n\
-         # This line is repeated to mark the end of Systole's options.\nignore_db_dirs={STORE}\n",
+         # This line only marks the end of Systole's options.\nignore_db_dirs={STORE}-end\n",
         recorded = serde_json::to_string(instance).unwrap_or_default(),
         id = server_id(&request.node),
         port = instance.port,
@@ -227,7 +229,9 @@ fn drop_in(instance: &MariaInstance, request: &VerbEnvironment, options: &Server
         let addresses = request.peer_hosts.iter().flat_map(|host| (host.as_str(), 0).to_socket_addrs()).flatten();
         let addresses: String = addresses.map(|address| format!(" {}", address.ip())).collect();
         text += &format!(
-            "# This replaces bind-address=127.0.0.1.\nIPAddressDeny=any\nIPAddressAllow=localhost{addresses}\n"
+            "# This replaces bind-address=127.0.0.1.\nIPAddressDeny=any\nIPAddressAllow=localhost{addresses}\n\
+             # That also blocks DNS. MariaDB would try it, and log a warning, for each connection of the peer.\n\
+             BindReadOnlyPaths=-{NAME_SERVICES}:/etc/nsswitch.conf\n"
         );
     }
     Ok(text)
@@ -237,7 +241,11 @@ fn drop_in(instance: &MariaInstance, request: &VerbEnvironment, options: &Server
 pub fn install(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
     let options = ServerOptions::read()?;
     let unit = drop_in(instance, request, &options)?;
+    let services = files::read_text("/etc/nsswitch.conf").unwrap_or_default();
+    let services: Vec<_> =
+        services.lines().filter(|line| !line.starts_with("hosts:")).chain(["hosts: files\n"]).collect();
     as_root(|| {
+        files::write(Path::new(NAME_SERVICES), services.join("\n"), 0o644)?;
         std::fs::create_dir_all(files::parent(Path::new(DROP_IN))).context("create", DROP_IN)?;
         files::write(Path::new(DROP_IN), unit, 0o644)?;
         files::write(Path::new(OPTION_FILE), option_file(instance, request, &options), 0o644)
@@ -249,7 +257,7 @@ pub fn install(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()
 #[cfg(test)]
 #[test]
 fn only_later_and_different_options_override_ours() {
-    let ours = "--ignore_db_dirs=.systole\n--bind_address=*\n--event_scheduler=0\n--ignore_db_dirs=.systole";
+    let ours = "--ignore_db_dirs=.systole\n--bind_address=*\n--event_scheduler=0\n--ignore_db_dirs=.systole-end";
     let options = ServerOptions::parse(&format!(
         "--bind-address=127.0.0.1\n--sync_binlog=0\n--event-scheduler\n--wsrep_on=OFF\n--binlog-do-db=shop\n{ours}\n\
          --read-only=ON\n--binlog_format=row\n--loose-init-rpl-role=SLAVE"
