@@ -20,6 +20,7 @@ pub fn messages(data: &[u8]) {
     }
     for reply in decode(data) {
         match reply {
+            SourceReply::ExternalLink(path) => check_path(&path),
             SourceReply::Scope(scope) => check_path(&scope.path),
             SourceReply::Entry { entry, .. } => check_path(&entry.path),
             _ => {}

@@ -64,6 +64,11 @@ pub enum MirrorError {
     NoUser(String),
     #[error("the group {0} owns mirrored files, but the standby lacks it. Run there: groupadd --system {0}")]
     NoGroup(String),
+    #[error(
+        "the link {link} is broken on the standby, because {target} is not mirrored. Add that to the mirror, or \
+         install the package that has it."
+    )]
+    BrokenLink { link: PathBuf, target: PathBuf },
     #[error("the mirror cannot look up users and groups. Check the services in /etc/nsswitch.conf. ({0})")]
     Accounts(std::io::Error),
     #[error(
@@ -104,7 +109,7 @@ pub enum MirrorError {
         "unexpected data on the mirror's SSH connection. Install the same Systole on both nodes, and let root's .bashrc print nothing."
     )]
     Garbled,
-    #[error("the mirror needs a shared secret. Put the same sha1 key into authkeys on both nodes.")]
+    #[error("the mirror needs a shared secret. Run `systole keygen`, and put that key into authkeys on both nodes.")]
     NoSecret,
     #[error(
         "the other node does not have the same secret. Copy authkeys to it, and run `systole replica setup` on both."

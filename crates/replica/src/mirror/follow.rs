@@ -38,6 +38,7 @@ pub struct Observed {
     /// The last failure, and the number of failures in a row.
     pub failure: Option<(MirrorError, u32)>,
     pub missing_owners: Vec<MirrorError>,
+    pub broken_links: Vec<MirrorError>,
     pub lacks_watches: bool,
     pub risks: Vec<MirrorError>,
     pub hook_failure: Option<MirrorError>,
@@ -156,7 +157,11 @@ impl Follower {
         observed.missing_owners = session.missing_owners().collect();
         observed.lacks_watches = !session.is_watched;
         match synced {
-            Ok(time) => (observed.synced, observed.failure) = (Some(time), None),
+            Ok(time) => {
+                observed.synced = Some(time);
+                observed.failure = None;
+                observed.broken_links = session.broken_links();
+            }
             Err(error) if error.ends_session() => return Err(error),
             Err(error) => {
                 drop(observed);

@@ -5,6 +5,7 @@
 
 mod error;
 mod follow;
+mod links;
 mod owners;
 mod preflight;
 mod programs;

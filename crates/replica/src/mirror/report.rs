@@ -108,7 +108,8 @@ fn print(follower: &Follower, verdict: &MirrorVerdict) {
     lines.extend(verdict.blockers.iter().map(|blocker| format!("blocker: {blocker}")));
     {
         let observed = follower.observed();
-        lines.extend(observed.risks.iter().chain(&observed.hook_failure).map(|risk| format!("risk: {risk}")));
+        let risks = observed.risks.iter().chain(&observed.broken_links).chain(&observed.hook_failure);
+        lines.extend(risks.map(|risk| format!("risk: {risk}")));
         lines.extend(observed.lacks_watches.then(|| format!("note: {}", MirrorError::WatchLimit)));
     }
     lines.extend(lag(follower).map(|lag| format!("lag: {lag}")));

@@ -8,7 +8,7 @@ use super::tree::ledger::{VersionLedger, fingerprint};
 use super::tree::watch::TreeWatcher;
 use super::tree::{marker, walk::walk};
 use super::wire::{self, Attributes, Content, OwnerKind, PullRequest, RemoteCommand, Scope, SourceReply};
-use super::{owners, programs, rsync};
+use super::{links, owners, programs, rsync};
 use crate::error::IoContext;
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeSet;
@@ -138,7 +138,7 @@ impl SourceSession {
 
         for index in 0..self.trees.len() {
             let tree = &mut self.trees[index];
-            let end = match tree.list(&self.mirror.shares[index], &mut self.output) {
+            let end = match tree.list(&self.mirror.shares[index], &self.mirror, &mut self.output) {
                 Ok(()) => SourceReply::End { is_watched: tree.watcher.is_complete() },
                 Err(error) => {
                     self.began = None;
@@ -173,7 +173,7 @@ struct ServedTree {
 }
 
 impl ServedTree {
-    fn list(&mut self, share: &Share, output: &mut impl Write) -> Result<()> {
+    fn list(&mut self, share: &Share, mirror: &Mirror, output: &mut impl Write) -> Result<()> {
         if !share.is_serving() {
             return Err(MirrorError::Forbidden);
         }
@@ -193,6 +193,11 @@ impl ServedTree {
             wire::send(output, &SourceReply::Scope(scope.clone())).map_err(|_| MirrorError::Disconnected)?;
             walk(&root, scope, Some(&mut self.watcher), |parent, mut entry| {
                 name_owners(&mut entry.attributes, &mut self.named, output)?;
+                if matches!(entry.content, Content::Link(_))
+                    && links::leaves_mirror(&parent.at(entry.path.name()), &mirror.shares)
+                {
+                    wire::send(output, &SourceReply::ExternalLink(entry.path.clone()))?;
+                }
                 let was_written = written(&entry.path);
                 if was_written || matches!(entry.content, Content::File { seconds, .. } if seconds > recently) {
                     unsynced.add(&parent.0)?;

@@ -182,6 +182,8 @@ pub enum SourceReply {
     },
     /// Ends the listing of a directory, which must not be used.
     Refused(String),
+    /// This link leads to something that exists on the source, but is not mirrored.
+    ExternalLink(TreePath),
 }
 
 /// The public keys and the ports of a node.

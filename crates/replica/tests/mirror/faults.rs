@@ -79,3 +79,16 @@ fn directories_beyond_the_watch_limit_are_scanned() {
     beta.matches(&alpha);
     beta.says("complete");
 }
+
+#[test]
+fn a_link_that_works_only_on_the_active_node_is_named() {
+    let (_permit, alpha, beta) = running("");
+    alpha.sh("cd /var/www; ln -s /nowhere broken; ln -s /usr/bin programs; mkdir /var/up; ln -s /var/up uploads");
+    beta.says("risk: the link /var/www/uploads");
+    beta.sh("mkdir /var/up");
+    beta.is_fine();
+    alpha.sh("mkdir /var/new; ln -sfn /var/new /var/www/uploads");
+    beta.says("/var/new");
+    alpha.sh("rm /var/www/uploads");
+    beta.is_fine();
+}

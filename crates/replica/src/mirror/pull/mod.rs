@@ -6,6 +6,7 @@ pub mod plan;
 mod space;
 
 use super::error::{MirrorError, Result};
+use super::links::ExternalLinks;
 use super::owners::OwnerMap;
 use super::ssh::{client::SshConnection, pairing};
 use super::state::{Fact, Mirror, Share};
@@ -38,6 +39,7 @@ struct PulledTree {
     watcher: TreeWatcher,
     ledger: VersionLedger,
     owners: OwnerMap,
+    links: ExternalLinks,
 }
 
 impl PulledTree {
@@ -88,6 +90,7 @@ impl PullSession {
             watcher: TreeWatcher::default(),
             ledger: VersionLedger::of(share),
             owners: OwnerMap::default(),
+            links: ExternalLinks::default(),
         };
         let trees = mirror.shares.iter().map(tree).collect();
         Ok(PullSession {
@@ -117,6 +120,11 @@ impl PullSession {
     /// Returns a finding for each owner that this node lacks.
     pub fn missing_owners(&self) -> impl Iterator<Item = MirrorError> {
         self.trees.iter().flat_map(|tree| tree.owners.missing())
+    }
+
+    /// Returns a finding for each directory with a link that works only on the peer. Valid after a successful pass.
+    pub fn broken_links(&self) -> Vec<MirrorError> {
+        self.trees.iter().filter_map(|tree| tree.links.finding(&tree.share.path)).collect()
     }
 
     /// Makes a pass. After a success, this node's disk has everything that the peer had when the pass began.
@@ -149,6 +157,7 @@ impl PullSession {
             outcome = outcome.and(applied.map(|()| tree.watcher.finish()));
         }
         outcome?;
+        self.trees.iter_mut().for_each(|tree| tree.links.verify(&tree.share.path));
         if self.mirror.has(Fact::Source) {
             return Err(MirrorError::IsSource);
         }
@@ -171,6 +180,7 @@ impl PullSession {
             let listing = Listing {
                 connection: &mut self.connection,
                 owners: &mut tree.owners,
+                links: &mut tree.links,
                 peer: &self.peer,
                 distrust: kind == PassKind::Rebuild,
             };

@@ -2,6 +2,7 @@
 
 use crate::error::IoContext;
 use crate::mirror::error::{MirrorError, Result};
+use crate::mirror::links::ExternalLinks;
 use crate::mirror::owners::OwnerMap;
 use crate::mirror::ssh::client::SshConnection;
 use crate::mirror::tree::directory::OpenDirectory;
@@ -70,6 +71,7 @@ fn is_same(wanted: &Content, local: &Content) -> bool {
 pub struct Listing<'a> {
     pub connection: &'a mut SshConnection,
     pub owners: &'a mut OwnerMap,
+    pub links: &'a mut ExternalLinks,
     pub peer: &'a str,
     /// Whether to fetch every file.
     pub distrust: bool,
@@ -87,6 +89,7 @@ impl Listing<'_> {
                     entry.attributes.map_owners(|kind, id| self.owners.local(kind, id));
                     return Ok(SourceReply::Entry { entry, was_written });
                 }
+                SourceReply::ExternalLink(path) => self.links.add(path),
                 other => return Ok(other),
             }
         }
@@ -123,6 +126,7 @@ impl Listing<'_> {
                 SourceReply::Refused(text) => return Err(MirrorError::Peer { peer: self.peer.to_owned(), text }),
                 _ => return Err(MirrorError::Garbled),
             };
+            self.links.forget(&scope);
             if scope == Scope::everything() {
                 plan.is_full = true;
                 *self.owners = OwnerMap::default();
