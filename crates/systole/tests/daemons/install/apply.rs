@@ -100,6 +100,18 @@ fn assert_in_order(text: &str, expected: &[&str]) {
 const ADD_MAIL: &str = "sed -i 's/$/ systemd:mail.service/' haresources";
 
 #[test]
+fn replica_that_is_not_set_up_is_refused_before_anything_is_stopped() {
+    let pair = SystemdPair::start("");
+    for node in [ALPHA, BETA] {
+        pair.sh(node, r"mkdir -p resource.d; printf '#!/bin/sh\n# systole: copy\necho not set up\n' >resource.d/db");
+        pair.sh(node, "chmod 755 resource.d/db");
+    }
+    pair.sh(ALPHA, "sed -i 's/systemd:/db &/' haresources");
+    pair.fails(ALPHA, "systole apply --restart", &["not set up", "replica or mirror is not ready"]);
+    pair.assert_runs_original_haresources(BETA);
+}
+
+#[test]
 fn new_needs_check_must_pass_on_every_node_before_anything_is_installed() {
     let pair = SystemdPair::start("");
     for node in [ALPHA, BETA] {

@@ -166,6 +166,9 @@ fn node_with_a_replica_gets_only_the_files() {
     succeeds(alpha, &format!("{init} --mirror none --peer-address 192.168.1.2 >/mnt/nas/line"));
     assert!(succeeds(&lab.machines[1], JOIN).contains("systole replica setup"));
     for node in &lab.machines {
-        succeeds(node, "test -s /etc/ha.d/haresources; ! systemctl is-active systoled");
+        succeeds(
+            node,
+            "test -s /etc/ha.d/haresources && ! systemctl is-active systoled && ! systemctl is-enabled systoled",
+        );
     }
 }

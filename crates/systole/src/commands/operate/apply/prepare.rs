@@ -5,6 +5,7 @@ use super::install::Installation;
 use super::transaction::Upload;
 use crate::commands::check;
 use crate::commands::operate::{changes, restart};
+use crate::commands::setup::replica;
 use anyhow::{Context, anyhow, bail, ensure};
 use similar::{ChangeTag, TextDiff};
 use std::time::Duration;
@@ -44,7 +45,7 @@ pub fn prepare(
         }
     }
     let ParseResult { configuration, mut diagnostics, .. } = parse(paths, &files, |change| &change.text);
-    diagnostics.extend(configuration.iter().flat_map(crate::commands::setup::replica::findings));
+    diagnostics.extend(configuration.iter().flat_map(replica::findings));
     diagnostics.extend(configuration.iter().flat_map(check::host_findings));
     report.extend(diagnostics.iter().filter(|found| found.severity >= Severity::Warning).map(check::render));
     let is_valid = diagnostics.iter().all(|found| found.severity != Severity::Error);
@@ -52,6 +53,12 @@ pub fn prepare(
     let before = parse(paths, &files, |change| &change.file.running).configuration;
     if let Some(before) = &before {
         ensure_nodes_stay_connected(before, &configuration)?;
+        ensure!(
+            replica::new_ones_pass_their_check(before, &configuration),
+            "a new or changed replica or mirror is not ready, as the warning above says. Edit haresources on both \
+             nodes, run `systole replica setup` on the active node and then on the standby, and then on both: systole \
+             reload --restart"
+        );
     }
     ensure_new_requirements_are_met(before.as_ref(), &configuration)?;
     let groups = reload::read(&paths.run_dir);

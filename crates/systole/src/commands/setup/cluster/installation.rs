@@ -15,7 +15,7 @@ use systole_host::paths::{Paths, RUN_DIR, STATE_DIR};
 use systole_host::state::{DiskDirectory, StateStore, WriterProcess};
 
 /// The next steps on a node with [`NodeOutcome::NeedsReplica`].
-pub const REPLICA_STEPS: &str = "The daemon was not started, because the data must be copied first. When both nodes have \
+pub const REPLICA_STEPS: &str = "systoled is stopped and disabled, because the data must be copied first. When both nodes have \
      the configuration, run this on the node that has the data, then on the other: systole replica setup --start";
 
 /// How far the installation of a node got.
@@ -61,6 +61,10 @@ impl<'a> Installation<'a> {
             return Ok(NodeOutcome::Started);
         }
         if resources.any(|resource| resource.replica_script.is_some()) {
+            // After a reboot, the daemon would stop the services, and could not start them without the replica.
+            if self.manager == ServiceManager::Systemd && run(["systemctl", "is-enabled", "systoled"]).is_ok() {
+                self.change(["systemctl", "disable", "systoled"], ["systemctl", "enable", "systoled"])?;
+            }
             return Ok(NodeOutcome::NeedsReplica);
         }
         if let Some(WitnessConfig::Store(_)) = node.configuration.witness {
@@ -105,7 +109,7 @@ impl<'a> Installation<'a> {
         Ok(())
     }
 
-    /// Stops the units, and keeps them from starting at boot.
+    /// Keeps the units from starting at boot, and stops them unless a daemon already manages them.
     pub fn disable_autostart(&mut self, units: &[String]) -> Result<()> {
         if self.manager == ServiceManager::OpenRc {
             eprintln!("Only Systole may start the services. For each one, run: rc-update del SERVICE");
@@ -113,6 +117,10 @@ impl<'a> Installation<'a> {
         }
         for unit in units {
             self.change(["systemctl", "disable", unit], ["systemctl", "enable", unit])?;
+            if self.daemon_runs() {
+                eprintln!("Disabled {unit} at boot, because Systole decides where it runs.");
+                continue;
+            }
             if run(["systemctl", "is-active", unit]).is_ok() {
                 self.change(["systemctl", "stop", unit], ["systemctl", "start", unit])?;
             }

@@ -24,12 +24,11 @@ const POLL: Duration = Duration::from_millis(100);
 /// node that has the data waits for the peer's daemon, and keeps serving meanwhile.
 pub fn after_replica_setup(paths: &Paths, keys: &AuthKeys) -> Result<()> {
     Installation::attempt(paths, |installation| {
-        if installation.daemon_runs() {
-            return Ok(());
-        }
         let files = ClusterFiles::from_sources(&host_facts::sources_in(&paths.config()))?;
         let node = ValidatedNode::check(&files, paths, true)?;
-        if let Some(peer) = awaited_peer(&node.configuration) {
+        if let Some(peer) = awaited_peer(&node.configuration)
+            && !installation.daemon_runs()
+        {
             eprintln!(
                 "Waiting for {peer}. Run this there: systole replica setup --start\nYour services keep running until \
                  its first heartbeat arrives. You can press Ctrl-C, and repeat this command later.\nIf {peer} has \

@@ -14,7 +14,7 @@ use systole_config::{AuthKeys, Configuration, Diagnostic, FileKind, ResourceGrou
 use systole_drivers::agent::process::ProcessLock;
 use systole_drivers::agent::trusted;
 use systole_drivers::replica::verbs::ReplicaScript;
-use systole_host::machine::{host_facts, scripts};
+use systole_host::machine::{host_facts, running, scripts};
 use systole_host::paths::Paths;
 use systole_protocol::exit;
 use systole_protocol::text::clean;
@@ -141,6 +141,8 @@ fn execute(command: &ReplicaCommand, paths: &Paths) -> Result<(), ReplicaError> 
             setup(&replicas, &configuration, &secret, paths)?;
             if *start {
                 cluster::start::after_replica_setup(paths, &keys).map_err(ReplicaError::Start)?;
+            } else if running::pid(&paths.run_dir).is_none() {
+                eprintln!("To enable and start systoled, repeat this command with --start.");
             }
             Ok(())
         }
@@ -290,6 +292,12 @@ pub fn outdate_peer(paths: &Paths) -> ExitCode {
     } else {
         FENCED
     })
+}
+
+/// Returns whether the replicas that only `after` has report no problem. One that is not set up would fail to start.
+pub fn new_ones_pass_their_check(before: &Configuration, after: &Configuration) -> bool {
+    let is_new = |replica: &ConfiguredReplica| all(before).all(|old| old.script.resource != replica.script.resource);
+    all(after).filter(is_new).all(|replica| replica.check().is_empty())
 }
 
 /// Returns one warning for each problem that a replica script reports on this node.

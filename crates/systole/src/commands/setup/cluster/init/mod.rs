@@ -108,7 +108,8 @@ impl InitArgs {
         let services = ask("Services that move with the address, such as apache2 (Enter for none)")?;
         self.services = services.split_whitespace().map(str::to_owned).collect();
         if self.witness.is_none() {
-            let witness = ask("Witness, as NAME ADDRESS or ssh:USER@HOST/DIRECTORY (Enter for none)")?;
+            let witness =
+                ask("Witness, as NAME ADDRESS, ssh:USER@HOST/DIRECTORY or dir:/NAS/DIRECTORY (Enter for none)")?;
             self.witness = Some(witness).filter(|witness| !witness.is_empty());
         }
         Ok(())
