@@ -282,7 +282,10 @@ impl GroupRunner {
     /// Writes an agent's output to the debug log.
     pub fn log_output(&self, agent: &ServiceAgent, action: AgentAction, output: &str) {
         if !output.is_empty() {
-            self.log(LogLevel::Debug, format!("{} {} output: {output}", agent.resource, action.as_str()));
+            // A mirror starts and stops even if files are missed, and prints only such problems.
+            let is_mirror = agent.replica.as_ref().is_some_and(|replica| replica.is_mirror());
+            let level = if is_mirror { LogLevel::Warn } else { LogLevel::Debug };
+            self.log(level, format!("{} {} output: {output}", agent.resource, action.as_str()));
         }
     }
 

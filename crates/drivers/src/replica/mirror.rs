@@ -10,7 +10,9 @@ use crate::agent::process::{CallError, ProcessLock, describe_exit};
 use crate::work::TaskReport;
 use std::process::ExitStatus;
 use std::time::Duration;
+use systole_protocol::bridge::LogLevel;
 use systole_protocol::text::clean;
+use systole_protocol::time::{ms, span};
 use systole_types::GroupId;
 use systole_types::grant::{ReplicaObservation, SyncState};
 use systole_types::replication::{DetailKind, ReplicaDetail, ReplicaFacts};
@@ -20,6 +22,8 @@ use tokio::time::{sleep, timeout};
 
 /// The script reports every two seconds. After this long without a report, it counts as hung and is killed.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// A promotion with a longer lag is logged. A shorter one is explained by the time to detect a failure.
+const USUAL_LAG: Duration = Duration::from_secs(10);
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// Effectively no timeout for the `run` action.
 const UNLIMITED: Duration = Duration::from_secs(10 * 365 * 86_400);
@@ -41,6 +45,7 @@ pub(super) struct MirrorState {
     is_source: bool,
     /// The latest report since the role changed.
     report: Option<(SyncState, ReplicaFacts)>,
+    lag: Option<Duration>,
 }
 
 impl MirrorState {
@@ -83,7 +88,16 @@ impl MirrorSupervisor {
 
     /// Records a new role, and forgets the reports about the previous one.
     pub(super) fn change_role(&self, is_source: bool) {
-        self.state.send_replace(MirrorState { is_source, report: None });
+        let before = self.state.send_replace(MirrorState { is_source, ..MirrorState::default() });
+        if let Some(lag) = before.lag.filter(|lag| is_source && *lag > USUAL_LAG) {
+            let text = format!(
+                "{} was last updated {} ago. Files that the peer has written since then are missing here; it sets \
+                 them aside when it reconnects.",
+                self.name,
+                span(ms(lag))
+            );
+            let _ = self.reports.send(TaskReport::Log { level: LogLevel::Warn, text });
+        }
     }
 
     /// Runs the script until the future is dropped, and restarts it when it ends or hangs.
@@ -137,6 +151,9 @@ impl MirrorSupervisor {
         // The channel closes when the main loop exits.
         let _ = self.reports.send(TaskReport::MirrorLag { group: self.group, lag: answer.lag });
         let sync_state = if answer.fit() == Some(SyncState::InSync) { SyncState::InSync } else { SyncState::Unknown };
-        self.state.send_modify(|state| state.report = Some((sync_state, facts)));
+        self.state.send_modify(|state| {
+            state.report = Some((sync_state, facts));
+            state.lag = answer.lag;
+        });
     }
 }

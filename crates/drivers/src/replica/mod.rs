@@ -197,6 +197,11 @@ impl ReplicaHandle {
         failed.notified().await;
     }
 
+    /// Whether this is the group's mirror.
+    pub fn is_mirror(&self) -> bool {
+        matches!(self.slot, ScriptSlot::Mirror)
+    }
+
     /// Whether stopping this primary would keep the peer from catching up, and so from taking over.
     pub fn is_needed_by_peer(&self) -> bool {
         let inner = self.replicas.0.lock();

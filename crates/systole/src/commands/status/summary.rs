@@ -67,7 +67,8 @@ fn needs_detail(group: &GroupStatus) -> bool {
     let mut warm_peers = group.warm.iter().flat_map(|warm| &warm.others);
     let has_cold_peer =
         group.follows.is_none() && warm_peers.any(|(node, ready)| !ready && !group.owners.contains(node));
-    has_cold_peer || group.here == ClaimState::Stopping
+    let has_replica_note = group.replica.as_ref().is_some_and(|replica| !replica.details.is_empty());
+    has_cold_peer || has_replica_note || group.here == ClaimState::Stopping
 }
 
 fn group(group: &GroupStatus, status_report: &StatusReport, now_ms: u64) -> String {

@@ -240,11 +240,12 @@ fn broken_mirror_refuses_a_switchover_but_leaves_the_database_in_sync() {
     shows(&pair, &pair.alpha, "(lag unknown)");
     shows(&pair, &pair.alpha, "/var/report: No such file");
     refuses(&pair.alpha, "standby", "the mirror's process is being restarted");
-    mirror_reports(&pair.beta, "unknown");
+    mirror_reports(&pair.beta, "lag: 90000\nunknown");
     shows(&pair, &pair.alpha, "the mirror has not finished copying");
     assert_eq!(pair.alpha.cli_status()["groups"][0]["copy"]["complete"], true);
     pair.alpha.stop();
     runs_on(&pair, &pair.beta);
+    pair.wait_for_log(&pair.beta, "was last updated 1 min 30 s ago");
 }
 
 #[test]
@@ -267,6 +268,7 @@ fn mirror_fails_over_without_a_witness_and_fails_back_only_when_complete() {
         Ok(pair.alpha.cli_status()["groups"][0]["copy"]["right"].is_null())
     });
     refuses(&pair.alpha, "takeover", "the mirror has not finished copying");
-    complete_mirror(&pair);
+    mirror_reports(&pair.alpha, "aside: /var\ncomplete");
     runs_on(&pair, &pair.alpha);
+    pair.wait("the note in the summary", |pair| Ok(pair.beta.systole(&["status"]).out.contains("set aside in /var")));
 }
