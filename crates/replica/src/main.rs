@@ -1,8 +1,8 @@
 //! `systole-replica DATABASE [INSTANCE] VERB`: the database drivers behind the replica scripts in `resource.d`.
 //!
 //! The daemon decides which node may be primary and when it may commit without its replica. A driver carries that out
-//! and reports what the database really does. Any action (`VERB`) may be killed and repeated. Only `postgresql/` knows
-//! a particular database.
+//! and reports what the database really does. Any action (`VERB`) may be killed and repeated. Only `postgresql/` and
+//! `mariadb/` know a particular database.
 #![forbid(unsafe_code)]
 
 mod account;

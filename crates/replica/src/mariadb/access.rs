@@ -54,7 +54,8 @@ pub fn administrator(instance: &MariaInstance, is_logged: bool) -> Result<MariaS
     let grant = |option: &str| {
         ExternalProgram::privileged("mariadb").args([option, "-e", &sql, "--socket"]).arg(&instance.socket).output()
     };
-    grant("--defaults-file=/root/.my.cnf")
+    let own = std::env::home_dir().unwrap_or_default().join(".my.cnf");
+    grant(&format!("--defaults-file={}", own.display()))
         .or_else(|_| grant("--defaults-file=/etc/mysql/debian.cnf"))
         .or_else(|_| grant("--no-defaults"))
         .map_err(Error::NoAdministrator)?;

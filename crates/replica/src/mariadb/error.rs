@@ -71,7 +71,7 @@ pub enum Error {
     #[error("a copy of the database needs {needed} in {path}, but only {free} are free. Make room there.")]
     NoRoom { path: PathBuf, needed: Bytes, free: Bytes },
     #[error(
-        "cannot log in to MariaDB as root: {0}. Put the lines `[client]` and `password=...` into /root/.my.cnf, and \
+        "cannot log in to MariaDB as root: {0}. Put the lines `[client]` and `password=...` into ~/.my.cnf, and \
          repeat the setup. You can delete the file afterwards."
     )]
     NoAdministrator(SystemError),

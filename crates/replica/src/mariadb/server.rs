@@ -153,7 +153,7 @@ pub fn first_error(log: &str) -> Option<String> {
     log.lines().find_map(|line| Some(line.split_once("[ERROR] ")?.1.to_owned()))
 }
 
-/// Prepares the files for a start, whoever has requested it.
+/// Prepares the files for every start, including one at boot or by an operator.
 pub fn before_start(instance: &MariaInstance) -> Result<()> {
     if is_alive(instance)? {
         return Ok(());

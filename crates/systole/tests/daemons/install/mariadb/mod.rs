@@ -45,7 +45,7 @@ fn with_servers(scenario: impl FnOnce(&ManualLab, MariaNode<'_>, MariaNode<'_>))
     for (node, disk) in [alpha, beta].into_iter().zip(&disks) {
         node.sh(&disk.mount_command());
         node.sh(&format!(
-            r"dpkg -i systole.deb; : >/etc/resolv.conf; rm -f /root/.my.cnf; rmdir $DATA/lost+found
+            r"dpkg -i systole.deb; : >/etc/resolv.conf; rm -f ~/.my.cnf; rmdir $DATA/lost+found
             mkdir -p /etc/systemd/system/mariadb.service.d; echo '{ALONE}' >/etc/systemd/system/mariadb.service.d/test.conf
             printf '[mariadbd]\ninnodb_log_file_size=8M\n' >$ETC/70-test.cnf
             install -d -o mysql -g mysql $DATA /run/mysqld; mariadb-install-db --user=mysql --skip-test-db --cross-bootstrap

@@ -16,11 +16,11 @@ fn a_failed_setup_changes_nothing_and_a_good_one_copies_everything() {
         alpha.sh("app 'CREATE FUNCTION f() RETURNS INT RETURN 42; CREATE VIEW b AS SELECT f(); CREATE VIEW c AS SELECT * FROM b;
             CREATE TRIGGER t BEFORE INSERT ON orders FOR EACH ROW SET NEW.note = f()'");
         alpha.sql("DROP USER mysql@localhost; ALTER USER root@localhost IDENTIFIED BY 'word'");
-        alpha.expect("rm $ETC/zzz.cnf; driver setup", 1, "/root/.my.cnf");
+        alpha.expect("rm $ETC/zzz.cnf; driver setup", 1, "~/.my.cnf");
         assert_eq!([alpha, beta].map(|node| node.sh(FILES)), ["", ""]);
         alpha.order(1);
 
-        alpha.sh(r"printf '[client]\npassword=word\n' >/root/.my.cnf; driver setup; rm /root/.my.cnf");
+        alpha.sh(r"printf '[client]\npassword=word\n' >~/.my.cnf; driver setup; rm ~/.my.cnf");
         alpha.expect("driver check", 0, "FROM 'boss'");
         alpha.expect("driver stop; systemctl restart mariadb; driver fit", 0, "origin: yes");
         alpha.order(2);
