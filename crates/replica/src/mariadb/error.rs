@@ -56,8 +56,8 @@ pub enum Error {
     #[error("no address of {0} is known. Add a ucast line to ha.cf, or the name to /etc/hosts.")]
     PeerUnknown(String),
     #[error(
-        "cannot reach MariaDB at {host}, TCP port {port}: {cause}. Open that port between the nodes, and run \
-         `systole replica setup` on {peer} first."
+        "cannot reach MariaDB at {host}, TCP port {port}: {cause}. If {peer} is up, check the firewall. A new pair \
+         needs `systole replica setup` on {peer} first."
     )]
     PeerUnreachable { peer: String, host: String, port: u16, cause: Box<Error> },
     #[error("MariaDB on {0} is not the primary. See `systole status` there.")]

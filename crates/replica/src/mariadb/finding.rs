@@ -54,10 +54,16 @@ pub enum MariaFinding {
     #[error("the replica is connected, but confirms nothing. Check the standby's disk and the network.")]
     Stalled,
     #[error(
+        "RESET MASTER has erased the primary's log, so the replica is copied again. To free space, use PURGE BINARY LOGS."
+    )]
+    LogReset,
+    #[error(
         "a third server confirms commits in place of the standby. Set rpl_semi_sync_slave_enabled=0 on it, and reconnect it."
     )]
     ForeignReplica,
-    #[error("cannot query the peer's MariaDB. If it is healthy, open TCP port {port} in both directions: {cause}")]
+    #[error(
+        "the peer's MariaDB is down, hangs, or cannot be reached on TCP port {port}. See `systole status` there: {cause}"
+    )]
     CannotQueryPeer { port: u16, cause: String },
     #[error("cannot query MariaDB. If this lasts, run `systole replica setup`: {0}")]
     CannotQuery(String),

@@ -34,6 +34,8 @@ pub struct Upstream {
     /// The file and offset in the primary's binary log.
     pub read_up_to: (String, u64),
     pub applier: Applier,
+    /// The applier has reached the end of what was received.
+    pub is_applier_idle: bool,
     pub lag_seconds: u64,
     /// The name of a setting that skips or delays transactions.
     pub filter: Option<&'static str>,
@@ -54,6 +56,8 @@ impl Upstream {
                 (_, "0") => Applier::Stopped,
                 _ => Applier::Broken(row.get("Last_SQL_Error")?),
             },
+            is_applier_idle: row.text("Relay_Master_Log_File") == row.text("Master_Log_File")
+                && row.text("Exec_Master_Log_Pos") == row.text("Read_Master_Log_Pos"),
             lag_seconds: row.get("Seconds_Behind_Master").unwrap_or(0),
             filter: FILTERS.split(' ').find(|name| !matches!(row.text(name), "" | "0")),
         }))

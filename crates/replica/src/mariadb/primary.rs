@@ -46,6 +46,7 @@ pub fn start(instance: &MariaInstance) -> Result<()> {
             return Err(finding.into());
         }
         relay::drain(instance, &mut session)?;
+        relay::restore_log_position(&mut session)?;
     }
     let observation = ServerObservation::take(&mut session)?;
     watermark::verify(observation.logged.sequence(identity))?;
@@ -104,7 +105,8 @@ pub fn alone(instance: &MariaInstance) -> Result<()> {
     let mut session = primary_session(instance)?;
     RuntimeFlag::Standalone.set(true)?;
     RuntimeFlag::InSync.set(false)?;
-    session.apply(&[(SEMI_SYNC, "0")])
+    session.apply(&[(SEMI_SYNC, "0")])?;
+    watermark::skip_used_numbers(&mut session, instance.identity()?)
 }
 
 /// Makes commits wait for the replica.

@@ -1,4 +1,4 @@
-//! Reports on the server, and changes nothing in it.
+//! Reports on the server.
 
 pub mod audit;
 pub mod monitor;

@@ -30,8 +30,17 @@ pub struct ReplicaWatch<'a> {
 impl ReplicaWatch<'_> {
     /// Observes both servers until the state is clear.
     pub fn assess(&mut self) -> Result<SyncReport> {
+        let had = watermark::read();
         let first = ServerObservation::take(&mut self.local)?;
-        let (state, finding) = self.decide(&first)?;
+        let (state, finding) = if first.logged.sequence(self.identity) >= had {
+            self.decide(&first)?
+        } else {
+            // The daemon calls no other action on a primary that is already standalone.
+            if RuntimeFlag::Standalone.is_set() {
+                watermark::skip_used_numbers(&mut self.local, self.identity)?;
+            }
+            (DriverSyncState::Disconnected, Some(MariaFinding::LogReset))
+        };
         if RuntimeFlag::InSync.is_set() {
             // A primary that is failing must not make its replica stale.
             self.instance.require_room()?;

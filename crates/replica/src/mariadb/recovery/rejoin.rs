@@ -171,6 +171,9 @@ pub fn follow(instance: &MariaInstance, peer: &mut MariaPeer) -> Result<()> {
     let mut session = primary::running_session(instance)?;
     session.apply(&STANDBY)?;
     relay::discard(instance, &mut session)?;
+    if instance.store().has(DataMarker::Replica) {
+        relay::restore_log_position(&mut session)?;
+    }
     session.apply(&DURABLE)?;
     watermark::clear()?;
     instance.store().clear(&[DataMarker::Origin, DataMarker::Unconfirmed])?;

@@ -24,6 +24,24 @@ fn scan(instance: &MariaInstance) -> Result<LogScan> {
     Ok(LogScan::of(&binlog::list(&instance.directory, RELAY))?)
 }
 
+/// Returns what a replica has applied. `RESET MASTER` erases the binary log's record of that, but not the applier's.
+fn applied(session: &mut MariaSession) -> Result<GtidState> {
+    session.value("CONCAT_WS(',', NULLIF(@@gtid_binlog_state, ''), NULLIF(@@gtid_slave_pos, ''))")
+}
+
+/// Makes the binary log of a stopped replica end where its data do. A log that lacks transactions is of no use to the
+/// peer, so it is replaced by an empty one.
+pub fn restore_log_position(session: &mut MariaSession) -> Result<()> {
+    let applied = applied(session)?;
+    if !session.value::<GtidState>("@@gtid_binlog_state")?.continues(&applied) {
+        let ends: Vec<_> =
+            applied.ends().map(|end| format!("{}-{}-{}", end.domain, end.server, end.sequence)).collect();
+        session.execute("RESET MASTER")?;
+        session.execute(&format!("SET GLOBAL gtid_binlog_state = '{}'", ends.join(",")))?;
+    }
+    Ok(())
+}
+
 /// Returns the history that a promotion would end with. `session` is `None` if the server is down.
 pub fn history(instance: &MariaInstance, mut session: Option<&mut MariaSession>) -> Result<GtidState> {
     let upstream = session.as_deref_mut().map(Upstream::observe).transpose()?.flatten();
@@ -33,6 +51,7 @@ pub fn history(instance: &MariaInstance, mut session: Option<&mut MariaSession>)
         _ => scan(instance)?.transactions.iter().map(|transaction| transaction.gtid).collect(),
     };
     let mut history = match session {
+        Some(session) if instance.store().has(DataMarker::Replica) => applied(session)?,
         Some(session) => session.value("@@gtid_binlog_state")?,
         None => LogScan::newest(&instance.directory)?.state,
     };
@@ -53,7 +72,7 @@ pub fn drain(instance: &MariaInstance, session: &mut MariaSession) -> Result<()>
     let identity = instance.identity()?;
     session.apply(&STANDBY)?;
     while let Some(upstream) = Upstream::observe(session)? {
-        let applied: GtidState = session.value("@@gtid_binlog_state")?;
+        let applied = applied(session)?;
         if upstream.applier != Applier::Running || upstream.filter.is_some() {
             session.execute("STOP SLAVE SQL_THREAD")?;
             break;
@@ -61,8 +80,8 @@ pub fn drain(instance: &MariaInstance, session: &mut MariaSession) -> Result<()>
         if applied.continues(&upstream.received) && upstream.received.sequence(identity) > 0 {
             return session.execute("STOP SLAVE SQL_THREAD");
         }
-        if upstream.received.sequence(identity) == 0 {
-            // Someone has switched to replication by file and offset, where only the log tells what was received.
+        if upstream.received.sequence(identity) == 0 || upstream.is_applier_idle {
+            // Waiting cannot help, or replication was switched to file and offset. The log itself tells what is left.
             session.execute("STOP SLAVE SQL_THREAD")?;
         }
         // Their locks can hold the applier up.
@@ -78,8 +97,13 @@ pub fn drain(instance: &MariaInstance, session: &mut MariaSession) -> Result<()>
 
 fn replay(instance: &MariaInstance, session: &mut MariaSession, identity: u32) -> Result<()> {
     end_replay(instance, session)?;
-    let applied: GtidState = session.value("@@gtid_binlog_state")?;
-    let pending = scan(instance)?.missing_from(&applied);
+    let applied = applied(session)?;
+    let mut pending = scan(instance)?.missing_from(&applied);
+    let replicated: GtidState = session.value("@@gtid_slave_pos")?;
+    // After RESET MASTER, the history lacks the earlier primaries.
+    pending
+        .transactions
+        .retain(|entry| entry.gtid.domain != identity || entry.gtid.sequence > replicated.sequence(identity));
     if pending.transactions.is_empty() {
         return Ok(());
     }
@@ -123,7 +147,7 @@ fn remove_logs(instance: &MariaInstance, base: &str) -> Result<()> {
 /// Waits until running replication has applied `end`. Fails if the applier breaks.
 pub fn wait_until_applied(session: &mut MariaSession, end: &GtidState) -> Result<()> {
     let mut deadline = Deadline::new("the replica to catch up", SLOW_STEP);
-    while !session.value::<GtidState>("@@gtid_binlog_state")?.continues(end) {
+    while !applied(session)?.continues(end) {
         match Upstream::observe(session)?.map(|upstream| upstream.applier) {
             Some(Applier::Running) => {}
             Some(Applier::Broken(error)) => return Err(MariaFinding::ApplierBroken(error).into()),

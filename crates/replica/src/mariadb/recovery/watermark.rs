@@ -3,11 +3,14 @@
 
 use crate::files;
 use crate::mariadb::error::{Error, Result};
+use crate::mariadb::gtid::GtidState;
 use crate::mariadb::instance::runtime_file;
+use crate::mariadb::session::MariaSession;
 
 const FILE: &str = "watermark";
 
-fn read() -> u64 {
+/// Returns the recorded sequence number, or 0.
+pub fn read() -> u64 {
     files::read_text(runtime_file(FILE)).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
@@ -22,6 +25,18 @@ pub fn raise(sequence: u64) {
 pub fn verify(has: u64) -> Result<()> {
     let had = read();
     if has >= had { Ok(()) } else { Err(Error::LostCommits { has, had, watermark: runtime_file(FILE) }) }
+}
+
+/// After `RESET MASTER`, a primary reuses sequence numbers, and its replica could resume at the wrong transaction. This
+/// lets a standalone primary jump far ahead, so that the replica misses its position and takes a full copy.
+pub fn skip_used_numbers(session: &mut MariaSession, identity: u32) -> Result<()> {
+    let had = read();
+    if session.value::<GtidState>("@@gtid_binlog_state")?.sequence(identity) < had {
+        session.execute(&format!("SET gtid_seq_no = {}", had.saturating_add(1 << 32)))?;
+        // Any logged statement would do.
+        session.execute("FLUSH PRIVILEGES")?;
+    }
+    Ok(())
 }
 
 /// Forgets the record.

@@ -88,3 +88,33 @@ fn statements_that_cannot_roll_back_lead_to_a_copy() {
         beta.until("sql 'CHECKSUM TABLE legacy'", &alpha.sql("CHECKSUM TABLE legacy"));
     });
 }
+
+#[test]
+#[ignore = "make test-site"]
+fn reset_master_on_either_node_loses_nothing() {
+    with_pair(|alpha, beta| {
+        alpha.sql("SET gtid_domain_id = 7; INSERT INTO orders (id) VALUES (1)");
+        beta.until("sql 'SELECT id FROM orders'", "1");
+        beta.sh("sql 'RESET MASTER'; systemctl restart mariadb");
+        beta.rejoin(false, false);
+        beta.sql("RESET MASTER");
+        alpha.cut_power();
+        beta.promote();
+        beta.order(2);
+        alpha.boot();
+        alpha.rejoin(false, false);
+
+        alpha.sql("STOP SLAVE SQL_THREAD; RESET MASTER");
+        beta.order(3);
+        beta.sh("driver stop");
+        alpha.promote();
+        assert_eq!(alpha.orders(), "1,2,3");
+        beta.rejoin(false, false);
+
+        beta.sh("systemctl stop mariadb");
+        alpha.expect("driver alone; sql 'RESET MASTER'; driver fit", 0, "RESET MASTER has erased");
+        (4..30).for_each(|id| alpha.order(id));
+        assert!(alpha.sql("SELECT @@gtid_binlog_pos").rsplit('-').next().unwrap().parse::<u64>().unwrap() > 1 << 32);
+        beta.rejoin(true, true);
+    });
+}
