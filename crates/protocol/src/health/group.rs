@@ -81,6 +81,7 @@ pub fn shortcut(wait: &StartDelay) -> Option<String> {
 pub fn replica_state(replica: &ReplicationStatus) -> &'static str {
     match replica.behind_bytes {
         _ if replica.details.iter().any(|detail| detail.kind == DetailKind::Step) => "being recovered",
+        _ if !replica.is_synchronous() => "not up to date",
         Some(1..) => "catching up",
         _ if replica.connected || replica.behind_bytes.is_some() => "connected, but not synchronous",
         _ => "not connected",

@@ -45,7 +45,8 @@ pub enum MirrorError {
     )]
     Unmounted(PathBuf),
     #[error(
-        "{0} is empty or gone, with its marker .systole-mirror. Restore the files; the other node keeps its copy until a file appears here."
+        "{0} is empty or gone, with its marker .systole-mirror. Restore the files from the other node. If you \
+         emptied it on purpose, create any file in it."
     )]
     Emptied(PathBuf),
     #[error(

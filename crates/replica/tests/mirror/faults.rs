@@ -92,3 +92,11 @@ fn a_link_that_works_only_on_the_active_node_is_named() {
     alpha.sh("rm /var/www/uploads");
     beta.is_fine();
 }
+
+#[test]
+fn a_directory_of_sessions_may_be_emptied_with_its_marker() {
+    let (_permit, alpha, beta) = running("");
+    alpha.change("chmod 1733 /var/www; m stop; find /var/www -mindepth 1 -delete; m start");
+    beta.matches(&alpha);
+    beta.is_fine();
+}

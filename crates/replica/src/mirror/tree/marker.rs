@@ -8,6 +8,7 @@ use crate::error::IoContext;
 use crate::files;
 use crate::mirror::error::{MirrorError, Result};
 use crate::mirror::state::{Fact, Share, hash};
+use rustix::fs::Mode;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -86,12 +87,19 @@ pub fn open(share: &Share) -> Result<OpenDirectory> {
             Ok(root)
         }
         _ if share.get(Fact::Volume) != Some(volume) => Err(MirrorError::Unmounted(path())),
-        Some(root) if root.names().context("read", path())?.iter().any(|name| !is_reserved(name.as_bytes())) => {
+        Some(root) if is_in_use(&root, depth == share.path.iter().count()).context("read", path())? => {
             let _ = write(&root, &identity);
             Ok(root)
         }
         _ => Err(MirrorError::Emptied(path())),
     }
+}
+
+/// Whether a directory without a marker has files, or is normally empty. The sticky bit shows a directory for temporary
+/// files, such as PHP's sessions, but a new tmpfs has that bit too.
+fn is_in_use(root: &OpenDirectory, is_mount_point: bool) -> io::Result<bool> {
+    let is_temporary = Mode::from_raw_mode(rustix::fs::fstat(&root.0)?.st_mode).contains(Mode::SVTX);
+    Ok(is_temporary && !is_mount_point || root.names()?.iter().any(|name| !is_reserved(name.as_bytes())))
 }
 
 /// Declares the directory at this path to be the mirrored one, and creates it if necessary.

@@ -56,7 +56,8 @@ const ALLOWED: [(&str, &[&str]); 21] = [
 ];
 
 /// Further dependencies that only a crate's tests may have.
-const ALLOWED_IN_TESTS: [(&str, &str); 2] = [("crates/host", "drivers"), ("crates/systole", "manual")];
+const ALLOWED_IN_TESTS: [(&str, &str); 3] =
+    [("crates/replica", "lab"), ("crates/host", "drivers"), ("crates/systole", "manual")];
 
 /// Crates that systole may use only under the given path.
 const RESTRICTED: [(&str, &str); 2] =
