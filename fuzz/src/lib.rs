@@ -7,6 +7,7 @@ pub mod files;
 pub mod frames;
 pub mod keepalived;
 pub mod lines;
+pub mod mariadb;
 pub mod mirror;
 pub mod netlink;
 pub mod postgresql;

@@ -1,0 +1,138 @@
+//! Lists, reads and exports binary logs and relay logs, without a server.
+
+mod scan;
+
+pub use scan::LogScan;
+
+use super::gtid::{Gtid, GtidState};
+use crate::error::{IoContext, Result};
+use crate::files;
+use scan::{Extent, MAGIC};
+use std::fs::File;
+use std::io::{BufWriter, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+
+/// The base name of the binary logs.
+pub const BINARY: &str = "systole-bin";
+/// The base name of the relay logs.
+pub const RELAY: &str = "systole-relay";
+
+/// Returns the number in the name of a log file.
+pub fn number(path: &Path) -> Option<u64> {
+    path.extension()?.to_str()?.parse().ok()
+}
+
+/// Lists the log files with a base name, oldest first.
+pub fn list(directory: &Path, base: &str) -> Vec<PathBuf> {
+    let mut logs = files::list(directory);
+    logs.retain(|path| path.file_stem().is_some_and(|stem| stem == base) && number(path).is_some());
+    logs.sort_by_key(|path| number(path));
+    logs
+}
+
+impl LogScan {
+    /// Reads the files in order.
+    pub fn of(paths: &[PathBuf]) -> Result<LogScan> {
+        let mut scan = LogScan::default();
+        for (index, path) in paths.iter().enumerate() {
+            File::open(path).and_then(|log| scan.read(index, log)).context("read", path)?;
+            scan.paths.push(path.clone());
+        }
+        Ok(scan)
+    }
+
+    /// Reads the last two binary logs. The last alone may be empty after a crash.
+    pub fn newest(directory: &Path) -> Result<LogScan> {
+        let logs = list(directory, BINARY);
+        LogScan::of(&logs[logs.len().saturating_sub(2)..])
+    }
+
+    /// Keeps only the transactions that `history` lacks.
+    pub fn missing_from(mut self, history: &GtidState) -> LogScan {
+        self.transactions.retain(|transaction| !history.contains(transaction.gtid));
+        self
+    }
+
+    /// Writes the transactions durably, as one log that `mariadb-binlog` can read.
+    pub fn export(&self, path: &Path) -> Result<()> {
+        let format = self.transactions.first().map(|transaction| &transaction.format);
+        let extents = format.into_iter().chain(self.transactions.iter().flat_map(|transaction| &transaction.extents));
+        let write = || {
+            let mut output = BufWriter::new(File::create(path)?);
+            output.write_all(MAGIC)?;
+            for Extent { file, bytes } in extents {
+                let mut input = File::open(&self.paths[*file])?;
+                input.seek(SeekFrom::Start(bytes.start))?;
+                std::io::copy(&mut input.take(bytes.end - bytes.start), &mut output)?;
+            }
+            output.into_inner()?.sync_all()
+        };
+        write().context("write", path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::scan::*;
+    use super::*;
+
+    fn event(kind: u8, body: &[u8]) -> Vec<u8> {
+        let length = (HEADER + body.len() + CHECKSUM) as u32;
+        let content = [&[0, 0, 0, 0, kind, 1, 0, 0, 0][..], &length.to_le_bytes(), &[0; 6], body].concat();
+        [&content[..], &crc32fast::hash(&content).to_le_bytes()].concat()
+    }
+
+    fn begin(sequence: u64, flags: u8) -> Vec<u8> {
+        event(GTID, &[&sequence.to_le_bytes()[..], &[7, 0, 0, 0, flags]].concat())
+    }
+
+    fn log(events: &[Vec<u8>]) -> Vec<u8> {
+        [MAGIC, &event(FORMAT, b""), &events.concat()].concat()
+    }
+
+    fn scan(directory: &Path, contents: &[&[u8]]) -> LogScan {
+        for (index, content) in contents.iter().enumerate() {
+            std::fs::write(directory.join(format!("{RELAY}.{}", 999_999 + index)), content).unwrap();
+        }
+        LogScan::of(&list(directory, RELAY)).unwrap()
+    }
+
+    #[test]
+    fn a_log_that_is_cut_or_zeroed_anywhere_ends_with_its_last_whole_transaction() {
+        let directory = tempfile::tempdir().unwrap();
+        let transactions = [
+            [begin(1, TRANSACTIONAL), event(QUERY, b"\0SAVEPOINT a"), event(XID, b"x")].concat(),
+            [begin(2, STANDALONE | DDL), event(QUERY, b"\0DROP TABLE t")].concat(),
+            [begin(3, 0), event(23, b"\0COMMIT"), event(QUERY, b"\0COMMIT")].concat(),
+        ];
+        let whole = log(&transactions);
+        for length in log(&[]).len()..=whole.len() {
+            let count = (0..=3).rfind(|count| log(&transactions[..*count]).len() <= length).unwrap();
+            for padding in [&[][..], &[0; 99]] {
+                let scan = scan(directory.path(), &[&[&whole[..length], padding].concat()]);
+                assert_eq!(scan.state.sequence(7), count as u64, "{length}");
+                assert_eq!(scan.intact_length, log(&transactions[..count]).len() as u64);
+            }
+        }
+    }
+
+    #[test]
+    fn a_short_event_of_any_kind_is_no_transaction() {
+        let directory = tempfile::tempdir().unwrap();
+        for (kind, length) in (0..=255).flat_map(|kind| [0, 3, 12, 21].map(|length| (kind, length))) {
+            assert!(scan(directory.path(), &[&log(&[event(kind, &vec![255; length])])]).transactions.is_empty());
+        }
+    }
+
+    #[test]
+    fn an_export_joins_a_transaction_that_spans_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let commit = || event(XID, b"x");
+        let first = log(&[begin(1, 0), commit(), begin(2, 0), event(ROTATE, b"next")]);
+        let scan = scan(directory.path(), &[&first, &log(&[commit(), begin(3, 0)])]);
+        let path = directory.path().join("export");
+        scan.missing_from(&"7-1-1".parse().unwrap()).export(&path).unwrap();
+        assert_eq!(std::fs::read(path).unwrap(), log(&[begin(2, 0), commit()]));
+    }
+}
