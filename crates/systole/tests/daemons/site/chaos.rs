@@ -1,5 +1,5 @@
 //! `make chaos-site`: counts the comments and uploads that random faults cost. `CHAOS_SEED=7` repeats their order, and
-//! `CHAOS_FAULT=TEXT` selects those with that text in their name.
+//! `CHAOS_FAULT=TEXT` selects those whose name contains one of the texts between its commas.
 
 use super::audit::{Audit, Loss};
 use super::fault::NodeRole::{self, Active, Standby};
@@ -17,7 +17,7 @@ const RESTART_DATABASE: SiteFault = SiteFault::Command("systemctl restart mariad
 const RESTART_DAEMON: SiteFault = SiteFault::Command("systemctl restart systoled");
 
 /// Each fault with its target and its relative frequency.
-const FAULTS: [(SiteFault, NodeRole, usize); 22] = [
+const FAULTS: [(SiteFault, NodeRole, usize); 24] = [
     (SiteFault::PowerCut, Active, 6),
     (SiteFault::PowerCut, Standby, 2),
     (SiteFault::PowerCutOfBoth, Active, 1),
@@ -37,20 +37,22 @@ const FAULTS: [(SiteFault, NodeRole, usize); 22] = [
     (RESTART_DAEMON, Active, 1),
     (RESTART_DAEMON, Standby, 1),
     (SiteFault::Command("mariadb -e 'STOP SLAVE'"), Standby, 1),
-    (SiteFault::Command("systole replica rebuild"), Standby, 1),
+    (SiteFault::Command("systemctl stop systoled; systemctl start systoled"), Active, 1),
+    (SiteFault::Command("systole replica rebuild mariadb-replica"), Standby, 1),
+    (SiteFault::Command("systole replica rebuild mirror"), Standby, 1),
     (SiteFault::Command("mariadb wordpress -e 'ALTER TABLE wp_comments FORCE; FLUSH LOGS'"), Active, 1),
     (SiteFault::Command("mariadb-dump --single-transaction wordpress >/dev/null"), Active, 1),
 ];
 
 fn name(fault: SiteFault, target: NodeRole) -> String {
-    format!("{target:?}: {fault:?}")
+    format!("{fault:?} on {target:?}")
 }
 
 /// Returns a shuffled list with each selected fault as often as its frequency.
 fn deck(rng: &mut SeededRng) -> Vec<(SiteFault, NodeRole)> {
     let selection = std::env::var("CHAOS_FAULT").unwrap_or_default();
     let mut deck: Vec<_> = FAULTS.iter().flat_map(|&(fault, target, count)| vec![(fault, target); count]).collect();
-    deck.retain(|&(fault, target)| format!("{}.", name(fault, target)).contains(&selection));
+    deck.retain(|&(fault, target)| selection.split(',').any(|text| name(fault, target).contains(text)));
     assert!(!deck.is_empty(), "no fault is called {selection:?}");
     deck.sort_by_cached_key(|_| rng.next());
     deck
@@ -92,8 +94,8 @@ fn random_faults_lose_no_row_and_no_mirrored_upload() {
             continue;
         };
         // An audit ends just after a pass of the mirror. Faults must also strike between passes.
-        std::thread::sleep(Duration::from_millis(rng.next() % 5000));
-        println!("{}.", name(fault, target));
+        std::thread::sleep(Duration::from_millis(rng.next() % 2000));
+        println!("{}", name(fault, target));
         let (began, failure) = fault.run(target, &mut site, &visitors);
         let outage = visitors.longest_gap(began);
         let recovery = began.elapsed();

@@ -5,7 +5,7 @@ use super::fixture::{WebSite, wait, wait_for_posts};
 use super::visitors::Visitors;
 use std::time::{Duration, Instant};
 
-/// How long a fault lasts if the site cannot be expected to recover before the repair. This exceeds `deadtime`.
+/// The length of a network fault, and the time between the boots of two nodes. This exceeds `deadtime`.
 const OUTAGE: Duration = Duration::from_secs(12);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,6 +80,7 @@ impl SiteFault {
             }
             SiteFault::Partition => {
                 partition(site, "on");
+                std::thread::sleep(OUTAGE);
                 wait_for_posts(visitors);
                 partition(site, "off");
             }
