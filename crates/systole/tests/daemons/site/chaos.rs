@@ -102,6 +102,10 @@ fn random_faults_lose_no_row_and_no_mirrored_upload() {
         let losses = audit.check(&site, &visitors, failure.as_ref());
         println!("    no comment for {outage:.2?}, fine after {recovery:.0?}, missing: {losses:?}");
         outages.entry(name(fault, target)).or_default().push(outage);
+        if (fault, target) == (SiteFault::PowerCut, Active) {
+            let next = visitors.next_success(PostKind::Comment, began);
+            outages.entry(format!("{}, until the next comment", name(fault, target))).or_default().extend(next);
+        }
     }
     report(outages, &visitors, &audit);
     assert_eq!(audit.violations(), []);

@@ -49,6 +49,8 @@ impl Server {
             self.name(),
             self.number
         ));
+        // The client doubles as the router, which fast failure detection needs.
+        self.sh("ip route add default via 192.168.1.100");
     }
 
     pub fn freeze(&self, frozen: bool) {
