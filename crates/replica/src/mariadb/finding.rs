@@ -36,19 +36,21 @@ pub enum MariaFinding {
     #[error("accounts can write to the standby despite read_only. Run REVOKE READ_ONLY ADMIN ON *.* FROM {0}")]
     BypassesReadOnly(String),
     #[error(
-        "someone wrote to the standby's MariaDB, so it differs from the primary. Run on the standby: systole replica rebuild"
+        "someone wrote to the standby's MariaDB, so it differs from the primary. Run on the standby: systole replica rebuild mariadb-replica"
     )]
     ErrantWrites,
-    #[error("MariaDB's accounts differ between the nodes. Run on the standby: systole replica rebuild")]
+    #[error("MariaDB's accounts differ between the nodes. Run on the standby: systole replica rebuild mariadb-replica")]
     AccountsDiffer,
     #[error("the replica does not apply what it receives. Run in the standby's MariaDB: START SLAVE SQL_THREAD")]
     ApplierStopped,
-    #[error("the replica cannot apply a transaction. If this lasts, run `systole replica rebuild` on the standby. {0}")]
+    #[error(
+        "the replica cannot apply a transaction. If this lasts, run `systole replica rebuild mariadb-replica` on the standby. {0}"
+    )]
     ApplierBroken(String),
     #[error("the replica applies commits {0} s late. Look for a backup or a lock in SHOW PROCESSLIST on the standby.")]
     ApplierLags(u64),
     #[error(
-        "the replica skips or delays transactions ({0}). Remove that setting, then run on the standby: systole replica rebuild"
+        "the replica skips or delays transactions ({0}). Remove that setting, then run on the standby: systole replica rebuild mariadb-replica"
     )]
     Filtered(String),
     #[error("the replica is connected, but confirms nothing. Check the standby's disk and the network.")]

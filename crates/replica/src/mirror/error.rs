@@ -41,7 +41,7 @@ pub enum MirrorError {
     )]
     NotSetUp(PathBuf),
     #[error(
-        "{0} is not on its usual disk, or lacks its marker .systole-mirror. Mount the disk. If it is gone for good, run `systole replica rebuild` on that node."
+        "{0} is not on its usual disk, or lacks its marker .systole-mirror. Mount the disk. If it is gone for good, run `systole replica rebuild mirror` on that node."
     )]
     Unmounted(PathBuf),
     #[error(
@@ -120,7 +120,7 @@ pub enum MirrorError {
     #[error("{0} does not offer these directories. Run `systole replica setup` there first.")]
     NotOffered(String),
     #[error(
-        "the mirrored files come from different setups, so nothing is copied. To replace those of the standby, run `systole replica rebuild` there."
+        "the mirrored files come from different setups, so nothing is copied. To replace those of the standby, run `systole replica rebuild mirror` there."
     )]
     Unrelated,
     #[error("this node is serving the files. Move the group to the other node, or stop systoled, first.")]
