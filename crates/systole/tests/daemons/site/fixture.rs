@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use systole_lab::{Lab, LabClient, StopSignal, TestPermit, require_program};
 
 /// The directory to which the administrator moves everything that `systole status` reports as set aside.
-pub const REVIEWED: &str = "/root/reviewed";
+pub const REVIEWED: &str = "/srv/reviewed";
 
 pub struct WebSite {
     pub servers: [Server; 2],
