@@ -47,6 +47,13 @@ pub enum MariaFinding {
         "the replica cannot apply a transaction. If this lasts, run `systole replica rebuild mariadb-replica` on the standby. {0}"
     )]
     ApplierBroken(String),
+    #[error(
+        "the replica has skipped a transaction, and may lack rows. Run on the standby: systole replica rebuild \
+         mariadb-replica"
+    )]
+    Skipped,
+    #[error("the replica lacks a plugin that the primary has. Run in MariaDB on the standby: INSTALL SONAME '{0}'")]
+    MissingPlugin(String),
     #[error("the replica applies commits {0} s late. Look for a backup or a lock in SHOW PROCESSLIST on the standby.")]
     ApplierLags(u64),
     #[error(
@@ -86,6 +93,7 @@ impl Finding for MariaFinding {
         match self {
             Self::BypassesReadOnly(_) | Self::Unchecked(_) => DriverSeverity::Note,
             Self::ErrantWrites
+            | Self::Skipped
             | Self::AccountsDiffer
             | Self::ApplierStopped
             | Self::ApplierBroken(_)

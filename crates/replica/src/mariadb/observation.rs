@@ -54,7 +54,7 @@ impl Upstream {
             applier: match (row.text("Slave_SQL_Running"), row.text("Last_SQL_Errno")) {
                 ("Yes", _) => Applier::Running,
                 (_, "0") => Applier::Stopped,
-                _ => Applier::Broken(row.get("Last_SQL_Error")?),
+                _ => Applier::Broken(without_statement(row.text("Last_SQL_Error")).to_owned()),
             },
             is_applier_idle: row.text("Relay_Master_Log_File") == row.text("Master_Log_File")
                 && row.text("Exec_Master_Log_Pos") == row.text("Read_Master_Log_Pos"),
@@ -75,6 +75,11 @@ impl Upstream {
             _ => self.filter.map(|name| MariaFinding::Filtered(name.to_owned())),
         }
     }
+}
+
+/// Cuts the failed statement off an error of the applier, because it may contain a password.
+fn without_statement(error: &str) -> &str {
+    error.split_once(" Query:").map_or(error, |(cause, _)| cause)
 }
 
 /// The settings, history and semi-synchronous state of a server.

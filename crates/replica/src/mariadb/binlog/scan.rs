@@ -63,6 +63,8 @@ pub struct LogScan {
     pub transactions: Vec<LoggedTransaction>,
     /// The history at the end of a binary log, including earlier files.
     pub state: GtidState,
+    /// The transactions whose predecessor in their GTID domain is missing.
+    pub after_gaps: Vec<Gtid>,
     /// The length of the last file without a torn event or an unfinished transaction.
     pub intact_length: u64,
     /// The server has not closed the last file.
@@ -155,6 +157,9 @@ impl LogScan {
             _ => matches!(kind, XID | XA_PREPARE),
         };
         if is_last {
+            if (1..open.gtid.sequence.saturating_sub(1)).contains(&self.state.sequence(open.gtid.domain)) {
+                self.after_gaps.push(open.gtid);
+            }
             self.state.add(open.gtid);
             self.transactions.extend(self.open.take());
         }

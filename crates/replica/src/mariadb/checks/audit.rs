@@ -4,6 +4,7 @@ use super::version::ServerVersion;
 use crate::command::ExternalProgram;
 use crate::error::SystemError;
 use crate::files;
+use crate::mariadb::binlog::LogScan;
 use crate::mariadb::error::Result;
 use crate::mariadb::finding::{MariaFinding, some_names};
 use crate::mariadb::instance::{MariaInstance, RuntimeFlag, runtime_file};
@@ -11,6 +12,7 @@ use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
 use crate::mariadb::settings::{self, DROP_IN, OPTION_FILE, ServerOptions};
 use crate::mariadb::{access, events, server};
+use crate::store::DataMarker;
 use std::path::Path;
 use std::time::Duration;
 
@@ -98,6 +100,24 @@ pub fn differences(local: &mut MariaSession, primary: &mut MariaSession, names: 
     Ok(differing.map(|(name, local)| MariaFinding::Differs { peer: theirs.text(&name).into(), name, local }).collect())
 }
 
+/// Finds transactions that an administrator made the replica skip. They leave no trace but a gap in its binary log.
+fn skipped_transactions(instance: &MariaInstance, domain: u32, own_id: u32) -> Result<Option<MariaFinding>> {
+    let store = instance.store();
+    let scan = LogScan::newest(&instance.directory)?;
+    if scan.after_gaps.iter().any(|gtid| gtid.domain == domain && gtid.server != own_id) {
+        // The marker outlasts that log.
+        store.set(DataMarker::Suspect)?;
+    }
+    Ok(store.has(DataMarker::Suspect).then_some(MariaFinding::Skipped))
+}
+
+/// Reports the plugins that only the primary has loaded. `INSTALL SONAME` is not replicated.
+fn missing_plugins(local: &mut MariaSession, primary: &mut MariaSession) -> Result<Option<MariaFinding>> {
+    let query = "SELECT DISTINCT plugin_library FROM information_schema.plugins WHERE plugin_library IS NOT NULL";
+    let ours = local.column(query)?;
+    Ok(primary.column(query)?.into_iter().find(|library| !ours.contains(library)).map(MariaFinding::MissingPlugin))
+}
+
 fn server_findings(instance: &MariaInstance, primary: Option<&mut MariaPeer>) -> Result<Vec<MariaFinding>> {
     let mut session = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
     let mut findings = content(&mut session)?;
@@ -110,6 +130,8 @@ fn server_findings(instance: &MariaInstance, primary: Option<&mut MariaPeer>) ->
     if let Some(primary) = primary {
         findings.extend(differences(&mut session, &mut primary.session, &COMPARED)?);
         findings.extend(session.value::<ServerVersion>("@@version")?.compare(&primary.session.value("@@version")?));
+        findings.extend(skipped_transactions(instance, primary.identity, session.value("@@server_id")?)?);
+        findings.extend(missing_plugins(&mut session, &mut primary.session)?);
         findings.extend(primary.has_other_accounts(&mut session)?.then_some(MariaFinding::AccountsDiffer));
         if primary.session.value::<String>("@@event_scheduler")? == "ON" && !ServerOptions::read()?.wants_events() {
             findings.push(MariaFinding::Differs {

@@ -79,3 +79,29 @@ fn a_full_disk_fails_a_primary_and_makes_a_replica_stale() {
         assert_eq!(alpha.orders(), "1");
     });
 }
+
+#[test]
+#[ignore = "make test-site"]
+fn skipped_transaction_and_missing_plugin_are_named() {
+    with_pair(|alpha, beta| {
+        // Statements that change nothing must not look like gaps.
+        alpha.sql("ANALYZE TABLE orders; OPTIMIZE TABLE orders; DROP TABLE IF EXISTS none; FLUSH PRIVILEGES");
+        alpha.sql("CREATE TABLE IF NOT EXISTS orders (id INT); CREATE TEMPORARY TABLE scratch (id INT)");
+        alpha.order(1);
+        beta.until("sql 'SELECT id FROM orders'", "1");
+        assert!(!beta.sh("driver check").contains("skipped"));
+
+        beta.sql("STOP SLAVE SQL_THREAD; SET GLOBAL sql_slave_skip_counter = 1; START SLAVE SQL_THREAD");
+        (2..4).for_each(|id| alpha.order(id));
+        beta.until("driver check", "has skipped a transaction");
+        alpha.sh("driver alone");
+        beta.sh("driver rebuild");
+        beta.rejoin(true, false);
+        assert_eq!(beta.orders(), "1,2,3");
+
+        alpha.sql("INSTALL SONAME 'auth_ed25519'");
+        assert!(!beta.until("driver check", "INSTALL SONAME 'auth_ed25519.so'").contains("skipped"));
+        alpha.sql("CREATE USER shop IDENTIFIED VIA ed25519 USING PASSWORD('hush')");
+        assert!(!beta.until("driver check", "cannot apply").contains("hush"));
+    });
+}
