@@ -103,7 +103,7 @@ fn a_blocker_refuses_a_switchover_but_not_a_failover() {
     for member in pair.both() {
         shows(&pair, member, "commits or failover are at risk on alpha: fsync is off");
         shows(&pair, member, "the replica on beta is not ready to take over");
-        shows(&pair, member, "(replay is paused");
+        shows(&pair, member, ": replay is paused");
     }
     shows(&pair, &pair.alpha, "alpha: restart pending");
     refuses(&pair.alpha, "standby", "replay is paused");

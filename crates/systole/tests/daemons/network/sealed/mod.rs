@@ -65,7 +65,8 @@ fn idle_nodes_with_fast_heartbeats_notice_commands_and_failures() {
     let from = Instant::now();
     // Wait for 45 heartbeats, after which an idle daemon starts to wake up less often.
     steady(&pair, &rogue, 45);
-    assert_eq!(pair.beta.systole(&["takeover"]).code(), Some(0), "{}", pair.logs());
+    let takeover = pair.beta.systole(&["takeover"]);
+    assert_eq!(takeover.code(), Some(0), "{}{}", takeover.err, pair.logs());
     pair.wait_until_serving("beta");
     steady(&pair, &rogue, 45);
     assert!(!pair.logs().contains("is dead"), "{}", pair.logs());
