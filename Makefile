@@ -167,7 +167,7 @@ bench-lab: setup-test-full setup-failover ## measure failover and witness timing
 	$(RUN_TESTS)
 
 bench-site: setup-test-full ## measure the lag and the idle cost of mirrored directories
-	$(RUN_TESTS)
+	cargo test --locked --profile deb --package systole-replica --test mirror $(AS_ROOT) -- --ignored --nocapture benchmark::
 
 bench-failover: setup-failover ## compare Systole with Heartbeat, keepalived and Pacemaker (shorter: FAILOVER=short)
 	cargo bench --locked $(PROGRAMS) --no-run --test executable
