@@ -88,7 +88,7 @@ for timer in certbot.timer phpsessionclean.timer; do
     [ -e "/lib/systemd/system/$timer" ] || new_timers="$new_timers $timer"
 done
 # Installing mod_php enables it, and switches Apache to the prefork MPM. Undo both: the tests enable PHP on their own machines.
-has_mod_php() { ls /etc/apache2/mods-available/php*.load >/dev/null 2>&1; }
+has_mod_php() { ls /etc/apache2/mods-enabled/php*.load >/dev/null 2>&1; }
 previous_mpm=
 has_mod_php || previous_mpm=$(a2query -M 2>/dev/null) || previous_mpm=event
 stay_off() {
