@@ -33,7 +33,8 @@ fn test_targets(tree: &SourceTree) -> impl Iterator<Item = &str> {
         if !line.starts_with('\t') {
             target = line.split(':').next().unwrap_or_default();
         }
-        (line.starts_with('\t') && line.contains("$(RUN_TESTS)") && target != "test").then_some(target)
+        let runs_ignored = line.contains("$(RUN_TESTS)") || line.contains(" --ignored");
+        (line.starts_with('\t') && runs_ignored && target != "test").then_some(target)
     })
 }
 
