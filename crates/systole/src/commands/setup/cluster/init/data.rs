@@ -106,6 +106,7 @@ fn yes_or_no(answer: &str) -> Option<bool> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
     /// Returns the group for a machine with a web site and certbot, given the answers to all questions.
@@ -124,8 +125,7 @@ mod tests {
         let services: Vec<String> = services.split(' ').map(str::to_owned).collect();
         let mut answers = answers.iter();
         let mut data = DataArgs::default();
-        data.offer(data.undecided(&services, &site), |question| Ok(answers.next().expect(question).to_string()))
-            .unwrap();
+        data.offer(data.undecided(&services, &site), |_| Ok(answers.next().unwrap().to_string())).unwrap();
         assert_eq!(answers.next(), None);
         let (before, after) = data.arrange(&services, &site).unwrap();
         [before, vec!["IP".to_owned()], after].concat().join(" ")

@@ -128,6 +128,7 @@ fn data_of(root: &Path) -> Vec<PathBuf> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn machine(files: &[&str], site: &str) -> tempfile::TempDir {
