@@ -77,7 +77,7 @@ fn a_primary_that_restarts_in_place_confirms_no_waiting_commit_and_loses_no_conf
 
 #[test]
 #[ignore = "make test-site"]
-fn power_cuts_under_load_lose_no_confirmed_row() {
+fn power_cuts_under_load_lose_no_committed_row() {
     with_pair(|mut primary, _| {
         for round in 1..=8 {
             let replica = primary.peer();
