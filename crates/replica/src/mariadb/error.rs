@@ -47,6 +47,11 @@ pub enum Error {
     LostCommits { has: u64, had: u64, watermark: PathBuf },
     #[error("MariaDB's relay log is damaged after transaction {0}. Promote the peer; this node then catches up.")]
     RelayGap(u64),
+    #[error(
+        "the standby's data keep diverging. Stop whatever writes to its MariaDB, then run there: systole replica \
+         rebuild mariadb-replica"
+    )]
+    KeepsDiverging,
     #[error("MariaDB on this node is not the primary")]
     NotPrimary,
     #[error("MariaDB on this node is the primary. Run this on the standby.")]

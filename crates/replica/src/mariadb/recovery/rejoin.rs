@@ -28,6 +28,9 @@ const STABLE: Duration = Duration::from_millis(200);
 /// fill the disk.
 const REPLACE_INTERVAL: Duration = Duration::from_secs(3600);
 const REPLACED: &str = "replaced";
+/// How many sets of old data are put aside without an operator. A program that keeps writing to the standby would
+/// otherwise fill its disk with them.
+const ASIDE_MAX: usize = 2;
 /// How many logs of rolled-back transactions are kept, one for each rejoin.
 const TAILS: usize = 10;
 const CANNOT_SEND_LOG: u16 = 1236;
@@ -60,6 +63,13 @@ pub fn rejoin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()>
     };
     let is_broken = reused.is_err();
     if let Some(fate) = reused.or_else(|error| fate_after(instance, error).map(Some))? {
+        let store = instance.store();
+        if matches!(fate, OldData::Preserve)
+            && store.preserved().len() >= ASIDE_MAX
+            && !store.has(DataMarker::RebuildRequested)
+        {
+            return Err(Error::KeepsDiverging);
+        }
         dump::rebuild(instance, &mut peer, fate)?;
         if is_broken {
             files::write(&runtime_file(REPLACED), "", 0o600)?;

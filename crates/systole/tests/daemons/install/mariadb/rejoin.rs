@@ -118,3 +118,23 @@ fn reset_master_on_either_node_loses_nothing() {
         beta.rejoin(true, true);
     });
 }
+
+#[test]
+#[ignore = "make test-site"]
+fn repeated_writes_to_the_standby_do_not_fill_its_disk() {
+    with_pair(|alpha, beta| {
+        let diverge = || {
+            alpha.sh("driver alone");
+            beta.sql("INSERT INTO orders (id) VALUES (1)");
+        };
+        for _ in 0..2 {
+            diverge();
+            beta.rejoin(true, true);
+        }
+        diverge();
+        beta.expect("driver rejoin", 1, "Stop whatever writes");
+        assert_eq!(beta.orders(), "1");
+        beta.sh("driver rebuild");
+        beta.rejoin(true, true);
+    });
+}
