@@ -62,7 +62,7 @@ pub enum Error {
     PeerUnknown(String),
     #[error(
         "cannot reach MariaDB at {host}, TCP port {port}: {cause}. If {peer} is up, check the firewall. A new pair \
-         needs `systole replica setup` on {peer} first."
+         needs `systole replica setup` on {peer} first. If access is denied, make authkeys the same on both nodes."
     )]
     PeerUnreachable { peer: String, host: String, port: u16, cause: Box<Error> },
     #[error("MariaDB on {0} is not the primary. See `systole status` there.")]

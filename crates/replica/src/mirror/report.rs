@@ -56,7 +56,8 @@ impl MirrorVerdict {
     /// Judges a standby that is `lag` milliseconds behind.
     pub fn of_standby(observed: &Observed, lag: Option<u64>) -> MirrorVerdict {
         let is_complete = lag.is_some_and(|lag| lag < MAX_LAG);
-        let has_backlog = observed.progress.is_some() && lag > Some(BACKLOG_LAG);
+        // Without watches, the pause between two passes can be that long. Otherwise a pass is slow or hangs.
+        let has_backlog = (observed.progress.is_some() || !observed.lacks_watches) && lag > Some(BACKLOG_LAG);
         let failure =
             observed.failure.iter().filter(|(error, count)| *count >= PERSISTENT || !error.may_be_transient());
         let mut blockers: Vec<_> =
@@ -64,7 +65,7 @@ impl MirrorVerdict {
         if blockers.is_empty() && (!is_complete || has_backlog) && observed.contact != Contact::Idle {
             let step = if observed.contact == Contact::Pulling { "comparing" } else { "connecting" };
             blockers.push(format!(
-                "the mirrored files are catching up ({}). Wait for that to finish.",
+                "the mirrored files are catching up ({}). If that does not finish, check both nodes' disks.",
                 observed.progress.as_deref().unwrap_or(step)
             ));
         }

@@ -79,7 +79,9 @@ fn a_switchover_is_blocked_by_lag_a_backlog_or_a_lasting_failure() {
     let failed = |error, count| Observed { failure: Some((error, count)), ..pulling() };
     for (observed, lag, is_complete, blockers) in [
         (pulling(), None, false, 1),
-        (pulling(), Some(59_000), true, 0),
+        (pulling(), Some(20_000), true, 0),
+        (pulling(), Some(21_000), true, 1),
+        (Observed { lacks_watches: true, ..pulling() }, Some(59_000), true, 0),
         (pulling(), Some(60_000), false, 1),
         (copying(), Some(2000), true, 0),
         (copying(), Some(30_000), true, 1),
