@@ -22,11 +22,13 @@ fn the_key_reads_only_the_directories_and_only_from_the_active_node() {
         ("get $A::files/../private /tmp/got", "No such file"),
         ("get $A::files/absolute/private /tmp/got", "failed"),
         ("get $A::files/relative/private /tmp/got", "failed"),
-        ("get /etc/hosts $A::files/", "read only"),
+        // rsync can exit without the server's message when it is sending, so check its status and the effect.
+        ("get /etc/hosts $A::files/ || { echo status $?.; false; }", "status 1."),
         ("get --remove-source-files $A::files/html/index.html /tmp/got", "rsync error"),
     ] {
         beta.fails(&format!("{CLIENT} {command}"), message);
     }
+    alpha.sh("test ! -e /var/www/hosts");
     beta.sh("grep alpha /tmp/got");
     alpha.fails("SSH_ORIGINAL_COMMAND='session 1' systole mirror-pair", "can only read");
     alpha.change("test -e /var/www/html/index.html; m stop");
