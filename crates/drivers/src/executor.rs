@@ -67,13 +67,15 @@ pub struct Executor {
     watchers: Vec<Task>,
 }
 
-/// Settings that tests override: timeouts, the mailer and the run directory.
+/// Settings that tests override: timeouts, the mailer and the directories.
 #[derive(Debug, Clone, Default)]
 pub struct ExecutorOptions {
     pub limits: Option<ActionTimeouts>,
     pub mailer: Mailer,
     /// The directory for state that the daemon needs again after a restart.
     pub run_dir: Option<PathBuf>,
+    /// The directory with the saved copy of the keys.
+    pub state_dir: Option<PathBuf>,
 }
 
 /// Runs a job, resumes monitoring if services remain, and reports the outcome.
@@ -206,7 +208,12 @@ impl Executor {
 
         let mut replicas = BTreeMap::new();
         for group in &configuration.groups {
-            if let Some(found) = GroupReplicas::of(group, configuration, &shared.reports) {
+            if let Some(found) = GroupReplicas::of(
+                group,
+                configuration,
+                options.state_dir.as_deref(),
+                &shared.reports,
+            ) {
                 replicas.insert(group.id, found);
             }
         }

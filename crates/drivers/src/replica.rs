@@ -6,6 +6,7 @@ mod diverged;
 mod mirror;
 mod output;
 mod prepare;
+pub mod secrets;
 pub mod verbs;
 
 pub use prepare::{HAND_OVER_TIMEOUT, PrepareError};
@@ -16,6 +17,7 @@ use crate::work::TaskReport;
 use control_loop::ReplicaLoop;
 use diverged::DivergedData;
 use mirror::MirrorSupervisor;
+use std::path::Path;
 use std::sync::Arc;
 use systole_config::{Configuration, ResourceGroup};
 use systole_types::grant::ReplicaInstruction;
@@ -71,10 +73,12 @@ impl GroupReplicas {
     pub fn of(
         group: &ResourceGroup,
         configuration: &Configuration,
+        state_dir: Option<&Path>,
         reports: &UnboundedSender<TaskReport>,
     ) -> Option<GroupReplicas> {
-        let (mut mirrors, scripts): (Vec<_>, Vec<_>) =
-            ReplicaScript::of(group, configuration).partition(|script| script.is_mirror);
+        let (mut mirrors, scripts): (Vec<_>, Vec<_>) = ReplicaScript::of(group, configuration)
+            .map(|script| script.with_keys_in(state_dir))
+            .partition(|script| script.is_mirror);
         if scripts.is_empty() && mirrors.is_empty() {
             return None;
         }

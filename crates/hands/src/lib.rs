@@ -126,6 +126,7 @@ fn executor(
 ) -> executor::Executor {
     let options = executor::ExecutorOptions {
         run_dir: Some(startup.run_dir.clone()),
+        state_dir: Some(startup.state_dir.clone()),
         ..Default::default()
     };
     executor::Executor::with(&startup.configuration, reports, &options)

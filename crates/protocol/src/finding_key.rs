@@ -155,7 +155,7 @@ pub(crate) fn is_acceptable(short_key: &str) -> bool {
 }
 
 /// Returns whether the keys of `#@ accept` include this short key, or its whole kind.
-pub(crate) fn is_listed(short_key: &str, accepted: &[String]) -> bool {
+pub fn is_listed(short_key: &str, accepted: &[String]) -> bool {
     accepted
         .iter()
         .any(|word| word.eq_ignore_ascii_case(short_key) || word == kind_name(short_key))
@@ -259,7 +259,7 @@ mod tests {
     fn every_word_of_accept_names_a_kind() {
         for word in super::ACCEPTABLE_FINDINGS
             .iter()
-            .filter(|word| **word != "proxy-arp")
+            .filter(|word| !["proxy-arp", "replica-setting", "replica-tables"].contains(word))
         {
             assert!(
                 FindingKind::ALL.iter().any(|kind| kind.has_key(word)),

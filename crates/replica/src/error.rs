@@ -33,6 +33,8 @@ pub enum SystemError {
     TooSlow { minutes: u64 },
     #[error("the replica did not apply the last commits within {} s", .0.as_secs())]
     NotApplied(Duration),
+    #[error("cannot create a TLS certificate: {0}")]
+    Certificate(#[from] rcgen::Error),
 }
 
 impl From<ProcessError> for SystemError {

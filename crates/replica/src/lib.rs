@@ -18,6 +18,7 @@ mod protocol;
 mod reserved;
 mod store;
 mod switchover;
+mod tls;
 mod unit;
 mod wait;
 

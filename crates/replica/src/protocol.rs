@@ -8,7 +8,7 @@ use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
-pub use systole_replication::script::{DriverSyncState, Verb};
+pub use systole_replication::script::{DriverSyncState, RiskKey, Verb};
 use systole_replication::script::{ReportLine, exit, variable};
 
 /// The time allowed for a `catch-up` that is run by hand.
@@ -66,8 +66,10 @@ pub struct VerbEnvironment {
     /// Addresses that may be the peer's. This node's own are among them.
     pub peer_hosts: Vec<String>,
     pub is_home: bool,
-    /// The replication secret, which is the same on both nodes.
+    /// The replication secret, which is the same on both nodes. Released daemons pass none.
     pub secret: String,
+    /// The secrets that the peer may be using instead, during a key rotation.
+    pub other_secrets: Vec<String>,
     /// The previous replication check (`fit`) reported "in sync", so the current check may wait for
     /// a change.
     pub was_in_sync: bool,
@@ -117,6 +119,10 @@ impl VerbEnvironment {
                 .collect(),
             is_home: get("HA_CURHOST") == get(variable::HOME),
             secret: get(variable::SECRET),
+            other_secrets: get(variable::OTHER_SECRETS)
+                .split_whitespace()
+                .map(str::to_owned)
+                .collect(),
             was_in_sync: get(variable::FIT) == "complete",
             overridden: get(variable::ASIDE) == "yes",
             is_current: get(variable::CURRENT) == "yes",
@@ -146,6 +152,10 @@ pub trait Finding: Display {
     fn severity(&self) -> DriverSeverity;
     /// Whether this is a blocker that ends by itself, so that a switchover can wait for it.
     fn is_backlog(&self) -> bool;
+    /// Returns the key, if this is a risk that an administrator may accept.
+    fn key(&self) -> Option<RiskKey<'_>> {
+        None
+    }
 }
 
 /// A problem, as any driver reports it to the daemon.
@@ -156,6 +166,8 @@ pub struct Problem {
     pub text: String,
     /// See [`Finding::is_backlog`].
     pub is_backlog: bool,
+    /// The line with the [`Finding::key`].
+    pub key_line: Option<String>,
 }
 
 impl Problem {
@@ -165,6 +177,7 @@ impl Problem {
             severity,
             text: text.to_string(),
             is_backlog: false,
+            key_line: None,
         }
     }
 }
@@ -193,6 +206,7 @@ impl DriverReport {
         self.problems
             .extend(findings.into_iter().map(|finding| Problem {
                 is_backlog: finding.is_backlog(),
+                key_line: finding.key().map(|key| ReportLine::Key(key).to_string()),
                 ..Problem::new(finding.severity(), &finding)
             }));
     }
@@ -243,6 +257,7 @@ impl DriverReport {
             if lines.contains(&line) {
                 continue;
             }
+            lines.extend(problem.key_line);
             lines.push(line);
             if problem.is_backlog {
                 lines.push(ReportLine::Backlog.to_string());

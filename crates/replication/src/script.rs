@@ -25,6 +25,8 @@ pub mod variable {
     pub const HOME: &str = "HA_HOME";
     /// The secret from which both nodes derive passwords.
     pub const SECRET: &str = "HA_SECRET";
+    /// The secrets of the node's other keys, separated by spaces. The peer may be using one.
+    pub const OTHER_SECRETS: &str = "HA_OTHER_SECRETS";
     /// The previous answer of `fit`, if that was `complete`.
     pub const FIT: &str = "HA_FIT";
     /// `yes` if the peer was promoted without commits that this node may have.
@@ -140,6 +142,34 @@ impl Display for DriverSyncState {
     }
 }
 
+/// The key of a risk that an administrator may take on purpose, with `#@ accept`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RiskKey<'a> {
+    /// The named setting differs between the nodes.
+    Setting(&'a str),
+    /// Some tables have the named weakness.
+    Tables(&'a str),
+}
+
+impl<'a> RiskKey<'a> {
+    fn parse(text: &'a str) -> Option<RiskKey<'a>> {
+        match text.split_once(':')? {
+            ("replica-setting", name) => Some(Self::Setting(name)),
+            ("replica-tables", weakness) => Some(Self::Tables(weakness)),
+            _ => None,
+        }
+    }
+}
+
+impl Display for RiskKey<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Setting(name) => write!(f, "replica-setting:{name}"),
+            Self::Tables(weakness) => write!(f, "replica-tables:{weakness}"),
+        }
+    }
+}
+
 /// A `key: value` line of a report. A number that cannot be read is `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReportLine<'a> {
@@ -154,6 +184,8 @@ pub enum ReportLine<'a> {
     Blocker(&'a str),
     /// The preceding blocker ends by itself.
     Backlog,
+    /// The key of the risk in the next line.
+    Key(RiskKey<'a>),
     Risk(&'a str),
     Note(&'a str),
     /// The milliseconds by which a mirror is behind.
@@ -174,6 +206,7 @@ impl<'a> ReportLine<'a> {
             "aside" => Self::Aside(value),
             "blocker" => Self::Blocker(value),
             "backlog" if value == "yes" => Self::Backlog,
+            "key" => Self::Key(RiskKey::parse(value)?),
             "risk" => Self::Risk(value),
             "note" => Self::Note(value),
             "lag" => Self::Lag(value.parse().ok()),
@@ -200,6 +233,7 @@ impl Display for ReportLine<'_> {
             Self::Aside(path) => write!(f, "aside: {path}"),
             Self::Blocker(text) => write!(f, "blocker: {text}"),
             Self::Backlog => f.write_str("backlog: yes"),
+            Self::Key(key) => write!(f, "key: {key}"),
             Self::Risk(text) => write!(f, "risk: {text}"),
             Self::Note(text) => write!(f, "note: {text}"),
             Self::Lag(Some(milliseconds)) => write!(f, "lag: {milliseconds}"),
@@ -225,6 +259,14 @@ mod tests {
             ("aside: /a b", ReportLine::Aside("/a b")),
             ("blocker: a: b", ReportLine::Blocker("a: b")),
             ("backlog: yes", ReportLine::Backlog),
+            (
+                "key: replica-setting:port",
+                ReportLine::Key(RiskKey::Setting("port")),
+            ),
+            (
+                "key: replica-tables:index",
+                ReportLine::Key(RiskKey::Tables("index")),
+            ),
             ("risk: r", ReportLine::Risk("r")),
             ("note: n", ReportLine::Note("n")),
             ("lag: 5", ReportLine::Lag(Some(5))),

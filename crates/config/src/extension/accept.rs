@@ -6,8 +6,8 @@ use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::suggest::nearest;
 use crate::syntax::words::SourceWord;
 
-/// The kinds of findings that can be accepted. Outages, split brains, replicas and fence devices
-/// are left out on purpose.
+/// The kinds of findings that can be accepted. Outages, split brains, stale replicas and fence
+/// devices are left out on purpose.
 pub const ACCEPTABLE_FINDINGS: &[&str] = &[
     "address-lifetime",
     "address-preflight",
@@ -27,6 +27,8 @@ pub const ACCEPTABLE_FINDINGS: &[&str] = &[
     "occupied-port",
     "proxy-arp",
     "realtime",
+    "replica-setting",
+    "replica-tables",
     "served-certificate",
     "server-error",
     "service-preflight",

@@ -1,6 +1,7 @@
 //! Parses the output of a replica script: `key: value` lines, and the last line of `fit`.
 
 use std::time::Duration;
+use systole_protocol::finding_key::{is_listed, with_key};
 use systole_protocol::text::clean;
 use systole_replication::script::{DriverSyncState, ReportLine};
 use systole_types::GroupId;
@@ -8,6 +9,8 @@ use systole_types::grant::SyncState;
 use systole_types::replication::{DetailKind, LogPosition, ReplicaDetail, ReplicaFacts};
 
 const TEXT_MAX: usize = 400;
+/// Leaves room for the key.
+const KEYED_TEXT_MAX: usize = 320;
 /// The limit on details of one kind, and on locations of diverged data.
 const LINES_MAX: usize = 8;
 /// The bytes that are kept of one line of a script's progress output. The rest is dropped.
@@ -25,12 +28,19 @@ pub(super) struct ScriptAnswer {
     pub(super) lag: Option<Duration>,
     /// The output lines that are not recognised `key: value` pairs.
     pub(super) rest: String,
+    /// The key that the previous line has announced.
+    next_key: Option<String>,
 }
 
 impl ScriptAnswer {
     /// Parses a replica script's output. `reports` is true for version 2 of the script protocol;
     /// otherwise only the key `aside` is recognised.
     pub(super) fn parse(output: &str, reports: bool) -> ScriptAnswer {
+        ScriptAnswer::accepting(output, reports, &[])
+    }
+
+    /// Parses the output, and turns the risks whose keys are `accepted` into notes.
+    pub(super) fn accepting(output: &str, reports: bool, accepted: &[String]) -> ScriptAnswer {
         let mut answer = ScriptAnswer::default();
         for line in output.lines() {
             match ReportLine::parse(line) {
@@ -38,7 +48,7 @@ impl ScriptAnswer {
                     answer.rest.extend([line, "\n"])
                 }
                 Some(fact) if reports || matches!(fact, ReportLine::Aside(_)) => {
-                    answer.record(fact)
+                    answer.record(fact, accepted)
                 }
                 _ => answer.rest.extend([line, "\n"]),
             }
@@ -46,7 +56,8 @@ impl ScriptAnswer {
         answer
     }
 
-    fn record(&mut self, line: ReportLine<'_>) {
+    fn record(&mut self, line: ReportLine<'_>, accepted: &[String]) {
+        let key = self.next_key.take();
         let data = &mut self.facts.data;
         match line {
             ReportLine::Identity(text) => {
@@ -61,7 +72,17 @@ impl ScriptAnswer {
             ReportLine::Step(text) => self.add(DetailKind::Step, text),
             ReportLine::Blocker(text) => self.add(DetailKind::Blocker, text),
             ReportLine::Backlog => self.facts.backlogs += 1,
-            ReportLine::Risk(text) => self.add(DetailKind::Risk, text),
+            ReportLine::Key(key) => self.next_key = Some(key.to_string()),
+            ReportLine::Risk(text) => match key {
+                Some(key) if is_listed(&key, accepted) => {
+                    self.add(DetailKind::Note, &format!("accepted: {key}"))
+                }
+                Some(key) => self.add(
+                    DetailKind::Risk,
+                    &with_key(&clean(text, KEYED_TEXT_MAX), &key),
+                ),
+                None => self.add(DetailKind::Risk, text),
+            },
             ReportLine::Note(text) => self.add(DetailKind::Note, text),
             ReportLine::Aside(path) => self.aside.push(clean(path, TEXT_MAX)),
         }
@@ -163,6 +184,27 @@ impl ReportReader {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn only_a_risk_with_a_listed_key_is_accepted() {
+        let output = "key: replica-setting:port\nrisk: a\nrisk: b\nkey: replica-setting:sql_mode\nrisk: c\n\
+            key: replica-setting:port\nblocker: d";
+        let answer = ScriptAnswer::accepting(output, true, &["replica-setting:port".to_owned()]);
+
+        let details = answer.facts.details.iter();
+        let details: Vec<_> = details
+            .map(|detail| (detail.kind, detail.text.as_str()))
+            .collect();
+        assert_eq!(
+            details,
+            [
+                (DetailKind::Note, "accepted: replica-setting:port"),
+                (DetailKind::Risk, "b"),
+                (DetailKind::Risk, "c [replica-setting:sql_mode]"),
+                (DetailKind::Blocker, "d"),
+            ]
+        );
+    }
 
     #[test]
     fn only_the_three_answers_are_a_fit() {

@@ -2,11 +2,12 @@
 //! `status`.
 
 use super::output::{ScriptAnswer, StepReader};
+use super::secrets;
 use crate::agent::capture::OutputCapture;
 use crate::agent::environment::ScriptEnvironment;
 use crate::agent::process::{CallError, OutputTap, ProcessLock, ProgramCall, describe_exit};
 use crate::agent::script::DriverAnswer;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
 use systole_config::{Configuration, LinkConfig, ResourceGroup};
@@ -72,6 +73,10 @@ pub struct ReplicaScript {
     pub path: PathBuf,
     arguments: Vec<String>,
     pub(crate) environment: ScriptEnvironment,
+    /// The daemon's state directory, if the script needs the secrets of the keys that are saved there.
+    state_dir: Option<PathBuf>,
+    /// The keys of `#@ accept`.
+    accepted: Vec<String>,
 }
 
 impl ReplicaScript {
@@ -120,8 +125,17 @@ impl ReplicaScript {
                 path,
                 arguments: resource.arguments.clone(),
                 environment,
+                state_dir: None,
+                accepted: configuration.accepted.clone(),
             })
         })
+    }
+
+    pub(super) fn with_keys_in(mut self, state_dir: Option<&Path>) -> ReplicaScript {
+        if scripts::needs_secrets(&self.path) {
+            self.state_dir = state_dir.map(Path::to_owned);
+        }
+        self
     }
 
     /// Returns the command line, for the log.
@@ -173,11 +187,17 @@ impl ReplicaScript {
         process_lock: &ProcessLock,
         tap: Option<OutputTap>,
     ) -> VerbOutcome<()> {
-        let finished = match self
-            .call(verb, more, deadline)
-            .run_tapped(process_lock, tap)
-            .await
+        let mut call = self.call(verb, more, deadline);
+        if let Some(state_dir) = self.state_dir.clone()
+            && matches!(
+                verb,
+                Verb::Fit | Verb::Rejoin | Verb::Prepare | Verb::CatchUp
+            )
         {
+            call.environment.extend(secrets::variables(state_dir).await);
+        }
+
+        let finished = match call.run_tapped(process_lock, tap).await {
             Ok(finished) => finished,
             Err(error) => {
                 return (
@@ -186,7 +206,7 @@ impl ReplicaScript {
                 );
             }
         };
-        let answer = ScriptAnswer::parse(&finished.output.text(), self.reports);
+        let answer = ScriptAnswer::accepting(&finished.output.text(), self.reports, &self.accepted);
         if finished.status.success() {
             return (Ok(()), answer);
         }

@@ -47,6 +47,14 @@ pub fn of_node(path: &Path, state_dir: &Path) -> Result<NodeKeys, KeyFileError> 
     })
 }
 
+/// Reads the saved copy of the keys that the daemon has loaded.
+///
+/// # Errors
+/// As [`of_file`].
+pub fn loaded(state_dir: &Path) -> Result<AuthKeys, KeyFileError> {
+    read(&source(&accepted::directory(state_dir).join("authkeys"))?)
+}
+
 /// Reads keys for decoding captured heartbeats. The file's mode and owner are not checked, because
 /// no node will run with these keys.
 ///

@@ -45,6 +45,11 @@ pub fn can_verify(path: &Path) -> bool {
     declares(path, b"# systole: verify")
 }
 
+/// Returns whether a replica script declares that it keeps its passwords current.
+pub fn needs_secrets(path: &Path) -> bool {
+    declares(path, b"# systole: secrets")
+}
+
 fn declares(path: &Path, marker: &[u8]) -> bool {
     let mut head = Vec::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(4096).read_to_end(&mut head));

@@ -1,6 +1,6 @@
 //! The problems that the MariaDB driver reports, each with its cause and fix.
 
-use crate::protocol::{DriverSeverity, Finding};
+use crate::protocol::{DriverSeverity, Finding, RiskKey};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -163,6 +163,16 @@ pub enum MariaFinding {
 impl Finding for MariaFinding {
     fn is_backlog(&self) -> bool {
         matches!(self, Self::ApplierLags(_))
+    }
+
+    fn key(&self) -> Option<RiskKey<'_>> {
+        match self {
+            Self::Differs { name, .. } => Some(RiskKey::Setting(name)),
+            Self::LocalClientsOnly => Some(RiskKey::Setting("bind_address")),
+            Self::NotInnoDb(_) => Some(RiskKey::Tables("engine")),
+            Self::LargeWithoutIndex(_) => Some(RiskKey::Tables("index")),
+            _ => None,
+        }
     }
 
     fn severity(&self) -> DriverSeverity {

@@ -102,6 +102,7 @@ impl MirrorVerdict {
                 observed.progress.as_deref().unwrap_or(step)
             );
             blockers.push(Problem {
+                key_line: None,
                 severity: DriverSeverity::Blocker,
                 text,
                 is_backlog: is_pulling,

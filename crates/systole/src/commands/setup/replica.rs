@@ -9,11 +9,11 @@ use super::{cluster, witness};
 use crate::commands::client::{ClientError, ControlClient, StatusQuery};
 use crate::commands::output;
 use clap::{Args, Subcommand};
-use sha2::{Digest, Sha256};
 use std::process::{Command, ExitCode};
 use std::time::Duration;
-use systole_config::{AuthKeys, Configuration, Diagnostic, FileKind, ResourceGroup, Severity};
+use systole_config::{Configuration, Diagnostic, FileKind, ResourceGroup, Severity};
 use systole_drivers::agent::trusted;
+use systole_drivers::replica::secrets;
 use systole_drivers::replica::verbs::{ReplicaScript, Verb, variable};
 use systole_host::machine::{host_facts, running, scripts};
 use systole_host::paths::Paths;
@@ -163,7 +163,7 @@ fn execute(command: &ReplicaCommand, paths: &Paths) -> Result<(), ReplicaError> 
     | ReplicaCommand::Verify { copy }
     | ReplicaCommand::Remove { copy, .. }) = command;
     let replicas = select(&configuration, copy.as_deref())?;
-    let secret = secret(&keys);
+    let secret = secrets::of_signing_key(&keys);
     match command {
         ReplicaCommand::Setup { start, .. } => {
             setup(&replicas, &configuration, &secret, paths)?;
@@ -344,26 +344,6 @@ fn setup(
         }
     }
     Ok(())
-}
-
-/// Derives a secret for the replica scripts from the active key in authkeys. It is the same on both
-/// nodes, and does not reveal the key.
-fn secret(keys: &AuthKeys) -> String {
-    let key = keys
-        .active_key()
-        .map(|key| key.secret())
-        .filter(|secret| !secret.is_empty());
-    let digest = key.map(|key| {
-        Sha256::new()
-            .chain_update(b"systole copy setup\0")
-            .chain_update(key)
-            .finalize()
-    });
-    digest
-        .iter()
-        .flatten()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
 }
 
 /// Runs DRBD's `fence-peer` handler. DRBD suspends writes until it returns.
