@@ -15,7 +15,7 @@ test-full)
     # Reverse proxies for the status page, and a phone's font for its screenshots.
     packages="$packages caddy fonts-roboto-unhinted nginx"
     # Typical managed services, and monitoring tools.
-    packages="$packages etcd-client etcd-server haproxy keepalived mariadb-server patroni postgresql redis-server"
+    packages="$packages etcd-client etcd-server haproxy keepalived mariadb-backup mariadb-server patroni postgresql redis-server"
     # Tools to simulate full disks and lost writes for PostgreSQL.
     packages="$packages e2fsprogs mount"
     # A whole web site.

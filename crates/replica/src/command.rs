@@ -5,7 +5,7 @@ use crate::error::{IoContext, Result, SystemError};
 use crate::wait::Deadline;
 use std::collections::VecDeque;
 use std::ffi::OsStr;
-use std::io::Read;
+use std::io::{PipeReader, PipeWriter, Read};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -128,21 +128,11 @@ impl ExternalProgram {
 
     /// Feeds this program's output to `sink`, and passes the number of bytes so far to `progress`.
     /// Both are killed if nothing flows for the timeout of `sink`.
-    pub fn pipe_into(
-        mut self,
-        mut sink: ExternalProgram,
-        mut progress: impl FnMut(u64),
-    ) -> Result<()> {
-        let (mut output, writer) = std::io::pipe().context("run", &self.name)?;
-        let (reader, mut input) = std::io::pipe().context("run", &sink.name)?;
-        let mut producer = self.start(Runner::new(Duration::MAX).stdout(writer))?;
-        let mut consumer = sink.start(
-            Runner::new(Duration::MAX)
-                .stdin(reader)
-                .stdout(Stdio::null()),
-        )?;
-
+    pub fn pipe_into(self, sink: ExternalProgram, mut progress: impl FnMut(u64)) -> Result<()> {
         let mut deadline = Deadline::new("the transfer of data", sink.timeout);
+        let (mut producer, mut output) = self.with_output_pipe()?;
+        let (mut consumer, mut input) = sink.with_input_pipe()?;
+
         let total = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&total);
         let copy = move || -> std::io::Result<()> {
@@ -153,10 +143,10 @@ impl ExternalProgram {
         };
         let copier = std::thread::Builder::new()
             .spawn(copy)
-            .context("read the output of", &self.name)?;
+            .context("read the output of", &producer.name)?;
 
         // Ask both each time, because that also empties their error pipes.
-        while [producer.try_wait()?, consumer.try_wait()?].contains(&None) {
+        while [producer.is_running()?, consumer.is_running()?].contains(&true) {
             let bytes = total.load(Ordering::Relaxed);
             progress(bytes);
             deadline.extend_on(&bytes.to_string());
@@ -166,30 +156,46 @@ impl ExternalProgram {
         // The failure of one program makes the other fail too. A broken pipe shows that the sink
         // was first.
         match copier.join() {
-            Ok(Err(error)) => sink
-                .finish(consumer)
-                .and(Err(error).context("write to", &sink.name)),
-            _ => self.finish(producer).and(sink.finish(consumer)),
+            Ok(Err(error)) => {
+                let broken = Err(error).context("write to", &consumer.name);
+                consumer.finish().and(broken)
+            }
+            _ => producer.finish().and(consumer.finish()),
         }
+    }
+
+    /// Starts the program without a timeout, and returns its standard output.
+    pub fn with_output_pipe(mut self) -> Result<(PipedProgram, PipeReader)> {
+        let (output, writer) = pipe().context("run", &self.name)?;
+        let running = self.start(Runner::new(Duration::MAX).stdout(writer))?;
+        Ok((
+            PipedProgram {
+                name: self.name,
+                running,
+            },
+            output,
+        ))
+    }
+
+    /// Starts the program without a timeout, and returns its standard input.
+    pub fn with_input_pipe(mut self) -> Result<(PipedProgram, PipeWriter)> {
+        let (reader, input) = pipe().context("run", &self.name)?;
+        let running = self.start(
+            Runner::new(Duration::MAX)
+                .stdin(reader)
+                .stdout(Stdio::null()),
+        )?;
+        Ok((
+            PipedProgram {
+                name: self.name,
+                running,
+            },
+            input,
+        ))
     }
 
     fn start(&mut self, runner: Runner<'_>) -> Result<Running> {
         as_root(|| Ok(runner.name(&self.name).start(&mut self.command)?))
-    }
-
-    /// Returns the result of one program of a pipeline.
-    fn finish(&self, running: Running) -> Result<()> {
-        let output = running.wait()?;
-        if output.status.success() {
-            return Ok(());
-        }
-
-        let errors = String::from_utf8_lossy(&output.stderr);
-        let last = errors.lines().rfind(|line| !line.is_empty());
-        Err(SystemError::Failed {
-            program: self.name.clone(),
-            output: last.map_or_else(|| output.status.to_string(), str::to_owned),
-        })
     }
 
     fn run(mut self, mut consume: impl FnMut(&str) -> ControlFlow<()>) -> Result<()> {
@@ -216,6 +222,42 @@ impl ExternalProgram {
         Err(SystemError::Failed {
             program: self.name,
             output,
+        })
+    }
+}
+
+fn pipe() -> std::io::Result<(PipeReader, PipeWriter)> {
+    let ends = std::io::pipe()?;
+    // A larger buffer only saves context switches.
+    let _ = rustix::pipe::fcntl_setpipe_size(&ends.0, 1 << 20);
+    Ok(ends)
+}
+
+/// One program of a pipeline. Dropping this kills it.
+#[derive(Debug)]
+pub struct PipedProgram {
+    name: String,
+    running: Running,
+}
+
+impl PipedProgram {
+    /// Whether it has yet to exit. This also empties its error pipe.
+    pub fn is_running(&mut self) -> Result<bool> {
+        Ok(self.running.try_wait()?.is_none())
+    }
+
+    /// Waits for its exit, and quotes its last line if it has failed.
+    pub fn finish(self) -> Result<()> {
+        let output = self.running.wait()?;
+        if output.status.success() {
+            return Ok(());
+        }
+
+        let errors = String::from_utf8_lossy(&output.stderr);
+        let last = errors.lines().rfind(|line| !line.is_empty());
+        Err(SystemError::Failed {
+            program: self.name,
+            output: last.map_or_else(|| output.status.to_string(), str::to_owned),
         })
     }
 }

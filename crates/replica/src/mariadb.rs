@@ -5,15 +5,19 @@
 //! ends with the process. See docs/develop/mariadb.md.
 
 mod access;
+mod admission;
 pub mod binlog;
 mod catch_up;
 mod checks;
+mod encryption;
 mod error;
 mod events;
 mod finding;
 pub mod gtid;
+mod inherit;
 mod instance;
 mod observation;
+mod password;
 mod peer;
 mod primary;
 mod recovery;
@@ -31,6 +35,7 @@ use checks::{monitor, verify};
 use error::{Error, Result};
 use finding::MariaFinding;
 use instance::{MariaInstance, RuntimeFlag};
+use recovery::physical::sender;
 use recovery::rejoin;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -54,6 +59,7 @@ pub fn run(action: &str) -> ExitCode {
         (Ok(instance), None) if action == primary::FINISH_JOB => {
             protocol::finish(primary::finish_promotion(&instance))
         }
+        (Ok(instance), None) if action == sender::JOB => protocol::finish(sender::serve(&instance)),
         (Ok(instance), None) if action == upkeep::PURGE_JOB => {
             protocol::finish(upkeep::purge_logs(&instance))
         }

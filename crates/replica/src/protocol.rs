@@ -4,7 +4,7 @@
 use crate::switchover::HandOver;
 use std::fmt::{self, Display};
 use std::io::Write;
-use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -83,17 +83,21 @@ pub struct VerbEnvironment {
     pub hand_over: Option<Duration>,
 }
 
-/// Returns whether the address is local, in which case the kernel picks it as its own source.
+/// Returns the local address from which the kernel would send to `target`, if it has a route.
 /// Connecting a UDP socket sends nothing.
-fn is_local(address: &SocketAddr) -> bool {
-    let socket = UdpSocket::bind(if address.is_ipv4() {
+pub fn source_address(target: SocketAddr) -> Option<IpAddr> {
+    let any = if target.is_ipv4() {
         "0.0.0.0:0"
     } else {
         "[::]:0"
-    });
-    let source =
-        socket.and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
-    address.ip().is_loopback() || source.is_ok_and(|source| source.ip() == address.ip())
+    };
+    let socket = UdpSocket::bind(any).ok()?;
+    socket.connect(target).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+fn is_local(address: &SocketAddr) -> bool {
+    address.ip().is_loopback() || source_address(*address) == Some(address.ip())
 }
 
 impl VerbEnvironment {

@@ -1,56 +1,112 @@
-//! The accounts that the driver uses, and their password.
+//! The accounts that the driver uses.
 
 use super::error::{Error, Result};
 use super::instance::MariaInstance;
 use super::session::{MariaSession, QUERY_TIMEOUT, literal};
-use crate::account::{Account, as_root};
 use crate::command::ExternalProgram;
-use crate::error::IoContext;
-use crate::files;
-use std::path::Path;
+use sha1::{Digest, Sha1};
 
-/// An option file with the password, which MariaDB's programs can read too.
-pub const PASSWORD_FILE: &str = "/etc/mysql/systole-client.cnf";
-/// The longest password that `CHANGE MASTER` accepts in every version.
-const PASSWORD_LENGTH: usize = 32;
+/// The host of an account that any machine may use.
+pub const ANY_HOST: &str = "%";
+const USER: &str = "systole";
+const LOCAL_HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
 const PEER_ACCOUNT: &str = "systole@'%'";
 const PEER_PRIVILEGES: &str =
     "SELECT, EXECUTE, SHOW VIEW, TRIGGER, EVENT, RELOAD, BINLOG MONITOR, SLAVE MONITOR";
 /// The privilege for changing `sync_relay_log`.
 const RELAY_PRIVILEGE: &str = "REPLICATION SLAVE ADMIN";
 
-/// Returns the stored password.
-pub fn password() -> Result<String> {
-    let text = files::read_text(PASSWORD_FILE)?;
-    password_in(&text)
-        .map(str::to_owned)
-        .ok_or(Error::NoPassword(PASSWORD_FILE))
+/// One of the driver's accounts, as it is or should be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DriverAccount {
+    pub user: String,
+    pub host: String,
+    /// Only this hash of the password reaches the server and its logs.
+    pub hash: String,
+    pub requires_tls: bool,
+    pub is_locked: bool,
 }
 
-fn password_in(option_file: &str) -> Option<&str> {
-    option_file
-        .lines()
-        .find_map(|line| line.strip_prefix("password="))
-        .filter(|password| !password.is_empty())
-}
+impl DriverAccount {
+    fn new(user: &str, host: &str, password: &str) -> DriverAccount {
+        let mut hash = "*".to_owned();
+        hash.extend(
+            Sha1::digest(Sha1::digest(password))
+                .iter()
+                .map(|byte| format!("{byte:02X}")),
+        );
+        DriverAccount {
+            user: user.to_owned(),
+            host: host.to_owned(),
+            hash,
+            requires_tls: false,
+            is_locked: false,
+        }
+    }
 
-/// Stores the password that both nodes derive from their shared secret.
-pub fn write_password(secret: &str) -> Result<()> {
-    let password: String = secret
-        .chars()
-        .filter(char::is_ascii_alphanumeric)
-        .take(PASSWORD_LENGTH)
-        .collect();
-    let owner = Account::current().uid;
-    Ok(as_root(|| {
-        files::write(
-            Path::new(PASSWORD_FILE),
-            format!("[client]\nuser=systole\npassword={password}\n"),
-            0o600,
+    /// Returns the accounts for this machine.
+    pub fn local(password: &str) -> Vec<DriverAccount> {
+        LOCAL_HOSTS
+            .map(|host| DriverAccount::new(USER, host, password))
+            .into()
+    }
+
+    /// Returns the accounts for the driver and for the replica on another machine.
+    pub fn remote(host: &str, identity: u32, password: &str) -> [DriverAccount; 2] {
+        [USER, &replication_user(identity)].map(|user| DriverAccount::new(user, host, password))
+    }
+
+    /// Reads the accounts of this and of any earlier setup.
+    pub fn all(session: &mut MariaSession) -> Result<Vec<DriverAccount>> {
+        let rows = session.rows(
+            "SELECT User, Host, JSON_VALUE(Priv, '$.authentication_string') AS hash, JSON_VALUE(Priv, '$.ssl_type') AS tls,
+                 JSON_EXTRACT(Priv, '$.account_locked') AS locked FROM mysql.global_priv WHERE User RLIKE '^systole(_[0-9]+)?$'",
         )?;
-        rustix::fs::chown(PASSWORD_FILE, Some(owner), None)
-            .context("change the owner of", PASSWORD_FILE)
-    })?)
+        let accounts = rows.iter().map(|row| DriverAccount {
+            user: row.text("User").to_owned(),
+            host: row.text("Host").to_owned(),
+            hash: row.text("hash").to_owned(),
+            requires_tls: !matches!(row.text("tls"), "" | "0"),
+            is_locked: row.text("locked") == "true",
+        });
+        Ok(accounts.collect())
+    }
+
+    /// Returns the name as SQL.
+    pub fn name(&self) -> String {
+        format!("{}@{}", literal(&self.user), literal(&self.host))
+    }
+
+    fn privileges(&self) -> String {
+        if self.user != USER {
+            "REPLICATION SLAVE".to_owned()
+        } else if LOCAL_HOSTS.contains(&self.host.as_str()) {
+            "ALL".to_owned()
+        } else {
+            format!("{PEER_PRIVILEGES}, {RELAY_PRIVILEGE}")
+        }
+    }
+
+    fn write(&self, session: &mut MariaSession) -> Result<()> {
+        let name = self.name();
+        let tls = if self.requires_tls { "SSL" } else { "NONE" };
+        let lock = if self.is_locked { "LOCK" } else { "UNLOCK" };
+
+        // A new account takes precedence over that for every host, so it must work from the start.
+        session.execute(&format!(
+            "GRANT {} ON *.* TO {name} IDENTIFIED BY PASSWORD '{}'",
+            self.privileges(),
+            self.hash
+        ))?;
+        session.execute(&format!(
+            "ALTER USER {name} REQUIRE {tls} PASSWORD EXPIRE NEVER ACCOUNT {lock}"
+        ))
+    }
+
+    /// Drops the account.
+    pub fn remove(&self, session: &mut MariaSession) -> Result<()> {
+        session.execute(&format!("DROP USER IF EXISTS {}", self.name()))
+    }
 }
 
 /// Returns the account that receives the binary log. Its name includes the identity, so a replica
@@ -78,7 +134,7 @@ pub fn administrator(instance: &MariaInstance, is_logged: bool) -> Result<MariaS
     );
     let grant = |option: &str| {
         ExternalProgram::privileged("mariadb")
-            .args([option, "-e", &sql, "--socket"])
+            .args([option, "--skip-ssl", "-e", &sql, "--socket"])
             .arg(&instance.socket)
             .output()
     };
@@ -90,12 +146,12 @@ pub fn administrator(instance: &MariaInstance, is_logged: bool) -> Result<MariaS
     login()
 }
 
-/// Creates or repairs the accounts. Only a hash of the password reaches the server and its logs.
-pub fn create_accounts(session: &mut MariaSession, identity: u32) -> Result<()> {
+/// Creates or changes these accounts.
+pub fn write_accounts(session: &mut MariaSession, accounts: &[DriverAccount]) -> Result<()> {
     const PREVENTED_BY_OPTION: u16 = 1290;
     const STRICT: &str = "strict_password_validation";
 
-    match grant_accounts(session, identity) {
+    match write_all(session, accounts) {
         Err(Error::Server {
             code: PREVENTED_BY_OPTION,
             ..
@@ -108,7 +164,7 @@ pub fn create_accounts(session: &mut MariaSession, identity: u32) -> Result<()> 
         "Turning {STRICT} off while Systole's accounts get their generated password."
     ));
     session.apply(&[(STRICT, "0")])?;
-    let granted = grant_accounts(session, identity);
+    let granted = write_all(session, accounts);
     granted.and(session.apply(&[(STRICT, "1")]))
 }
 
@@ -121,46 +177,17 @@ pub fn allow_relay_settings(primary: &mut MariaSession) -> Result<()> {
     primary.execute(&format!("GRANT {RELAY_PRIVILEGE} ON *.* TO {PEER_ACCOUNT}"))
 }
 
-fn grant_accounts(session: &mut MariaSession, identity: u32) -> Result<()> {
-    use sha1::{Digest, Sha1};
-    let hash: String = Sha1::digest(Sha1::digest(password()?))
+fn write_all(session: &mut MariaSession, accounts: &[DriverAccount]) -> Result<()> {
+    accounts
         .iter()
-        .map(|byte| format!("{byte:02X}"))
-        .collect();
-    for (account, privileges) in [
-        ("systole@localhost", "ALL"),
-        ("systole@'127.0.0.1'", "ALL"),
-        (
-            PEER_ACCOUNT,
-            &format!("{PEER_PRIVILEGES}, {RELAY_PRIVILEGE}"),
-        ),
-        (
-            &format!("{}@'%'", replication_user(identity)),
-            "REPLICATION SLAVE",
-        ),
-    ] {
-        session.execute(&format!(
-            "GRANT {privileges} ON *.* TO {account} IDENTIFIED BY PASSWORD '*{hash}'"
-        ))?;
-        session.execute(&format!(
-            "ALTER USER {account} PASSWORD EXPIRE NEVER ACCOUNT UNLOCK"
-        ))?;
-    }
-    Ok(())
+        .try_for_each(|account| account.write(session))
 }
 
 /// Drops the accounts of this and of any earlier setup.
 pub fn drop_accounts(session: &mut MariaSession) -> Result<()> {
-    for row in session
-        .rows("SELECT User, Host FROM mysql.global_priv WHERE User RLIKE '^systole(_[0-9]+)?$'")?
-    {
-        session.execute(&format!(
-            "DROP USER {}@{}",
-            literal(row.text("User")),
-            literal(row.text("Host"))
-        ))?;
-    }
-    Ok(())
+    DriverAccount::all(session)?
+        .iter()
+        .try_for_each(|account| account.remove(session))
 }
 
 /// Lists the accounts and roles that may write despite `read_only`, except the local
@@ -207,12 +234,4 @@ pub fn fingerprint(session: &mut MariaSession) -> Result<Vec<String>> {
         )
     });
     session.column(&queries.join(" UNION ALL "))
-}
-
-#[cfg(test)]
-#[test]
-fn a_missing_password_is_not_an_empty_one() {
-    assert_eq!(password_in("[client]\npassword=abc\n"), Some("abc"));
-    assert_eq!(password_in("[client]\npassword=\n"), None);
-    assert_eq!(password_in("[client]\nuser=systole\n"), None);
 }

@@ -21,6 +21,18 @@ pub enum Error {
     Server { code: u16, message: String },
     #[error("no connection to MariaDB: {0}")]
     Connection(String),
+    #[error("no encrypted connection to MariaDB: {0}")]
+    Tls(String),
+    #[error(
+        "the primary offers no physical copy. It needs mariadb-backup, and Systole 0.5 or later"
+    )]
+    NoCopyOffered,
+    #[error("the primary has cancelled the physical copy. See `systole status` there")]
+    CopyCancelled,
+    #[error("mariadb-backup kept clients waiting for {} s", .0.as_secs())]
+    CopyBlocksClients(std::time::Duration),
+    #[error("the connection between the nodes failed: {0}")]
+    Transfer(std::io::Error),
     #[error("MariaDB does not answer")]
     Silent,
     #[error(
@@ -75,7 +87,7 @@ pub enum Error {
     PeerUnknown(String),
     #[error(
         "cannot reach MariaDB at {host}, TCP port {port}: {cause}. If {peer} is up, check the firewall. A new pair \
-         needs `systole replica setup` on {peer} first. If access is denied, make authkeys the same on both nodes."
+         or a new address needs `systole replica setup` on {peer} first. If access is denied, make authkeys the same on both nodes."
     )]
     PeerUnreachable {
         peer: String,
@@ -129,9 +141,10 @@ pub enum Error {
 
 impl From<mysql::Error> for Error {
     fn from(error: mysql::Error) -> Error {
-        use std::io::ErrorKind::{NotFound, TimedOut, WouldBlock};
+        use std::io::ErrorKind::{InvalidData, NotFound, TimedOut, WouldBlock};
         let of_io = |error: &std::io::Error| match error.kind() {
             TimedOut | WouldBlock => Error::Silent,
+            InvalidData => Error::Tls(error.to_string()),
             NotFound => Error::Connection("it has no socket, as during a start or stop".to_owned()),
             _ => Error::Connection(error.to_string()),
         };
@@ -145,6 +158,10 @@ impl From<mysql::Error> for Error {
             mysql::Error::DriverError(mysql::DriverError::ConnectTimeout) => Error::Silent,
             mysql::Error::DriverError(mysql::DriverError::CouldNotConnect(Some((_, _, kind)))) => {
                 of_io(&kind.into())
+            }
+            mysql::Error::TlsError(_)
+            | mysql::Error::DriverError(mysql::DriverError::TlsNotSupported) => {
+                Error::Tls(error.to_string())
             }
             error => Error::Connection(error.to_string()),
         }

@@ -139,6 +139,32 @@ pub enum MariaFinding {
     #[error("tables without a primary key replicate slowly when they grow. Add one to: {0}")]
     NoKey(String),
     #[error(
+        "a full copy of MariaDB would be a slow dump, which TRUNCATE or ALTER TABLE can break. Run: apt-get install mariadb-backup"
+    )]
+    NoBackupProgram,
+    #[error("the last physical copy for the standby failed: {0}")]
+    CopyFailed(String),
+    #[error(
+        "MariaDB's replication is encrypted and follows a key rotation only when the standby is upgraded too."
+    )]
+    AwaitsUpgrade,
+    #[error(
+        "MariaDB's replication may be unencrypted until both servers have started with TLS. After an upgrade, the next switchover does that."
+    )]
+    NotEncrypted,
+    #[error(
+        "MariaDB's replication admits every host, because ha.cf does not name the standby's address. Add a ucast line for {0}"
+    )]
+    AdmitsAnyHost(String),
+    #[error(
+        "cannot update the replication accounts, so an old key may still be valid for MariaDB: {0}"
+    )]
+    AccountsOutdated(String),
+    #[error(
+        "MariaDB's time zone is `{local}` here, `{peer}` on the primary. Use `timedatectl set-timezone` or default_time_zone, and restart MariaDB."
+    )]
+    OtherTimeZone { local: String, peer: String },
+    #[error(
         "one UPDATE of a large table without an index can delay a failover for hours. Add a primary key to: {0}"
     )]
     LargeWithoutIndex(String),
@@ -168,6 +194,7 @@ impl Finding for MariaFinding {
     fn key(&self) -> Option<RiskKey<'_>> {
         match self {
             Self::Differs { name, .. } => Some(RiskKey::Setting(name)),
+            Self::OtherTimeZone { .. } => Some(RiskKey::Setting("time_zone")),
             Self::LocalClientsOnly => Some(RiskKey::Setting("bind_address")),
             Self::NotInnoDb(_) => Some(RiskKey::Tables("engine")),
             Self::LargeWithoutIndex(_) => Some(RiskKey::Tables("index")),
@@ -180,6 +207,11 @@ impl Finding for MariaFinding {
             Self::NotCompared(_)
             | Self::RestartPending
             | Self::NoKey(_)
+            | Self::NoBackupProgram
+            | Self::CopyFailed(_)
+            | Self::AwaitsUpgrade
+            | Self::NotEncrypted
+            | Self::AdmitsAnyHost(_)
             | Self::BypassesReadOnly(_)
             | Self::Unchecked(_)
             | Self::OptionsUnchecked(_) => DriverSeverity::Note,

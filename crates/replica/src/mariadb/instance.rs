@@ -34,6 +34,8 @@ pub enum RuntimeFlag {
     MayStart,
     /// The server had closed all tables when it was killed.
     Flushed,
+    /// The peer's server did not offer TLS at the last login.
+    PeerLacksTls,
     /// The driver has changed the option file since the server started.
     RestartPending,
     /// This primary has let its replica receive without syncing.
@@ -51,6 +53,7 @@ impl RuntimeFlag {
             RuntimeFlag::InSync => "in-sync",
             RuntimeFlag::MayStart => "may-start",
             RuntimeFlag::Flushed => "flushed",
+            RuntimeFlag::PeerLacksTls => "peer-lacks-tls",
             RuntimeFlag::RestartPending => "restart-pending",
             RuntimeFlag::DiskHung => "disk-hung",
             RuntimeFlag::RelayUnsynced => "relay-unsynced",

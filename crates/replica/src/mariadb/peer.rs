@@ -4,7 +4,7 @@ use super::access;
 use super::error::{Error, Result};
 use super::instance::MariaInstance;
 use super::session::{MariaSession, QUERY_TIMEOUT, literal};
-use super::settings;
+use super::{encryption, password, settings};
 use crate::protocol::VerbEnvironment;
 use std::net::ToSocketAddrs;
 use std::time::Duration;
@@ -21,10 +21,14 @@ pub struct MariaPeer {
 /// Returns the address from which the replica is connected to the primary.
 pub fn replica_host(primary: &mut MariaSession, identity: u32) -> Result<Option<String>> {
     let user = access::replication_user(identity);
-    let query = format!(
-        "SELECT host FROM information_schema.processlist WHERE user = '{user}' ORDER BY id"
-    );
-    let Some(address) = primary.column(&query)?.pop() else {
+    client_host(primary, &format!("user = '{user}'"))
+}
+
+/// Returns the address of the newest connection that matches a condition on the process list.
+pub fn client_host(session: &mut MariaSession, condition: &str) -> Result<Option<String>> {
+    let query =
+        format!("SELECT host FROM information_schema.processlist WHERE {condition} ORDER BY id");
+    let Some(address) = session.column(&query)?.pop() else {
         return Ok(None);
     };
     Ok(Some(
@@ -50,10 +54,16 @@ impl MariaPeer {
     pub fn primary(instance: &MariaInstance, request: &VerbEnvironment) -> Result<MariaPeer> {
         let peer = MariaPeer::find(instance, request)?;
         if peer.identity == 0 {
-            Err(Error::PeerNotPrimary(request.peer.clone()))
-        } else {
-            Ok(peer)
+            return Err(Error::PeerNotPrimary(request.peer.clone()));
         }
+        password::adopt(peer.session.password())?;
+        Ok(peer)
+    }
+
+    /// Logs in again after a long step, during which a firewall may have dropped the connection.
+    pub fn reconnect(&mut self, instance: &MariaInstance) -> Result<()> {
+        self.session = MariaSession::by_tcp(instance, &self.host, QUERY_TIMEOUT)?;
+        Ok(())
     }
 
     /// Connects to the peer, whatever its role.
@@ -93,18 +103,19 @@ impl MariaPeer {
 
     /// Makes this the upstream of a stopped replica, from the end of the replica's binary log.
     pub fn become_upstream(
-        &self,
+        &mut self,
         instance: &MariaInstance,
         replica: &mut MariaSession,
     ) -> Result<()> {
+        let tls = encryption::replication_options(&mut self.session)?;
         replica.copy_variable("gtid_binlog_pos", "gtid_slave_pos")?;
         replica.execute(&format!(
-            "CHANGE MASTER TO MASTER_HOST = {}, MASTER_PORT = {}, MASTER_USER = '{}', MASTER_PASSWORD = {},
+            "CHANGE MASTER TO MASTER_HOST = {}, MASTER_PORT = {}, MASTER_USER = '{}', MASTER_PASSWORD = {}, {tls},
                  MASTER_USE_GTID = slave_pos, MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1, MASTER_DELAY = 0",
             literal(&self.host),
             instance.port,
             access::replication_user(self.identity),
-            literal(&access::password()?),
+            literal(self.session.password()),
         ))
     }
 

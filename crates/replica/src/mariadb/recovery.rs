@@ -1,8 +1,11 @@
-//! Brings the local data up to date: from the relay log, by replication, or from a dump of the
+//! Brings the local data up to date: from the relay log, by replication, or from a copy of the
 //! primary.
 
-pub mod dump;
+mod dump;
 mod floats;
+pub mod physical;
+pub mod rebuild;
 pub mod rejoin;
 pub mod relay;
+pub mod staging;
 pub mod watermark;

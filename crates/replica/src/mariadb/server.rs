@@ -1,6 +1,7 @@
 //! Starts and ends the server's process.
 
 use super::binlog::{self, LogScan};
+use super::encryption;
 use super::error::{Error, Result};
 use super::finding::MariaFinding;
 use super::instance::{MariaInstance, RuntimeFlag, runtime_file};
@@ -240,6 +241,13 @@ pub fn before_start(instance: &MariaInstance) -> Result<()> {
     if is_alive(instance)? {
         return Ok(());
     }
+
+    // The server starts in any case, so neither step may prevent the other.
+    let repaired = repair_files(instance);
+    repaired.and(encryption::prepare_start())
+}
+
+fn repair_files(instance: &MariaInstance) -> Result<()> {
     if !RuntimeFlag::MayStart.is_set()? {
         files::remove(&truncation_file())?;
     }

@@ -1,13 +1,13 @@
 //! SQL sessions in which every call has a timeout.
 
-use super::access;
 use super::error::{Error, Result};
-use super::instance::MariaInstance;
+use super::instance::{MariaInstance, RuntimeFlag};
+use super::password::Passwords;
 use super::settings::{self, RequiredSetting};
 use crate::command::ExternalProgram;
 use crate::wait;
 use mysql::prelude::Queryable;
-use mysql::{Conn, OptsBuilder, Row, Value};
+use mysql::{Conn, Opts, OptsBuilder, Row, SslOpts, Value};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::str::FromStr;
@@ -24,6 +24,8 @@ pub const USER_SCHEMAS: &str =
 const PRELUDE: &str = "SET NAMES utf8mb4, sql_mode = '', autocommit = 1, max_statement_time = 0, wait_timeout = 86400, \
     sql_select_limit = 1000000000, sql_big_selects = 1, sql_safe_updates = 0, tx_read_only = 0";
 
+const ACCESS_DENIED: u16 = 1045;
+
 /// Returns a string literal.
 pub fn literal(text: &str) -> String {
     Value::from(text).as_sql(false)
@@ -39,6 +41,7 @@ pub fn client(socket: &Path) -> ExternalProgram {
     let options = [
         "--no-defaults",
         "--user=mysql",
+        "--skip-ssl",
         "--binary-mode",
         "--comments",
         "--max-allowed-packet=1G",
@@ -70,7 +73,10 @@ impl SqlRow {
 
 /// A connection to a server. It must not be used again after [`Error::Silent`].
 #[derive(Debug)]
-pub struct MariaSession(Conn);
+pub struct MariaSession {
+    connection: Conn,
+    options: Opts,
+}
 
 impl MariaSession {
     fn connect(options: OptsBuilder, timeout: Duration) -> Result<MariaSession> {
@@ -80,10 +86,15 @@ impl MariaSession {
         let options = options
             .read_timeout(Some(timeout))
             .write_timeout(Some(timeout));
-        let options = options.tcp_connect_timeout(Some(HEALTH_CHECK_TIMEOUT));
+        let options = Opts::from(options.tcp_connect_timeout(Some(HEALTH_CHECK_TIMEOUT)));
+
         // Connecting to the Unix socket of a frozen server blocks once its backlog is full.
-        let mut session =
-            MariaSession(wait::bounded(timeout, || Conn::new(options)).ok_or(Error::Silent)??);
+        let target = options.clone();
+        let connection = wait::bounded(timeout, || Conn::new(target)).ok_or(Error::Silent)??;
+        let mut session = MariaSession {
+            connection,
+            options,
+        };
         session.execute(&format!(
             "{PRELUDE}, lock_wait_timeout = {}",
             timeout.as_secs().div_ceil(2).max(1)
@@ -115,11 +126,69 @@ impl MariaSession {
     ) -> Result<MariaSession> {
         let options = OptsBuilder::new()
             .ip_or_hostname(Some(host))
-            .tcp_port(instance.port);
-        MariaSession::connect(
-            options.user(Some(user)).pass(Some(access::password()?)),
-            timeout,
-        )
+            .tcp_port(instance.port)
+            .user(Some(user));
+        let login = |password: &str| {
+            let options = options.clone().pass(Some(password));
+            if host == "127.0.0.1" {
+                MariaSession::connect(options, timeout)
+            } else {
+                MariaSession::prefer_tls(options, timeout)
+            }
+        };
+
+        let passwords = Passwords::read()?;
+        let mut result = login(passwords.current());
+        for password in passwords.others() {
+            if let Err(Error::Server {
+                code: ACCESS_DENIED,
+                ..
+            }) = result
+            {
+                result = login(password);
+            }
+        }
+        result
+    }
+
+    /// Uses TLS if the server offers it. Its accounts decide whether it may be left out.
+    fn prefer_tls(plain: OptsBuilder, timeout: Duration) -> Result<MariaSession> {
+        // A server without TLS would log a warning for each attempt.
+        if RuntimeFlag::PeerLacksTls.is_set()? {
+            match MariaSession::connect(plain.clone(), timeout) {
+                Ok(mut session) => {
+                    if !session.offers_tls()? {
+                        return Ok(session);
+                    }
+                }
+                Err(Error::Server { .. }) => {}
+                Err(error) => return Err(error),
+            }
+            RuntimeFlag::PeerLacksTls.set(false)?;
+        }
+
+        let tls = SslOpts::default().with_danger_accept_invalid_certs(true);
+        match MariaSession::connect(plain.clone().ssl_opts(tls), timeout) {
+            Err(Error::Tls(_)) => {}
+            result => return result,
+        }
+        let mut session = MariaSession::connect(plain, timeout)?;
+        RuntimeFlag::PeerLacksTls.set(!session.offers_tls()?)?;
+        Ok(session)
+    }
+
+    fn offers_tls(&mut self) -> Result<bool> {
+        Ok(self.value::<String>("@@have_ssl")? == "YES")
+    }
+
+    /// Whether this connection uses TLS.
+    pub fn is_encrypted(&self) -> bool {
+        self.options.get_ssl_opts().is_some()
+    }
+
+    /// Returns the password that the server has accepted. A login by the socket has none.
+    pub fn password(&self) -> &str {
+        self.options.get_pass().unwrap_or_default()
     }
 
     /// Logs in to the local server, by the reserved port if clients have taken all other slots.
@@ -149,7 +218,7 @@ impl MariaSession {
                     .collect(),
             )
         };
-        Ok(self.0.query_map(sql, convert)?)
+        Ok(self.connection.query_map(sql, convert)?)
     }
 
     /// Runs a query of any size, and passes each row to `consume` as a list of SQL literals.
@@ -158,7 +227,7 @@ impl MariaSession {
         sql: &str,
         mut consume: impl FnMut(String) -> Result<()>,
     ) -> Result<()> {
-        for row in self.0.query_iter(sql)? {
+        for row in self.connection.query_iter(sql)? {
             let values: Vec<_> = row?
                 .unwrap_raw()
                 .into_iter()

@@ -4,7 +4,7 @@ use super::binlog::{BINARY, RELAY};
 use super::error::Result;
 use super::finding::MariaFinding;
 use super::instance::{MariaInstance, RuntimeFlag, STORE};
-use super::server;
+use super::{encryption, server};
 use crate::account::as_root;
 use crate::command::ExternalProgram;
 use crate::error::IoContext;
@@ -265,6 +265,10 @@ impl ServerOptions {
     }
 }
 
+fn start_line() -> String {
+    format!("!include {}", encryption::option_file().display())
+}
+
 fn option_file(
     instance: &MariaInstance,
     request: &VerbEnvironment,
@@ -286,12 +290,13 @@ fn option_file(
     }
     format!(
         "# Written by `systole replica setup`, for this node only. Put your own settings into another file.\n\
-         [mariadbd]\nignore_db_dirs={STORE}\nserver_id={id}\nextra_port={port}\n{lines}\
+         [mariadbd]\nignore_db_dirs={STORE}\nserver_id={id}\nextra_port={port}\n{lines}{start}\n\
          # These files exist only until the first promotion, and during a rejoin.\n\
          !include {origin}\n!include {truncate}\n\
          # This line only marks the end of Systole's options.\nignore_db_dirs={STORE}-end\n",
         id = server_id(&request.node),
         port = instance.port,
+        start = start_line(),
         origin = instance.store().marker_path(DataMarker::Origin).display(),
         truncate = server::truncation_file().display(),
     )
@@ -314,6 +319,10 @@ pub fn updated(text: &str) -> Option<String> {
             Some(line) => *line = wanted,
             None => lines.insert(first, wanted),
         }
+    }
+
+    if !lines.contains(&start_line()) {
+        lines.insert(first, start_line());
     }
 
     (!text.lines().eq(&lines)).then(|| lines.join("\n") + "\n")

@@ -1,16 +1,17 @@
 //! `setup` puts the server under Systole, and `remove` makes it a plain server again.
 
-use super::access::{self, PASSWORD_FILE};
 use super::checks::{audit, verify};
 use super::error::{Error, Result};
 use super::finding::{MariaFinding, some_names};
 use super::instance::{IDENTITY, MariaInstance, RuntimeFlag};
+use super::password::{self, PASSWORD_FILE};
 use super::peer::MariaPeer;
-use super::recovery::{dump, rejoin, relay, watermark};
+use super::recovery::physical::sender;
+use super::recovery::{rebuild, rejoin, relay, watermark};
 use super::server::{self, CrashRecovery, SLOW_STEP};
 use super::session::{MariaSession, QUERY_TIMEOUT};
 use super::settings::{self, DROP_IN, INSTANCE_FILE, NAME_SERVICES, OPTION_FILE, ServerOptions};
-use super::{binlog, primary};
+use super::{access, admission, binlog, inherit, primary};
 use crate::account::as_root;
 use crate::files::{self, FileSnapshot};
 use crate::protocol::{VerbEnvironment, print};
@@ -39,6 +40,9 @@ pub fn setup(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> 
         let _lock = instance.lock()?;
         preflight(instance)?;
         first_setup(instance, request)?;
+    }
+    if instance.store().has(DataMarker::Origin)? {
+        sender::offer()?;
     }
     audit::forget();
     print("This node's MariaDB is ready.");
@@ -76,14 +80,14 @@ fn preflight(instance: &MariaInstance) -> Result<()> {
 /// Rewrites the files and repairs the accounts, without a restart.
 fn refresh(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
     instance.create_store()?;
-    access::write_password(&request.secret)?;
+    password::adopt(&password::derive(&request.secret))?;
     settings::install(instance, request)?;
     if server::is_alive(instance)? {
         let is_writable =
             RuntimeFlag::Primary.is_set()? || instance.store().has(DataMarker::Origin)?;
         let mut session = access::administrator(instance, is_writable)?;
         if is_writable {
-            access::create_accounts(&mut session, instance.identity()?)?;
+            admission::reset(&mut session, instance.identity()?, &request.secret)?;
         }
     }
     Ok(())
@@ -124,7 +128,10 @@ fn first_setup(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()
     match convert(instance, request) {
         // A failure from here on keeps the copy, which may have taken hours. The daemon continues
         // with it.
-        Ok(Some(mut peer)) => rejoin::follow(instance, &mut peer),
+        Ok(Some(mut peer)) => {
+            inherit::from_primary(instance, request, &mut peer)?;
+            rejoin::follow(instance, &mut peer)
+        }
         Ok(None) => Ok(()),
         Err(cause) => Err(match undo() {
             Ok(()) => Error::Undone(Box::new(cause)),
@@ -138,7 +145,7 @@ fn first_setup(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()
 
 /// Returns the peer if the data were copied from it.
 fn convert(instance: &MariaInstance, request: &VerbEnvironment) -> Result<Option<MariaPeer>> {
-    access::write_password(&request.secret)?;
+    password::adopt(&password::derive(&request.secret))?;
     remove_files(&[STALE_FILE, LEFTOVER_FILE])?;
     // Even the home node copies from a primary, because its disk may have been replaced.
     let mut peer = match MariaPeer::primary(instance, request) {
@@ -153,7 +160,7 @@ fn convert(instance: &MariaInstance, request: &VerbEnvironment) -> Result<Option
         peer => peer?,
     };
     install(instance, request)?;
-    if let Some(aside) = dump::rebuild(instance, &mut peer, &OldData::Replace)? {
+    if let Some(aside) = rebuild::rebuild(instance, &mut peer, &OldData::Replace)? {
         print(format_args!(
             "This node's previous data are in {}. Delete them when you no longer need them.",
             aside.display()
@@ -162,7 +169,7 @@ fn convert(instance: &MariaInstance, request: &VerbEnvironment) -> Result<Option
     Ok(Some(peer))
 }
 
-/// Whether a failed login can come from a server under Systole, whose accounts admit every host.
+/// Whether a failed login can come from a server under Systole, which has accounts for every host.
 fn may_be_set_up(cause: &Error) -> bool {
     const HOST_NOT_ALLOWED: u16 = 1130;
     matches!(cause, Error::Server { code, .. } if *code != HOST_NOT_ALLOWED)
@@ -217,7 +224,7 @@ fn set_up_origin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<
             return Err(Error::NotApplied("gtid_domain_id"));
         }
         access::drop_accounts(&mut session)?;
-        access::create_accounts(&mut session, identity)?;
+        admission::reset(&mut session, identity, &request.secret)?;
         Ok(files::write(
             &instance.directory.join(IDENTITY),
             identity.to_string(),

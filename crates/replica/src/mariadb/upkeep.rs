@@ -5,11 +5,13 @@ use super::binlog::{self, BINARY};
 use super::error::{Error, Result};
 use super::finding::MariaFinding;
 use super::instance::{MariaInstance, RuntimeFlag, runtime_file};
+use super::recovery::physical::sender;
 use super::session::{MariaSession, QUERY_TIMEOUT, literal};
 use super::settings::{self, OPTION_FILE};
+use super::{admission, password};
 use crate::account::as_root;
 use crate::error::SystemError;
-use crate::protocol::Bytes;
+use crate::protocol::{Bytes, VerbEnvironment};
 use crate::{command, files};
 use std::path::{Path, PathBuf};
 
@@ -22,12 +24,25 @@ const KEPT_LOGS: usize = 2;
 const MIN_BUDGET: u64 = 64 << 20;
 
 /// Does what is due, and returns the problems. None of them affects the replication state.
-pub fn run(instance: &MariaInstance) -> Vec<MariaFinding> {
+pub fn run(instance: &MariaInstance, request: &VerbEnvironment) -> Vec<MariaFinding> {
     let failed = |error: Error| Some(MariaFinding::UpkeepFailed(error.to_string()));
-    [update_settings(instance), limit_logs(instance)]
-        .into_iter()
-        .filter_map(|result| result.unwrap_or_else(failed))
-        .collect()
+    [
+        password::learn(request).map(|()| None),
+        update_settings(instance),
+        limit_logs(instance),
+    ]
+    .into_iter()
+    .filter_map(|result| result.unwrap_or_else(failed))
+    .collect()
+}
+
+/// Does what is due on a primary, once the state of its replica is known.
+pub fn as_primary(instance: &MariaInstance, request: &VerbEnvironment) -> Vec<MariaFinding> {
+    let copies =
+        sender::offer().unwrap_or_else(|error| Some(MariaFinding::CopyFailed(error.to_string())));
+    let accounts = admission::maintain(instance, request)
+        .unwrap_or_else(|error| Some(MariaFinding::AccountsOutdated(error.to_string())));
+    copies.into_iter().chain(accounts).collect()
 }
 
 fn update_settings(instance: &MariaInstance) -> Result<Option<MariaFinding>> {

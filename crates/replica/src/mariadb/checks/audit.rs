@@ -10,6 +10,7 @@ use crate::mariadb::error::Result;
 use crate::mariadb::finding::{MariaFinding, some_names};
 use crate::mariadb::instance::{MariaInstance, RuntimeFlag, runtime_file};
 use crate::mariadb::peer::MariaPeer;
+use crate::mariadb::recovery::physical;
 use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession, USER_SCHEMAS, literal};
 use crate::mariadb::settings::{self, DROP_IN, OPTION_FILE, ServerOptions};
 use crate::mariadb::{access, events, server};
@@ -202,6 +203,7 @@ fn server_findings(
 ) -> Result<Vec<MariaFinding>> {
     let mut session = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
     let mut findings = content(instance, &mut session)?;
+    findings.extend((!physical::is_installed()).then_some(MariaFinding::NoBackupProgram));
     if let Err(error) = MariaSession::by_tcp(instance, "127.0.0.1", HEALTH_CHECK_TIMEOUT) {
         findings.push(MariaFinding::NoReservedLogin {
             port: instance.port,
@@ -234,9 +236,7 @@ fn server_findings(
                 .has_other_accounts(&mut session)?
                 .then_some(MariaFinding::AccountsDiffer),
         );
-        if primary.session.value::<String>("@@event_scheduler")? == "ON"
-            && !ServerOptions::read()?.wants_events()
-        {
+        if variables::lacks_scheduler(&mut primary.session)? {
             findings.push(MariaFinding::Differs {
                 name: "event_scheduler".into(),
                 local: "OFF".into(),

@@ -10,7 +10,7 @@ use crate::mariadb::observation::{ServerObservation, Upstream};
 use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::recovery::{relay, watermark};
 use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
-use crate::mariadb::{events, server, settings, upkeep};
+use crate::mariadb::{encryption, events, password, server, settings, upkeep};
 use crate::protocol::{DriverReport, DriverSyncState, VerbEnvironment};
 use crate::store::DataMarker;
 use crate::wait;
@@ -25,6 +25,15 @@ const LOW_BYTES: u64 = 64 << 20;
 const FAR_BYTES: u64 = 1 << 20;
 /// MariaDB has no timelines: a promotion continues the sequence numbers.
 const TIMELINE: u32 = 1;
+
+/// What the caller of an observation allows.
+#[derive(Debug, Clone, Copy, Default)]
+struct Purpose {
+    /// It may wait for a change.
+    linger: bool,
+    /// The daemon passes its secrets, so this replica may rejoin in order to encrypt.
+    may_upgrade: bool,
+}
 
 /// Returns whether the local server runs as the primary.
 pub fn is_primary(instance: &MariaInstance) -> Result<bool> {
@@ -89,11 +98,16 @@ pub fn fit(
         report.is_follower = store.has(DataMarker::Replica)?;
     }
     report.add(instance.lacks_room(LOW_BYTES));
-    report.add(upkeep::run(instance));
+    report.add(upkeep::run(instance, request));
+
+    let purpose = Purpose {
+        linger: request.was_in_sync,
+        may_upgrade: !request.secret.is_empty(),
+    };
     // Our session may have been killed although the server is healthy.
-    let observed = observe(instance, identity, request.was_in_sync).or_else(|error| match error {
+    let observed = observe(instance, identity, purpose).or_else(|error| match error {
         Error::Silent => Err(error),
-        _ => observe(instance, identity, false),
+        _ => observe(instance, identity, Purpose::default()),
     });
     if !report.is_primary
         && !report.is_origin
@@ -111,6 +125,9 @@ pub fn fit(
     match observed {
         Ok((state, findings)) => {
             report.add(findings);
+            if report.is_primary || report.is_origin {
+                report.add(upkeep::as_primary(instance, request));
+            }
             if matches!(state, DriverSyncState::Behind { bytes: FAR_BYTES.. })
                 && let Err(error) = hurry_replica(instance)
             {
@@ -151,14 +168,14 @@ fn watch(linger: bool, mut look: impl FnMut() -> Result<SyncReport>) -> Result<S
     }
 }
 
-fn observe(instance: &MariaInstance, identity: u32, linger: bool) -> Result<SyncReport> {
+fn observe(instance: &MariaInstance, identity: u32, purpose: Purpose) -> Result<SyncReport> {
     let local = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
 
     if !RuntimeFlag::Primary.is_set()? {
         if instance.store().has(DataMarker::Origin)? {
             return Ok((DriverSyncState::Disconnected, audit::recent(instance, None)));
         }
-        return observe_replica(instance, identity, local, linger);
+        return observe_replica(instance, identity, local, purpose);
     }
     let mut replica = ReplicaWatch {
         instance,
@@ -166,7 +183,7 @@ fn observe(instance: &MariaInstance, identity: u32, linger: bool) -> Result<Sync
         local,
         replica: None,
     };
-    let (state, mut findings) = watch(linger, || replica.assess())?;
+    let (state, mut findings) = watch(purpose.linger, || replica.assess())?;
     // Otherwise commits are blocked until the daemon has this answer.
     if state == DriverSyncState::InSync || RuntimeFlag::Standalone.is_set()? {
         findings.extend(disk::hang(&mut replica.local)?);
@@ -179,10 +196,10 @@ fn observe_replica(
     instance: &MariaInstance,
     identity: u32,
     mut local: MariaSession,
-    linger: bool,
+    purpose: Purpose,
 ) -> Result<SyncReport> {
     let mut host = String::new();
-    let (state, mut findings) = watch(linger, || {
+    let (state, mut findings) = watch(purpose.linger, || {
         let upstream = Upstream::observe(&mut local)?;
         let server = ServerObservation::take(&mut local)?;
         let findings = server.replica_findings(identity, upstream.as_ref());
@@ -202,10 +219,19 @@ fn observe_replica(
         Ok(primary) if primary.identity != identity => {
             return Ok((DriverSyncState::Disconnected, findings));
         }
-        Ok(mut primary) => match events::remember_disabled(instance, &mut primary.session) {
-            Ok(()) => findings.extend(audit::recent(instance, Some(&mut primary))),
-            Err(error) => findings.push(MariaFinding::Unchecked(error.to_string())),
-        },
+        Ok(primary)
+            if purpose.may_upgrade && encryption::needs_rejoin(&mut local, &primary.session)? =>
+        {
+            return Ok((DriverSyncState::Disconnected, findings));
+        }
+        Ok(mut primary) => {
+            let recorded = events::remember_disabled(instance, &mut primary.session)
+                .and_then(|()| password::adopt(primary.session.password()));
+            match recorded {
+                Ok(()) => findings.extend(audit::recent(instance, Some(&mut primary))),
+                Err(error) => findings.push(MariaFinding::Unchecked(error.to_string())),
+            }
+        }
         Err(error) => findings.push(MariaFinding::CannotQueryPeer {
             port: instance.port,
             cause: error.to_string(),
@@ -222,7 +248,7 @@ pub fn check(instance: &MariaInstance) -> Result<Vec<MariaFinding>> {
     let more = if settings::is_set_up() {
         instance
             .identity()
-            .and_then(|identity| observe(instance, identity, false))
+            .and_then(|identity| observe(instance, identity, Purpose::default()))
             .map(|(_, findings)| findings)
     } else {
         findings.insert(0, MariaFinding::NotSetUp);

@@ -1,13 +1,18 @@
 //! Compares the settings of both servers, so that a failover changes nothing for applications.
 
+use crate::mariadb::encryption::NodeLabel;
 use crate::mariadb::error::Result;
 use crate::mariadb::finding::MariaFinding;
 use crate::mariadb::session::MariaSession;
 use crate::mariadb::settings::ServerOptions;
 use std::collections::BTreeMap;
 
-/// These are compared even if neither node has set them, because their defaults can differ.
-const ALWAYS: [&str; 5] = [
+/// These are compared even if neither node has set them, because their defaults can differ, or because
+/// MariaDB does not record their origin.
+const ALWAYS: [&str; 8] = [
+    "tx_isolation",
+    "character_set_server",
+    "default_storage_engine",
     "lower_case_table_names",
     "sql_mode",
     "collation_server",
@@ -18,7 +23,7 @@ const ALWAYS: [&str; 5] = [
 /// Patterns for the variables that may differ.
 const EXEMPT: [&str; 5] = [
     // What belongs to one machine.
-    "server_*id hostname bind_address report_* version* system_time_zone timestamp ssl_* *dir *_file *_path *filename",
+    "server_*id hostname bind_address report_* version* system_time_zone timestamp ssl_* have_* *dir *_file *_path *filename",
     // What depends on the role, or has a check of its own.
     "read_only event_scheduler gtid_* rpl_* *slave* replicate_* *relay_log* *binlog* extra_* wsrep_* \
      innodb_flush_log_at_trx_commit strict_password_validation",
@@ -36,6 +41,14 @@ struct Variable {
     value: String,
     /// Whether an administrator has chosen the value, rather than MariaDB.
     is_chosen: bool,
+    /// Whether an option file can set it.
+    has_option: bool,
+}
+
+struct Difference {
+    name: String,
+    local: String,
+    primary: Variable,
 }
 
 fn is_exempt(name: &str) -> bool {
@@ -47,7 +60,8 @@ fn is_exempt(name: &str) -> bool {
 
 fn read(session: &mut MariaSession, year: u32) -> Result<BTreeMap<String, Variable>> {
     let rows = session.rows(
-        "SELECT LOWER(variable_name) AS name, global_value AS value, global_value_origin AS origin
+        "SELECT LOWER(variable_name) AS name, global_value AS value, global_value_origin AS origin,
+             command_line_argument AS argument
          FROM information_schema.system_variables WHERE variable_scope <> 'SESSION ONLY'",
     )?;
 
@@ -56,6 +70,7 @@ fn read(session: &mut MariaSession, year: u32) -> Result<BTreeMap<String, Variab
         let name = row.text("name");
         let variable = Variable {
             value: row.text("value").to_owned(),
+            has_option: !row.text("argument").is_empty(),
             is_chosen: ALWAYS.contains(&name)
                 || !matches!(row.text("origin"), "COMPILE-TIME" | "AUTO"),
         };
@@ -65,6 +80,7 @@ fn read(session: &mut MariaSession, year: u32) -> Result<BTreeMap<String, Variab
     let time_zone = Variable {
         value: time_zone(session, year)?,
         is_chosen: true,
+        has_option: false,
     };
     variables.insert("time_zone".to_owned(), time_zone);
     Ok(variables)
@@ -86,35 +102,100 @@ fn time_zone(session: &mut MariaSession, year: u32) -> Result<String> {
     Ok(format!("UTC{january:+}/{july:+}"))
 }
 
-/// Reports the settings that differ from the primary's. Missing plugins have their own check.
-pub fn differences(
-    local: &mut MariaSession,
-    primary: &mut MariaSession,
-) -> Result<Vec<MariaFinding>> {
+/// Missing plugins have their own check.
+fn compare(local: &mut MariaSession, primary: &mut MariaSession) -> Result<Vec<Difference>> {
     let year = local.value("YEAR(NOW())")?;
     let mut on_primary = read(primary, year)?;
 
-    let mut findings = Vec::new();
+    let mut differences = Vec::new();
     for (name, ours) in read(local, year)? {
         let Some(theirs) = on_primary.remove(&name) else {
             continue;
         };
         if ours.value != theirs.value && (ours.is_chosen || theirs.is_chosen) && !is_exempt(&name) {
-            findings.push(MariaFinding::Differs {
+            differences.push(Difference {
                 name,
                 local: ours.value,
-                peer: theirs.value,
+                primary: theirs,
             });
         }
     }
-    Ok(findings)
+    Ok(differences)
+}
+
+/// Reports the settings that differ from the primary's.
+pub fn differences(
+    local: &mut MariaSession,
+    primary: &mut MariaSession,
+) -> Result<Vec<MariaFinding>> {
+    let finding = |Difference {
+                       name,
+                       local,
+                       primary,
+                   }| {
+        let peer = primary.value;
+        match name.as_str() {
+            "time_zone" => MariaFinding::OtherTimeZone { local, peer },
+            _ => MariaFinding::Differs { name, local, peer },
+        }
+    };
+    Ok(compare(local, primary)?.into_iter().map(finding).collect())
+}
+
+/// Returns the options that would give this server the settings that were chosen on the primary.
+pub fn missing_options(
+    local: &mut MariaSession,
+    primary: &mut MariaSession,
+) -> Result<BTreeMap<String, String>> {
+    let mut options = BTreeMap::new();
+    for Difference {
+        name,
+        primary: wanted,
+        ..
+    } in compare(local, primary)?
+    {
+        let (option, value) = match name.as_str() {
+            "tx_isolation" => ("transaction_isolation", wanted.value),
+            "time_zone" => match primary.value::<String>("@@global.time_zone")? {
+                // The machine's zone also matters to other programs, and is not ours to change.
+                zone if zone == "SYSTEM" => continue,
+                zone => ("default_time_zone", zone),
+            },
+            // The clients on this machine would have to change too.
+            "socket" => continue,
+            "character_set_server" | "collation_server" | "default_storage_engine" => {
+                (name.as_str(), wanted.value)
+            }
+            _ if wanted.is_chosen && wanted.has_option => (name.as_str(), wanted.value),
+            _ => continue,
+        };
+        options.insert(option.to_owned(), value);
+    }
+
+    if lacks_scheduler(primary)? {
+        options.insert("event_scheduler".to_owned(), "ON".to_owned());
+    }
+    if remote_clients(primary)?.is_some() {
+        let address: String = primary.value("COALESCE(@@bind_address, '*')")?;
+        if matches!(address.as_str(), "*" | "0.0.0.0" | "::") {
+            options.insert("bind_address".to_owned(), address);
+        }
+    }
+    Ok(options)
+}
+
+/// Whether scheduled events run on the primary, but would not run here.
+pub fn lacks_scheduler(primary: &mut MariaSession) -> Result<bool> {
+    Ok(primary.value::<String>("@@event_scheduler")? == "ON"
+        && !ServerOptions::read()?.wants_events())
 }
 
 /// Reports a standby that would turn away the primary's remote clients.
 pub fn remote_clients(primary: &mut MariaSession) -> Result<Option<MariaFinding>> {
-    // Setup turns a loopback address into `*`, so that value does not tell who may connect.
-    let peer: String = primary.value("@@bind_address")?;
-    let is_narrower = peer != "*" && ServerOptions::read()?.is_loopback_only();
+    // Setup turns a loopback address into `*`, so only the label tells what that value means.
+    let admits_remote = primary.value::<String>("@@bind_address")? != "*"
+        || NodeLabel::of(primary)? == Some(NodeLabel::RemoteClients);
+    let is_narrower = admits_remote && ServerOptions::read()?.is_loopback_only();
     Ok(is_narrower.then_some(MariaFinding::LocalClientsOnly))
 }
 

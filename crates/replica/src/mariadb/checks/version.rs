@@ -1,8 +1,10 @@
 //! The versions of MariaDB whose crash recovery keeps confirmed commits.
 
 use crate::command::ExternalProgram;
+use crate::files;
 use crate::mariadb::error::{Error, Result};
 use crate::mariadb::finding::MariaFinding;
+use std::path::Path;
 
 /// The major, minor and patch number of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,6 +57,22 @@ impl ServerVersion {
             local: self.name(),
             peer: peer.name(),
         })
+    }
+
+    /// Whether the server makes a certificate if it is given none.
+    pub fn makes_certificate(&self) -> bool {
+        self.0 >= [11, 4, 0]
+    }
+
+    /// Tells `mariadb-upgrade` that a data directory has the system tables of this version.
+    pub fn record_in(&self, directory: &Path) -> Result<()> {
+        let prefix = if self.0[0] >= 11 { "mariadb" } else { "mysql" };
+        let path = directory.join(format!("{prefix}_upgrade_info"));
+        Ok(files::write(
+            &path,
+            format!("{}-MariaDB", self.name()),
+            0o644,
+        )?)
     }
 
     /// Whether a dump can include the history of system-versioned tables.

@@ -30,7 +30,7 @@ const HIDDEN: &str = "TRG-hidden";
 /// Corrects the temporary server that runs in `directory`. Its binary log is useless afterwards.
 pub fn restore(
     instance: &MariaInstance,
-    peer: &MariaPeer,
+    peer: &mut MariaPeer,
     local: &mut MariaSession,
     directory: &Path,
     has_history: bool,

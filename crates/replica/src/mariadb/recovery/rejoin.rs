@@ -1,7 +1,9 @@
 //! Makes this node a replica of the primary: as it is if possible, otherwise after rolling back its
-//! unconfirmed commits, otherwise from a dump.
+//! unconfirmed commits, otherwise from a full copy.
 
-use super::{dump, relay, watermark};
+use super::rebuild::rebuild;
+use super::staging::Staging;
+use super::{relay, watermark};
 use crate::files;
 use crate::mariadb::binlog::LogScan;
 use crate::mariadb::checks::audit;
@@ -14,7 +16,7 @@ use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::server::{self, CrashRecovery};
 use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession, QUERY_TIMEOUT};
 use crate::mariadb::settings::{DURABLE, STANDBY};
-use crate::mariadb::{events, primary};
+use crate::mariadb::{encryption, events, password, primary};
 use crate::protocol::{self, VerbEnvironment};
 use crate::store::DataMarker;
 use crate::wait::Deadline;
@@ -48,9 +50,10 @@ pub fn request_rebuild(instance: &MariaInstance) -> Result<()> {
 /// Makes this server a replica of the peer.
 pub fn rejoin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
     let _lock = instance.lock()?;
+    password::learn(request)?;
     let mut peer = MariaPeer::primary(instance, request)?;
     primary::stop(instance)?;
-    dump::remove_staging(instance)?;
+    Staging::of(instance).remove()?;
     instance.require_room()?;
     instance.create_store()?;
 
@@ -74,7 +77,7 @@ pub fn rejoin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()>
         Conclusion::Following => {}
         Conclusion::KeepsDiverging => return Err(Error::KeepsDiverging),
         Conclusion::Rebuild(fate) => {
-            dump::rebuild(instance, &mut peer, &fate)?;
+            rebuild(instance, &mut peer, &fate)?;
             follow(instance, &mut peer)?;
         }
         Conclusion::ReplaceBroken(error) => {
@@ -82,7 +85,7 @@ pub fn rejoin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()>
                 return Err(finding.into());
             }
             protocol::step(format_args!("falling back to a full copy: {error}"));
-            dump::rebuild(instance, &mut peer, &OldData::Preserve)?;
+            rebuild(instance, &mut peer, &OldData::Preserve)?;
             files::write(&runtime_file(REPLACED), "", 0o600)?;
             follow(instance, &mut peer)?;
         }
@@ -156,6 +159,11 @@ fn resume(
     let was_replica = store.has(DataMarker::Replica)?;
     if was_replica && let Err(error) = relay::drain(instance, &mut session) {
         protocol::step(format_args!("fetching the relay log again: {error}"));
+    }
+    if encryption::needs_restart(&mut session)? {
+        protocol::step("restarting MariaDB, so that it can encrypt");
+        server::shut_down(instance, server::SLOW_STEP)?;
+        session = primary::running_session(instance)?;
     }
     follow(instance, peer)?;
     if was_replica {

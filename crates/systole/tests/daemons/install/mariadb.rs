@@ -1,6 +1,8 @@
 //! Tests Debian's MariaDB on two machines with systemd. Except in recipes.rs, no daemon runs, and
 //! each test calls the driver's actions itself.
 
+mod access;
+mod copy;
 mod failover;
 mod health;
 mod identical;
@@ -22,8 +24,10 @@ const PRELUDE: &str = r#"exec 2>&1; cd /srv; export LC_ALL=C HOME=/root
     DATA=/var/lib/mysql ETC=/etc/mysql/mariadb.conf.d
     sql() { timeout 120 mariadb -N shop -e "$1"; }
     app() { timeout 120 mariadb -N -h localhost -u app -psecret shop -e "$1"; }
+    # A daemon would pass another secret, and the password would change back and forth.
+    if [ -e /etc/ha.d/authkeys ]; then SECRET=; else SECRET=secret; fi
     driver() {
-        HA_CURHOST=$NODE HA_PEER=$PEER HA_HOME=alpha HA_PEER_HOSTS="192.168.1.1 192.168.1.2" HA_SECRET=secret \
+        HA_CURHOST=$NODE HA_PEER=$PEER HA_HOME=alpha HA_PEER_HOSTS="192.168.1.1 192.168.1.2" HA_SECRET=$SECRET \
             timeout 300 /usr/lib/systole/resource.d/mariadb-replica "$@"
     }"#;
 const COPYING: &str = "step: copying the database";
@@ -67,6 +71,8 @@ fn with_pair(scenario: impl FnOnce(MariaNode<'_>, MariaNode<'_>)) {
         beta.sh("driver setup; rm -r $DATA/.systole/data.aside-*");
         alpha.sh("driver start");
         alpha.synchronize();
+        // The primary has just changed its accounts, which a crash of the applier could undo.
+        beta.sh("driver catch-up");
         scenario(alpha, beta);
     });
 }
@@ -91,6 +97,10 @@ impl MariaNode<'_> {
     /// Rejoins, and checks whether that took a full copy and set data aside.
     #[track_caller]
     fn rejoin(self, copies: bool, sets_aside: bool) {
+        if copies {
+            // This makes the primary offer a physical copy.
+            self.peer().attempt("driver fit");
+        }
         let steps = self.sh("driver rejoin");
         let seen = (steps.contains(COPYING), steps.contains("aside: "));
         assert!(

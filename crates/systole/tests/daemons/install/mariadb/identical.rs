@@ -28,7 +28,11 @@ fn a_copy_under_load_is_exact_and_a_changed_row_is_found() {
         alpha.sql(TABLES);
         alpha.sh("driver setup; driver start; driver alone
             (while [ ! -e enough ]; do echo 'UPDATE `a``b` SET f = f + 1;'; sleep 0.1; done | mariadb shop; touch ended) &>/dev/null &");
-        beta.sh("driver setup");
+        beta.expect(
+            "mv /usr/bin/mariadb-backup .; driver setup; mv mariadb-backup /usr/bin",
+            0,
+            "falling back to a dump",
+        );
         alpha.synchronize();
         let (_, under_load) = beta.attempt("driver verify");
         assert!(!under_load.contains("differ"), "{under_load}");
@@ -52,7 +56,10 @@ fn differences_are_reported_until_a_rebuild(beta: MariaNode<'_>) {
     );
     beta.shows("risk: tables differ");
 
-    beta.sh("driver rebuild; driver rejoin");
+    beta.sh("driver rebuild");
+    beta.peer().sh("driver alone; driver fit");
+    beta.expect("driver rejoin", 0, "preparing the copy");
+    assert_eq!(beta.sql(VALUES), beta.peer().sql(VALUES));
     assert!(!beta.shows("\ncomplete").contains("tables differ"));
 
     // On a busy machine the background job may give a table up, and then names it too.
@@ -99,5 +106,14 @@ fn an_upgraded_standby_finds_and_repairs_what_version_0_4_has_rounded() {
         assert_eq!(beta.sql("SELECT f + 0e0 FROM prices"), "1234567");
         beta.sql("INSERT INTO orders SELECT seq, SPACE(4000) FROM seq_1_to_300");
         alpha.rejoin(false, false);
+        beta.shows("only when the standby is upgraded");
+
+        let primary = beta.sh("systemctl show -p MainPID mariadb");
+        alpha.sh(&format!("mv current {DRIVER}"));
+        alpha.shows("\nunknown");
+        alpha.rejoin(false, false);
+        beta.until("driver fit; sql 'SHOW CREATE USER systole'", "ACCOUNT LOCK");
+        alpha.assert_narrow_admission();
+        assert_eq!(beta.sh("systemctl show -p MainPID mariadb"), primary);
     });
 }

@@ -165,7 +165,8 @@ fn repeated_writes_to_the_standby_do_not_fill_its_disk() {
 #[test]
 fn commits_wait_for_a_returning_replica_only_when_it_has_caught_up() {
     with_pair(|alpha, beta| {
-        // Version 0.4 did not grant this.
+        // Version 0.4 admitted every host, and did not grant this.
+        alpha.sh("driver setup");
         alpha.sql("REVOKE REPLICATION SLAVE ADMIN ON *.* FROM systole@'%'");
         beta.until("! sql 'SHOW GRANTS FOR systole' | grep 'SLAVE ADMIN'", "");
         return_with_a_backlog(alpha, 10, || {

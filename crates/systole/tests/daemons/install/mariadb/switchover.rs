@@ -22,7 +22,7 @@ fn switchover_stops_the_primary_only_when_the_replica_can_serve() {
         unapplied_commit_undoes_a_forced_move(alpha, beta);
         backlog_is_waited_for(alpha, beta);
 
-        alpha.sh("sql \"SET sql_log_bin = 0; ALTER USER systole_$(<$DATA/systole.identity) ACCOUNT LOCK\"");
+        alpha.sh("sql \"SET sql_log_bin = 0; ALTER USER systole_$(<$DATA/systole.identity)@'192.168.1.2' ACCOUNT LOCK\"");
         beta.expect("driver prepare", 1, "locked");
     });
 }

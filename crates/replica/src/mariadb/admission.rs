@@ -1,0 +1,171 @@
+//! Keeps the accounts between the nodes current: their password, their hosts, and TLS.
+//!
+//! Setup admits every host without TLS, because the peer may run version 0.4. The primary narrows
+//! that as soon as it has a replica that can follow.
+
+use super::access::{self, ANY_HOST, DriverAccount};
+use super::encryption::{self, NodeLabel};
+use super::error::Result;
+use super::finding::MariaFinding;
+use super::instance::{MariaInstance, RuntimeFlag};
+use super::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
+use super::{password, peer};
+use crate::protocol::{self, VerbEnvironment};
+use crate::wait;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, ToSocketAddrs};
+use std::time::Duration;
+
+/// A broken name service must not hold up `fit`.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Who may log in from another machine.
+#[derive(Debug, Default)]
+struct Admission {
+    /// The addresses of both nodes. Without any, every host is admitted.
+    hosts: BTreeSet<IpAddr>,
+    requires_tls: bool,
+}
+
+impl Admission {
+    fn of(accounts: &[DriverAccount]) -> Admission {
+        let hosts = accounts
+            .iter()
+            .filter_map(|account| account.host.parse::<IpAddr>().ok());
+        Admission {
+            hosts: hosts.filter(|host| !host.is_loopback()).collect(),
+            requires_tls: accounts.iter().any(|account| account.requires_tls),
+        }
+    }
+
+    /// Returns the accounts in an order in which no step locks the peer out. Those for every host
+    /// stay, because a refused password tells a new node's setup that this server has the data.
+    fn accounts(&self, identity: u32, password: &str) -> Vec<DriverAccount> {
+        let hosts = self.hosts.iter().map(IpAddr::to_string);
+        let mut accounts = DriverAccount::local(password);
+        for host in hosts.chain([ANY_HOST.to_owned()]) {
+            for account in DriverAccount::remote(&host, identity, password) {
+                accounts.push(DriverAccount {
+                    requires_tls: self.requires_tls,
+                    is_locked: host == ANY_HOST && !self.hosts.is_empty(),
+                    ..account
+                });
+            }
+        }
+        accounts
+    }
+
+    /// Narrows the admission to what the replica is seen to use. Returns whether it is upgraded.
+    fn narrow(
+        &mut self,
+        instance: &MariaInstance,
+        request: &VerbEnvironment,
+        host: &str,
+    ) -> Result<bool> {
+        let mut replica = MariaSession::by_tcp(instance, host, HEALTH_CHECK_TIMEOUT)?;
+        if NodeLabel::of(&mut replica)?.is_none() {
+            return Ok(false);
+        }
+
+        self.requires_tls |=
+            replica.is_encrypted() && encryption::replicates_encrypted(&mut replica)?;
+        if self.hosts.is_empty() {
+            // An address that the configuration does not name may be a temporary one.
+            let seen = resolve(host);
+            let is_configured = request
+                .peer_hosts
+                .iter()
+                .any(|name| !resolve(name).is_disjoint(&seen));
+            if is_configured {
+                self.hosts = seen;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Adds the addresses in ha.cf, and the one from which this node reaches its replica.
+    fn follow_addresses(&mut self, request: &VerbEnvironment, replica: Option<&str>) {
+        let configured = request
+            .peer_hosts
+            .iter()
+            .filter_map(|host| host.parse::<IpAddr>().ok());
+        let own = replica
+            .into_iter()
+            .flat_map(resolve)
+            .filter_map(|address| protocol::source_address((address, 1).into()));
+        self.hosts
+            .extend(configured.chain(own).filter(|host| !host.is_loopback()));
+    }
+}
+
+/// Returns the addresses that the name service gives in time.
+fn resolve(host: &str) -> BTreeSet<IpAddr> {
+    if let Ok(address) = host.parse() {
+        return BTreeSet::from([address]);
+    }
+
+    let target = (host.to_owned(), 0);
+    match wait::bounded(RESOLVE_TIMEOUT, move || target.to_socket_addrs()) {
+        Some(Ok(addresses)) => addresses.map(|address| address.ip()).collect(),
+        Some(Err(_)) | None => BTreeSet::new(),
+    }
+}
+
+/// Updates the accounts on a primary, and reports what it could not narrow.
+pub fn maintain(
+    instance: &MariaInstance,
+    request: &VerbEnvironment,
+) -> Result<Option<MariaFinding>> {
+    let is_in_sync = RuntimeFlag::InSync.is_set()?;
+    let can_commit = is_in_sync || RuntimeFlag::Standalone.is_set()?;
+    if request.secret.is_empty() || !can_commit {
+        return Ok(None);
+    }
+
+    let identity = instance.identity()?;
+    let mut session = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
+    let existing = DriverAccount::all(&mut session)?;
+    let replica = peer::replica_host(&mut session, identity)?;
+    let mut admission = Admission::of(&existing);
+
+    let mut is_upgraded = admission.requires_tls || !admission.hosts.is_empty();
+    let is_narrow = admission.requires_tls && !admission.hosts.is_empty();
+    if is_in_sync
+        && !is_narrow
+        && let Some(host) = &replica
+    {
+        is_upgraded |= admission.narrow(instance, request, host)?;
+    }
+    if !is_upgraded {
+        return Ok(is_in_sync.then_some(MariaFinding::AwaitsUpgrade));
+    }
+    if !admission.hosts.is_empty() {
+        admission.follow_addresses(request, replica.as_deref());
+    }
+
+    let password = password::derive(&request.secret);
+    let mut outdated = admission.accounts(identity, &password);
+    outdated.retain(|account| !existing.contains(account));
+    password::adopt(&password)?;
+    access::write_accounts(&mut session, &outdated)?;
+
+    if !admission.requires_tls {
+        return Ok(Some(MariaFinding::NotEncrypted));
+    }
+    Ok(replica
+        .filter(|_| admission.hosts.is_empty())
+        .map(MariaFinding::AdmitsAnyHost))
+}
+
+/// Creates or repairs the accounts, and admits every host until the replica is next in sync.
+pub fn reset(session: &mut MariaSession, identity: u32, secret: &str) -> Result<()> {
+    let wanted = Admission::default().accounts(identity, &password::derive(secret));
+    access::write_accounts(session, &wanted)?;
+
+    for account in DriverAccount::all(session)? {
+        if !wanted.iter().any(|kept| kept.name() == account.name()) {
+            account.remove(session)?;
+        }
+    }
+    Ok(())
+}

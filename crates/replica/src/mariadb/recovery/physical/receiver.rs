@@ -1,0 +1,149 @@
+//! The standby's side of a physical copy.
+
+use super::channel::{self, HANDSHAKE_TIMEOUT, Receiving};
+use super::{BACKUP, CHUNK_BYTES, OFFER_LOCK, REQUEST_LOCK};
+use crate::command::ExternalProgram;
+use crate::error::IoContext;
+use crate::files;
+use crate::mariadb::checks::{variables, version::ServerVersion};
+use crate::mariadb::error::{Error, Result};
+use crate::mariadb::finding::MariaFinding;
+use crate::mariadb::instance::MariaInstance;
+use crate::mariadb::peer::MariaPeer;
+use crate::mariadb::recovery::staging::{STEP, Staging};
+use crate::mariadb::server::SLOW_STEP;
+use crate::mariadb::session::{MariaSession, QUERY_TIMEOUT, literal};
+use crate::protocol::{self, Bytes, StepProgress};
+use crate::wait::Deadline;
+use rustix::net::sockopt;
+use std::io::{self, BufWriter, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::time::Duration;
+
+/// The primary makes its offer when it has noticed that the replica is gone.
+const OFFER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The files that describe a backup begin with one of these, depending on the version.
+const DESCRIPTIONS: [&str; 3] = ["xtrabackup_", "mariadb_backup_", "backup-my.cnf"];
+
+/// Fills the staging directory. The local server must be down.
+pub fn load(instance: &MariaInstance, peer: &mut MariaPeer, staging: &Staging) -> Result<()> {
+    if !super::is_installed() {
+        return Err(MariaFinding::NoBackupProgram.into());
+    }
+    let version: ServerVersion = peer.session.value("@@version")?;
+    staging.reset()?;
+    unpack(request(instance, &peer.host)?, &staging.directory)?;
+
+    protocol::step("preparing the copy");
+    ExternalProgram::unprivileged(BACKUP)
+        .args(["--prepare", "--target-dir"])
+        .arg(&staging.directory)
+        .timeout(SLOW_STEP)
+        .each_line(|_| {})?;
+    let position = take_position(&staging.directory)?;
+    version.record_in(&staging.directory)?;
+
+    let mut server = staging.start_server()?;
+    peer.reconnect(instance)?;
+    variables::require_same_table_names(&mut server.session, &mut peer.session)?;
+    server.session.execute("RESET MASTER")?;
+    server.session.execute(&format!(
+        "SET GLOBAL gtid_slave_pos = {}",
+        literal(&position)
+    ))?;
+    server.restart_log()?;
+    staging.finish(server)
+}
+
+/// Asks the primary for a copy, and waits until it has connected.
+fn request(instance: &MariaInstance, host: &str) -> Result<Receiving> {
+    let mut session = MariaSession::by_tcp(instance, host, QUERY_TIMEOUT)?;
+    let deadline = Deadline::new("an offer", OFFER_TIMEOUT);
+    while session.value::<u8>(&format!("IS_FREE_LOCK({OFFER_LOCK})"))? == 1 {
+        deadline.pause().map_err(|_| Error::NoCopyOffered)?;
+    }
+
+    let any = if host.contains(':') { "::" } else { "0.0.0.0" };
+    let listener = TcpListener::bind((any, instance.port)).map_err(Error::Transfer)?;
+    listener.set_nonblocking(true).map_err(Error::Transfer)?;
+    // If a session from before a power cut still has the lock, it leads to the same port.
+    session.execute(&format!("DO GET_LOCK({REQUEST_LOCK}, 0)"))?;
+
+    let deadline = Deadline::new("the primary to connect", HANDSHAKE_TIMEOUT * 2);
+    loop {
+        // Others may still take this port for MariaDB's.
+        match listener
+            .accept()
+            .and_then(|(socket, _)| channel::accept(socket, session.password()))
+        {
+            Ok(stream) => return Ok(stream),
+            Err(_) => deadline.pause()?,
+        }
+    }
+}
+
+/// Notices a dead primary within half a minute. A live one may be silent for long, while
+/// `mariadb-backup` waits for an `ALTER TABLE`.
+fn limit_silence(socket: &TcpStream) -> io::Result<()> {
+    let interval = Duration::from_secs(5);
+    sockopt::set_socket_keepalive(socket, true)?;
+    sockopt::set_tcp_keepidle(socket, interval)?;
+    sockopt::set_tcp_keepintvl(socket, interval)?;
+    sockopt::set_tcp_keepcnt(socket, 5)?;
+    socket.set_read_timeout(Some(SLOW_STEP))
+}
+
+fn unpack(mut stream: Receiving, directory: &Path) -> Result<()> {
+    limit_silence(&stream.sock).map_err(Error::Transfer)?;
+    let (program, input) = ExternalProgram::unprivileged("mbstream")
+        .args(["--extract", "--directory"])
+        .arg(directory)
+        .with_input_pipe()?;
+
+    let mut input = BufWriter::with_capacity(CHUNK_BYTES, input);
+    let mut progress = StepProgress::new(STEP);
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let mut total = 0;
+    let written = loop {
+        let length = match stream.read(&mut chunk) {
+            Ok(0) => break input.flush(),
+            Ok(length) => length,
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                return Err(Error::CopyCancelled);
+            }
+            Err(error) => return Err(Error::Transfer(error)),
+        };
+        if let Err(error) = input.write_all(&chunk[..length]) {
+            break Err(error);
+        }
+        total += length as u64;
+        progress.update(&format!("{} so far", Bytes(total)));
+    };
+
+    // The program's own error explains more than a broken pipe.
+    drop(input);
+    program.finish()?;
+    Ok(written.context("write to", "mbstream")?)
+}
+
+/// Returns the GTID position of a backup, and removes the files that describe it.
+fn take_position(directory: &Path) -> Result<String> {
+    let mut position = None;
+    for path in files::list(directory)? {
+        let name = files::name(&path);
+        let is_description = DESCRIPTIONS.iter().any(|prefix| name.starts_with(prefix));
+        if !is_description || files::is_directory(&path)? {
+            continue;
+        }
+
+        if name.ends_with("_binlog_info") {
+            position = files::read_text(&path)?
+                .split_whitespace()
+                .nth(2)
+                .map(str::to_owned);
+        }
+        files::remove(&path)?;
+    }
+    position.ok_or_else(|| Error::Unexpected("the position of the backup".to_owned()))
+}

@@ -1,0 +1,155 @@
+//! Replaces the local data by a copy of the primary, which stays writable.
+//!
+//! The old data stay until the copy is complete, if there is room for both.
+
+use super::dump;
+use super::physical::receiver;
+use super::staging::{STEP, Staging};
+use crate::command::ExternalProgram;
+use crate::files;
+use crate::mariadb::checks::{verify, version::ServerVersion};
+use crate::mariadb::error::{Error, Result};
+use crate::mariadb::finding::MariaFinding;
+use crate::mariadb::instance::{IDENTITY, MariaInstance, STORE};
+use crate::mariadb::peer::MariaPeer;
+use crate::mariadb::server::{self, SLOW_STEP};
+use crate::mariadb::session::QUERY_TIMEOUT;
+use crate::mariadb::settings::ServerOptions;
+use crate::protocol::{self, Bytes};
+use crate::store::DataMarker;
+use std::path::{Path, PathBuf};
+use systole_replication::rejoin::OldData;
+
+/// Room for the system tables and temporary files of a new server.
+const RESERVE: u64 = 64 << 20;
+
+/// Copies the primary's data and puts them in place. Returns where the old data are kept.
+pub fn rebuild(
+    instance: &MariaInstance,
+    peer: &mut MariaPeer,
+    fate: &OldData,
+) -> Result<Option<PathBuf>> {
+    let version = ServerVersion::installed()?;
+    if let Some(finding) = version.compare(&peer.session.value("@@version")?) {
+        return Err(finding.into());
+    }
+    // With such an option the copy would be useless, or the temporary server would open the real
+    // server's files.
+    if let Some(finding) = ServerOptions::read()?.unsupported().pop() {
+        return Err(finding.into());
+    }
+
+    protocol::step(STEP);
+    let staging = Staging::of(instance);
+    staging.remove()?;
+    let must_delete_first = check_room(instance, peer, fate)?;
+
+    // There may be no memory for two servers.
+    server::shut_down(
+        instance,
+        if *fate == OldData::Replace {
+            SLOW_STEP
+        } else {
+            QUERY_TIMEOUT
+        },
+    )?;
+    if must_delete_first {
+        retire(instance, fate)?;
+    }
+    if let Err(error) = load(instance, peer, &staging) {
+        return staging.remove().and(Err(error));
+    }
+
+    // Someone may have started the unit meanwhile.
+    server::shut_down(instance, QUERY_TIMEOUT)?;
+    let aside = retire(instance, fate)?;
+    move_data(&staging.directory, &instance.directory)?;
+    files::write(
+        &instance.directory.join(IDENTITY),
+        peer.identity.to_string(),
+        0o644,
+    )?;
+    verify::forget(instance)?;
+    instance.store().complete()?;
+    staging.remove().map(|()| aside)
+}
+
+/// Returns whether the copy fits only after the old data are deleted.
+fn check_room(instance: &MariaInstance, peer: &mut MariaPeer, fate: &OldData) -> Result<bool> {
+    let size =
+        "SUM(data_length + index_length) + @@innodb_log_file_size FROM information_schema.tables";
+    let needed = peer.session.value::<u64>(size)?.saturating_add(RESERVE);
+    let free = files::free_bytes(&instance.directory)?;
+    if free >= needed {
+        return Ok(false);
+    }
+    let usage = ExternalProgram::unprivileged("du").args([
+        "-sD",
+        "-B1",
+        "--exclude",
+        STORE,
+        "--exclude=lost+found",
+    ]);
+    let used = usage
+        .arg(&instance.directory)
+        .output()?
+        .split('\t')
+        .next()
+        .and_then(|bytes| bytes.parse().ok());
+    if fate.is_discarded() && used >= Some(needed - free) {
+        return Ok(true);
+    }
+    Err(Error::NoRoom {
+        path: instance.directory.clone(),
+        needed: Bytes(needed),
+        free: Bytes(free),
+    })
+}
+
+/// Moves the server's files. Those of the file system, the package and TLS stay.
+fn move_data(from: &Path, to: &Path) -> Result<()> {
+    for path in files::list(from)? {
+        let name = files::name(&path);
+        if !(name.starts_with('.')
+            || name == "lost+found"
+            || name.ends_with(".flag")
+            || name.ends_with(".pem"))
+        {
+            files::remove(&to.join(&name))?;
+            files::rename(&path, &to.join(name))?;
+        }
+    }
+    Ok(())
+}
+
+fn retire(instance: &MariaInstance, fate: &OldData) -> Result<Option<PathBuf>> {
+    let store = instance.store();
+    store.set(DataMarker::Incomplete)?;
+    files::create_directory(store.path())?;
+    move_data(&instance.directory, store.path())?;
+    Ok(store.retire(fate, &|| Ok(()))?)
+}
+
+fn load(instance: &MariaInstance, peer: &mut MariaPeer, staging: &Staging) -> Result<()> {
+    let cause = match receiver::load(instance, peer, staging) {
+        result @ (Ok(()) | Err(Error::Finding(MariaFinding::Differs { .. }))) => return result,
+        Err(cause) => cause,
+    };
+
+    peer.reconnect(instance)?;
+    protocol::step(format_args!("falling back to a dump: {cause}"));
+    dump::load(instance, peer, staging)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn data_that_cannot_be_listed_do_not_count_as_moved() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let destination = tempfile::tempdir().unwrap();
+        assert!(move_data(file.path(), destination.path()).is_err());
+    }
+}
