@@ -144,7 +144,7 @@ fn simultaneous_boot_with_dropped_arp_probes_starts_each_group_once() {
 #[test]
 #[ignore = "make stalls"]
 fn filtered_heartbeats_cause_no_split_brain_for_five_minutes() {
-    filtered_on(pair("on", HARESOURCES), |pair| {
+    filtered_on(filtered_pair("on"), |pair| {
         pair.idle(Duration::from_secs(300)).unwrap()
     });
 }
