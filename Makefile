@@ -18,7 +18,7 @@ PROGRAMS = --package systole --package systoled
 PROGRAM = $(or $(SYSTOLE_PROGRAM),$${CARGO_TARGET_DIR:-target}/release/systole)
 
 # The parts of make test-long.
-LONG_CHECKS = advisories fuzz-replay arm test-deb upgrade test-manual test-postgresql test-drbd release test-release test-arm \
+LONG_CHECKS = advisories fuzz-replay arm test-deb upgrade test-manual test-postgresql test-debian-13 test-drbd release test-release test-arm \
 	chaos chaos-data chaos-site stalls interop soak sim mutants fuzz \
 	$(if $(wildcard /sys/fs/cgroup/cpu/cpu.rt_runtime_us),test-cgroup-v1)
 
@@ -146,7 +146,7 @@ deny: cargo-deny ## check the licences, duplicates and sources of dependencies
 	cargo deny --locked check --hide-inclusion-graph licenses bans sources
 
 ## Parts of make test-long
-.PHONY: advisories fuzz-replay fuzz arm test-arm test-deb test-release upgrade test-manual test-postgresql test-drbd interop soak stalls chaos chaos-data chaos-site sim mutants test-cgroup-v1
+.PHONY: advisories fuzz-replay fuzz arm test-arm test-deb test-release upgrade test-manual test-postgresql test-debian-13 test-drbd interop soak stalls chaos chaos-data chaos-site sim mutants test-cgroup-v1
 
 advisories: cargo-deny ## check dependencies for known vulnerabilities (downloads the advisory database)
 	cargo deny --locked check advisories
@@ -183,6 +183,12 @@ test-manual: setup-test-full ## run the commands of the French tutorial and the 
 test-postgresql: setup-test-full ## repeat the main PostgreSQL tests with versions 13 and 18, and test a major upgrade
 	scripts/conda-programs.sh postgresql-13 postgresql-18
 	$(RUN_TESTS)
+
+test-debian-13: export THROWAWAY_ROOT = $(abspath $(or $(CARGO_TARGET_DIR),target))/roots/databases
+test-debian-13: setup-test-full setup-test-release ## repeat the database tests with Debian 13's MariaDB and PostgreSQL
+	$(SUDO) scripts/test/debian-13.sh "$$THROWAWAY_ROOT"
+	scripts/rust.sh test --locked --workspace --no-run
+	scripts/rust.sh test --locked --workspace --test daemons $(AS_ROOT) -- $(or $(ONLY),install::mariadb:: install::data::)
 
 test-drbd: setup-drbd programs ## test DRBD in two QEMU guests: scenarios, then random faults (option: CHAOS_MINUTES=60)
 	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(SUDO) scripts/drbd/test.sh

@@ -23,7 +23,7 @@ verdict=fine
 
 final() { sed -n "s/^stat::$1: *//p" "$log"; }
 last() { sed -n "s/^#[0-9].* $1: *\([0-9]*\).*/\1/p" "$log" | tail -n 1; }
-printf '%-12s%-6s %9s runs %7s /s %6s edges %6s features %5s MB\n' "$target" "$verdict" \
+printf '%-16s%-6s %9s runs %7s /s %6s edges %6s features %5s MB\n' "$target" "$verdict" \
     "$(final number_of_executed_units)" "$(final average_exec_per_sec)" "$(last cov)" "$(last ft)" "$(final peak_rss_mb)"
 [ $verdict = fine ] || {
     grep -E -m 3 -A 1 'panicked at|ERROR: libFuzzer|SUMMARY' "$log" || tail -n 5 "$log"

@@ -162,6 +162,8 @@ fn resume(
     }
     if encryption::needs_restart(&mut session)? {
         protocol::step("restarting MariaDB, so that it can encrypt");
+        // One attempt only, even if the unit does not run the driver at its start.
+        RuntimeFlag::RestartPending.set(false)?;
         server::shut_down(instance, server::SLOW_STEP)?;
         session = primary::running_session(instance)?;
     }

@@ -56,7 +56,8 @@ pub fn node_address(machine: usize) -> Ipv4Addr {
 
 /// The newest version of PostgreSQL that is installed.
 pub fn version() -> u32 {
-    let installed = std::fs::read_dir("/usr/lib/postgresql")
+    let root = std::env::var("THROWAWAY_ROOT").unwrap_or_default();
+    let installed = std::fs::read_dir(root + "/usr/lib/postgresql")
         .expect("scripts/setup-test.sh installs PostgreSQL");
     installed
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())

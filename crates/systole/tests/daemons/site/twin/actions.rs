@@ -25,6 +25,7 @@ const RIGHT_PORT: &str = "restore /etc/ha.d/ha.cf; systemctl restart systoled";
 pub fn all() -> Vec<TwinAction> {
     [
         administration(),
+        database(),
         standby_and_witness(),
         refused_moves(),
         moves(),
@@ -68,6 +69,42 @@ fn administration() -> Vec<TwinAction> {
             ])
             .then(&[Run(Serving, "random_files /var/cache/blog 50 20000")]),
     ]
+}
+
+fn database() -> Vec<TwinAction> {
+    let small_commits = "seq -f 'UPDATE wp_postmeta SET meta_value = RAND() WHERE meta_id = %g;' 3000 | mariadb wordpress";
+    let large_update = "mariadb wordpress -e 'UPDATE wp_posts SET menu_order = menu_order + 1'";
+    let hang = "fsfreeze --freeze /run/disk; sleep 60; fsfreeze --unfreeze /run/disk";
+
+    let actions = [
+        action(
+            "database-return",
+            "The standby returns after 3,000 commits",
+            CommitPause,
+        )
+        .then(&[
+            ShutDown(Standby),
+            Run(Serving, small_commits),
+            Boot(Standby),
+        ]),
+        action("database-rebuild", "Rebuild the replica", CommitPause)
+            .then(&[Command(Standby, "systole replica rebuild mariadb-replica")]),
+        action("database-verify", "Compare the databases", Harmless)
+            .then(&[Command(Standby, "systole replica verify")]),
+        action(
+            "database-update",
+            "Update 50 MB in one transaction",
+            Reference,
+        )
+        .then(&[Run(Serving, large_update), ONE_HEALTH_CHECK]),
+        action(
+            "database-disk",
+            "The serving machine's disk hangs for 60 s",
+            Reference,
+        )
+        .then(&[Run(Serving, hang), ONE_HEALTH_CHECK, CLEAN_UP]),
+    ];
+    actions.map(|action| action.only(Php)).into()
 }
 
 fn standby_and_witness() -> Vec<TwinAction> {
