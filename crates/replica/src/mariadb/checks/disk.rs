@@ -14,7 +14,7 @@ use std::time::Duration;
 const PROBE: &str = "FLUSH LOCAL ENGINE LOGS";
 const REPLY_WAIT: Duration = Duration::from_millis(200);
 /// Longer than the freeze of a snapshot, and the pauses of a busy disk.
-const HUNG_SECONDS: u64 = 15;
+const HUNG_SECONDS: u64 = 12;
 /// The time within which the daemon stops a failed group, and tries it again in place.
 const RESTART: Duration = Duration::from_secs(300);
 

@@ -187,6 +187,8 @@ fn observe(instance: &MariaInstance, identity: u32, purpose: Purpose) -> Result<
     // Otherwise commits are blocked until the daemon has this answer.
     if state == DriverSyncState::InSync || RuntimeFlag::Standalone.is_set()? {
         findings.extend(disk::hang(&mut replica.local)?);
+        // This runs more often than `status`, which reports a probe that cannot start.
+        let _ = disk::probe(replica.local);
         findings.extend(audit::recent(instance, None));
     }
     Ok((state, findings))
