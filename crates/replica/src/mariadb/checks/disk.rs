@@ -6,8 +6,9 @@
 
 use crate::mariadb::error::{Error, Result};
 use crate::mariadb::finding::MariaFinding;
-use crate::mariadb::instance::RuntimeFlag;
-use crate::mariadb::session::{MariaSession, literal};
+use crate::mariadb::instance::{MariaInstance, RuntimeFlag};
+use crate::mariadb::peer;
+use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession, literal};
 use crate::{files, wait};
 use std::time::Duration;
 
@@ -30,6 +31,19 @@ fn probe_age(session: &mut MariaSession) -> Result<Option<u64>> {
 /// Reports a probe that hangs.
 pub fn hang(session: &mut MariaSession) -> Result<Option<MariaFinding>> {
     Ok((probe_age(session)? >= Some(HUNG_SECONDS)).then_some(MariaFinding::DiskHangs))
+}
+
+/// Whether a failover would help. Storage that the nodes share hangs on both.
+pub fn works_on_replica(instance: &MariaInstance, primary: &mut MariaSession) -> Result<bool> {
+    // The primary's hang may be what has ended the connection.
+    let Some(host) = peer::replica_host(primary, instance.identity()?)? else {
+        return Ok(true);
+    };
+
+    // An idle replica has nothing to sync in InnoDB's log.
+    let synced = MariaSession::by_tcp(instance, &host, HEALTH_CHECK_TIMEOUT)
+        .and_then(|mut replica| replica.execute("FLUSH LOCAL RELAY LOGS"));
+    Ok(!matches!(synced, Err(Error::Silent)))
 }
 
 /// Starts a probe unless one is running.

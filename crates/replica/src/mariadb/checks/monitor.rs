@@ -73,7 +73,10 @@ pub fn is_primary(instance: &MariaInstance) -> Result<bool> {
 fn examine_primary(instance: &MariaInstance, can_fail_over: bool) -> Result<u32> {
     let mut session = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
     let domain = session.value("@@global.gtid_domain_id")?;
-    if can_fail_over && let Some(finding) = disk::hang(&mut session)? {
+    if can_fail_over
+        && let Some(finding) = disk::hang(&mut session)?
+        && disk::works_on_replica(instance, &mut session)?
+    {
         RuntimeFlag::DiskHung.set(true)?;
         return Err(finding.into());
     }

@@ -200,9 +200,10 @@ pub fn remote_clients(primary: &mut MariaSession) -> Result<Option<MariaFinding>
 }
 
 /// Fails if a copy would change the names of tables.
-pub fn require_same_table_names(copy: &mut MariaSession, primary: &mut MariaSession) -> Result<()> {
+pub fn require_same_table_names(primary: &mut MariaSession) -> Result<()> {
     let name = "lower_case_table_names".to_owned();
-    let local: String = copy.value(&format!("@@{name}"))?;
+    // On Linux, MariaDB turns the value 2 into 0.
+    let local = u8::from(ServerOptions::read()?.get(&name) == Some("1")).to_string();
     let peer: String = primary.value(&format!("@@{name}"))?;
     if local != peer {
         return Err(MariaFinding::Differs { name, local, peer }.into());

@@ -4,7 +4,7 @@
 use super::staging::{STALL_TIMEOUT, STEP, Staging};
 use super::{floats, relay};
 use crate::command::ExternalProgram;
-use crate::mariadb::checks::{audit, variables, version::ServerVersion};
+use crate::mariadb::checks::{audit, version::ServerVersion};
 use crate::mariadb::error::Result;
 use crate::mariadb::instance::MariaInstance;
 use crate::mariadb::password::PASSWORD_FILE;
@@ -22,7 +22,6 @@ pub fn load(instance: &MariaInstance, peer: &mut MariaPeer, staging: &Staging) -
     staging.reset()?;
     staging.install_tables()?;
     let mut server = staging.start_server()?;
-    variables::require_same_table_names(&mut server.session, &mut peer.session)?;
 
     let dump = ExternalProgram::unprivileged("mariadb-dump")
         .args([

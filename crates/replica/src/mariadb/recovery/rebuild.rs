@@ -7,9 +7,8 @@ use super::physical::receiver;
 use super::staging::{STEP, Staging};
 use crate::command::ExternalProgram;
 use crate::files;
-use crate::mariadb::checks::{verify, version::ServerVersion};
+use crate::mariadb::checks::{variables, verify, version::ServerVersion};
 use crate::mariadb::error::{Error, Result};
-use crate::mariadb::finding::MariaFinding;
 use crate::mariadb::instance::{IDENTITY, MariaInstance, STORE};
 use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::server::{self, SLOW_STEP};
@@ -38,6 +37,7 @@ pub fn rebuild(
     if let Some(finding) = ServerOptions::read()?.unsupported().pop() {
         return Err(finding.into());
     }
+    variables::require_same_table_names(&mut peer.session)?;
 
     protocol::step(STEP);
     let staging = Staging::of(instance);
@@ -131,9 +131,8 @@ fn retire(instance: &MariaInstance, fate: &OldData) -> Result<Option<PathBuf>> {
 }
 
 fn load(instance: &MariaInstance, peer: &mut MariaPeer, staging: &Staging) -> Result<()> {
-    let cause = match receiver::load(instance, peer, staging) {
-        result @ (Ok(()) | Err(Error::Finding(MariaFinding::Differs { .. }))) => return result,
-        Err(cause) => cause,
+    let Err(cause) = receiver::load(instance, peer, staging) else {
+        return Ok(());
     };
 
     peer.reconnect(instance)?;

@@ -5,7 +5,7 @@ use super::{BACKUP, CHUNK_BYTES, OFFER_LOCK, REQUEST_LOCK};
 use crate::command::ExternalProgram;
 use crate::error::IoContext;
 use crate::files;
-use crate::mariadb::checks::{variables, version::ServerVersion};
+use crate::mariadb::checks::version::ServerVersion;
 use crate::mariadb::error::{Error, Result};
 use crate::mariadb::finding::MariaFinding;
 use crate::mariadb::instance::MariaInstance;
@@ -46,7 +46,6 @@ pub fn load(instance: &MariaInstance, peer: &mut MariaPeer, staging: &Staging) -
 
     let mut server = staging.start_server()?;
     peer.reconnect(instance)?;
-    variables::require_same_table_names(&mut server.session, &mut peer.session)?;
     server.session.execute("RESET MASTER")?;
     server.session.execute(&format!(
         "SET GLOBAL gtid_slave_pos = {}",

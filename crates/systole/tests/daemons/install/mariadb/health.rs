@@ -226,3 +226,17 @@ fn primary_whose_disk_hangs_fails_over_but_a_backup_lock_is_no_such_failure() {
         alpha.sh("test ! -e confirmed");
     });
 }
+
+#[test]
+fn primary_keeps_serving_reads_if_the_disk_of_its_replica_hangs_too() {
+    with_pair(|alpha, beta| {
+        alpha.order(0);
+        let _disks = [alpha, beta].map(FrozenDisk::of);
+        alpha.sh("app 'INSERT INTO orders (id) VALUES (1)' &>/dev/null &");
+        alpha.until(
+            "driver status; sql 'SELECT info FROM information_schema.processlist WHERE time > 15'",
+            "FLUSH LOCAL ENGINE LOGS",
+        );
+        alpha.expect("driver status", 0, "running");
+    });
+}
