@@ -165,6 +165,14 @@ impl LocalReplica {
         self.observed.facts.as_ref().map(|facts| facts.data)
     }
 
+    /// Whether only the peer is sure to have every commit, whatever the write grant says.
+    fn is_incomplete(&self) -> bool {
+        self.observed
+            .facts
+            .as_ref()
+            .is_some_and(|facts| facts.incomplete)
+    }
+
     fn is_origin(&self) -> bool {
         self.data().is_some_and(|data| data.origin)
     }

@@ -196,6 +196,8 @@ pub struct DriverReport {
     /// Whether the newest records of the local transaction log were received from the peer, rather
     /// than written here.
     pub is_follower: bool,
+    /// Whether this follower may have lost commits that it had confirmed.
+    pub is_incomplete: bool,
     pub is_primary: bool,
     pub step: Option<&'static str>,
     pub set_aside: Vec<PathBuf>,
@@ -243,6 +245,9 @@ impl DriverReport {
         }
         if self.is_follower {
             lines.push(ReportLine::Follower(true).to_string());
+        }
+        if self.is_incomplete {
+            lines.push(ReportLine::Incomplete(true).to_string());
         }
         if self.is_origin {
             lines.push(ReportLine::Origin(true).to_string());
@@ -446,6 +451,7 @@ fn a_report_has_the_released_lines() {
         position: Some((1, 9)),
         is_origin: true,
         is_follower: true,
+        is_incomplete: false,
         is_primary: false,
         step: Some("recovery"),
         set_aside: vec!["/old".into()],

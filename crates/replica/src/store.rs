@@ -53,6 +53,7 @@ impl DataDirectory {
             DataMarker::RebuildRequested => "rebuild",
             DataMarker::Unconfirmed => "unconfirmed",
             DataMarker::Suspect => "suspect",
+            DataMarker::Unsynced => "unsynced",
             DataMarker::Preserved => return self.join(PRESERVED),
         })
     }

@@ -2,9 +2,11 @@
 //!
 //! [`script`] is the protocol between daemon and driver. [`rejoin`] decides how a node becomes a
 //! replica, and whether its data may be deleted. [`replace`] orders the steps that replace data,
-//! so that the [`markers`] are true after a crash.
+//! so that the [`markers`] are true after a crash. [`confirmation`] lets a replica confirm commits
+//! from memory.
 #![forbid(unsafe_code)]
 
+pub mod confirmation;
 pub mod markers;
 pub mod rejoin;
 pub mod replace;

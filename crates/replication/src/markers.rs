@@ -22,11 +22,13 @@ pub enum DataMarker {
     Suspect,
     /// The data may have commits that the primary lacks. This marker moves with them.
     Preserved,
+    /// The replica may have confirmed commits that are not on its disk.
+    Unsynced,
 }
 
 impl DataMarker {
     /// Every marker.
-    pub const ALL: [DataMarker; 8] = [
+    pub const ALL: [DataMarker; 9] = [
         DataMarker::Incomplete,
         DataMarker::Rewound,
         DataMarker::Origin,
@@ -35,6 +37,7 @@ impl DataMarker {
         DataMarker::Unconfirmed,
         DataMarker::Suspect,
         DataMarker::Preserved,
+        DataMarker::Unsynced,
     ];
 }
 

@@ -40,6 +40,7 @@ pub fn complete<S: DataStore>(store: &mut S) -> Result<(), S::Error> {
         DataMarker::Origin,
         DataMarker::Unconfirmed,
         DataMarker::Suspect,
+        DataMarker::Unsynced,
         DataMarker::RebuildRequested,
         DataMarker::Preserved,
     ] {

@@ -178,6 +178,8 @@ pub enum ReportLine<'a> {
     Position(Option<(u64, u64)>),
     Follower(bool),
     Origin(bool),
+    /// A follower may have lost commits that it had confirmed.
+    Incomplete(bool),
     Step(&'a str),
     /// The location of old data.
     Aside(&'a str),
@@ -202,6 +204,7 @@ impl<'a> ReportLine<'a> {
             "position" => Self::Position(position(value)),
             "follower" => Self::Follower(value == "yes"),
             "origin" => Self::Origin(value == "yes"),
+            "incomplete" => Self::Incomplete(value == "yes"),
             "step" => Self::Step(value),
             "aside" => Self::Aside(value),
             "blocker" => Self::Blocker(value),
@@ -229,6 +232,7 @@ impl Display for ReportLine<'_> {
             Self::Position(None) => f.write_str("position:"),
             Self::Follower(is_set) => write!(f, "follower: {}", word(is_set)),
             Self::Origin(is_set) => write!(f, "origin: {}", word(is_set)),
+            Self::Incomplete(is_set) => write!(f, "incomplete: {}", word(is_set)),
             Self::Step(text) => write!(f, "step: {text}"),
             Self::Aside(path) => write!(f, "aside: {path}"),
             Self::Blocker(text) => write!(f, "blocker: {text}"),
@@ -255,6 +259,7 @@ mod tests {
             ("follower: yes", ReportLine::Follower(true)),
             ("origin: yes", ReportLine::Origin(true)),
             ("origin: no", ReportLine::Origin(false)),
+            ("incomplete: yes", ReportLine::Incomplete(true)),
             ("step: rewind", ReportLine::Step("rewind")),
             ("aside: /a b", ReportLine::Aside("/a b")),
             ("blocker: a: b", ReportLine::Blocker("a: b")),

@@ -61,6 +61,10 @@ pub struct ReplicaFacts {
     /// How many of the blockers are only a backlog, for which a prepared switchover waits.
     #[serde(default)]
     pub backlogs: usize,
+    /// The replica may have lost commits that it had confirmed. It has not been promoted since, so
+    /// the peer has them all.
+    #[serde(default)]
+    pub incomplete: bool,
 }
 
 /// The part of its [`ReplicaFacts`] that a node sends in each heartbeat.

@@ -90,6 +90,7 @@ fn facts(bytes: &mut Unstructured<'_>) -> Result<ReplicaFacts> {
         data,
         details,
         backlogs: usize::from(data.follower),
+        incomplete: data.follower && data.position.is_none(),
     })
 }
 

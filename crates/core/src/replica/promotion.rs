@@ -39,6 +39,8 @@ pub(super) enum PromotionObjection {
     PeerIsAhead,
     Diverged,
     NotComparable,
+    /// The script would refuse the promotion, so taking the write grant would only make the peer stale.
+    Incomplete,
 }
 
 impl PromotionObjection {
@@ -49,6 +51,10 @@ impl PromotionObjection {
             PromotionObjection::PeerIsAhead => {
                 format!("{peer} has newer data and must be promoted; see `{ShowStatus}` there")
             }
+            PromotionObjection::Incomplete => format!(
+                "the replica on this node may have lost commits in a crash, and must first catch up with {peer}. \
+                 If {peer} cannot return, see `{ShowStatus}` here"
+            ),
             PromotionObjection::Diverged => {
                 format!(
                     "this node and {peer} have different databases or histories, so neither is promoted \
@@ -88,6 +94,10 @@ impl LocalReplica {
         group: &ManagedGroup,
         peer: &Peer,
     ) -> PromotionDecision {
+        if self.is_incomplete() && group.is_free() {
+            return PromotionDecision::Refused(PromotionObjection::Incomplete);
+        }
+
         // A request for permission to write alone cannot be withdrawn, so the data are no longer
         // compared after it.
         let decided = self.grant.record.request != GrantRequest::Nobody

@@ -345,7 +345,7 @@ pub(crate) fn plan_role(cluster: &Cluster, index: usize) -> Option<RolePlan> {
         _ if lags => grant_state.in_sync = false,
         _ if cluster.groups[index].is_free()
             && grant_state.has_grant()
-            && replica.has_lost_its_log_tail(peer) =>
+            && (replica.has_lost_its_log_tail(peer) || replica.is_incomplete()) =>
         {
             grant_state.in_sync = true
         }

@@ -307,6 +307,8 @@ impl ReplicaLoop {
             }
         }
 
+        // Another database of the group may have been promoted, and have commits that the peer lacks.
+        facts.incomplete = answer.facts.incomplete && self.scripts.len() == 1;
         facts.details.extend(answer.facts.details);
         if script.prepares {
             facts.backlogs += answer.facts.backlogs;
@@ -369,6 +371,7 @@ impl ReplicaLoop {
                 text,
             }],
             backlogs: 0,
+            incomplete: progress.facts.incomplete,
         };
         self.send(progress, fit, facts);
     }

@@ -63,6 +63,7 @@ impl MirrorState {
             data: facts.data,
             details: self.details(),
             backlogs: self.backlogs(),
+            incomplete: false,
         });
         Some(ReplicaObservation {
             serial,

@@ -68,6 +68,7 @@ impl ScriptAnswer {
             }
             ReportLine::Origin(is_set) => data.origin = is_set,
             ReportLine::Follower(is_set) => data.follower = is_set,
+            ReportLine::Incomplete(is_set) => self.facts.incomplete = is_set,
             ReportLine::Lag(lag) => self.lag = lag.map(Duration::from_millis),
             ReportLine::Step(text) => self.add(DetailKind::Step, text),
             ReportLine::Blocker(text) => self.add(DetailKind::Blocker, text),
