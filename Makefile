@@ -246,7 +246,7 @@ bench-twin: setup-test-full setup-twin $(if $(SYSTOLE_PROGRAM),,programs) ## com
 bench-site: setup-test-full setup-site ## measure the lag and the cost of mirrored directories
 	cargo test --locked --release --package systole-replica --test mirror $(AS_ROOT) -- --ignored --nocapture --test-threads 1 benchmark::
 
-bench-lab: setup-test-full setup-failover ## measure failover and witness timings on an idle machine (option: ONLY=NAME)
+bench-lab: setup-test-full setup-failover setup-twin ## measure failover, witness and commit timings on an idle machine (option: ONLY=NAME)
 	$(RUN_TESTS)
 
 sim-mutants: ## check that the simulator detects each deliberate bug in the core

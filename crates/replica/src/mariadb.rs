@@ -9,6 +9,7 @@ mod admission;
 pub mod binlog;
 mod catch_up;
 mod checks;
+mod confirmation;
 mod encryption;
 mod error;
 mod events;
@@ -106,7 +107,9 @@ impl Driver for MariaInstance {
     }
 
     fn fit(&self, request: &VerbEnvironment, report: &mut DriverReport) -> Result<DriverSyncState> {
-        monitor::fit(self, request, report)
+        let state = monitor::fit(self, request, report);
+        confirmation::supervise(self, state.as_ref().ok().copied(), report);
+        state
     }
 
     fn alone(&self) -> Result<()> {

@@ -5,6 +5,7 @@
 //! made up for before it calls the replica in sync. The daemon runs one action at a time, which
 //! keeps these steps in order.
 
+use super::confirmation::FROM_MEMORY;
 use super::error::{Error, Result};
 use super::gtid::GtidState;
 use super::instance::{MariaInstance, RuntimeFlag};
@@ -51,6 +52,10 @@ impl<'a> ReturningReplica<'a> {
 
     /// Suspends the syncs of the relay log.
     pub fn hurry(&mut self) -> Result<()> {
+        if self.replica.variables([RELAY_SYNC])?.text(RELAY_SYNC) == FROM_MEMORY {
+            return Ok(());
+        }
+
         RuntimeFlag::RelayUnsynced.set(true)?;
         match self.replica.apply(&[(RELAY_SYNC, SUSPENDED_SYNCS)]) {
             // Version 0.4 did not grant this. The grant reaches the replica with its backlog.
@@ -94,7 +99,7 @@ impl<'a> ReturningReplica<'a> {
     }
 }
 
-/// Makes sure that all which the replica has confirmed or will confirm is on its disk.
+/// Ends the suspension, and syncs what the replica has received meanwhile.
 pub fn resume_syncs(replica: &mut MariaSession) -> Result<()> {
     // The flag outlasts an interruption between the two steps, and the value a reboot of this node.
     if replica.variables([RELAY_SYNC])?.text(RELAY_SYNC) == SUSPENDED_SYNCS {

@@ -1,6 +1,7 @@
 //! Reports on the server.
 
 pub mod audit;
+pub mod backlog;
 mod checksum;
 pub mod disk;
 pub mod monitor;

@@ -1,5 +1,6 @@
 //! The problems that the MariaDB driver reports, each with its cause and fix.
 
+use super::checks::backlog::FailoverDelay;
 use crate::protocol::{DriverSeverity, Finding, RiskKey};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -56,6 +57,10 @@ pub enum MariaFinding {
     )]
     NotInnoDb(String),
     #[error(
+        "MEMORY tables break replication, because each restart or copy empties them on the replica. Run ALTER TABLE ... ENGINE=InnoDB on the primary for: {0}"
+    )]
+    MemoryTables(String),
+    #[error(
         "accounts can write to the standby despite read_only. Run REVOKE READ_ONLY ADMIN ON *.* FROM {0}"
     )]
     BypassesReadOnly(String),
@@ -85,9 +90,9 @@ pub enum MariaFinding {
     )]
     MissingPlugin(String),
     #[error(
-        "the replica applies commits {0} s late. Look for a backup or a lock in SHOW PROCESSLIST on the standby."
+        "the replica applies commits {0} s late; a failover would wait {1}. Look for a backup or a lock in SHOW PROCESSLIST on the standby."
     )]
-    ApplierLags(u64),
+    ApplierLags(u64, FailoverDelay),
     #[error(
         "the replica skips or delays transactions ({0}). Remove that setting, then run on the standby: systole replica rebuild mariadb-replica"
     )]
@@ -96,6 +101,24 @@ pub enum MariaFinding {
         "the replica is connected, but confirms nothing. Check the standby's disk and the network."
     )]
     Stalled,
+    #[error(
+        "the replica has held commits up for seconds, so they do not wait for it for a while. Split large transactions, or check the standby's disk and the network."
+    )]
+    TooSlow,
+    #[error(
+        "the replica confirms commits from memory. If both nodes crash, only the primary can resume."
+    )]
+    ConfirmsFromMemory,
+    #[error("confirm=memory applies after you run on the standby: systemctl restart mariadb")]
+    MemoryAwaitsRestart,
+    #[error(
+        "the group [systole] in /etc/mysql takes only confirm=disk or confirm=memory. Correct it."
+    )]
+    UnknownChoice,
+    #[error(
+        "the standby crashed while it confirmed commits from memory, and must catch up with the primary. If that cannot return, accept the loss of its last commits with: rm {0}"
+    )]
+    MayLackCommits(PathBuf),
     #[error(
         "RESET MASTER has erased the primary's log, so the replica is copied again. To free space, use PURGE BINARY LOGS."
     )]
@@ -188,7 +211,7 @@ pub enum MariaFinding {
 
 impl Finding for MariaFinding {
     fn is_backlog(&self) -> bool {
-        matches!(self, Self::ApplierLags(_))
+        matches!(self, Self::ApplierLags(..))
     }
 
     fn key(&self) -> Option<RiskKey<'_>> {
@@ -197,6 +220,7 @@ impl Finding for MariaFinding {
             Self::OtherTimeZone { .. } => Some(RiskKey::Setting("time_zone")),
             Self::LocalClientsOnly => Some(RiskKey::Setting("bind_address")),
             Self::NotInnoDb(_) => Some(RiskKey::Tables("engine")),
+            Self::MemoryTables(_) => Some(RiskKey::Tables("memory")),
             Self::LargeWithoutIndex(_) => Some(RiskKey::Tables("index")),
             _ => None,
         }
@@ -212,15 +236,18 @@ impl Finding for MariaFinding {
             | Self::AwaitsUpgrade
             | Self::NotEncrypted
             | Self::AdmitsAnyHost(_)
+            | Self::ConfirmsFromMemory
+            | Self::MemoryAwaitsRestart
             | Self::BypassesReadOnly(_)
             | Self::Unchecked(_)
             | Self::OptionsUnchecked(_) => DriverSeverity::Note,
             Self::ErrantWrites
             | Self::Skipped
+            | Self::MayLackCommits(_)
             | Self::AccountsDiffer
             | Self::ApplierStopped
             | Self::ApplierBroken(_)
-            | Self::ApplierLags(_)
+            | Self::ApplierLags(..)
             | Self::Filtered(_)
             | Self::CannotQuery(_)
             | Self::DiskFull(_) => DriverSeverity::Blocker,

@@ -40,6 +40,10 @@ pub enum RuntimeFlag {
     RestartPending,
     /// This primary has let its replica receive without syncing.
     RelayUnsynced,
+    /// This replica has all that it has confirmed, although perhaps only in memory.
+    RelayIntact,
+    /// Commits have waited too long for a replica that was receiving. The file's time says when.
+    TooSlow,
     /// `status` has failed this primary for its disk.
     DiskHung,
 }
@@ -57,6 +61,8 @@ impl RuntimeFlag {
             RuntimeFlag::RestartPending => "restart-pending",
             RuntimeFlag::DiskHung => "disk-hung",
             RuntimeFlag::RelayUnsynced => "relay-unsynced",
+            RuntimeFlag::RelayIntact => "relay-intact",
+            RuntimeFlag::TooSlow => "too-slow",
         })
     }
 
@@ -77,7 +83,7 @@ impl RuntimeFlag {
 
     /// Clears the flags that describe a primary.
     pub fn clear_role() -> Result<()> {
-        [Self::Primary, Self::Standalone, Self::InSync]
+        [Self::Primary, Self::Standalone, Self::InSync, Self::TooSlow]
             .into_iter()
             .try_for_each(|flag| flag.set(false))
     }

@@ -2,6 +2,8 @@
 //!
 //! Nothing here uses `SHOW MASTER STATUS` or `SHOW BINARY LOGS`, which hang while commits wait.
 
+use super::checks::backlog::FailoverDelay;
+use super::confirmation::FROM_MEMORY;
 use super::error::Result;
 use super::finding::MariaFinding;
 use super::gtid::GtidState;
@@ -142,8 +144,9 @@ impl ServerObservation {
     fn deviations(&self, wanted: &[RequiredSetting]) -> Vec<MariaFinding> {
         let finding = |&(name, wanted): &RequiredSetting| {
             let actual = self.variables.text(name).to_owned();
-            let is_catching_up = name == RELAY_SYNC && actual == SUSPENDED_SYNCS;
-            (actual != wanted && !is_catching_up).then(|| MariaFinding::Setting {
+            let is_ours =
+                name == RELAY_SYNC && matches!(actual.as_str(), SUSPENDED_SYNCS | FROM_MEMORY);
+            (actual != wanted && !is_ours).then(|| MariaFinding::Setting {
                 name: name.into(),
                 actual,
                 wanted: wanted.into(),
@@ -187,7 +190,10 @@ impl ServerObservation {
             findings.push(MariaFinding::ApplierStopped);
         }
         if upstream.lag_seconds >= LAG_SECONDS && !self.logged.continues(&upstream.received) {
-            findings.push(MariaFinding::ApplierLags(upstream.lag_seconds));
+            findings.push(MariaFinding::ApplierLags(
+                upstream.lag_seconds,
+                FailoverDelay::Unknown,
+            ));
         }
         let own = self.variables.get("server_id").ok();
         let mut written_here = self
@@ -222,7 +228,7 @@ pub enum SyncVerdict {
     Behind,
     /// Someone else has let commits bypass the replica.
     Bypassed,
-    /// Nothing has moved yet. If that lasts, the replica counts as lost.
+    /// Commits still wait, or nothing has moved yet. If that lasts, the replica counts as lost.
     Undecided,
 }
 
@@ -233,9 +239,8 @@ impl SyncEvidence {
         let has_all = self.has_caught_up || self.was_in_sync;
         match (self.is_standalone, self.is_synchronous) {
             (false, false) => SyncVerdict::Bypassed,
-            (false, true) if has_all && (self.has_received_more || !self.commits_are_stuck) => {
-                SyncVerdict::InSync
-            }
+            (false, true) if self.commits_are_stuck => SyncVerdict::Undecided,
+            (false, true) if has_all => SyncVerdict::InSync,
             (true, _) if self.has_caught_up => SyncVerdict::Behind,
             _ if self.has_received_more => SyncVerdict::Behind,
             _ => SyncVerdict::Undecided,
@@ -273,7 +278,7 @@ mod tests {
                     commits_are_stuck: true,
                     ..proven
                 },
-                [Undecided, InSync, Undecided],
+                [Undecided, Undecided, Undecided],
             ),
             (
                 SyncEvidence {
@@ -366,7 +371,7 @@ mod tests {
                     ..good()
                 },
                 true,
-                Some(ApplierLags(60)),
+                Some(ApplierLags(60, FailoverDelay::Unknown)),
             ),
             (
                 "7-1-9",

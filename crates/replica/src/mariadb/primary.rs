@@ -2,6 +2,7 @@
 
 use super::catch_up::ReturningReplica;
 use super::checks::{audit, disk, verify};
+use super::confirmation;
 use super::error::{Error, Result};
 use super::events;
 use super::instance::{MariaInstance, RuntimeFlag};
@@ -42,6 +43,7 @@ pub fn running_session(instance: &MariaInstance) -> Result<MariaSession> {
 /// Makes this server the primary, with every commit that it has confirmed as a replica.
 pub fn start(instance: &MariaInstance) -> Result<()> {
     disk::refuse_restart()?;
+    confirmation::require_commits(instance)?;
     let identity = instance.identity()?;
     instance.require_room()?;
     let store = instance.store();
@@ -64,6 +66,7 @@ pub fn start(instance: &MariaInstance) -> Result<()> {
         DataMarker::Replica,
         DataMarker::RebuildRequested,
         DataMarker::Suspect,
+        DataMarker::Unsynced,
     ])?;
     session.execute(&format!("SET GLOBAL gtid_domain_id = {identity}"))?;
     if observation.variables.text("read_only") != "0" && !observation.commits_wait {
@@ -98,6 +101,7 @@ pub fn stop(instance: &MariaInstance) -> Result<()> {
             .has(DataMarker::Unconfirmed)
             .unwrap_or(true);
     if !may_be_primary {
+        confirmation::before_stop(instance);
         return Ok(());
     }
     let target = instance.clone();

@@ -2,6 +2,7 @@
 //! primary.
 
 mod dump;
+mod emptied;
 mod floats;
 pub mod physical;
 pub mod rebuild;

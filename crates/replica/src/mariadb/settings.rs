@@ -72,9 +72,11 @@ const AT_START: [RequiredSetting; 8] = [
     ("init_rpl_role", "MASTER"),
 ];
 /// Settings that a later option file may change. Small logs are read quickly after a crash.
-const TUNING: [RequiredSetting; 9] = [
+const TUNING: [RequiredSetting; 10] = [
     // The replica syncs each event, and the default of 8 kB makes thousands of a large update.
     ("binlog_row_event_max_size", "1M"),
+    // The text of each statement would be one more event. The primary's own log keeps it.
+    ("replicate_annotate_row_events", "0"),
     // Since 11.4, a server without a replica of its own would never expire a log.
     ("loose_slave_connections_needed_for_purge", "0"),
     ("max_binlog_size", "32M"),

@@ -112,6 +112,14 @@ pub fn unprotected_tables(session: &mut MariaSession) -> Result<Vec<String>> {
     )
 }
 
+/// Lists the tables that every start of the replica empties.
+pub fn memory_tables(session: &mut MariaSession) -> Result<Vec<String>> {
+    session.column(&format!(
+        "SELECT CONCAT(table_schema, '.', table_name) FROM information_schema.tables WHERE engine = 'MEMORY'
+             AND {USER_SCHEMAS} ORDER BY 1"
+    ))
+}
+
 /// Reports the tables in which the replica has to search for each changed row.
 fn tables_without_key(session: &mut MariaSession) -> Result<Vec<MariaFinding>> {
     /// Updating this many rows makes the replica read fifty million.
@@ -151,6 +159,10 @@ fn tables_without_key(session: &mut MariaSession) -> Result<Vec<MariaFinding>> {
 /// Reports the tables and accounts that the guarantee does not cover.
 pub fn content(instance: &MariaInstance, session: &mut MariaSession) -> Result<Vec<MariaFinding>> {
     let tables = some_names(&unprotected_tables(session)?).map(MariaFinding::NotInnoDb);
+    let memory = match tables {
+        Some(_) => some_names(&memory_tables(session)?).map(MariaFinding::MemoryTables),
+        None => None,
+    };
     let accounts =
         some_names(&access::bypassing_read_only(session)?).map(MariaFinding::BypassesReadOnly);
     // With very many tables this can time out, which must not end the other checks' session.
@@ -158,7 +170,12 @@ pub fn content(instance: &MariaInstance, session: &mut MariaSession) -> Result<V
         .and_then(|mut own| tables_without_key(&mut own))
         .unwrap_or_else(|error| vec![MariaFinding::Unchecked(error.to_string())]);
 
-    Ok(tables.into_iter().chain(accounts).chain(keys).collect())
+    Ok(memory
+        .into_iter()
+        .chain(tables)
+        .chain(accounts)
+        .chain(keys)
+        .collect())
 }
 
 /// Finds transactions that an administrator made the replica skip. They leave no trace but a gap in

@@ -1,7 +1,7 @@
 //! The script actions that report on the server: `status`, `fit` (replication state) and `check`.
 
 use super::sync::{ReplicaWatch, SyncReport};
-use super::{audit, disk, verify};
+use super::{audit, backlog, disk, verify};
 use crate::mariadb::catch_up::ReturningReplica;
 use crate::mariadb::error::{Error, Result};
 use crate::mariadb::finding::MariaFinding;
@@ -127,13 +127,13 @@ pub fn fit(
     }
     match observed {
         Ok((state, findings)) => {
+            let is_far = matches!(state, DriverSyncState::Behind { bytes: FAR_BYTES.. })
+                || findings.contains(&MariaFinding::TooSlow);
             report.add(findings);
             if report.is_primary || report.is_origin {
                 report.add(upkeep::as_primary(instance, request));
             }
-            if matches!(state, DriverSyncState::Behind { bytes: FAR_BYTES.. })
-                && let Err(error) = hurry_replica(instance)
-            {
+            if is_far && let Err(error) = hurry_replica(instance) {
                 report.add([MariaFinding::UpkeepFailed(error.to_string())]);
             }
             Ok(state)
@@ -218,6 +218,7 @@ fn observe_replica(
     if state != DriverSyncState::InSync || instance.store().has(DataMarker::RebuildRequested)? {
         return Ok((DriverSyncState::Disconnected, findings));
     }
+    backlog::estimate(&mut local, identity, &mut findings)?;
     findings.extend(verify::supervise(instance));
     match MariaPeer::at(instance, &host, HEALTH_CHECK_TIMEOUT) {
         // The receiver also reconnects to a former primary that has restarted read-only.

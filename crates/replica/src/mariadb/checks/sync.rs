@@ -15,9 +15,18 @@ use std::time::Duration;
 
 /// How long a replica gets to catch up before it is reported as behind.
 const CATCH_UP: Duration = Duration::from_millis(100);
+/// How long commits may wait for a replica that is still receiving.
+const COMMIT_WAIT: Duration = Duration::from_secs(3);
+/// How long the primary then stays standalone. One large transaction is often followed by more.
+const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// A replication state, and the problems that were seen with it.
 pub type SyncReport = (DriverSyncState, Vec<MariaFinding>);
+
+/// Whether the replica is still reported as lost, which keeps the daemon from making commits wait.
+fn is_pausing() -> bool {
+    crate::files::is_newer_than(&RuntimeFlag::TooSlow.path(), RETRY_PAUSE)
+}
 
 /// A primary's view of its replica.
 pub struct ReplicaWatch<'a> {
@@ -88,11 +97,13 @@ impl ReplicaWatch<'_> {
         first: &ServerObservation,
     ) -> Result<(DriverSyncState, Option<MariaFinding>)> {
         let lost = |finding| Ok((DriverSyncState::Disconnected, finding));
-        let deadline = Deadline::new("the replica", HEALTH_CHECK_TIMEOUT);
+        let deadline = Deadline::new("the replica", Duration::MAX);
         let target = first.logged.sequence(self.identity);
         let was_in_sync = RuntimeFlag::InSync.is_set()?;
         let mut first_offset = None;
         let mut now = first.clone();
+        // Taken before each observation, so that a stall of this process is not held against the replica.
+        let mut waited = Duration::ZERO;
         while now.confirming_replicas == 1 {
             let port = self.instance.port;
             let unasked = |error: Error| {
@@ -136,6 +147,9 @@ impl ReplicaWatch<'_> {
                     return Ok((DriverSyncState::InSync, finding));
                 }
                 SyncVerdict::Bypassed => break,
+                SyncVerdict::Behind if evidence.is_standalone && is_pausing() => {
+                    return lost(Some(MariaFinding::TooSlow));
+                }
                 SyncVerdict::Behind if evidence.has_caught_up || deadline.elapsed() >= CATCH_UP => {
                     return Ok((
                         DriverSyncState::Behind {
@@ -144,8 +158,18 @@ impl ReplicaWatch<'_> {
                         finding,
                     ));
                 }
-                _ if deadline.pause().is_err() => return lost(Some(MariaFinding::Stalled)),
-                _ => now = ServerObservation::take(&mut self.local)?,
+                SyncVerdict::Undecided if evidence.has_received_more && waited >= COMMIT_WAIT => {
+                    // Only a new file has the current time.
+                    RuntimeFlag::TooSlow.set(false)?;
+                    RuntimeFlag::TooSlow.set(true)?;
+                    return lost(Some(MariaFinding::TooSlow));
+                }
+                _ if waited >= HEALTH_CHECK_TIMEOUT => return lost(Some(MariaFinding::Stalled)),
+                _ => {
+                    deadline.pause()?;
+                    waited = deadline.elapsed();
+                    now = ServerObservation::take(&mut self.local)?;
+                }
             }
         }
         lost(None)

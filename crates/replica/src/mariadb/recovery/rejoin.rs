@@ -3,7 +3,7 @@
 
 use super::rebuild::rebuild;
 use super::staging::Staging;
-use super::{relay, watermark};
+use super::{emptied, relay, watermark};
 use crate::files;
 use crate::mariadb::binlog::LogScan;
 use crate::mariadb::checks::audit;
@@ -16,7 +16,7 @@ use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::server::{self, CrashRecovery};
 use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession, QUERY_TIMEOUT};
 use crate::mariadb::settings::{DURABLE, STANDBY};
-use crate::mariadb::{encryption, events, password, primary};
+use crate::mariadb::{confirmation, encryption, events, password, primary};
 use crate::protocol::{self, VerbEnvironment};
 use crate::store::DataMarker;
 use crate::wait::Deadline;
@@ -70,7 +70,9 @@ pub fn rejoin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()>
             Step::Rewind(proof) => roll_back(instance, &histories.theirs, proof),
             Step::Follow => resume(instance, &mut peer, &histories.ours),
         };
-        outcome.or_else(classify)
+        outcome
+            .or_else(classify)
+            .map(|outcome| emptied::reconsider(instance, &mut peer, outcome))
     })?;
 
     match conclusion {
@@ -245,6 +247,7 @@ pub fn follow(instance: &MariaInstance, peer: &mut MariaPeer) -> Result<()> {
         relay::restore_log_position(&mut session)?;
     }
     session.apply(&DURABLE)?;
+    confirmation::prepare_appliers(&mut session)?;
     watermark::clear()?;
     instance
         .store()

@@ -2,6 +2,8 @@
 //! each test calls the driver's actions itself.
 
 mod access;
+mod benchmark;
+mod confirmation;
 mod copy;
 mod failover;
 mod health;
@@ -9,6 +11,7 @@ mod identical;
 mod recipes;
 mod rejoin;
 mod setup;
+mod slow;
 mod switchover;
 
 use super::node::{DatabaseNode, DatabaseVersion};
@@ -44,10 +47,18 @@ impl DatabaseVersion for DebianMariaDb {
 
 /// Runs a test on a server with a shop, and one with a freshly installed MariaDB.
 fn with_servers(scenario: impl FnOnce(&ManualLab, MariaNode<'_>, MariaNode<'_>)) {
+    with_servers_on(LoopDisk::new, scenario);
+}
+
+/// Like [`with_servers`], with data disks that `disk` creates for a mount point.
+fn with_servers_on(
+    disk: fn(&'static str) -> LoopDisk,
+    scenario: impl FnOnce(&ManualLab, MariaNode<'_>, MariaNode<'_>),
+) {
     systole_lab::require_program("mariadbd");
     LoopDisk::require();
     let fixture = ManualLab::new();
-    let disks = [(); 2].map(|()| LoopDisk::new("/var/lib/mysql"));
+    let disks = [(); 2].map(|()| disk("/var/lib/mysql"));
     let [alpha, beta] = MariaNode::both(&fixture.machines, DebianMariaDb);
     for (node, disk) in [alpha, beta].into_iter().zip(&disks) {
         node.sh(&disk.mount_command());

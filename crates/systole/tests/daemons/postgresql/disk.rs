@@ -60,6 +60,26 @@ impl LoopDisk {
         LoopDisk::attached_by(Command::new("losetup").args(["--find", "--show"]), place)
     }
 
+    /// Like `new`, but each cache flush takes 3 ms.
+    pub fn slow(place: &'static str) -> LoopDisk {
+        let tools = tempfile::tempdir().unwrap();
+        std::fs::write(
+            tools.path().join("slow-disk.c"),
+            include_str!("slow-disk.c"),
+        )
+        .unwrap();
+
+        // After the lazy unmount, the FUSE process lives exactly as long as the loop device.
+        let script = r#"cc -Wall -O2 -o "$0" "$0.c" $(pkgconf --cflags --libs fuse3)
+            "$0" "$1"; trap 'umount --lazy "$1"' EXIT; losetup --find --show "$1""#;
+        LoopDisk::attached_by(
+            Command::new("unshare")
+                .args(["--mount", "sh", "-ec", script])
+                .arg(tools.path().join("slow-disk")),
+            place,
+        )
+    }
+
     /// Like `new`. `attach` gets the image's path as its last argument, and prints the path of a
     /// loop device for it.
     pub fn attached_by(attach: &mut Command, place: &'static str) -> LoopDisk {

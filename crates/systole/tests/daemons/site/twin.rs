@@ -15,7 +15,6 @@ use crate::postgresql::disk::LoopDisk;
 use runner::Twins;
 use sites::TwinSite;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Instant;
 use step::TwinAction;
 use systole_lab::{TestPermit, require_program};
@@ -33,7 +32,7 @@ fn selected_actions(site: TwinSite) -> Vec<TwinAction> {
     actions
 }
 
-/// Packages the programs under test, and compiles slow-disk.
+/// Packages the programs under test.
 fn build_tools(directory: &Path) {
     let systole = PathBuf::from(
         std::env::var_os("SYSTOLE_PROGRAM").expect("run this through make bench-twin"),
@@ -41,21 +40,6 @@ fn build_tools(directory: &Path) {
     let [systoled, driver] =
         ["systoled", "systole-replica"].map(|name| systole.with_file_name(name));
     package_of([&systole, &systoled, &driver], directory, "0.1.0-1");
-
-    std::fs::write(
-        directory.join("slow-disk.c"),
-        include_str!("twin/slow-disk.c"),
-    )
-    .unwrap();
-    let compile = "cc -Wall -O2 -o slow-disk slow-disk.c $(pkgconf --cflags --libs fuse3)";
-    assert!(
-        Command::new("sh")
-            .args(["-c", compile])
-            .current_dir(directory)
-            .status()
-            .unwrap()
-            .success()
-    );
 }
 
 /// Measures one site, and returns its table. Writes the table and each action's log to `reports` as

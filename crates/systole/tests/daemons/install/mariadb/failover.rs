@@ -1,6 +1,6 @@
 //! Promotions after power cuts and stops.
 
-use super::with_pair;
+use super::{MariaNode, with_pair};
 
 #[test]
 fn a_failover_and_a_switchover_lose_nothing_and_need_no_copy() {
@@ -93,31 +93,42 @@ fn a_primary_that_restarts_in_place_confirms_no_waiting_commit_and_loses_no_conf
 fn power_cuts_under_load_lose_no_committed_row() {
     with_pair(|mut primary, _| {
         for round in 1..=8 {
-            let replica = primary.peer();
-            primary.sh(&format!(
+            fail_over_under_load(primary, round, |replica| {
+                if round % 3 == 0 {
+                    replica.cut_power();
+                }
+            });
+            primary = primary.peer();
+        }
+    });
+}
+
+/// Cuts the power of a busy primary, after a `fault` of its replica, and returns in sync.
+pub(super) fn fail_over_under_load(
+    primary: MariaNode<'_>,
+    round: u32,
+    fault: impl FnOnce(MariaNode<'_>),
+) {
+    let replica = primary.peer();
+    primary.sh(&format!(
                 "rm -f rows; for client in {{1..6}}; do
                     seq {round}${{client}}00000 {round}${{client}}99999 | sed 's/.*/INSERT INTO orders (id) VALUES (&); SELECT &;/' |
                         mariadb -Nn --skip-reconnect shop >>rows &
                 done &>/dev/null"
             ));
-            primary.until("[ $(wc -l <rows) -gt 500 ]", "");
-            if round % 3 == 0 {
-                replica.cut_power();
-            }
-            primary.cut_power();
-            replica.promote();
-            primary.until("! pgrep -x mariadb", "");
-            primary.sh("sort rows >/mnt/nas/rows");
-            assert_eq!(
-                replica.sh("sql 'SELECT id FROM orders' | sort | comm -13 - /mnt/nas/rows"),
-                ""
-            );
-            replica.boot();
-            primary.boot();
-            primary.rejoin(false, false);
-            primary = replica;
-        }
-    });
+    primary.until("[ $(wc -l <rows) -gt 500 ]", "");
+    fault(replica);
+    primary.cut_power();
+    replica.promote();
+    primary.until("! pgrep -x mariadb", "");
+    primary.sh("sort rows >/mnt/nas/rows");
+    assert_eq!(
+        replica.sh("sql 'SELECT id FROM orders' | sort | comm -13 - /mnt/nas/rows"),
+        ""
+    );
+    replica.boot();
+    primary.boot();
+    primary.rejoin(false, false);
 }
 
 #[test]

@@ -18,7 +18,7 @@ const OFFER_UPGRADE: &str = r#"package=mariadb-server; mkdir -p repository tree/
     rm -rf /etc/apt/sources.list.d/* /usr/sbin/policy-rc.d; echo 10.6.19-MariaDB >$DATA/mysql_upgrade_info
     echo 'deb [trusted=yes] file:/srv/repository ./' >/etc/apt/sources.list; apt-get update"#;
 
-fn recipe(heading: &str) -> Vec<CodeBlock> {
+pub(super) fn recipe(heading: &str) -> Vec<CodeBlock> {
     blocks(
         PAGE.split_once(&format!("# {heading}\n"))
             .unwrap()

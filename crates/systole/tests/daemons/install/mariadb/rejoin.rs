@@ -102,6 +102,42 @@ fn statements_that_cannot_roll_back_lead_to_a_copy() {
 }
 
 #[test]
+fn emptied_memory_table_is_named_and_is_no_write_to_set_aside() {
+    with_pair(|alpha, beta| {
+        let finding = "MEMORY tables break replication";
+        alpha.sql(
+            "CREATE TABLE counts (n INT PRIMARY KEY) ENGINE=MEMORY; INSERT INTO counts VALUES (1)",
+        );
+        alpha.until("driver check", finding);
+        beta.until("sql 'SELECT n FROM counts'", "1");
+
+        beta.sh("systemctl restart mariadb; driver rejoin");
+        alpha.synchronize();
+        alpha.sql("UPDATE counts SET n = 2");
+        beta.shows("cannot apply a transaction");
+        alpha.sh("driver alone");
+        beta.expect("driver rejoin", 1, finding);
+
+        alpha.sql("ALTER TABLE counts ENGINE=InnoDB");
+        beta.rejoin(true, false);
+        assert_eq!(beta.sql("SELECT n FROM counts"), "2");
+
+        // Opening an emptied table logs a write, which must not hide a real one.
+        for (statement, sets_aside) in [
+            ("DO 0", false),
+            ("INSERT INTO orders (id) VALUES (1)", true),
+        ] {
+            alpha.sql("CREATE TABLE cache (n INT) ENGINE=MEMORY");
+            beta.until("sql 'SHOW TABLES'", "cache");
+            beta.sql(statement);
+            beta.sh("systemctl restart mariadb; sql 'SELECT * FROM cache'");
+            alpha.sh("driver alone; sql 'DROP TABLE cache'");
+            beta.rejoin(true, sets_aside);
+        }
+    });
+}
+
+#[test]
 fn reset_master_on_either_node_loses_nothing() {
     with_pair(|alpha, beta| {
         alpha.sql("SET gtid_domain_id = 7; INSERT INTO orders (id) VALUES (1)");

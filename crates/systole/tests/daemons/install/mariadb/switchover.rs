@@ -8,7 +8,7 @@ const DRIVER: &str = "/usr/lib/systole/systole-replica";
 
 impl MariaNode<'_> {
     /// Holds up the applier, as a backup does.
-    fn lock_orders(self) {
+    pub(super) fn lock_orders(self) {
         self.sh("app 'LOCK TABLES orders READ; DO SLEEP(999)' &>/dev/null &");
         self.until("sql 'SHOW PROCESSLIST'", "User sleep");
     }

@@ -10,7 +10,6 @@ use crate::site::fixture::{review_status, wait};
 use crate::site::server::Server;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use systole_lab::{Lab, LabClient, StopSignal};
 
@@ -43,17 +42,6 @@ pub struct Deployment {
     shared: tempfile::TempDir,
 }
 
-fn slow_disk(tools: &Path) -> LoopDisk {
-    // After the lazy unmount, the FUSE process lives exactly as long as the loop device.
-    let script = r#""$0" "$1"; trap 'umount --lazy "$1"' EXIT; losetup --find --show "$1""#;
-    LoopDisk::attached_by(
-        Command::new("unshare")
-            .args(["--mount", "sh", "-ec", script])
-            .arg(tools.join("slow-disk")),
-        "/",
-    )
-}
-
 #[track_caller]
 pub fn wait_briefly(what: &str, mut condition: impl FnMut() -> bool) {
     let began = Instant::now();
@@ -68,7 +56,7 @@ pub fn wait_briefly(what: &str, mut condition: impl FnMut() -> bool) {
 }
 
 impl Deployment {
-    /// Boots the machines. `tools` has the package and the program slow-disk.
+    /// Boots the machines. `tools` has the package.
     ///
     /// A machine dies with the thread that booted it, so only `install` may run in another thread.
     pub fn new(site: TwinSite, topology: Topology, tools: &Path) -> Deployment {
@@ -91,7 +79,7 @@ impl Deployment {
             topology,
             client: None,
             servers: (0..count)
-                .map(|number| Server::with_disk(number, slow_disk(tools)))
+                .map(|number| Server::with_disk(number, LoopDisk::slow("/")))
                 .collect(),
             created: Instant::now(),
             lost: BTreeSet::new(),
