@@ -13,6 +13,7 @@ mod error;
 mod files;
 mod mariadb;
 mod mirror;
+mod names;
 mod postgresql;
 mod protocol;
 mod reserved;
@@ -20,6 +21,7 @@ mod store;
 mod switchover;
 mod tls;
 mod unit;
+mod verification;
 mod wait;
 
 use std::process::ExitCode;
@@ -30,6 +32,8 @@ pub mod parsers {
     pub use crate::mariadb::gtid::GtidState;
     pub use crate::mirror::wire;
     pub use crate::postgresql::conf::{assignment, quote};
+    pub use crate::postgresql::page::compare as compare_pages;
+    pub use crate::postgresql::wal::Lsn;
 }
 
 /// Runs the action that the command line names.

@@ -12,22 +12,27 @@ mod control;
 mod error;
 mod finding;
 mod observation;
+mod pace;
+pub mod page;
 mod peer;
 mod primary;
 mod process;
+mod profile;
 mod recovery;
 mod role;
+mod security;
 mod server;
 mod session;
 mod settings;
 mod setup;
 mod switchover;
 mod upkeep;
-mod wal;
+pub mod wal;
 
 use crate::protocol::{self, Driver, DriverReport, DriverSyncState, Verb, VerbEnvironment};
 use crate::switchover::HandOver;
-use checks::monitor;
+use crate::verification;
+use checks::{monitor, verify};
 use cluster::PgCluster;
 use error::{Error, Result};
 use finding::PgFinding;
@@ -47,11 +52,21 @@ pub fn run(name: Option<&str>, action: &str) -> ExitCode {
         cluster.assume_owner()?;
         Ok(cluster)
     });
+    if let (Ok(cluster), Some(Verb::Rejoin | Verb::Prepare | Verb::CatchUp)) = (&cluster, verb) {
+        // The stored passwords may be enough, and `fit` reports the failure.
+        access::passwords::learn(cluster, &VerbEnvironment::from_environment())
+            .unwrap_or_else(protocol::print);
+    }
+
     match (cluster, verb) {
         (Ok(cluster), None) if action == primary::CHECKPOINT_JOB => {
             protocol::finish(primary::checkpoint(&cluster))
         }
         (Ok(cluster), None) if action == archive::JOB => protocol::finish(archive::drain(&cluster)),
+        (Ok(cluster), None) if action == verification::JOB => {
+            protocol::finish(verify::slowly(&cluster))
+        }
+        (Ok(cluster), Some(Verb::Verify)) => protocol::finish(verify::now(&cluster)),
         (Ok(cluster), _) => protocol::dispatch(&cluster, action),
         // Leave a cluster alone if it has not been set up for Systole.
         (Err(error), Some(Verb::Stop)) if error.is_unmanaged() => ExitCode::SUCCESS,

@@ -1,6 +1,7 @@
 //! The problems that the MariaDB driver reports, each with its cause and fix.
 
 use super::checks::backlog::FailoverDelay;
+pub use crate::names::some_names;
 use crate::protocol::{DriverSeverity, Finding, RiskKey};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -253,16 +254,5 @@ impl Finding for MariaFinding {
             | Self::DiskFull(_) => DriverSeverity::Blocker,
             _ => DriverSeverity::Risk,
         }
-    }
-}
-
-/// Joins the first few names for a message. Returns `None` if there are none.
-pub fn some_names(names: &[String]) -> Option<String> {
-    const SHOWN: usize = 8;
-    match names.split_at_checked(SHOWN) {
-        Some((shown, rest @ [_, ..])) => {
-            Some(format!("{} and {} more", shown.join(", "), rest.len()))
-        }
-        _ => (!names.is_empty()).then(|| names.join(", ")),
     }
 }

@@ -1,18 +1,18 @@
 //! The database role `systole`, its password and the rules of `pg_hba.conf`.
 
+pub mod admission;
+pub mod certificate;
+pub mod passwords;
+
 use super::cluster::PgCluster;
 use super::conf::ConfLocation;
-use super::error::{Error, Result};
+use super::error::Result;
 use super::finding::PgFinding;
-use super::process;
 use super::session::SqlSession;
-use crate::files;
 use postgres_protocol::escape::escape_literal;
 use serde::Deserialize;
 use std::net::IpAddr;
 
-const HBA_LINE: &[u8] = b"host replication,postgres systole all scram-sha-256";
-const PASSWORD_PREFIX: &str = "*:*:*:systole:";
 /// The functions that `pg_rewind` calls.
 const FUNCTIONS: [&str; 4] = [
     "pg_ls_dir(text, boolean, boolean)",
@@ -20,43 +20,6 @@ const FUNCTIONS: [&str; 4] = [
     "pg_read_binary_file(text)",
     "pg_read_binary_file(text, bigint, bigint, boolean)",
 ];
-
-/// Replaces the password file, which only its owner can read.
-pub fn write_password(cluster: &PgCluster, secret: &str) -> Result<()> {
-    Ok(files::write(
-        &cluster.password_file(),
-        format!("{PASSWORD_PREFIX}{secret}\n"),
-        0o600,
-    )?)
-}
-
-/// Reads the password of the `systole` role from the password file.
-pub fn password(cluster: &PgCluster) -> Result<String> {
-    let text = files::read_optional_text(cluster.password_file())?.unwrap_or_default();
-    let password = text
-        .lines()
-        .find_map(|line| line.strip_prefix(PASSWORD_PREFIX));
-    password
-        .map(str::to_owned)
-        .ok_or_else(|| Error::NoPassword(cluster.password_file()))
-}
-
-/// Puts the rule that admits the peer at the top of `pg_hba.conf`, where no other rule shadows it.
-pub fn add_rule(cluster: &PgCluster) -> Result<()> {
-    files::edit_lines(&cluster.hba_file(), |lines| {
-        lines.retain(|line| line != HBA_LINE);
-        lines.insert(0, HBA_LINE.to_vec());
-    })?;
-    process::reload(cluster);
-    Ok(())
-}
-
-/// Removes Systole's line from `pg_hba.conf`.
-pub fn remove_rule(cluster: &PgCluster) -> Result<()> {
-    Ok(files::edit_lines(&cluster.hba_file(), |lines| {
-        lines.retain(|line| line != HBA_LINE)
-    })?)
-}
 
 fn privileges() -> [String; 4] {
     [
@@ -75,17 +38,29 @@ pub fn role_exists(session: &SqlSession) -> Result<bool> {
     session.value("to_regrole('systole') IS NOT NULL")
 }
 
-/// Creates or repairs the `systole` database role. The password is hashed here, so that no log or
-/// statistics view can show it.
+/// Hashes the password here, so that no log or statistics view can show it.
+fn verifier(secret: &str) -> String {
+    escape_literal(&postgres_protocol::password::scram_sha_256(
+        secret.as_bytes(),
+    ))
+}
+
+/// Changes the role's password. Open connections stay.
+pub fn set_password(session: &SqlSession, secret: &str) -> Result<()> {
+    session.execute(&format!(
+        "SET LOCAL synchronous_commit = local; SET LOCAL lock_timeout = '1s'; ALTER ROLE systole PASSWORD {}",
+        verifier(secret)
+    ))
+}
+
+/// Creates or repairs the `systole` database role.
 pub fn create_role(session: &SqlSession, secret: &str) -> Result<()> {
     let verb = if role_exists(session)? {
         "ALTER"
     } else {
         "CREATE"
     };
-    let verifier = escape_literal(&postgres_protocol::password::scram_sha_256(
-        secret.as_bytes(),
-    ));
+    let verifier = verifier(secret);
     let grants = privileges()
         .map(|privilege| format!("GRANT {privilege} TO systole;"))
         .concat();
@@ -224,6 +199,10 @@ pub fn admits_peer(rules: &[HbaRule], peer: Option<IpAddr>) -> bool {
     })
 }
 
+fn is_client(user: &str) -> bool {
+    user != "systole" && user != admission::PROBE_ROLE
+}
+
 /// Describes clients that the primary lets in and the replica would not. Rules for the nodes
 /// themselves may differ.
 pub fn missing_rule(primary: &[HbaRule], replica: &[HbaRule], nodes: &[String]) -> Option<String> {
@@ -236,7 +215,7 @@ pub fn missing_rule(primary: &[HbaRule], replica: &[HbaRule], nodes: &[String]) 
         .filter(|rule| !nodes.contains(&rule.address))
     {
         for database in &rule.databases {
-            for user in rule.users.iter().filter(|user| *user != "systole") {
+            for user in rule.users.iter().filter(|user| is_client(user)) {
                 let mut candidates = replica.iter().filter(admits_clients);
                 if !candidates
                     .any(|other| other.applies_to(database, user) && other.covers_network_of(rule))
@@ -263,7 +242,7 @@ pub fn extra_rejection(primary: &[HbaRule], replica: &[HbaRule]) -> Option<usize
     };
     let shadowing = replica.iter().rev().skip_while(rejects).filter(rejects);
     shadowing
-        .filter(|rule| !is_shared(rule))
+        .filter(|rule| rule.users.iter().any(|user| is_client(user)) && !is_shared(rule))
         .map(|rule| rule.line)
         .min()
 }

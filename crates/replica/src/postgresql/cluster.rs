@@ -5,9 +5,11 @@ use super::conf::PgConfiguration;
 use super::error::{Error, Result};
 use crate::account::{Account, as_root};
 use crate::command::{self, ExternalProgram};
+use crate::error::IoContext;
 use crate::files;
 use crate::store::{DataDirectory, DataMarker};
 use crate::unit::DatabaseUnit;
+use crate::verification::VerificationLog;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -197,6 +199,14 @@ impl PgCluster {
         self.runtime_file("conf")
     }
 
+    /// Returns the state of the comparisons with the primary's tables.
+    pub fn verification_log(&self) -> VerificationLog {
+        VerificationLog {
+            data: self.data.clone(),
+            job: self.data.sibling("verify"),
+        }
+    }
+
     /// Sets the modification time of a runtime file to the present.
     pub fn stamp(&self, extension: &str) -> Result<()> {
         Ok(as_root(|| {
@@ -210,6 +220,13 @@ impl PgCluster {
         Ok(as_root(|| files::lock(&self.runtime_file("lock")))?)
     }
 
+    /// Waits for the lock on the files that control logins. It is held only while one is edited.
+    pub fn lock_access(&self) -> Result<File> {
+        let directory = File::open(&self.etc).context("open", &self.etc)?;
+        directory.lock().context("lock", &self.etc)?;
+        Ok(directory)
+    }
+
     /// Reads the settings on disk, including those of `ALTER SYSTEM`.
     pub fn configuration(&self) -> PgConfiguration {
         PgConfiguration::read(&[self.etc.join("postgresql.conf"), self.auto_file()], None)
@@ -218,14 +235,23 @@ impl PgCluster {
     /// Asks the server program which value a start would use. Fails if it rejects the
     /// configuration.
     pub fn value_at_start(&self, name: &str) -> Result<String> {
+        let output = self.query_setting(name).output()?;
+        Ok(output.rsplit('\n').next().unwrap_or_default().to_owned())
+    }
+
+    /// Fails if the server program rejects this value.
+    pub fn try_setting(&self, name: &str, value: &str) -> Result<()> {
+        self.query_setting("port")
+            .arg(format!("--{name}={value}"))
+            .output()?;
+        Ok(())
+    }
+
+    fn query_setting(&self, name: &str) -> ExternalProgram {
         let file = format!(
             "--config-file={}",
             self.etc.join("postgresql.conf").display()
         );
-        let output = self
-            .program("postgres")
-            .args(["-C", name, &file])
-            .output()?;
-        Ok(output.rsplit('\n').next().unwrap_or_default().to_owned())
+        self.program("postgres").args(["-C", name, &file])
     }
 }

@@ -8,6 +8,7 @@ use crate::protocol::Bytes;
 use std::path::PathBuf;
 use std::time::Duration;
 use systole_io::files::FileError;
+use tokio_postgres::error::SqlState;
 
 /// The result of a step of the PostgreSQL driver.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -49,12 +50,11 @@ pub enum Error {
     #[error("PostgreSQL's socket {0} is gone. Restart PostgreSQL to recreate it.")]
     NoSocket(PathBuf),
     #[error("{message}")]
-    Server {
-        code: tokio_postgres::error::SqlState,
-        message: String,
-    },
+    Server { code: SqlState, message: String },
     #[error("{0}")]
     Connection(String),
+    #[error("{0}")]
+    Handshake(String),
     #[error("unexpected answer from PostgreSQL: {0}")]
     Decode(#[from] serde_json::Error),
     #[error(
@@ -68,6 +68,10 @@ pub enum Error {
     Orphans,
     #[error("PostgreSQL processes survive SIGKILL. Check the disk, or reboot this node.")]
     Unkillable,
+    #[error(
+        "PostgreSQL is not restarted on a disk that has just hung. Check that disk, and see: dmesg"
+    )]
+    DiskHung,
     #[error("PostgreSQL does not start: {0}")]
     StartFailed(String),
     #[error("PostgreSQL cannot recover its data: {0}")]
@@ -121,6 +125,10 @@ pub enum Error {
         port: u16,
         cause: Box<Error>,
     },
+    #[error(
+        "{0}. If an address, a key or TLS has changed, run `systole replica setup` on both nodes."
+    )]
+    NotAdmitted(Box<Error>),
     #[error(
         "no address of {0} is known. Add `ucast INTERFACE ADDRESS` for that node to ha.cf, or add its name to \
          /etc/hosts."
@@ -196,6 +204,19 @@ impl Error {
             self,
             Error::Server { .. } | Error::Connection(_) | Error::LoginBlocked | Error::NoSocket(_)
         )
+    }
+
+    /// Returns whether a login failed because of the password, the address or TLS.
+    pub fn is_rejected_login(&self) -> bool {
+        match self {
+            Error::PeerUnreachable { cause, .. } => cause.is_rejected_login(),
+            Error::Server { code, .. } => matches!(
+                *code,
+                SqlState::INVALID_PASSWORD | SqlState::INVALID_AUTHORIZATION_SPECIFICATION
+            ),
+            Error::Handshake(_) | Error::NoPassword(_) => true,
+            _ => false,
+        }
     }
 
     /// Returns whether the same query would fail again.

@@ -2,7 +2,7 @@
 //! its fix.
 
 use super::conf::ConfLocation;
-use crate::protocol::{self, DriverSeverity};
+use crate::protocol::{self, DriverSeverity, RiskKey};
 use std::path::PathBuf;
 
 /// A problem that a check found, worded for the administrator.
@@ -104,6 +104,24 @@ pub enum PgFinding {
     )]
     CannotReconnect(String),
     #[error(
+        "the peer's PostgreSQL rejects this node's login: {0}. Run `systole replica setup` on both nodes."
+    )]
+    PeerRejectsLogin(String),
+    #[error(
+        "the replication password is still that of an earlier key. Upgrade Systole on the peer, or run `systole replica setup` on both nodes."
+    )]
+    OldPassword,
+    #[error(
+        "the replication password changes as soon as the peer has loaded the new key. See: systole keys"
+    )]
+    PasswordPending,
+    #[error(
+        "replication from this node is not encrypted. Set ssl = on, or remove all ssl settings so that Systole provides a certificate."
+    )]
+    Unencrypted,
+    #[error("cannot update the replication's password, certificate or rules in pg_hba.conf: {0}")]
+    AccessOutdated(String),
+    #[error(
         "the primary cannot connect to {0}, which it must do to become the replica after a failover. Open that \
          TCP port on the replica."
     )]
@@ -122,7 +140,7 @@ pub enum PgFinding {
          PostgreSQL setting. Make them equal."
     )]
     Differs {
-        name: &'static str,
+        name: String,
         local: String,
         primary: String,
     },
@@ -135,6 +153,22 @@ pub enum PgFinding {
         "the replica cannot be compared with the primary: {0}. See PostgreSQL's log on both nodes."
     )]
     NotCompared(String),
+    #[error(
+        "tables differ between the nodes. If the primary's rows are right, run `systole replica rebuild postgresql-replica` on the standby: {0}"
+    )]
+    TablesDiffer(String),
+    #[error(
+        "not all tables could be compared with the primary's. Run `systole replica verify` on the standby: {0}"
+    )]
+    TablesUnverified(String),
+    #[error(
+        "the replica has held up commits for seconds, so they do not wait for it until it has caught up. If this recurs, check its disk and the network."
+    )]
+    ReplicaSlow,
+    #[error(
+        "PostgreSQL cannot commit, because its disk does not finish a write. Check that disk, and see: dmesg"
+    )]
+    DiskHangs,
     #[error(
         "{library} collations have version {local} on the replica and {primary} on the primary. Text may sort \
          differently: install the same version on both, or REINDEX database {database} after a failover."
@@ -236,6 +270,13 @@ impl protocol::Finding for PgFinding {
         matches!(self, Self::ReplayLag(_) | Self::ReplayStalled)
     }
 
+    fn key(&self) -> Option<RiskKey<'_>> {
+        match self {
+            Self::Differs { name, .. } => Some(RiskKey::Setting(name)),
+            _ => None,
+        }
+    }
+
     fn severity(&self) -> DriverSeverity {
         match self {
             PgFinding::RecoveryTarget
@@ -252,6 +293,9 @@ impl protocol::Finding for PgFinding {
             | PgFinding::ReadOnlyByDefault
             | PgFinding::NotListening => DriverSeverity::Blocker,
             PgFinding::LocalSlot(_)
+            | PgFinding::TablesUnverified(_)
+            | PgFinding::PasswordPending
+            | PgFinding::Unencrypted
             | PgFinding::PendingRestart(_)
             | PgFinding::LimitLowered(_)
             | PgFinding::DisabledLine(_)

@@ -5,7 +5,7 @@ use super::error::Result;
 use super::finding::PgFinding;
 use super::session::SqlSession;
 use super::settings::SYNCHRONOUS;
-use super::wal::Lsn;
+use super::wal::{Lsn, Wal};
 use crate::protocol::{Bytes, DriverSyncState};
 use serde::Deserialize;
 
@@ -28,7 +28,8 @@ const QUERY: &str = "CASE WHEN pg_is_in_recovery() THEN (SELECT jsonb_build_obje
         pg_current_wal_flush_lsn() AS flushed, current_setting('synchronous_standby_names') AS standby_names,
         nullif(current_setting('systole.mark', true), '') AS synchronous_since,
         (SELECT coalesce(jsonb_agg(s), '[]') FROM (
-            SELECT host(client_addr) AS host, flush_lsn AS flushed, sync_state = 'quorum' AS synchronous FROM pg_stat_replication
+            SELECT host(client_addr) AS host, write_lsn AS written, flush_lsn AS flushed,
+                sync_state = 'quorum' AS synchronous FROM pg_stat_replication
             WHERE lower(application_name) = 'systole' AND flush_lsn IS NOT NULL) s) AS senders) p) END";
 
 /// A server's own view of replication.
@@ -51,6 +52,7 @@ pub struct PrimaryState {
 #[derive(Debug, Clone, Deserialize)]
 struct WalSender {
     host: Option<String>,
+    written: Option<Lsn>,
     flushed: Lsn,
     synchronous: bool,
 }
@@ -138,6 +140,20 @@ impl ReplicationObservation {
 }
 
 impl PrimaryState {
+    /// Whether a replica is connected, and has yet to flush the WAL up to `position`.
+    pub fn awaits(&self, position: Lsn) -> bool {
+        let flushed = self.senders.iter().map(|sender| sender.flushed).max();
+        flushed.is_some_and(|flushed| flushed < position)
+    }
+
+    /// Returns how far the replica has written and flushed the WAL.
+    pub fn delivered(&self) -> Option<(Option<Lsn>, Lsn)> {
+        self.senders
+            .iter()
+            .map(|sender| (sender.written, sender.flushed))
+            .max()
+    }
+
     fn broken_guarantee(&self, standalone: bool) -> Option<PgFinding> {
         let as_requested =
             self.standby_names == SYNCHRONOUS || standalone && self.standby_names.is_empty();
@@ -170,6 +186,12 @@ impl PrimaryState {
 }
 
 impl ReplicaState {
+    /// Whether every complete record up to `target` has been replayed.
+    pub fn has_replayed(&self, target: Lsn, wal: &Wal) -> bool {
+        self.replayed >= target
+            || self.received >= Some(target) && wal.is_partial_record(self.replayed, target)
+    }
+
     /// Returns the bytes of WAL received but not yet replayed.
     pub fn unreplayed(&self) -> u64 {
         self.received
@@ -205,6 +227,7 @@ mod tests {
     fn a_primary_is_in_sync_only_if_the_peer_has_every_commit_that_did_not_wait() {
         let sender = |host: &str, at, synchronous| WalSender {
             host: Some(host.into()),
+            written: None,
             flushed: Lsn(at),
             synchronous,
         };

@@ -1,18 +1,23 @@
 //! Finds the peer's server among the addresses that the daemon offers, and connects to it as the
 //! role `systole`.
 
-use super::access;
+use super::access::{admission, passwords};
 use super::cluster::PgCluster;
 use super::error::{Error, Result};
 use super::process::Postmaster;
 use super::session::{self, HEALTH_CHECK_TIMEOUT, QUERY_TIMEOUT, SqlSession};
 use super::wal::{Lsn, TimelineHistory};
+use crate::error::SystemError;
+use crate::files;
 use crate::protocol::VerbEnvironment;
 use serde::Deserialize;
 use std::io::{Read, Write};
+use std::path::PathBuf;
+use tokio_postgres::config::{ChannelBinding, SslMode};
 use tokio_postgres::error::SqlState;
 
 const TIMELINE: &str = "('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int";
+const REQUIRE_TLS: &str = " sslmode=require channel_binding=require";
 
 /// An open connection to the other node's server.
 pub struct PeerServer {
@@ -43,16 +48,56 @@ pub fn port(cluster: &PgCluster) -> u16 {
     running.or_else(configured).unwrap_or(5432)
 }
 
-fn conninfo(cluster: &PgCluster, host: &str) -> String {
+/// Returns the marker of a peer that has offered TLS with channel binding. No login accepts less
+/// while it exists.
+pub fn tls_marker(cluster: &PgCluster) -> PathBuf {
+    cluster.etc.join("systole.tls-required")
+}
+
+/// Sets the [`tls_marker`] if PostgreSQL's own programs can meet it.
+pub fn require_tls_if_offered(cluster: &PgCluster, host: &str, session: &SqlSession) -> Result<()> {
+    if files::exists(tls_marker(cluster))? || session.setting("ssl")? != "on" {
+        return Ok(());
+    }
+
+    let works = |(target, command): &(&str, &str)| {
+        let conninfo = format!("{}{REQUIRE_TLS} {target}", conninfo(cluster, host));
+        SqlSession::by_psql(cluster, conninfo, session.timeout)
+            .execute(command)
+            .is_ok()
+    };
+    // These two kinds of connection can have different rules in pg_hba.conf.
+    if [
+        ("replication=true", "IDENTIFY_SYSTEM"),
+        ("dbname=postgres", "SHOW ssl"),
+    ]
+    .iter()
+    .all(works)
+    {
+        // A read-only /etc must not prevent a rejoin. TLS is still preferred.
+        files::touch(&tls_marker(cluster)).unwrap_or_else(crate::protocol::print);
+    }
+    Ok(())
+}
+
+/// Returns the connection string for PostgreSQL's own programs, without a database.
+pub fn conninfo(cluster: &PgCluster, host: &str) -> String {
     let port = port(cluster).to_string();
     let passfile = cluster.password_file();
     let target = session::conninfo(&[
         ("host", host),
         ("port", &port),
         ("passfile", &passfile.to_string_lossy()),
+        // A root.crt in the account's home would reject a self-signed certificate.
+        ("sslrootcert", "/nonexistent/root.crt"),
     ]);
+    let tls = if files::may_exist(tls_marker(cluster)) {
+        REQUIRE_TLS
+    } else {
+        ""
+    };
     format!(
-        "{target} user=systole connect_timeout=3 tcp_user_timeout=10000 keepalives_idle=5 keepalives_interval=2"
+        "{target}{tls} user=systole connect_timeout=3 tcp_user_timeout=10000 keepalives_idle=5 keepalives_interval=2"
     )
 }
 
@@ -81,43 +126,83 @@ pub fn connect(cluster: &PgCluster, host: &str) -> Result<SqlSession> {
         .host(host)
         .port(port(cluster))
         .user("systole")
-        .password(access::password(cluster)?);
-    config
         .dbname("postgres")
         .application_name("systole-replica")
         .options(session::options(version));
-    match SqlSession::connect(&config, HEALTH_CHECK_TIMEOUT) {
-        // The peer may require TLS, or have no free connection slot except for a WAL sender.
+    if files::may_exist(tls_marker(cluster)) {
+        config
+            .ssl_mode(SslMode::Require)
+            .channel_binding(ChannelBinding::Require);
+    }
+
+    let direct = passwords::try_each(
+        cluster,
+        |password| SqlSession::connect(config.clone().password(password), HEALTH_CHECK_TIMEOUT),
+        |error| {
+            matches!(
+                error,
+                Error::Server {
+                    code: SqlState::INVALID_PASSWORD,
+                    ..
+                }
+            )
+        },
+    );
+    match direct {
+        // libpq supports more certificates, can retry without TLS, and can use a WAL sender's slot.
         Err(
-            error @ Error::Server {
+            error @ (Error::Handshake(_)
+            | Error::Server {
                 code: SqlState::INVALID_AUTHORIZATION_SPECIFICATION | SqlState::TOO_MANY_CONNECTIONS,
                 ..
-            },
-        ) => {
-            let conninfo = format!(
-                "{} replication=database",
-                with_database(&conninfo(cluster, host), version)
-            );
-            let session = SqlSession::by_psql(cluster, conninfo, HEALTH_CHECK_TIMEOUT);
-            session
-                .execute("SELECT")
-                .map(|()| session)
-                .map_err(|_| error)
-        }
+            }),
+        ) => connect_by_psql(cluster, host, version).map_err(|_| error),
         result => result,
     }
 }
 
-/// Whether the server would ask the role `systole` for a password to replicate, as it does after
+fn connect_by_psql(cluster: &PgCluster, host: &str, version: u32) -> Result<SqlSession> {
+    let conninfo = format!(
+        "{} replication=database",
+        with_database(&conninfo(cluster, host), version)
+    );
+    let open = |conninfo| {
+        let session = SqlSession::by_psql(cluster, conninfo, HEALTH_CHECK_TIMEOUT);
+        session.execute("SELECT").map(|()| session)
+    };
+    let is_refused = |error: &Error| matches!(error, Error::System(SystemError::Failed { .. }));
+    match open(conninfo.clone()) {
+        Err(error) if is_refused(&error) && passwords::read(cluster)?.len() > 1 => {}
+        result => return result,
+    }
+
+    let trial = cluster.password_file().with_added_extension("trial");
+    let passfile = session::conninfo(&[("passfile", &trial.to_string_lossy())]);
+    let log_in = |password: &str| {
+        passwords::write(&trial, &[password])?;
+        let result = open(format!("{conninfo} {passfile}"));
+        files::remove(&trial)?;
+        result
+    };
+    passwords::try_each(cluster, log_in, is_refused)?;
+    open(conninfo)
+}
+
+/// Whether the server would ask one of Systole's roles for a password to replicate, as it does after
 /// setup. An ordinary login cannot show that: a missing role fails like a wrong password.
 pub fn admits_replication(host: &str, port: u16) -> std::io::Result<bool> {
-    const STARTUP: &[u8] = b"\0\x03\0\0user\0systole\0replication\0true\0\0";
+    Ok(asks_for_password(host, port, "systole")?
+        || asks_for_password(host, port, admission::PROBE_ROLE)?)
+}
+
+fn asks_for_password(host: &str, port: u16, role: &str) -> std::io::Result<bool> {
     const AUTHENTICATION_REQUEST: u8 = b'R';
 
     let mut stream = std::net::TcpStream::connect((host, port))?;
     stream.set_read_timeout(Some(QUERY_TIMEOUT))?;
-    let length = (STARTUP.len() as u32 + 4).to_be_bytes();
-    stream.write_all(&[&length, STARTUP].concat())?;
+    let startup = format!("\0\x03\0\0user\0{role}\0replication\0true\0\0");
+    let length = (startup.len() as u32 + 4).to_be_bytes();
+    stream.write_all(&[&length, startup.as_bytes()].concat())?;
 
     let mut kind = [0];
     stream.read_exact(&mut kind)?;
@@ -140,7 +225,7 @@ impl PeerServer {
         // Prefer an error from the server to a network error, since it explains more.
         let best = failures
             .into_iter()
-            .min_by_key(|(_, error)| !matches!(error, Error::Server { .. }));
+            .min_by_key(|(_, error)| !matches!(error, Error::Server { .. } | Error::Handshake(_)));
         let peer = request.peer.clone();
         Err(match best {
             Some((host, cause)) => Error::PeerUnreachable {
@@ -160,9 +245,7 @@ impl PeerServer {
         session.timeout = QUERY_TIMEOUT;
         let pid_file: String =
             session.value("encode(pg_read_binary_file('postmaster.pid'), 'escape')")?;
-        if crate::files::read_text(cluster.data.join("postmaster.pid"))
-            .is_ok_and(|own| own == pid_file)
-        {
+        if files::read_text(cluster.data.join("postmaster.pid")).is_ok_and(|own| own == pid_file) {
             let started = "extract(epoch FROM pg_postmaster_start_time())::text";
             if session.value::<String>(started)?
                 == SqlSession::local(cluster, HEALTH_CHECK_TIMEOUT)?.value::<String>(started)?
@@ -180,6 +263,8 @@ impl PeerServer {
                 peer: version,
             });
         }
+        require_tls_if_offered(cluster, host, &session)?;
+
         let identity = identity.cast_unsigned().to_string();
         Ok(Some(PeerServer {
             name: name.to_owned(),

@@ -1,10 +1,12 @@
 //! The script actions for the primary: `start` (promote), `stop` (demote), `alone` (commit without
 //! the replica) and `both` (wait for the replica again).
 
+use super::checks::disk;
 use super::cluster::PgCluster;
 use super::control::ControlFile;
 use super::error::{Error, Result};
 use super::observation::ReplicationObservation;
+use super::pace;
 use super::process::{self, Postmaster, PostmasterPhase, RecoveryProgress};
 use super::recovery::{replay, watermark};
 use super::role::ServerRole;
@@ -33,6 +35,7 @@ pub fn is_in_production(cluster: &PgCluster) -> Result<bool> {
 
 /// Makes this server the primary. Refuses incomplete data.
 pub fn start(cluster: &PgCluster) -> Result<()> {
+    disk::refuse_restart(cluster)?;
     if !cluster.has_complete_data()? {
         return Err(Error::NothingToPromote);
     }
@@ -75,6 +78,10 @@ pub fn start(cluster: &PgCluster) -> Result<()> {
     watermark::clear(cluster)?;
     server::end_comparison(cluster)?;
     settings::complete(cluster)?;
+    cluster
+        .verification_log()
+        .forget()
+        .unwrap_or_else(crate::protocol::print);
     cluster.start_job(CHECKPOINT_JOB)
 }
 
@@ -170,6 +177,7 @@ pub fn stop(cluster: &PgCluster) -> Result<()> {
     }
     if let Some(unit) = cluster.unit()
         && !cluster.is_being_upgraded()
+        && !disk::has_just_hung(cluster)
     {
         // Restart the server as a standby. systemd refuses this while another job is stopping the
         // unit.
@@ -202,7 +210,12 @@ pub fn demote(cluster: &PgCluster) -> Result<bool> {
     if !may_be_primary(cluster) {
         return Ok(false);
     }
-    process::terminate(cluster, STOP_GRACE)?;
+    // Even an immediate shutdown writes to the disk.
+    if disk::has_just_hung(cluster) {
+        process::kill(cluster, Duration::ZERO)?;
+    } else if process::end(cluster, STOP_GRACE)? == process::Remains::StuckInKernel {
+        disk::record_hang(cluster)?;
+    }
     ServerRole::clear(cluster)?;
     match cluster.has_complete_data() {
         Ok(true) => files::touch(&cluster.standby_signal())?,
@@ -266,6 +279,9 @@ pub fn both(cluster: &PgCluster) -> Result<()> {
     };
     if let Some(role @ ServerRole::Synchronous { .. }) = ServerRole::read(cluster) {
         return role.apply(cluster, &session);
+    }
+    if let Some(ServerRole::Standalone { .. }) = ServerRole::read(cluster) {
+        pace::await_near(&session)?;
     }
     ServerRole::Primary { keep_mb }.apply(cluster, &session)?;
     prove_that_commits_wait(cluster, &session)?;

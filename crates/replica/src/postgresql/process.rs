@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
+const STUCK_AFTER: Duration = Duration::from_secs(2);
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The server's state according to `postmaster.pid`.
@@ -38,7 +39,7 @@ impl Postmaster {
     pub fn find(cluster: &PgCluster) -> Option<Postmaster> {
         let text = files::read_text(cluster.data.join("postmaster.pid")).ok()?;
         let line = |index| text.lines().nth(index).unwrap_or_default().trim();
-        let pid = parse_pid(line(0)).filter(|pid| belongs_to(cluster, *pid))?;
+        let pid = parse_pid(line(0)).filter(|pid| belongs_to(cluster, *pid) && !is_stuck(*pid))?;
         let phase = match line(7) {
             "ready" => PostmasterPhase::Ready,
             "standby" => PostmasterPhase::ClosedStandby,
@@ -122,6 +123,21 @@ fn belongs_to(cluster: &PgCluster, pid: Pid) -> bool {
     }
 }
 
+/// Whether the process has been killed, but waits in the kernel. It will never run its code again.
+fn is_stuck(pid: Pid) -> bool {
+    let Ok(status) = files::read_text(proc_file(pid, "status")) else {
+        return false;
+    };
+    let field = |name| {
+        status
+            .lines()
+            .find_map(|line| Some(line.strip_prefix(name)?.trim()))
+    };
+    let pending = field("ShdPnd:").and_then(|mask| u128::from_str_radix(mask, 16).ok());
+    field("State:").is_some_and(|state| state.starts_with('D'))
+        && pending.is_some_and(|mask| mask >> (Signal::KILL.as_raw() - 1) & 1 == 1)
+}
+
 /// Lists the cluster's processes by scanning `/proc`.
 fn all(cluster: &PgCluster) -> Result<Vec<Pid>> {
     let pids = files::list("/proc")?
@@ -194,9 +210,27 @@ impl RecoveryProgress {
     }
 }
 
+/// What is left of a server after [`kill`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Remains {
+    Nothing,
+    /// Killed processes wait for a disk. They can confirm no commit, but prevent a start.
+    StuckInKernel,
+}
+
+/// Ends every process, and waits until all are gone.
+pub fn terminate(cluster: &PgCluster, grace: Duration) -> Result<()> {
+    if end(cluster, grace)? == Remains::StuckInKernel
+        && !wait::within(KILL_TIMEOUT, || are_gone(cluster))
+    {
+        return Err(Error::Unkillable);
+    }
+    Ok(())
+}
+
 /// Ends every process: by a fast shutdown within `grace`, else by an immediate one, else by
 /// SIGKILL.
-pub fn terminate(cluster: &PgCluster, grace: Duration) -> Result<()> {
+pub fn end(cluster: &PgCluster, grace: Duration) -> Result<Remains> {
     if let Some(postmaster) = Postmaster::find(cluster) {
         for (signal, limit) in [(Signal::INT, grace), (Signal::QUIT, QUIT_TIMEOUT)] {
             postmaster.signal(signal);
@@ -205,12 +239,19 @@ pub fn terminate(cluster: &PgCluster, grace: Duration) -> Result<()> {
             }
         }
     }
+    kill(cluster, STUCK_AFTER)
+}
 
+/// Sends SIGKILL to every process. Waits for `patience` at most for those that are stuck.
+pub fn kill(cluster: &PgCluster, patience: Duration) -> Result<Remains> {
     let deadline = wait::Deadline::new("PostgreSQL to exit", KILL_TIMEOUT);
     loop {
         let rest = all(cluster)?;
         if rest.is_empty() {
-            return Ok(());
+            return Ok(Remains::Nothing);
+        }
+        if deadline.elapsed() >= patience && rest.iter().all(|pid| is_stuck(*pid)) {
+            return Ok(Remains::StuckInKernel);
         }
         for pid in rest {
             // The next round shows whether it worked.

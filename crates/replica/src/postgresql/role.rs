@@ -48,6 +48,15 @@ pub enum ServerRole {
 }
 
 impl ServerRole {
+    /// Returns the role that streams from the server at `conninfo`.
+    pub fn replica_of(conninfo: &str) -> ServerRole {
+        ServerRole::Replica {
+            conninfo: format!(
+                "{conninfo} application_name=systole options='-c wal_sender_timeout=3s'"
+            ),
+        }
+    }
+
     /// Parses the role file. Returns `None` if it is missing or invalid.
     pub fn read(cluster: &PgCluster) -> Option<ServerRole> {
         let settings = PgConfiguration::read(&[cluster.role_file()], None);

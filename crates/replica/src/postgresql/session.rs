@@ -1,6 +1,8 @@
 //! SQL sessions with a deadline on every exchange. Results travel as JSON and are decoded into
 //! typed values.
 
+mod tls;
+
 use super::cluster::PgCluster;
 use super::error::{Error, Result};
 use super::process::{self, Postmaster};
@@ -8,11 +10,14 @@ use crate::command::ExternalProgram;
 use crate::error::SystemError;
 use serde::de::DeserializeOwned;
 use std::error::Error as _;
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
+use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
+use tokio_postgres::{Client, Config, SimpleQueryMessage};
 
 /// The timeout of health checks. The daemon asks twice before it treats a server as hung.
 pub const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
@@ -21,22 +26,31 @@ pub const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Keeps frequent checks and the role's password out of the log. Only a superuser may set these.
 const QUIET: &str = "-c log_statement=none -c log_min_duration_statement=-1 -c log_duration=off -c pgaudit.log=none";
 
+/// The options of every session, each with the first version that knows it.
+const OPTIONS: [(u32, &str); 10] = [
+    (13, "search_path=pg_catalog"),
+    (13, "statement_timeout=0"),
+    (13, "lock_timeout=0"),
+    (13, "idle_in_transaction_session_timeout=0"),
+    (13, "default_transaction_read_only=off"),
+    (13, "default_transaction_isolation=read\\ committed"),
+    (13, "client_min_messages=error"),
+    (13, "jit=off"),
+    (14, "idle_session_timeout=0"),
+    (17, "transaction_timeout=0"),
+];
+
+/// Names the settings in [`options`].
+pub fn overridden() -> impl Iterator<Item = &'static str> {
+    OPTIONS
+        .iter()
+        .filter_map(|(_, option)| option.split('=').next())
+}
+
 /// Returns the session options that shield the driver's queries from the user's defaults, such as
 /// `search_path` and timeouts.
 pub fn options(version: u32) -> String {
-    let settings = [
-        (13, "search_path=pg_catalog"),
-        (13, "statement_timeout=0"),
-        (13, "lock_timeout=0"),
-        (13, "idle_in_transaction_session_timeout=0"),
-        (13, "default_transaction_read_only=off"),
-        (13, "default_transaction_isolation=read\\ committed"),
-        (13, "client_min_messages=error"),
-        (13, "jit=off"),
-        (14, "idle_session_timeout=0"),
-        (17, "transaction_timeout=0"),
-    ];
-    let known = settings.iter().filter(|(since, _)| version >= *since);
+    let known = OPTIONS.iter().filter(|(since, _)| version >= *since);
     known
         .map(|(_, setting)| format!("-c {setting}"))
         .collect::<Vec<_>>()
@@ -54,10 +68,27 @@ pub fn conninfo(parameters: &[(&str, &str)]) -> String {
     parameters.iter().map(pair).collect::<Vec<_>>().join(" ")
 }
 
+/// The task that serves a [`Client`]. It must be dropped after that client.
+struct ConnectionTask {
+    runtime: Runtime,
+    task: JoinHandle<std::result::Result<(), tokio_postgres::Error>>,
+}
+
+impl Drop for ConnectionTask {
+    /// Lets the task end the session, because the server logs each TLS connection that just closes.
+    fn drop(&mut self) {
+        const LIMIT: Duration = Duration::from_millis(50);
+
+        let _ = self
+            .runtime
+            .block_on(async { tokio::time::timeout(LIMIT, &mut self.task).await });
+    }
+}
+
 enum SqlTransport {
-    Library(Box<(Runtime, Client)>),
-    /// Runs queries through `psql`. Used when the server requires TLS, or has only a replication
-    /// connection slot free.
+    Library(Box<(Client, ConnectionTask)>),
+    /// Runs queries through `psql`. Used when only OpenSSL supports the server's certificate, or
+    /// only a replication connection slot is free.
     Psql {
         program: PathBuf,
         conninfo: String,
@@ -87,6 +118,7 @@ impl SqlSession {
             ("host", &postmaster.socket_directory),
             ("port", &postmaster.port.to_string()),
             ("user", "postgres"),
+            ("sslmode", "disable"),
             ("dbname", database),
             ("application_name", "systole-replica"),
             ("options", &format!("{} {QUIET}", options(cluster.version))),
@@ -113,16 +145,26 @@ impl SqlSession {
         }
     }
 
-    /// Opens a direct connection, without TLS.
+    /// Opens a direct connection.
     pub fn connect(config: &Config, timeout: Duration) -> Result<SqlSession> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
         let runtime = runtime.map_err(|error| Error::Connection(error.to_string()))?;
-        let (client, connection) = complete(&runtime, timeout, config.connect(NoTls))?;
-        runtime.spawn(connection);
+        let tls = tls::connector().map_err(|error| Error::Handshake(error.to_string()))?;
+
+        let attempt = async { Ok(config.connect(tls).await) };
+        let (client, connection) = complete(&runtime, timeout, attempt)?.map_err(|error| {
+            let is_handshake =
+                config.get_ssl_mode() != SslMode::Disable && !is_network_error(&error);
+            match error.into() {
+                Error::Connection(cause) if is_handshake => Error::Handshake(cause),
+                error => error,
+            }
+        })?;
+        let task = runtime.spawn(connection);
         Ok(SqlSession {
-            transport: SqlTransport::Library(Box::new((runtime, client))),
+            transport: SqlTransport::Library(Box::new((client, ConnectionTask { runtime, task }))),
             timeout,
         })
     }
@@ -175,7 +217,7 @@ impl SqlSession {
     fn last_value(&self, sql: &str) -> Result<String> {
         match &self.transport {
             SqlTransport::Library(library) => {
-                let (runtime, client) = &**library;
+                let (client, ConnectionTask { runtime, .. }) = &**library;
                 let messages = complete(runtime, self.timeout, client.simple_query(sql))?;
                 let value = messages.iter().rev().find_map(|message| match message {
                     SimpleQueryMessage::Row(row) => row.try_get(0).ok()?,
@@ -194,6 +236,19 @@ impl SqlSession {
             }
         }
     }
+}
+
+fn is_network_error(error: &tokio_postgres::Error) -> bool {
+    let cause = error
+        .source()
+        .and_then(|cause| cause.downcast_ref::<io::Error>());
+    error.is_closed()
+        || cause.is_some_and(|cause| {
+            !matches!(
+                cause.kind(),
+                ErrorKind::InvalidData | ErrorKind::InvalidInput
+            )
+        })
 }
 
 fn complete<T>(

@@ -1,12 +1,14 @@
 //! `setup` puts a cluster under Systole, and `remove` makes it a plain cluster again.
 
-use super::checks::preflight;
+use super::access::{admission, certificate, passwords};
+use super::checks::{parameters, preflight};
 use super::cluster::PgCluster;
 use super::conf::quote;
 use super::error::{Error, Result};
 use super::finding::PgFinding;
 use super::observation::ReplicationObservation;
 use super::peer::{self, PeerServer};
+use super::profile::NodeProfile;
 use super::recovery::backup::Backup;
 use super::recovery::{rejoin, watermark};
 use super::role::ServerRole;
@@ -18,6 +20,7 @@ use crate::error::SystemError;
 use crate::files::{self, FileSnapshot};
 use crate::protocol::{self, VerbEnvironment, print};
 use crate::store::DataMarker;
+use std::path::PathBuf;
 use systole_replication::rejoin::OldData;
 
 /// Prepares the cluster for replication under Systole.
@@ -68,11 +71,29 @@ fn undone(cause: Error, undo: Result<()>) -> Error {
     }
 }
 
+/// Lists the files that the driver adds for logins, in an order in which they can be deleted.
+fn access_files(cluster: &PgCluster) -> [PathBuf; 5] {
+    [
+        admission::peer_file(cluster),
+        peer::tls_marker(cluster),
+        certificate::settings_file(cluster),
+        cluster.etc.join(certificate::PEM),
+        cluster.password_file(),
+    ]
+}
+
+/// Forgets what the peer has accepted and offered so far.
+fn reset_login(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
+    let _lock = cluster.lock_access()?;
+    files::remove(&peer::tls_marker(cluster))?;
+    passwords::write(&cluster.password_file(), &[&request.secret])
+}
+
 /// Repairs an existing setup without a restart: the settings file, the password file, the
 /// `pg_hba.conf` rule and the `systole` database role.
 fn refresh(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     settings::complete(cluster)?;
-    access::write_password(cluster, &request.secret)?;
+    reset_login(cluster, request)?;
     // Leave `pg_hba.conf` alone if it already admits the peer, because the user may have narrowed
     // Systole's rule.
     let is_admitted = SqlSession::local(cluster, QUERY_TIMEOUT).and_then(|session| {
@@ -82,7 +103,7 @@ fn refresh(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
         Ok(peer.is_some() && access::admits_peer(&access::rules(&session)?, peer))
     });
     if !is_admitted.unwrap_or(false) {
-        access::add_rule(cluster)?;
+        admission::open(cluster)?;
     }
     process::reload(cluster);
     if primary::is_in_production(cluster)? {
@@ -101,14 +122,10 @@ fn refresh(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
 
 fn first_setup(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     let origin = cluster.data.marker_path(DataMarker::Origin);
-    let snapshot = FileSnapshot::take([
-        cluster.settings_file(),
-        origin,
-        cluster.password_file(),
-        cluster.hba_file(),
-    ])?;
+    let changed = [cluster.settings_file(), origin, cluster.hba_file()];
+    let snapshot = FileSnapshot::take(changed.into_iter().chain(access_files(cluster)))?;
     let is_origin = cluster.data.has(DataMarker::Origin)?;
-    access::write_password(cluster, &request.secret)?;
+    reset_login(cluster, request)?;
     let peer = match PeerServer::find(cluster, request) {
         // This node has the original data and the peer is its replica, so do not copy from the
         // peer.
@@ -122,7 +139,7 @@ fn first_setup(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
             cause,
         }) if request.is_home
             && !is_origin
-            && matches!(*cause, Error::Server { .. })
+            && matches!(*cause, Error::Server { .. } | Error::Handshake(_))
             && peer::admits_replication(&host, port).unwrap_or(true) =>
         {
             snapshot.restore()?;
@@ -155,7 +172,8 @@ fn write_settings(cluster: &PgCluster) -> Result<()> {
         ));
         files::write(&cluster.settings_file(), settings::template(cluster), 0o644)?;
     }
-    access::add_rule(cluster)
+    certificate::provide(cluster)?;
+    admission::open(cluster)
 }
 
 fn set_up_replica(cluster: &PgCluster, peer: &PeerServer, snapshot: &FileSnapshot) -> Result<()> {
@@ -171,10 +189,18 @@ fn set_up_replica(cluster: &PgCluster, peer: &PeerServer, snapshot: &FileSnapsho
     }
     write_settings(cluster)?;
     if peer.is_primary {
-        rejoin::follow(cluster, peer)
+        rejoin::follow(cluster, peer)?;
     } else {
-        server::ensure_running(cluster, StartMode::HotStandby)
+        server::ensure_running(cluster, StartMode::HotStandby)?;
     }
+
+    // The replica works without this, and the checks report each remaining difference.
+    if let Err(error) = parameters::carry_over(cluster, &peer.session) {
+        print(format_args!(
+            "warning: cannot copy the primary's settings: {error}"
+        ));
+    }
+    Ok(())
 }
 
 /// Sets up the node that has the user's original data. Its server stays a writable primary until
@@ -207,7 +233,7 @@ fn set_up_origin(
 fn convert(cluster: &PgCluster, request: &VerbEnvironment, session: SqlSession) -> Result<()> {
     print("Creating the database role systole for replication and pg_rewind.");
     access::create_role(&session, &request.secret)?;
-    access::write_password(cluster, &request.secret)?;
+    reset_login(cluster, request)?;
     files::write(
         &cluster.data.marker_path(DataMarker::Origin),
         format!("{STANDBY_NAMES} = ''\n"),
@@ -241,7 +267,7 @@ fn convert(cluster: &PgCluster, request: &VerbEnvironment, session: SqlSession) 
         );
         restart(cluster, session)?;
     }
-    Ok(())
+    NodeProfile::publish(cluster, |_| {})
 }
 
 fn restart(cluster: &PgCluster, mut session: SqlSession) -> Result<()> {
@@ -276,8 +302,12 @@ pub fn remove(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
         server::shut_down(cluster, QUERY_TIMEOUT)?;
     }
     keep_listening(cluster)?;
-    access::remove_rule(cluster)?;
-    files::remove(&cluster.password_file())?;
+    admission::remove(cluster)?;
+    for file in access_files(cluster) {
+        files::remove(&file)?;
+    }
+    NodeProfile::withdraw(cluster)?;
+    cluster.verification_log().forget()?;
     files::remove(&cluster.settings_file())?;
     cluster.data.clear(&DataMarker::ALL)?;
     ServerRole::release(cluster)?;

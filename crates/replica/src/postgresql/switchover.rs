@@ -42,9 +42,7 @@ pub fn catch_up(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     let mut progress = StepProgress::new("PostgreSQL's replica is catching up");
     loop {
         let replica = replaying_state(&local)?;
-        if replica.received >= Some(target) && wal.is_partial_record(replica.replayed, target)
-            || replica.replayed >= target
-        {
+        if replica.has_replayed(target, &wal) {
             return Ok(());
         }
 

@@ -1,29 +1,18 @@
-//! Compares the replica's tables with the primary's: on request, and daily in the background.
+//! Compares the replica's tables with the primary's: on request, daily, and after DDL.
 
 use super::checksum::{Comparison, Likeness};
-use crate::error::{IoContext, SystemError};
 use crate::mariadb::error::{Error, Result};
 use crate::mariadb::finding::{MariaFinding, some_names};
 use crate::mariadb::instance::{MariaInstance, runtime_file};
 use crate::mariadb::observation::Upstream;
-use crate::mariadb::session::{MariaSession, QUERY_TIMEOUT};
+use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession, QUERY_TIMEOUT};
 use crate::mariadb::table::Table;
 use crate::protocol::print;
 use crate::store::DataMarker;
+pub use crate::verification::JOB;
+use crate::verification::{Verification, VerificationLog};
 use crate::{command, files};
-use serde::{Deserialize, Serialize};
-use std::path::PathBuf;
 use std::time::Duration;
-
-/// The name of the driver action that compares in the background.
-pub const JOB: &str = "verify-slowly";
-const INTERVAL: Duration = Duration::from_secs(20 * 3600);
-/// A new replica is left alone for this long.
-const SETTLING: Duration = Duration::from_secs(900);
-const RETRY: Duration = Duration::from_secs(3600);
-/// The runtime files that record the start of the last job, and its error.
-const STARTED: &str = "verify.started";
-const FAILURE: &str = "verify.error";
 
 /// How much load a comparison may cause.
 struct Pace {
@@ -42,72 +31,58 @@ const BACKGROUND: Pace = Pace {
     rest: 9,
 };
 
-/// The stored result of a comparison.
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct Verification {
-    equal: usize,
-    different: Vec<String>,
-    unverified: Vec<String>,
+fn log(instance: &MariaInstance) -> VerificationLog {
+    VerificationLog {
+        data: instance.store(),
+        job: runtime_file("verify"),
+    }
 }
 
-impl Verification {
-    fn path(instance: &MariaInstance) -> PathBuf {
-        instance.store().sibling("verified")
-    }
-
-    fn read(instance: &MariaInstance) -> Result<Option<Verification>> {
-        Ok(files::read_value(&Self::path(instance), |text| {
-            serde_json::from_str(text).ok()
-        })?)
-    }
-
-    fn findings(&self) -> Vec<MariaFinding> {
-        let different = some_names(&self.different).map(MariaFinding::TablesDiffer);
-        let unverified = some_names(&self.unverified).map(MariaFinding::NotCompared);
-        different.into_iter().chain(unverified).collect()
-    }
+fn findings(result: &Verification) -> Vec<MariaFinding> {
+    let different = some_names(&result.different).map(MariaFinding::TablesDiffer);
+    let unverified = some_names(&result.unverified).map(MariaFinding::NotCompared);
+    different.into_iter().chain(unverified).collect()
 }
 
 /// Deletes the last result, because the data or their role change.
 pub fn forget(instance: &MariaInstance) -> Result<()> {
-    for path in [
-        Verification::path(instance),
-        runtime_file(STARTED),
-        runtime_file(FAILURE),
-    ] {
-        files::remove(&path)?;
-    }
-    Ok(())
+    Ok(log(instance).forget()?)
+}
+
+/// Counts the DDL that the replica has executed since its start. It can give each node other rows.
+fn schema_changes(replica: &mut MariaSession) -> Result<u64> {
+    let status = replica.rows("SHOW SLAVE STATUS")?;
+    status
+        .first()
+        .ok_or(Error::ReplicaDisconnected)?
+        .get("Slave_DDL_Groups")
 }
 
 /// Returns the findings of the last comparison, and starts the next one if it is due.
 pub fn supervise(instance: &MariaInstance) -> Vec<MariaFinding> {
-    let failed = |error: Error| MariaFinding::NotCompared(error.to_string());
-    let mut findings = match Verification::read(instance) {
-        Ok(last) => last.unwrap_or_default().findings(),
-        Err(error) => vec![failed(error)],
+    let log = log(instance);
+    let mut all = match log.last() {
+        Ok(last) => findings(&last),
+        Err(error) => vec![MariaFinding::NotCompared(error.to_string())],
     };
-    findings.extend(schedule(instance).unwrap_or_else(|error| Some(failed(error))));
-    findings
-}
 
-/// Starts a job if one is due, and reports a failure of the previous one.
-fn schedule(instance: &MariaInstance) -> Result<Option<MariaFinding>> {
-    let waits = files::is_newer_than(&Verification::path(instance), INTERVAL)
-        || files::is_newer_than(&instance.store().marker_path(DataMarker::Replica), SETTLING)
-        || files::is_newer_than(&runtime_file(STARTED), RETRY);
-    if !waits {
-        files::write(&runtime_file(STARTED), "", 0o600)?;
-        command::in_background(&["mariadb", JOB])?;
-    }
-    Ok(files::read_optional_text(runtime_file(FAILURE))?.map(MariaFinding::NotCompared))
+    let is_outdated = || -> Result<bool> {
+        let mut replica = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
+        Ok(schema_changes(&mut replica)? != log.last()?.schema_changes)
+    };
+    let failure = log.schedule(is_outdated, || {
+        Ok(command::in_background(&["mariadb", JOB])?)
+    });
+    let failure = failure.unwrap_or_else(|error| Some(error.to_string()));
+    all.extend(failure.map(MariaFinding::NotCompared));
+    all
 }
 
 /// Runs the background job.
 pub fn slowly(instance: &MariaInstance) -> Result<()> {
     let _lock = files::lock(&runtime_file("verify.lock"))?;
     if let Err(error) = compare(instance, &BACKGROUND) {
-        files::write(&runtime_file(FAILURE), error.to_string(), 0o600)?;
+        log(instance).save_error(error)?;
     }
     Ok(())
 }
@@ -115,7 +90,7 @@ pub fn slowly(instance: &MariaInstance) -> Result<()> {
 /// Runs the `verify` action, which succeeds only if every table is known to be equal.
 pub fn now(instance: &MariaInstance) -> Result<()> {
     let result = compare(instance, &REQUESTED)?;
-    if let Some(finding) = result.findings().into_iter().next() {
+    if let Some(finding) = findings(&result).into_iter().next() {
         return Err(finding.into());
     }
     print(format_args!(
@@ -154,6 +129,10 @@ fn connect(instance: &MariaInstance, pace: &Pace) -> Result<Comparison> {
 fn compare(instance: &MariaInstance, pace: &Pace) -> Result<Verification> {
     require_replica(instance)?;
     let mut comparison = connect(instance, pace)?;
+    let mut result = Verification {
+        schema_changes: schema_changes(&mut comparison.replica)?,
+        ..Verification::default()
+    };
     let tables = Table::all(&mut comparison.primary)?;
     for session in [&mut comparison.primary, &mut comparison.replica] {
         session.execute(&format!(
@@ -162,7 +141,6 @@ fn compare(instance: &MariaInstance, pace: &Pace) -> Result<Verification> {
         ))?;
     }
 
-    let mut result = Verification::default();
     for table in tables {
         let (list, text) = match comparison.table(&table) {
             Ok(Likeness::Equal) => {
@@ -181,28 +159,5 @@ fn compare(instance: &MariaInstance, pace: &Pace) -> Result<Verification> {
     // A promotion or a rebuild would have made the result meaningless.
     comparison.replica.execute("DO 0")?;
     require_replica(instance)?;
-    save(instance, result)
-}
-
-fn save(instance: &MariaInstance, mut result: Verification) -> Result<Verification> {
-    let earlier = match Verification::read(instance) {
-        Err(Error::System(SystemError::Damaged(_))) => None,
-        earlier => earlier?,
-    };
-    // A known difference lasts until the table is seen to be equal.
-    let known = earlier.unwrap_or_default().different;
-    result.different.extend(
-        result
-            .unverified
-            .extract_if(.., |table| known.contains(table)),
-    );
-
-    let path = Verification::path(instance);
-    files::write(
-        &path,
-        serde_json::to_vec(&result).context("write", &path)?,
-        0o600,
-    )?;
-    files::remove(&runtime_file(FAILURE))?;
-    Ok(result)
+    Ok(log(instance).save(result)?)
 }

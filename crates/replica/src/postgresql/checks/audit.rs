@@ -1,7 +1,7 @@
 //! Checks a running server for anything that could lose a commit or break the next failover
 //! although replication looks healthy.
 
-use super::software;
+use super::{disk, parameters, software};
 use crate::account::as_root;
 use crate::error::SystemError;
 use crate::files;
@@ -21,7 +21,6 @@ use serde::Deserialize;
 use std::iter::once_with;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
-use tokio_postgres::error::SqlState;
 
 /// The free space required: a promotion writes a new WAL segment, and commits need more.
 const MIN_FREE_SEGMENTS: u64 = 4;
@@ -74,6 +73,8 @@ pub fn audit(
     {
         findings.push(PgFinding::ReadOnlyByDefault);
     }
+    findings
+        .extend(access::certificate::is_declined(&configuration).then_some(PgFinding::Unencrypted));
     let rules = access::rules(session)?;
     findings.extend(access::invalid_rules(cluster, &rules));
     if !access::admits_peer(
@@ -98,6 +99,7 @@ pub fn audit(
                 .map(|slot| PgFinding::LocalSlot(slot.name)),
         );
         findings.extend((!access::role_is_usable(session)?).then_some(PgFinding::RoleBroken));
+        findings.extend(disk::hangs(session)?.then_some(PgFinding::DiskHangs));
         findings.extend(archive::is_failing(session)?.then_some(PgFinding::ArchiveFails));
         if let Some(host) = observation.peer_host().and_then(|host| host.parse().ok()) {
             findings.extend(try_replica_port(cluster, host)?);
@@ -143,7 +145,7 @@ fn is_replay_stalled(cluster: &PgCluster, control: &ControlFile, replica: &Repli
         return !files::is_newer_than(&file, REPLAY_STALL);
     }
     // A full runtime directory is a finding of its own.
-    files::write(&file, position, 0o600).unwrap_or_else(crate::protocol::print);
+    as_root(|| files::write(&file, position, 0o644)).unwrap_or_else(crate::protocol::print);
     false
 }
 
@@ -345,14 +347,11 @@ fn compare_with_primary(
             Ok(findings)
         }
         Ok(findings) => Ok(findings),
-        Err(
-            error @ (Error::Server {
-                code: SqlState::INVALID_PASSWORD,
-                ..
-            }
-            | Error::NoPassword(_)
-            | Error::System(SystemError::Io(_))),
-        ) => Ok(vec![PgFinding::CannotReconnect(error.to_string())]),
+        Err(error)
+            if error.is_rejected_login() || matches!(error, Error::System(SystemError::Io(_))) =>
+        {
+            Ok(vec![PgFinding::CannotReconnect(error.to_string())])
+        }
         // Ignore other errors: if the primary is failing, the driver on that node reports it.
         Err(_) => Ok(Vec::new()),
     }
@@ -365,7 +364,7 @@ fn differences(
     primary: &SqlSession,
 ) -> Result<Vec<PgFinding>> {
     let mut findings = Vec::new();
-    let configuration = || configuration_differences(request, local, primary);
+    let configuration = || configuration_differences(cluster, request, local, primary);
     let software = || software::differences(cluster, local, primary);
     for comparison in once_with(configuration).chain(once_with(software)) {
         match comparison {
@@ -383,26 +382,12 @@ fn differences(
 }
 
 fn configuration_differences(
+    cluster: &PgCluster,
     request: &VerbEnvironment,
     local: &SqlSession,
     primary: &SqlSession,
 ) -> Result<Vec<PgFinding>> {
-    let mut findings = Vec::new();
-    for (name, weakest) in [
-        ("wal_level", "replica"),
-        ("archive_mode", "off"),
-        ("ssl", "off"),
-    ] {
-        let local = local.setting(name)?;
-        let primary = primary.setting(name)?;
-        if local == weakest && primary != weakest {
-            findings.push(PgFinding::Differs {
-                name,
-                local,
-                primary,
-            });
-        }
-    }
+    let mut findings = parameters::differences(cluster, local, primary)?;
     // If an earlier release created the `systole` database role, it cannot read `pg_hba_file_rules`
     // until setup runs again.
     if primary.value("has_table_privilege('pg_hba_file_rules', 'SELECT')")? {

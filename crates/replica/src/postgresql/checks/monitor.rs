@@ -1,7 +1,7 @@
 //! The script actions that report on the server: `status` (is it the primary?), `fit` (replication
 //! state) and `check` (configuration).
 
-use super::{audit, preflight};
+use super::{audit, disk, preflight, verify};
 use crate::postgresql::cluster::PgCluster;
 use crate::postgresql::control::ControlFile;
 use crate::postgresql::error::{Error, Result};
@@ -12,7 +12,7 @@ use crate::postgresql::recovery::{archive, replay, watermark};
 use crate::postgresql::role::ServerRole;
 use crate::postgresql::session::{HEALTH_CHECK_TIMEOUT, SqlSession};
 use crate::postgresql::settings::{self, STANDBY_NAMES};
-use crate::postgresql::{primary, server, upkeep};
+use crate::postgresql::{pace, primary, security, server, upkeep};
 use crate::protocol::{DriverReport, DriverSyncState, VerbEnvironment};
 use crate::store::DataMarker;
 use crate::wait;
@@ -34,9 +34,9 @@ pub fn is_primary(cluster: &PgCluster) -> Result<bool> {
     }
     watermark::verify_identity(cluster)?;
     let answer = SqlSession::local(cluster, HEALTH_CHECK_TIMEOUT)
-        .and_then(|session| session.value("NOT pg_is_in_recovery()"));
+        .and_then(|session| examine(cluster, session));
     let error = match answer {
-        Ok(_) | Err(Error::Silent(_)) => return answer,
+        Ok(_) | Err(Error::Silent(_) | Error::Blocked(_)) => return answer,
         Err(error) => error,
     };
     match process::phase(cluster) {
@@ -52,6 +52,47 @@ pub fn is_primary(cluster: &PgCluster) -> Result<bool> {
         None => Err(Error::Orphans),
         Some(_) => Err(Error::NotReady),
     }
+}
+
+/// Returns whether the server is a primary. A hung disk is a failure only if the replica can take
+/// over, because the server may still answer reads.
+fn examine(cluster: &PgCluster, session: SqlSession) -> Result<bool> {
+    if session.value("pg_is_in_recovery()")? {
+        return Ok(false);
+    }
+
+    // A lock on a catalog must not look like a hung server.
+    session.execute("SET lock_timeout = '1s'")?;
+    if disk::hangs(&session)?
+        && assess(
+            cluster,
+            &ReplicationObservation::take(&session)?,
+            is_standalone(cluster),
+        )
+        .state
+            == DriverSyncState::InSync
+    {
+        disk::record_hang(cluster)?;
+        return Err(Error::Blocked(Box::new(PgFinding::DiskHangs)));
+    }
+
+    disk::forget_hang(cluster)?;
+    disk::probe(session)?;
+    Ok(true)
+}
+
+/// Like [`ReplicationObservation::assess`], but a replica that holds up commits counts as lost.
+fn assess(
+    cluster: &PgCluster,
+    observation: &ReplicationObservation,
+    standalone: bool,
+) -> Assessment {
+    let mut assessment = observation.assess(standalone);
+    if matches!(observation, ReplicationObservation::Primary(_)) && pace::is_suspended(cluster) {
+        assessment.state = DriverSyncState::Disconnected;
+        assessment.finding.get_or_insert(PgFinding::ReplicaSlow);
+    }
+    assessment
 }
 
 /// Detects crash recovery after a backend has died, during which the PID file still says ready.
@@ -84,6 +125,12 @@ pub fn fit(
     report.is_follower = cluster.data.has(DataMarker::Replica)?;
     let control = ControlFile::read(cluster)?;
     report.identity = Some(control.identity.clone());
+    let outdated = |error: Error| Some(PgFinding::AccessOutdated(error.to_string()));
+    report.add(
+        security::update_files(cluster, request)
+            .err()
+            .and_then(outdated),
+    );
     if process::phase(cluster).is_none()
         && ServerRole::read(cluster).is_none()
         && cluster.standby_signal().exists()
@@ -118,7 +165,28 @@ pub fn fit(
             None => {}
         }
     }
-    report.add(findings(cluster, request, &session, &observation));
+    if assessment.finding == Some(PgFinding::ReplicaSlow) && !is_standalone(cluster) {
+        report.add(assessment.finding);
+        return Ok(assessment.state);
+    }
+    if !report.is_primary && assessment.state == DriverSyncState::InSync {
+        report.add(verify::supervise(cluster));
+    }
+    // Otherwise commits may be blocked until the daemon has this answer.
+    if assessment.state == DriverSyncState::InSync || is_standalone(cluster) {
+        report.add(
+            security::agree(cluster, request, &session, &observation).unwrap_or_else(outdated),
+        );
+    }
+    let findings = findings(cluster, request, &session, &observation);
+    if report.is_primary && assessment.state == DriverSyncState::InSync {
+        // A failure makes the daemon call `status` at once, however long its interval is.
+        if findings.contains(&PgFinding::DiskHangs) {
+            return Err(Error::Blocked(Box::new(PgFinding::DiskHangs)));
+        }
+        disk::probe(session).unwrap_or_else(crate::protocol::print);
+    }
+    report.add(findings);
     if let Err(error) = upkeep::limit_wal(cluster) {
         report.add_risk(format_args!("cannot adjust wal_keep_size: {error}"));
     }
@@ -187,9 +255,24 @@ fn watch(
     let session = SqlSession::local(cluster, HEALTH_CHECK_TIMEOUT)?;
     let standalone = is_standalone(cluster);
     let mut observation = ReplicationObservation::take(&session)?;
-    let first = observation.assess(standalone);
+    let first = assess(cluster, &observation, standalone);
+    let poll = if session.is_fallback() {
+        SLOW_POLL
+    } else {
+        POLL
+    };
     loop {
-        let assessment = observation.assess(standalone);
+        let mut pause = poll;
+        if let ReplicationObservation::Primary(primary) = &observation
+            && !standalone
+            && first.state != DriverSyncState::Disconnected
+            && primary.awaits(primary.flushed)
+        {
+            observation = pace::follow(cluster, &session, primary, poll)?;
+            pause = Duration::ZERO;
+        }
+
+        let assessment = assess(cluster, &observation, standalone);
         if let (ReplicationObservation::Primary(primary), DriverSyncState::InSync) =
             (&observation, assessment.state)
         {
@@ -202,11 +285,7 @@ fn watch(
         {
             return Ok((session, observation, assessment));
         }
-        std::thread::sleep(if session.is_fallback() {
-            SLOW_POLL
-        } else {
-            POLL
-        });
+        std::thread::sleep(pause);
         observation = ReplicationObservation::take(&session)?;
     }
 }
@@ -217,7 +296,7 @@ fn findings(
     session: &SqlSession,
     observation: &ReplicationObservation,
 ) -> Vec<PgFinding> {
-    let mut findings = Vec::from_iter(observation.assess(is_standalone(cluster)).finding);
+    let mut findings = Vec::from_iter(assess(cluster, observation, is_standalone(cluster)).finding);
     match audit::audit(cluster, request, session, observation) {
         Ok(audited) => findings.extend(audited),
         Err(error) => findings.push(PgFinding::CannotQuery(error.to_string())),

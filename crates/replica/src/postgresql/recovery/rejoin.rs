@@ -6,6 +6,7 @@ use super::compare::{self, WalComparison};
 use super::{archive, replay, watermark};
 use crate::error::SystemError;
 use crate::files;
+use crate::postgresql::checks::disk;
 use crate::postgresql::cluster::PgCluster;
 use crate::postgresql::control::ControlFile;
 use crate::postgresql::error::{Error, Result};
@@ -59,7 +60,12 @@ pub fn rejoin(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
             .and_then(|session| streams(&session))
             .unwrap_or(false);
     if !follows {
-        let peer = PeerServer::find(cluster, request)?;
+        let peer = match PeerServer::find(cluster, request) {
+            Err(error) if error.is_rejected_login() => {
+                return Err(Error::NotAdmitted(Box::new(error)));
+            }
+            peer => peer?,
+        };
         if !peer.is_primary {
             return Err(Error::PeerNotPrimary(peer.name));
         }
@@ -299,12 +305,9 @@ pub fn follow(cluster: &PgCluster, peer: &PeerServer) -> Result<()> {
     server::end_comparison(cluster)?;
     cluster.data.set(DataMarker::Replica)?;
     cluster.data.clear(&[DataMarker::Origin])?;
+    disk::forget_hang(cluster)?;
     let log = ServerLog::from_here(cluster);
-    let conninfo = format!(
-        "{} application_name=systole options='-c wal_sender_timeout=3s'",
-        peer.conninfo
-    );
-    let role = ServerRole::Replica { conninfo };
+    let role = ServerRole::replica_of(&peer.conninfo);
     role.write(cluster)?;
     server::ensure_running(cluster, StartMode::HotStandby)?;
     cluster.data.clear(&[

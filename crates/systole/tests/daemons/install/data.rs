@@ -2,6 +2,7 @@
 
 mod accidents;
 mod driver;
+mod pauses;
 mod recipes;
 mod switchover;
 
@@ -22,7 +23,7 @@ impl DatabaseVersion for u32 {
 }
 
 /// Variables and functions for the test scripts. `driver` calls the replica script as the daemon
-/// would.
+/// would. Beside a real daemon it passes no secret, which would change the password.
 const PRELUDE: &str = r#"exec 2>&1; cd /srv; export LC_ALL=C
     ETC=/etc/postgresql/$V/main DATA=/var/lib/postgresql/$V/main BIN=/usr/lib/postgresql/$V/bin UNIT=postgresql@$V-main
     pg() { setpriv --reuid=postgres --regid=postgres --init-groups "$@"; }
@@ -31,7 +32,8 @@ const PRELUDE: &str = r#"exec 2>&1; cd /srv; export LC_ALL=C
         pg timeout 120 $BIN/psql -XAtqw -R ' ' -v ON_ERROR_STOP=1 -h /run/postgresql -p "$(sed -n 4p $DATA/postmaster.pid)" "${@/#/--command=}"
     }
     driver() {
-        HA_CURHOST=$NODE HA_PEER=$PEER HA_HOME=alpha HA_PEER_HOSTS="192.168.1.1 192.168.1.2" HA_SECRET=${HA_SECRET:-secret} \
+        local secret=secret; [ ! -e /srv/systole.deb ] || secret=
+        HA_CURHOST=$NODE HA_PEER=$PEER HA_HOME=alpha HA_PEER_HOSTS="192.168.1.1 192.168.1.2" HA_SECRET=${HA_SECRET:-$secret} \
             /usr/lib/systole/resource.d/postgresql-replica "$@"
     }"#;
 

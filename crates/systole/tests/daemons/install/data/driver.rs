@@ -1,7 +1,9 @@
 //! Tests the PostgreSQL driver under systemd. No daemon runs: each test calls the driver's actions,
 //! such as `promote`, in the order that it needs.
 
+mod access;
 mod health;
+mod identical;
 mod promotion;
 mod rejoin;
 mod setup;

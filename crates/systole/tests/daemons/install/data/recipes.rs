@@ -193,6 +193,10 @@ fn the_recipes_for_administration_work() {
     follow("Rebuild the replica");
     alpha.serves("up", "alpha one two up");
     beta.sh("test ! -e $DATA/old");
+    beta.until(
+        &recipe("Compare the data", version)[0].text,
+        "No row differs",
+    );
 
     follow("Leave Systole");
     alpha.sh("systemctl restart $UNIT");

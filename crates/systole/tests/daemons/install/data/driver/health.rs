@@ -51,7 +51,7 @@ fn settings_that_endanger_commits_are_reported_while_they_last() {
         beta.configure("default_transaction_read_only = on");
         beta.reports("blocker: default_transaction_read_only");
         beta.configure("default_transaction_read_only = off");
-        beta.sh("sed -i '/ systole /d' $ETC/pg_hba.conf");
+        beta.sh("sed -i '/systole /d' $ETC/pg_hba.conf");
         beta.reports("blocker: pg_hba.conf does not allow the peer to log in");
         beta.sh("driver setup; mount -o remount,size=$(($(df --output=used $DATA | tail -n 1) + 30000))k /var/lib/postgresql");
         beta.reports("is almost full");
