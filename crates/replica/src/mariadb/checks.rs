@@ -3,6 +3,7 @@
 pub mod audit;
 pub mod backlog;
 mod checksum;
+mod definitions;
 pub mod disk;
 pub mod monitor;
 mod sync;

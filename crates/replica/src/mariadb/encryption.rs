@@ -3,7 +3,7 @@
 use super::checks::audit;
 use super::checks::version::ServerVersion;
 use super::error::Result;
-use super::instance::{RuntimeFlag, runtime_file};
+use super::instance::{MariaInstance, RuntimeFlag, runtime_file};
 use super::session::MariaSession;
 use super::settings::ServerOptions;
 use crate::{files, tls};
@@ -79,15 +79,20 @@ pub fn replicates_encrypted(replica: &mut MariaSession) -> Result<bool> {
 }
 
 /// Whether a replica has to restart once, because MariaDB reads a certificate only at its start.
-pub fn needs_restart(replica: &mut MariaSession) -> Result<bool> {
+pub fn needs_restart(instance: &MariaInstance, replica: &mut MariaSession) -> Result<bool> {
     Ok(NodeLabel::of(replica)?.is_none()
         && RuntimeFlag::RestartPending.is_set()?
-        && audit::syntax().is_none())
+        && audit::start_obstacle(instance).is_none())
 }
 
 /// Whether a replica has to restart or reconnect for encryption.
-pub fn needs_rejoin(replica: &mut MariaSession, primary: &MariaSession) -> Result<bool> {
-    Ok(needs_restart(replica)? || primary.is_encrypted() && !replicates_encrypted(replica)?)
+pub fn needs_rejoin(
+    instance: &MariaInstance,
+    replica: &mut MariaSession,
+    primary: &MariaSession,
+) -> Result<bool> {
+    Ok(needs_restart(instance, replica)?
+        || primary.is_encrypted() && !replicates_encrypted(replica)?)
 }
 
 /// Returns the TLS options of `CHANGE MASTER`, whose defaults depend on the version. The password

@@ -101,7 +101,7 @@ pub enum Error {
     SameServerId,
     #[error("the primary cannot send the transactions that this node needs: {0}")]
     LogUnavailable(String),
-    #[error("replication does not start: {0}")]
+    #[error("replication does not start. See `journalctl -u mariadb`. {0}")]
     NotStreaming(String),
     #[error("the replica is not connected to the primary. See `systole status` on the standby.")]
     ReplicaDisconnected,

@@ -202,8 +202,26 @@ pub fn ensure_running(instance: &MariaInstance, recovery: CrashRecovery) -> Resu
             logged_error(&unit).unwrap_or(error.to_string()),
         )),
         // Someone may have cancelled the start, which says nothing about the data.
-        started => Ok(started.map(drop)?),
+        Err(error) => end_cancelled_start(instance, &unit).and(Err(error.into())),
+        Ok(_) => Ok(()),
     }
+}
+
+/// A server that gets SIGTERM while it starts can hang, and with it a package upgrade, until the
+/// unit's timeout of 15 minutes. It has served nobody, so it is killed sooner.
+fn end_cancelled_start(instance: &MariaInstance, unit: &DatabaseUnit) -> Result<()> {
+    let cancelled = processes(instance)?;
+    let is_stuck = || {
+        let state = unit
+            .systemctl("show")
+            .args(["--value", "--property=SubState"])
+            .output();
+        state.is_ok_and(|state| state == "stop-sigterm")
+    };
+    if wait::within(KILL_TIMEOUT, || !is_stuck()) {
+        return Ok(());
+    }
+    kill_all(&cancelled)
 }
 
 /// Waits for another's start or stop of the unit, and until systemd has noticed a killed server.

@@ -109,11 +109,29 @@ fn budget() -> Result<u64> {
     Ok(if awaits_replica { 50 } else { 25 })
 }
 
+/// If someone has deleted a log that the server still lists, returns the later ones.
+fn logs_after_gap(instance: &MariaInstance) -> Result<Option<Vec<PathBuf>>> {
+    let index = instance.directory.join(BINARY).with_extension("index");
+    let mut later: Option<Vec<PathBuf>> = None;
+    for name in files::read_optional_text(index)?
+        .unwrap_or_default()
+        .lines()
+    {
+        let path = instance.directory.join(name);
+        if !files::exists(&path)? {
+            later = Some(Vec::new());
+        } else if let Some(later) = &mut later {
+            later.push(path);
+        }
+    }
+    Ok(later)
+}
+
 fn limit_logs(instance: &MariaInstance) -> Result<Option<MariaFinding>> {
     const REPORTED_PERCENT: u64 = 75;
 
     let space = LogSpace::measure(instance)?;
-    if space.first_to_keep(budget()?).is_some() {
+    if space.first_to_keep(budget()?).is_some() || logs_after_gap(instance)?.is_some() {
         command::in_background(&["mariadb", PURGE_JOB])?;
     }
     Ok(space
@@ -121,7 +139,8 @@ fn limit_logs(instance: &MariaInstance) -> Result<Option<MariaFinding>> {
         .map(|_| MariaFinding::LogsTooLarge(Bytes(space.used()).to_string())))
 }
 
-/// Deletes the logs that exceed the budget. MariaDB keeps those that a connected replica or crash
+/// Deletes the logs that exceed the budget, or precede a missing one.
+/// MariaDB keeps those that a connected replica or crash
 /// recovery still needs.
 pub fn purge_logs(instance: &MariaInstance) -> Result<()> {
     const UNKNOWN_VARIABLE: u16 = 1193;
@@ -129,12 +148,18 @@ pub fn purge_logs(instance: &MariaInstance) -> Result<()> {
     let _lock = files::lock(&runtime_file("purge.lock"))?;
     // `PURGE` writes an index, and would wait for space while it blocks the log.
     instance.require_room()?;
+    let mut session = MariaSession::local(instance, QUERY_TIMEOUT)?;
     let space = LogSpace::measure(instance)?;
-    let Some(first) = space.first_to_keep(budget()?) else {
+    let first = match logs_after_gap(instance)?.as_deref() {
+        // The server writes to a deleted file, which neither crash recovery nor a replica can open.
+        Some([]) => return session.execute("FLUSH LOCAL BINARY LOGS"),
+        Some([first, ..]) => Some(files::name(first)),
+        None => space.first_to_keep(budget()?).map(files::name),
+    };
+    let Some(first) = first else {
         return Ok(());
     };
 
-    let mut session = MariaSession::local(instance, QUERY_TIMEOUT)?;
     // The server may have started before the option file had this.
     match session.apply(&[("slave_connections_needed_for_purge", "0")]) {
         Err(Error::Server {
@@ -143,10 +168,7 @@ pub fn purge_logs(instance: &MariaInstance) -> Result<()> {
         }) => {}
         result => result?,
     }
-    session.execute(&format!(
-        "PURGE BINARY LOGS TO {}",
-        literal(&files::name(first))
-    ))
+    session.execute(&format!("PURGE BINARY LOGS TO {}", literal(&first)))
 }
 
 #[cfg(test)]

@@ -52,8 +52,35 @@ pub fn recent(instance: &MariaInstance, primary: Option<&mut MariaPeer>) -> Vec<
     findings
 }
 
+/// Finds a certificate or key that the server could not read, and without which it does not start.
+fn unreadable_tls_file(instance: &MariaInstance) -> Option<MariaFinding> {
+    // Options that cannot be read have their own finding.
+    let options = ServerOptions::read().ok()?;
+    let paths = ["ssl_cert", "ssl_key", "ssl_ca"]
+        .into_iter()
+        .filter_map(|name| options.get(name));
+
+    paths
+        .map(|path| instance.directory.join(path))
+        .find_map(|path| {
+            // Unlike this process, a program has the account's supplementary groups.
+            let test = ExternalProgram::unprivileged("test").arg("-r").arg(&path);
+            matches!(test.output(), Err(SystemError::Failed { .. })).then(|| {
+                MariaFinding::InvalidConfiguration(format!(
+                    "the user mysql cannot read {}",
+                    path.display()
+                ))
+            })
+        })
+}
+
+/// Returns why the server would not start, whatever its data.
+pub fn start_obstacle(instance: &MariaInstance) -> Option<MariaFinding> {
+    unreadable_tls_file(instance).or_else(syntax)
+}
+
 /// Lets the server's program check its options, away from the real data.
-pub fn syntax() -> Option<MariaFinding> {
+fn syntax() -> Option<MariaFinding> {
     let mut cause = None;
     let scratch = runtime_file("syntax");
     if let Err(error) = files::create_directory(&scratch) {
@@ -91,7 +118,7 @@ pub fn configuration(instance: &MariaInstance) -> Vec<MariaFinding> {
         Err(error) => return vec![MariaFinding::InvalidConfiguration(error.to_string())],
     };
     let mut findings = options.unsupported();
-    findings.extend(version.review().or_else(syntax));
+    findings.extend(version.review().or_else(|| start_obstacle(instance)));
     if settings::is_set_up() {
         findings.extend(options.overriding());
         findings.extend(

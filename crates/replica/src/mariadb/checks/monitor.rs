@@ -226,7 +226,8 @@ fn observe_replica(
             return Ok((DriverSyncState::Disconnected, findings));
         }
         Ok(primary)
-            if purpose.may_upgrade && encryption::needs_rejoin(&mut local, &primary.session)? =>
+            if purpose.may_upgrade
+                && encryption::needs_rejoin(instance, &mut local, &primary.session)? =>
         {
             return Ok((DriverSyncState::Disconnected, findings));
         }

@@ -1,6 +1,7 @@
 //! Compares the replica's tables with the primary's: on request, daily, and after DDL.
 
 use super::checksum::{Comparison, Likeness};
+use super::definitions;
 use crate::mariadb::error::{Error, Result};
 use crate::mariadb::finding::{MariaFinding, some_names};
 use crate::mariadb::instance::{MariaInstance, runtime_file};
@@ -133,7 +134,16 @@ fn compare(instance: &MariaInstance, pace: &Pace) -> Result<Verification> {
         schema_changes: schema_changes(&mut comparison.replica)?,
         ..Verification::default()
     };
-    let tables = Table::all(&mut comparison.primary)?;
+    match definitions::differences(&mut comparison.primary, &mut comparison.replica)? {
+        Some(names) => result.different.extend(names),
+        None => result.unverified.push("the definitions".to_owned()),
+    }
+    for name in &result.different {
+        print(format_args!("{name}: its definition differs"));
+    }
+
+    let mut tables = Table::all(&mut comparison.primary)?;
+    tables.retain(|table| !result.different.contains(&table.to_string()));
     for session in [&mut comparison.primary, &mut comparison.replica] {
         session.execute(&format!(
             "SET max_statement_time = {}",

@@ -9,13 +9,14 @@ use crate::command::ExternalProgram;
 use crate::files;
 use crate::mariadb::checks::{variables, verify, version::ServerVersion};
 use crate::mariadb::error::{Error, Result};
-use crate::mariadb::instance::{IDENTITY, MariaInstance, STORE};
+use crate::mariadb::instance::{IDENTITY, MariaInstance};
 use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::server::{self, SLOW_STEP};
 use crate::mariadb::session::QUERY_TIMEOUT;
 use crate::mariadb::settings::ServerOptions;
 use crate::protocol::{self, Bytes};
 use crate::store::DataMarker;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use systole_replication::rejoin::OldData;
 
@@ -83,20 +84,8 @@ fn check_room(instance: &MariaInstance, peer: &mut MariaPeer, fate: &OldData) ->
     if free >= needed {
         return Ok(false);
     }
-    let usage = ExternalProgram::unprivileged("du").args([
-        "-sD",
-        "-B1",
-        "--exclude",
-        STORE,
-        "--exclude=lost+found",
-    ]);
-    let used = usage
-        .arg(&instance.directory)
-        .output()?
-        .split('\t')
-        .next()
-        .and_then(|bytes| bytes.parse().ok());
-    if fate.is_discarded() && used >= Some(needed - free) {
+
+    if fate.is_discarded() && used_bytes(&instance.directory)? >= needed - free {
         return Ok(true);
     }
     Err(Error::NoRoom {
@@ -106,18 +95,50 @@ fn check_room(instance: &MariaInstance, peer: &mut MariaPeer, fate: &OldData) ->
     })
 }
 
-/// Moves the server's files. Those of the file system, the package and TLS stay.
-fn move_data(from: &Path, to: &Path) -> Result<()> {
-    for path in files::list(from)? {
+fn used_bytes(directory: &Path) -> Result<u64> {
+    let paths = server_files(directory)?;
+    if paths.is_empty() {
+        return Ok(0);
+    }
+
+    let usage = ExternalProgram::unprivileged("du")
+        .args(["-sc", "-B1"])
+        .args(paths)
+        .output()?;
+    let total = usage
+        .lines()
+        .last()
+        .and_then(|line| line.split('\t').next()?.parse().ok());
+    total.ok_or_else(|| Error::Unexpected("the size of its data".to_owned()))
+}
+
+/// Lists the server's files, without those of the file system, the package, TLS and the administrator.
+fn server_files(directory: &Path) -> Result<Vec<PathBuf>> {
+    /// These are the server's even if a restore has given them to root.
+    const OWN_PREFIXES: [&str; 5] = ["systole", "ib", "aria_log", "undo", "ddl"];
+
+    let mut found = Vec::new();
+    for path in files::list(directory)? {
         let name = files::name(&path);
-        if !(name.starts_with('.')
+        let is_system = name.starts_with('.')
             || name == "lost+found"
             || name.ends_with(".flag")
-            || name.ends_with(".pem"))
-        {
-            files::remove(&to.join(&name))?;
-            files::rename(&path, &to.join(name))?;
+            || name.ends_with(".pem");
+        let is_administrators = files::metadata(&path)?
+            .is_some_and(|file| file.is_file() && file.uid() == 0)
+            && !OWN_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        if !is_system && !is_administrators {
+            found.push(path);
         }
+    }
+    Ok(found)
+}
+
+fn move_data(from: &Path, to: &Path) -> Result<()> {
+    for path in server_files(from)? {
+        let target = to.join(files::name(&path));
+        files::remove(&target)?;
+        files::rename(&path, &target)?;
     }
     Ok(())
 }

@@ -83,7 +83,7 @@ pub fn rejoin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()>
             follow(instance, &mut peer)?;
         }
         Conclusion::ReplaceBroken(error) => {
-            if let Some(finding) = audit::syntax() {
+            if let Some(finding) = audit::start_obstacle(instance) {
                 return Err(finding.into());
             }
             protocol::step(format_args!("falling back to a full copy: {error}"));
@@ -162,7 +162,7 @@ fn resume(
     if was_replica && let Err(error) = relay::drain(instance, &mut session) {
         protocol::step(format_args!("fetching the relay log again: {error}"));
     }
-    if encryption::needs_restart(&mut session)? {
+    if encryption::needs_restart(instance, &mut session)? {
         protocol::step("restarting MariaDB, so that it can encrypt");
         // One attempt only, even if the unit does not run the driver at its start.
         RuntimeFlag::RestartPending.set(false)?;

@@ -55,7 +55,7 @@ enum ReplicaCommand {
         /// The replica's resource in haresources [default: the only one]
         copy: Option<String>,
     },
-    /// On the standby: compare its MariaDB tables with those of the primary
+    /// On the standby: compare its database's tables with those of the primary
     Verify {
         /// The replica's resource in haresources [default: all that support it]
         copy: Option<String>,

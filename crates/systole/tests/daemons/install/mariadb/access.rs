@@ -76,5 +76,11 @@ fn the_users_certificate_stays_and_another_address_needs_a_setup() {
         alpha.sh("driver setup");
         beta.rejoin(false, false);
         alpha.shows("Add a ucast line for 192.168.1.9");
+
+        alpha.expect(
+            "chown root /etc/mysql/own.key; driver check",
+            0,
+            "cannot read /etc/mysql/own.key",
+        );
     });
 }

@@ -55,3 +55,17 @@ END
         assert!(!beta.shows("\ncomplete").contains("risk:"));
     });
 }
+
+#[test]
+fn logs_deleted_by_hand_lead_to_a_copy_that_keeps_the_administrators_files() {
+    with_pair(|alpha, beta| {
+        beta.sh("systemctl stop mariadb; echo rows >$DATA/backup.sql");
+        alpha.sh("driver alone");
+        alpha.order(1);
+
+        alpha.sh("rm $DATA/systole-bin.0*");
+        alpha.until("driver fit; cd $DATA; ls $(<systole-bin.index)", "");
+        beta.rejoin(true, false);
+        beta.expect("cat $DATA/backup.sql", 0, "rows");
+    });
+}

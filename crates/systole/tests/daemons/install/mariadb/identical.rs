@@ -48,11 +48,11 @@ fn a_copy_under_load_is_exact_and_a_changed_row_is_found() {
 }
 
 fn differences_are_reported_until_a_rebuild(beta: MariaNode<'_>) {
-    beta.sql("SET sql_log_bin = 0; UPDATE past SET f = 1234570; DROP TABLE orders; UPDATE words SET n = NULL WHERE word = '9999'");
+    beta.sql("SET sql_log_bin = 0; UPDATE past SET f = 1234570; DROP TABLE orders; DROP TRIGGER spoil; UPDATE words SET n = NULL WHERE word = '9999'");
     beta.expect(
         "driver verify",
         1,
-        "standby: shop.orders, shop.past, shop.words",
+        "standby: shop.kinds, shop.orders, shop.past, shop.words",
     );
     beta.shows("risk: tables differ");
 
