@@ -13,6 +13,7 @@ skip udp::tests 'a socket option of every link'
 skip ethtool:: SIOCETHTOOL
 skip tables_are_found_by_name NETLINK_NETFILTER
 skip hangs_up_when_the_signal_falls TIOCVHANGUP
+skip giving_up_a_vote 'the speed for millions of states'
 
 # One at a time: an emulated fork holds the open files of other tests for too long.
 # shellcheck disable=SC2086 # words on purpose

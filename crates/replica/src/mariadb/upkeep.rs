@@ -6,7 +6,7 @@ use super::error::{Error, Result};
 use super::finding::MariaFinding;
 use super::instance::{MariaInstance, RuntimeFlag, runtime_file};
 use super::recovery::physical::sender;
-use super::session::{MariaSession, QUERY_TIMEOUT, literal};
+use super::session::{HEALTH_CHECK_TIMEOUT, MariaSession, QUERY_TIMEOUT, literal};
 use super::settings::{self, OPTION_FILE};
 use super::{admission, password};
 use crate::account::as_root;
@@ -42,7 +42,32 @@ pub fn as_primary(instance: &MariaInstance, request: &VerbEnvironment) -> Vec<Ma
         sender::offer().unwrap_or_else(|error| Some(MariaFinding::CopyFailed(error.to_string())));
     let accounts = admission::maintain(instance, request)
         .unwrap_or_else(|error| Some(MariaFinding::AccountsOutdated(error.to_string())));
-    copies.into_iter().chain(accounts).collect()
+    let limit = limit_transactions(instance)
+        .err()
+        .map(|error| MariaFinding::UpkeepFailed(error.to_string()));
+    copies.into_iter().chain(accounts).chain(limit).collect()
+}
+
+/// Makes a transaction fail whose log would fill the disk, and so stop every commit. It is written
+/// twice, first to a temporary file. An applier must have no such limit.
+fn limit_transactions(instance: &MariaInstance) -> Result<()> {
+    const LIMIT: &str = "max_binlog_cache_size";
+    const STEP: u64 = 16 << 20;
+    /// Our values are this far below a step, like the default. An administrator's are left alone.
+    const BLOCK: u64 = 4096;
+
+    if !RuntimeFlag::Primary.is_set()? {
+        return Ok(());
+    }
+    let steps = (files::free_bytes(&instance.directory)? / 2 / STEP).max(2);
+    let wanted = steps * STEP - BLOCK;
+
+    let mut session = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
+    let current: u64 = session.variables([LIMIT])?.get(LIMIT)?;
+    if current == wanted || current % STEP != STEP - BLOCK {
+        return Ok(());
+    }
+    session.execute(&format!("SET GLOBAL {LIMIT} = {wanted}"))
 }
 
 fn update_settings(instance: &MariaInstance) -> Result<Option<MariaFinding>> {

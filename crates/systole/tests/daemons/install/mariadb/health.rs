@@ -180,6 +180,9 @@ fn an_existing_pair_gets_new_settings_and_a_budget_for_its_logs() {
                 "\ncomplete",
             );
         }
+
+        // Its log would fill the disk, and stop every other commit.
+        alpha.expect("for n in {1..20}; do all+=\"UPDATE orders SET note = LPAD($n, 4000);\"; done; sql \"BEGIN; $all COMMIT\"", 1, "max_binlog_cache_size");
         alpha.order(0);
         assert_eq!(alpha.sh("systemctl show -p MainPID mariadb"), server);
     });

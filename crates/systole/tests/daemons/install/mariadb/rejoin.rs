@@ -33,7 +33,7 @@ fn writes_that_exist_nowhere_else_are_set_aside() {
         alpha.boot();
         alpha.expect("HA_ASIDE=yes driver rejoin", 0, "aside: ");
         alpha.expect(
-            "mariadb-binlog -v $DATA/.systole/data.aside-*/systole-bin.0*",
+            "mariadb-binlog -v $DATA/.systole/data.aside-*/systole-bin.0?????",
             0,
             "@1=4",
         );
