@@ -5,7 +5,7 @@ root=${1:?usage: debian-13.sh DIRECTORY}
 . scripts/apt.sh
 [ ! -d "$root" ] || exit 0
 
-packages=adduser,ca-certificates,dbus,e2fsprogs,iproute2,mount,nftables,openssl,perl,procps,psmisc,systemd,systemd-sysv,tzdata
+packages=adduser,ca-certificates,dbus,e2fsprogs,gcc,iproute2,libc6-dev,mount,nftables,openssl,perl,procps,psmisc,systemd,systemd-sysv,tzdata
 mkdir -p "$(dirname "$root")"
 rm -rf --one-file-system "$root.new"
 mmdebstrap --quiet --variant apt --include "$packages,mariadb-backup,mariadb-server,postgresql" --dpkgopt force-unsafe-io \

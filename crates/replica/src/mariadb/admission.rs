@@ -29,11 +29,17 @@ struct Admission {
 
 impl Admission {
     fn of(accounts: &[DriverAccount]) -> Admission {
+        // Until the last step of narrowing, the list of hosts may be incomplete.
+        let is_closed = accounts
+            .iter()
+            .any(|account| account.host == ANY_HOST && account.is_locked);
         let hosts = accounts
             .iter()
             .filter_map(|account| account.host.parse::<IpAddr>().ok());
         Admission {
-            hosts: hosts.filter(|host| !host.is_loopback()).collect(),
+            hosts: hosts
+                .filter(|host| is_closed && !host.is_loopback())
+                .collect(),
             requires_tls: accounts.iter().any(|account| account.requires_tls),
         }
     }

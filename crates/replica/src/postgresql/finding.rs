@@ -150,6 +150,10 @@ pub enum PgFinding {
     )]
     NotPreloaded(String),
     #[error(
+        "{0} differs between the nodes, so a failover would change this PostgreSQL setting. Make it equal."
+    )]
+    CustomDiffers(String),
+    #[error(
         "the replica cannot be compared with the primary: {0}. See PostgreSQL's log on both nodes."
     )]
     NotCompared(String),
@@ -272,7 +276,7 @@ impl protocol::Finding for PgFinding {
 
     fn key(&self) -> Option<RiskKey<'_>> {
         match self {
-            Self::Differs { name, .. } => Some(RiskKey::Setting(name)),
+            Self::Differs { name, .. } | Self::CustomDiffers(name) => Some(RiskKey::Setting(name)),
             _ => None,
         }
     }

@@ -263,6 +263,10 @@ impl PeerServer {
                 peer: version,
             });
         }
+        if version >= 14 && !cluster.is_set_up() {
+            // The login could not name this option, and the session rests during the base backup.
+            session.execute("SET idle_session_timeout = 0")?;
+        }
         require_tls_if_offered(cluster, host, &session)?;
 
         let identity = identity.cast_unsigned().to_string();

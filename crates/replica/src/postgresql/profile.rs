@@ -22,6 +22,17 @@ pub struct NodeProfile {
     pub addresses: Addresses,
     /// See [`session_defaults`].
     pub session_defaults: BTreeMap<String, String>,
+    /// The names of the configured settings that have a prefix.
+    pub custom_settings: BTreeSet<String>,
+}
+
+/// Returns the configured names with a prefix. `pg_settings` lacks those of an application.
+fn custom_settings(cluster: &PgCluster) -> BTreeSet<String> {
+    let entries = cluster.configuration().entries.into_iter();
+    entries
+        .map(|entry| entry.name.to_lowercase())
+        .filter(|name| name.contains('.'))
+        .collect()
 }
 
 /// Returns the configured values of the settings that the driver's own sessions override.
@@ -62,6 +73,7 @@ impl NodeProfile {
                 .collect(),
             addresses: before.addresses.clone(),
             session_defaults: session_defaults(cluster),
+            custom_settings: custom_settings(cluster),
         };
         update(&mut profile.addresses);
         if profile != before {

@@ -42,7 +42,7 @@ const FEATURES: [(&str, &str); 3] = [
 /// Omits what is set for a role or a database, which is replicated. A time zone's effect is its
 /// offsets in winter and summer, because its name may be `localtime`.
 const QUERY: &str = "SELECT lower(name) AS name, source IN ('configuration file', 'command line') AS is_chosen,
-        source = 'client' AS is_hidden, coalesce(boot_val, '') AS built_in, current_setting(name) AS value,
+        source IN ('client', 'session') AS is_hidden, coalesce(boot_val, '') AS built_in, current_setting(name) AS value,
         CASE name WHEN 'TimeZone' THEN (SELECT string_agg(to_char(make_timestamptz(YEAR, month, 15, 12, 0, 0), 'OF'), '/')
             FROM unnest('{1,7}'::int[]) month) END AS effect
     FROM pg_settings WHERE context <> 'internal' AND source NOT IN ('database', 'user', 'database user', 'global')";
@@ -153,10 +153,26 @@ pub fn differences(
         primary: theirs.description(),
         name: ours.name,
     };
-    Ok(compare(cluster, local, primary)?
-        .into_iter()
-        .map(finding)
-        .collect())
+    let known = compare(cluster, local, primary)?.into_iter().map(finding);
+    Ok(known.chain(custom_differences(local, primary)?).collect())
+}
+
+/// Compares the settings that the primary knows only from its files. Their values may be secret.
+fn custom_differences(local: &SqlSession, primary: &SqlSession) -> Result<Vec<PgFinding>> {
+    let names = NodeProfile::of(primary)?.map(|profile| profile.custom_settings);
+
+    let mut findings = Vec::new();
+    for name in names.into_iter().flatten() {
+        let literal = format!("E{}", quote(&name));
+        let is_known: bool = primary.value(&format!(
+            "{literal} IN (SELECT lower(name) FROM pg_settings)"
+        ))?;
+        let value = format!("coalesce(current_setting({literal}, true), '')");
+        if !is_known && local.value::<String>(&value)? != primary.value::<String>(&value)? {
+            findings.push(PgFinding::CustomDiffers(name));
+        }
+    }
+    Ok(findings)
 }
 
 /// Gives a new replica the primary's values, except those that need files which it may lack.

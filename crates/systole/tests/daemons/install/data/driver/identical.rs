@@ -27,6 +27,19 @@ fn settings_are_copied_and_compared(alpha: PostgresNode<'_>, beta: PostgresNode<
     assert!(!findings.contains("timezone"), "{findings}");
     beta.configure("timezone = UTC");
     beta.until("driver check", "timezone is UTC (+00/+00) on the replica");
+
+    alpha.configure("app.secret = 'hush'");
+    alpha.until(
+        "driver fit; cat $DATA/pg_stat_tmp/systole.json",
+        "app.secret",
+    );
+    assert!(
+        !beta
+            .until("driver check", "app.secret differs")
+            .contains("hush")
+    );
+    beta.configure("app.secret = 'hush'");
+    beta.until("! driver check | grep app.secret", "");
 }
 
 fn differences_are_reported(alpha: PostgresNode<'_>, beta: PostgresNode<'_>) {
