@@ -26,12 +26,13 @@ pub struct NodeProfile {
     pub custom_settings: BTreeSet<String>,
 }
 
-/// Returns the configured names with a prefix. `pg_settings` lacks those of an application.
+/// Returns the configured names with a prefix other than ours. `pg_settings` lacks those of an
+/// application.
 fn custom_settings(cluster: &PgCluster) -> BTreeSet<String> {
     let entries = cluster.configuration().entries.into_iter();
     entries
         .map(|entry| entry.name.to_lowercase())
-        .filter(|name| name.contains('.'))
+        .filter(|name| name.contains('.') && !name.starts_with("systole."))
         .collect()
 }
 
