@@ -11,8 +11,8 @@ skips=
 skip() { echo "Not applicable: $1, because qemu-user lacks $2"; skips="$skips --skip $1"; }
 skip udp::tests 'a socket option of every link'
 skip ethtool:: SIOCETHTOOL
-skip tables_are_found_by_name NETLINK_NETFILTER
-skip hangs_up_when_the_signal_falls TIOCVHANGUP
+skip tables_are_found_by_prefix NETLINK_NETFILTER
+skip carrier_is_monitored_once_data_arrive TIOCVHANGUP
 skip giving_up_a_vote 'the speed for millions of states'
 
 # One at a time: an emulated fork holds the open files of other tests for too long.
