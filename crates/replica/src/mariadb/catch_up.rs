@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 /// A replica that reaches the primary's position within this time would not delay commits longer.
 const NEAR: Duration = Duration::from_millis(300);
 /// Less than the daemon's limit for an action, which it then repeats.
-const PATIENCE: Duration = Duration::from_secs(20);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 const ACCESS_DENIED: u16 = 1227;
 
 /// Sessions on a standalone primary and on its replica.
@@ -69,7 +69,7 @@ impl<'a> ReturningReplica<'a> {
 
     /// Waits until the replica is close behind, or has disconnected.
     pub fn await_near(&mut self) -> Result<()> {
-        let deadline = Deadline::new("the replica to catch up", PATIENCE);
+        let deadline = Deadline::new("the replica to catch up", CATCH_UP_TIMEOUT);
         loop {
             let target = self
                 .primary

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// A replica that reaches the primary's position within this time would not delay commits longer.
 const NEAR: Duration = Duration::from_millis(500);
 /// Less than the daemon's limit for an action, which it then repeats.
-const PATIENCE: Duration = Duration::from_secs(15);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
 /// The longest that commits wait for a replica. `wal_sender_timeout` does the same for a silent one.
 const SLOW: Duration = Duration::from_secs(3);
 /// How long commits then do not wait for it.
@@ -26,7 +26,7 @@ pub fn await_near(session: &SqlSession) -> Result<()> {
         ReplicationObservation::Replica(_) => Err(Error::NotPrimary),
     };
 
-    let deadline = Deadline::new("the replica to catch up", PATIENCE);
+    let deadline = Deadline::new("the replica to catch up", CATCH_UP_TIMEOUT);
     loop {
         let target = observe()?.flushed;
         let begun = Instant::now();
