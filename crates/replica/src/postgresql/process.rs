@@ -242,15 +242,15 @@ pub fn end(cluster: &PgCluster, grace: Duration) -> Result<Remains> {
     kill(cluster, STUCK_AFTER)
 }
 
-/// Sends SIGKILL to every process. Waits for `kill_timeout` at most for those that are stuck.
-pub fn kill(cluster: &PgCluster, kill_timeout: Duration) -> Result<Remains> {
+/// Sends SIGKILL to every process. Waits for `disk_grace` at most for those that are stuck.
+pub fn kill(cluster: &PgCluster, disk_grace: Duration) -> Result<Remains> {
     let deadline = wait::Deadline::new("PostgreSQL to exit", KILL_TIMEOUT);
     loop {
         let rest = all(cluster)?;
         if rest.is_empty() {
             return Ok(Remains::Nothing);
         }
-        if deadline.elapsed() >= kill_timeout && rest.iter().all(|pid| is_stuck(*pid)) {
+        if deadline.elapsed() >= disk_grace && rest.iter().all(|pid| is_stuck(*pid)) {
             return Ok(Remains::StuckInKernel);
         }
         for pid in rest {

@@ -14,9 +14,9 @@ use super::profile::NodeProfile;
 use super::role::ServerRole;
 use super::session::SqlSession;
 use crate::account::as_root;
-use crate::protocol::VerbEnvironment;
+use crate::protocol::{VerbEnvironment, source_address};
 use crate::{files, wait};
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, ToSocketAddrs};
 use std::time::Duration;
 
 /// The runtime file with the circumstances of the last [`agree`] that left nothing to do.
@@ -185,24 +185,15 @@ fn publish_addresses(
     })
 }
 
-/// Asks the kernel for its source addresses. Connecting a UDP socket sends nothing.
+/// Asks the kernel for its source addresses.
 fn sources(hosts: &[String]) -> Addresses {
     const ANY_PORT: u16 = 9;
 
-    let source = |target: SocketAddr| {
-        let socket = UdpSocket::bind(if target.is_ipv4() {
-            "0.0.0.0:0"
-        } else {
-            "[::]:0"
-        })
-        .ok()?;
-        socket.connect(target).ok()?;
-        Some(socket.local_addr().ok()?.ip()).filter(|address| !address.is_loopback())
-    };
     hosts
         .iter()
         .filter_map(|host| (host.as_str(), ANY_PORT).to_socket_addrs().ok())
         .flatten()
-        .filter_map(source)
+        .filter_map(source_address)
+        .filter(|address| !address.is_loopback())
         .collect()
 }
