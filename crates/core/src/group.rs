@@ -74,6 +74,9 @@ pub(crate) struct ManagedGroup {
     /// The services still run as they did before the cluster was set up (adoption.rs).
     #[serde(default)]
     unmanaged: bool,
+    /// The last inspection found a configuration change that needs no interruption.
+    #[serde(default)]
+    change_pending: bool,
     /// Whether the group's application has elected this node as its primary, if the group must run
     /// on that primary.
     #[serde(default)]
@@ -180,6 +183,7 @@ impl ManagedGroup {
             warm: WarmServices::default(),
             lingers: false,
             unmanaged: false,
+            change_pending: false,
             following: LeaderCheckState::default(),
             checks: NodeCheckState::default(),
             reported_role: None,

@@ -60,6 +60,15 @@ pub struct MaintenanceStatus {
     pub unaware: Vec<NodeName>,
 }
 
+impl ClusterStatus {
+    /// Returns whether the group with this key is under maintenance.
+    pub fn is_in_maintenance(&self, key: &str) -> bool {
+        self.maintenance.as_ref().is_some_and(|maintenance| {
+            maintenance.groups.is_empty() || maintenance.groups.iter().any(|group| group == key)
+        })
+    }
+}
+
 /// The state of one node, as seen from this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {

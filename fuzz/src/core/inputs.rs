@@ -216,6 +216,7 @@ fn hands(bytes: Bytes<'_, '_>) -> Result<Input> {
         GroupCondition::Partial,
         GroupCondition::Running,
         lasts,
+        GroupCondition::Changed { for_s: Some(5) },
     ];
     let mut found = Vec::new();
     for key in KEYS {

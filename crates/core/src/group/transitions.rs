@@ -180,7 +180,7 @@ impl ManagedGroup {
             now,
             &why,
         );
-        if up {
+        if in_maintenance || up && !self.change_pending {
             GroupStep::event(GroupChange::Kept, why)
         } else {
             GroupStep::job_and_event(JobKind::Start, GroupChange::Kept, why)
@@ -389,10 +389,12 @@ impl ManagedGroup {
             .take()
             .is_some_and(|(_, kind)| kind == JobKind::Inspect);
         self.unmanaged = condition == GroupCondition::Unmanaged;
-        let condition = if self.unmanaged {
-            GroupCondition::Stopped
-        } else {
-            condition
+        self.change_pending = matches!(condition, GroupCondition::Changed { .. });
+        let condition = match condition {
+            GroupCondition::Unmanaged => GroupCondition::Stopped,
+            GroupCondition::Changed { for_s: Some(for_s) } => GroupCondition::Lasts { for_s },
+            GroupCondition::Changed { for_s: None } => GroupCondition::Running,
+            other => other,
         };
 
         match (&self.state, condition) {
@@ -441,6 +443,9 @@ impl ManagedGroup {
                     matches!(condition, GroupCondition::LastsInPart { .. }),
                 );
                 return GroupStep::default();
+            }
+            (GroupState::Held(ActiveGroup { up: true, .. }), _) if self.change_pending => {
+                return GroupStep::job(JobKind::Start);
             }
             (
                 GroupState::Held(ActiveGroup { up: true, .. }),
@@ -522,7 +527,10 @@ impl ManagedGroup {
         {
             return step;
         }
+        let kept_serving =
+            std::mem::take(&mut self.change_pending) && self.claim_state() == ClaimState::Running;
         match (kind, outcome) {
+            (JobKind::Start, JobOutcome::Done) if kept_serving => GroupStep::default(),
             (_, JobOutcome::Stuck { why })
             | (JobKind::Stop | JobKind::Yield | JobKind::Withdraw, JobOutcome::Failed { why }) => {
                 self.enter(GroupState::Blocked, now, &why);

@@ -102,11 +102,7 @@ pub fn is_cut_off(status: &ClusterStatus) -> bool {
 
 /// Explains an outage: "alpha is unreachable, and beta cannot start it".
 pub fn why_down(group: &GroupStatus, status: &ClusterStatus) -> String {
-    let covers_group = |groups: &[String]| groups.is_empty() || groups.contains(&group.key);
-    let maintained = status
-        .maintenance
-        .as_ref()
-        .is_some_and(|maintenance| covers_group(&maintenance.groups));
+    let maintained = status.is_in_maintenance(&group.key);
     let obstacles: Vec<_> = status
         .nodes
         .iter()

@@ -96,9 +96,12 @@ pub enum GroupCondition {
     Running,
     /// Like `Running`, with service addresses that expire in `for_s` seconds.
     Lasts { for_s: u32 },
-    /// The addresses that are present expire in `for_s` seconds, but a service is down or the
-    /// configuration has changed. A start adds only what is missing.
+    /// The addresses that are present expire in `for_s` seconds, but a service is down or must
+    /// be restarted. A start adds only what is missing.
     LastsInPart { for_s: u32 },
+    /// Like `Lasts`, or `Running` without `for_s`, but the configuration has changed. A start
+    /// applies the change while the group keeps serving.
+    Changed { for_s: Option<u32> },
     /// The cluster is being set up. The group has no address here, and its services run or not as
     /// they did before.
     Unmanaged,

@@ -117,3 +117,24 @@ fn adopted_group_is_restarted_like_any_other() {
     world.run(secs(60));
     assert_eq!(world.active_nodes(), ["a"]);
 }
+
+#[test]
+fn changed_group_gets_a_start_job_and_keeps_serving() {
+    for for_s in [Some(8), None] {
+        let mut world = world(ArpProbeMode::On);
+        let (starts, stops) = jobs(&world, "a");
+        let events = |world: &TestCluster| {
+            world.count_events("a", |event| matches!(event, Event::Group { .. }))
+        };
+        let events_before = events(&world);
+
+        world.input("a", Input::HandsDown);
+        let found = vec![(GroupId::of_key(KEY), GroupCondition::Changed { for_s })];
+        world.input("a", Input::HandsUp { found });
+        world.run(secs(20));
+
+        assert_eq!(jobs(&world, "a"), (starts + 1, stops));
+        assert_eq!(events(&world), events_before);
+        assert!(world.serves("a"));
+    }
+}

@@ -101,9 +101,7 @@ fn standby_status(
     if group.active_nodes.is_empty() {
         return Err(ReplicaError::NoPrimary);
     }
-    if status.maintenance.as_ref().is_some_and(|maintenance| {
-        maintenance.groups.is_empty() || maintenance.groups.contains(&group.key)
-    }) {
+    if status.is_in_maintenance(&group.key) {
         return Err(ReplicaError::Maintenance);
     }
     group.replica.clone().ok_or(ReplicaError::NotLoaded)
