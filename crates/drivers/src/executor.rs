@@ -13,6 +13,7 @@ mod member;
 mod nonlocal_bind;
 mod order;
 pub mod preflight;
+pub mod probation;
 pub mod reload;
 mod runner;
 mod shared_services;
@@ -87,8 +88,10 @@ pub struct ExecutorOptions {
 
 /// Runs a job, resumes monitoring if services remain, and reports the outcome.
 async fn run_job(runner: Arc<GroupRunner>, job: Job) {
+    drop(runner.removal_lock.lock().await);
     runner.process_lock.wait().await;
     if let Some(outcome) = runner.hand_back(job.kind).await {
+        runner.save_warm_state();
         return runner.shared.done(job.id, job.group, outcome);
     }
     if job.restart
@@ -96,6 +99,7 @@ async fn run_job(runner: Arc<GroupRunner>, job: Job) {
     {
         runner.restart_from(first);
     }
+    runner.prepare_probation(&job);
 
     let order = if job.addresses_first {
         StopOrder::AddressesFirst
@@ -131,7 +135,10 @@ async fn run_job(runner: Arc<GroupRunner>, job: Job) {
         runner.start_monitoring();
     } else if matches!(outcome, JobOutcome::Stuck { .. }) {
         runner.await_end();
+    } else if job.kind == JobKind::Start {
+        runner.stop_monitoring();
     }
+    runner.save_warm_state();
     runner.shared.done(job.id, job.group, outcome);
 }
 
@@ -140,8 +147,7 @@ struct RunnerFactory<'a> {
     configuration: &'a Configuration,
     options: &'a ExecutorOptions,
     shared: &'a Arc<ExecutorContext>,
-    /// The groups before the last configuration change.
-    before: &'a [ResourceGroup],
+    previous: &'a reload::PreviousRun,
     replicas: &'a BTreeMap<GroupId, GroupReplicas>,
     environment: Arc<ScriptEnvironment>,
     bus: SystemdBus,
@@ -154,10 +160,12 @@ impl RunnerFactory<'_> {
         let mut groups = BTreeMap::new();
         for group in &self.configuration.groups {
             let runner = Arc::new(self.runner(group));
-            if let Some(removed) =
-                reload::removed_resources(self.before, &self.configuration.groups, group)
-            {
-                let mut earlier = self.runner(&removed);
+            if let Some(removed) = reload::removed_resources(
+                &self.previous.configured,
+                &self.configuration.groups,
+                group,
+            ) {
+                let mut earlier = self.outdated_runner(&removed);
                 earlier.process_lock = runner.process_lock.clone();
                 runner.memory().earlier = Some(Arc::new(earlier));
             }
@@ -169,6 +177,7 @@ impl RunnerFactory<'_> {
                 }
             }
 
+            runner.begin_probation(self.previous.probation(group, &self.configuration.groups));
             runner.register_shared_services();
             groups.insert(group.id, runner);
         }
@@ -176,10 +185,16 @@ impl RunnerFactory<'_> {
     }
 
     /// Returns the groups that the change removed entirely.
-    fn removed_groups(&self, previous: &reload::PreviousRun) -> Vec<reload::RemovedGroup> {
-        reload::to_drop(previous, &self.configuration.groups, |group| {
-            self.runner(group)
+    fn removed_groups(&self) -> Vec<reload::RemovedGroup> {
+        reload::to_drop(self.previous, &self.configuration.groups, |group| {
+            self.outdated_runner(group)
         })
+    }
+
+    fn outdated_runner(&self, group: &ResourceGroup) -> GroupRunner {
+        let runner = self.runner(group);
+        runner.memory().cold = self.previous.has_cooled(group.id);
+        runner
     }
 
     fn runner(&self, group: &ResourceGroup) -> GroupRunner {
@@ -231,6 +246,7 @@ impl Executor {
             standby,
             shared_services,
             groups_file,
+            started: Instant::now(),
             adoption_deadline: crate::task::Locked::default(),
         });
         if let Some(error) = unreadable {
@@ -255,14 +271,14 @@ impl Executor {
             configuration,
             options,
             shared: &shared,
-            before,
+            previous: &previous,
             replicas: &replicas,
             environment: Arc::new(ScriptEnvironment::new(configuration)),
             bus: SystemdBus::default(),
             labels: systole_config::labels(&configuration.groups),
         };
         let groups = factory.current_groups();
-        let dropped = factory.removed_groups(&previous);
+        let dropped = factory.removed_groups();
 
         let specs = groups
             .values()
@@ -593,7 +609,7 @@ impl GroupExecutor for Executor {
         // Start monitoring only at this point: the heart process ignores failures of a group whose
         // state it has not received.
         for (id, condition) in &found {
-            if let GroupCondition::Running | GroupCondition::Lasts { .. } = condition
+            if runs_whole(&JobOutcome::Found(*condition))
                 && let Some(runner) = self.groups.get(id)
             {
                 runner.start_monitoring();
@@ -649,7 +665,9 @@ impl GroupExecutor for Executor {
 fn runs_whole(outcome: &JobOutcome) -> bool {
     matches!(
         outcome,
-        JobOutcome::Found(GroupCondition::Running | GroupCondition::Lasts { .. })
+        JobOutcome::Found(
+            GroupCondition::Running | GroupCondition::Lasts { .. } | GroupCondition::Changed { .. }
+        )
     )
 }
 

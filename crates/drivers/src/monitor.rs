@@ -67,6 +67,9 @@ pub async fn group(runner: &Arc<GroupRunner>) -> (usize, ServiceOutage) {
     let mut members = JoinSet::new();
     let held = runner.is_held();
     for at in 0..runner.members.len() {
+        if held && runner.is_left_out(at) {
+            continue;
+        }
         let runner = Arc::clone(runner);
         members.spawn(async move {
             match runner.agent(at) {
@@ -411,6 +414,10 @@ async fn poll_health_check(runner: &GroupRunner, at: usize, agent: &ServiceAgent
         // Give a started service its grace period before failing it.
         if !has_passed && begun.elapsed() < settling {
             pause = FIRST.min(period);
+            continue;
+        }
+
+        if runner.excuse_check(agent, &why) {
             continue;
         }
 

@@ -72,6 +72,27 @@ impl ResourceChanges {
         ResourceChanges { ended, new }
     }
 
+    /// Returns whether the group, which becomes `after`, can keep serving during the change, and
+    /// also if a new resource fails.
+    pub fn keeps_serving(&self, after: &[Resource]) -> bool {
+        let removed = || self.ended.iter().map(|ended| &ended.resource);
+        let restarts = self.ended.iter().any(|ended| ended.restart_cause.is_some());
+        let changes_data = removed()
+            .chain(&self.new)
+            .any(|resource| resource.is_disk() || resource.replica_script.is_some());
+        let replaces_address = removed().filter_map(Resource::address).any(|old| {
+            let mut added = self.new.iter().filter_map(Resource::address);
+            added.any(|new| new.ip == old.ip)
+        });
+        let keeps_a_service = after
+            .iter()
+            .any(|resource| is_service(resource) && !self.new.contains(resource));
+        let replaces_all_services =
+            !keeps_a_service && removed().any(is_service) && self.new.iter().any(is_service);
+
+        !(restarts || changes_data || replaces_address || replaces_all_services)
+    }
+
     /// Returns whether nothing needs to be stopped or started.
     pub fn is_empty(&self) -> bool {
         self.ended.is_empty() && self.new.is_empty()

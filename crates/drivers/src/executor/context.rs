@@ -14,6 +14,7 @@ use systole_protocol::decision::DecisionStage;
 use systole_protocol::text::clean;
 use systole_types::{GroupId, Input, JobId, JobOutcome};
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::Instant;
 
 /// The context of every group's runner.
 #[derive(Debug)]
@@ -26,6 +27,7 @@ pub struct ExecutorContext {
     pub shared_services: SharedServices,
     /// The persisted group definitions, or `None` without a run directory.
     pub(super) groups_file: Option<reload::GroupsFile>,
+    pub(super) started: Instant,
     pub(super) adoption_deadline: Locked<AdoptionDeadline>,
 }
 

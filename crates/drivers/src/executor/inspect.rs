@@ -28,15 +28,18 @@ impl GroupRunner {
             return condition;
         }
 
+        let needs_restart =
+            || self.runs_previous_definition() && !self.memory().probation.is_contained;
         let is_healthy = condition == GroupCondition::Running
-            && !self.runs_previous_definition()
+            && !needs_restart()
             && !self.has_unhealthy_service().await;
         // An address may have expired during a slow status call.
         let present = kernel::present(&self.specs()).unwrap_or_else(|error| {
             self.log(LogLevel::Warn, error.to_string());
             Vec::new()
         });
-        let is_complete = is_healthy && present.len() >= self.specs().len();
+        let required = self.required_addresses(&self.specs());
+        let is_complete = is_healthy && required.iter().all(|spec| present.contains(spec));
 
         // An expiring address that is still present shows that this node held its lease until
         // recently.
@@ -55,8 +58,10 @@ impl GroupRunner {
             self.agents().for_each(|(_, agent)| agent.assume_primary());
         }
         self.memory().presence = GroupPresence::Present;
+        self.save_probation();
 
         match lasting {
+            for_s if is_complete && self.has_pending_change() => GroupCondition::Changed { for_s },
             Some(for_s) if is_complete => GroupCondition::Lasts { for_s },
             Some(for_s) => GroupCondition::LastsInPart { for_s },
             None if is_complete => GroupCondition::Running,
@@ -78,6 +83,14 @@ impl GroupRunner {
             .filter(|(_, member)| !member.is_warm())
         {
             match self.state(member).await {
+                Some(AgentStatus::Stopped) if self.is_left_out(index) => {}
+                Some(AgentStatus::Unknown(_) | AgentStatus::Partial(_))
+                    if self.is_left_out(index) && running > 0 => {}
+                Some(AgentStatus::Stopped | AgentStatus::Partial(_))
+                    if self.agent(index).is_none() && self.serves_without(index) =>
+                {
+                    running += usize::from(self.was_left_here(&self.specs()));
+                }
                 None | Some(AgentStatus::Absent(_) | AgentStatus::Inconclusive) => {}
                 Some(AgentStatus::Running | AgentStatus::Degraded(_))
                     if self.runs_for_other_group(index) => {}
@@ -115,8 +128,11 @@ impl GroupRunner {
     /// Whether a warm service (one that runs on all nodes) has stopped, or a service that failed
     /// earlier still fails its health check.
     async fn has_unhealthy_service(&self) -> bool {
-        for member in self.members.iter().filter(|member| member.is_warm()) {
-            if matches!(self.state(member).await, Some(AgentStatus::Stopped)) {
+        for (index, member) in self.members.iter().enumerate() {
+            if member.is_warm()
+                && !self.is_left_out(index)
+                && matches!(self.state(member).await, Some(AgentStatus::Stopped))
+            {
                 return true;
             }
         }

@@ -3,6 +3,7 @@
 
 use super::error::StuckMember;
 use super::order::StopOrder;
+use super::probation::{self, Probation, Probations};
 use super::runner::GroupRunner;
 use super::stop::StopScope;
 use crate::task::Locked;
@@ -19,6 +20,10 @@ use systole_types::{GroupId, JobOutcome};
 const FILE: &str = "lines";
 /// The file with removed groups that are still being stopped.
 const GONE: &str = "gone";
+/// The file with the groups whose removed resources have not stopped yet.
+const STOPPING: &str = "stopping";
+/// The file with the groups whose warm services Systole has stopped.
+const COLD: &str = "cold";
 
 /// Reads the group definitions saved by the daemon's previous run. Returns `None` if the file is
 /// missing or incompatible.
@@ -29,12 +34,13 @@ pub fn read(run_dir: &Path) -> files::Result<Option<Vec<ResourceGroup>>> {
     state::load_runtime(run_dir, FILE)
 }
 
-/// Returns whether the daemon has yet to stop a group that was removed from haresources.
+/// Returns the groups in which the daemon has yet to stop resources that were removed from
+/// haresources.
 ///
 /// # Errors
 /// The file exists, but cannot be read.
-pub fn is_stopping_groups(run_dir: &Path) -> files::Result<bool> {
-    Ok(!PreviousRun::read(run_dir)?.stopping.is_empty())
+pub fn groups_with_removals(run_dir: &Path) -> files::Result<Vec<GroupId>> {
+    Ok(state::load_runtime(run_dir, STOPPING)?.unwrap_or_default())
 }
 
 /// The groups of the daemon's previous run.
@@ -43,6 +49,8 @@ pub(super) struct PreviousRun {
     pub configured: Vec<ResourceGroup>,
     /// Removed groups that were still being stopped.
     stopping: Vec<ResourceGroup>,
+    cold: BTreeSet<GroupId>,
+    probations: Probations,
 }
 
 impl PreviousRun {
@@ -50,7 +58,27 @@ impl PreviousRun {
         Ok(PreviousRun {
             configured: read(run_dir)?.unwrap_or_default(),
             stopping: state::load_runtime(run_dir, GONE)?.unwrap_or_default(),
+            cold: state::load_runtime(run_dir, COLD)?.unwrap_or_default(),
+            probations: probation::read(run_dir)?,
         })
+    }
+
+    /// Returns whether the warm services of a group were stopped. If they run, somebody else has
+    /// started them.
+    pub(super) fn has_cooled(&self, group: GroupId) -> bool {
+        self.cold.contains(&group)
+    }
+
+    /// Returns the part of `group`, which is one of `groups`, that has not worked yet.
+    pub(super) fn probation(&self, group: &ResourceGroup, groups: &[ResourceGroup]) -> Probation {
+        if self.configured.is_empty() {
+            return Probation::default();
+        }
+        let Some(earlier) = group.earlier(&self.configured, groups) else {
+            return Probation::of_new_group(group);
+        };
+        let previous = self.probations.get(&earlier.key).cloned();
+        Probation::of_change(earlier, &previous.unwrap_or_default(), group)
     }
 }
 
@@ -63,6 +91,8 @@ pub(super) struct GroupsFile {
     /// Resources still to stop: the removed part of a group, under that group's id, or a whole
     /// removed group.
     ending: Locked<Vec<ResourceGroup>>,
+    cold: Locked<BTreeSet<GroupId>>,
+    probations: Locked<Probations>,
 }
 
 impl GroupsFile {
@@ -82,6 +112,8 @@ impl GroupsFile {
             run_dir: run_dir.to_owned(),
             groups: groups.to_vec(),
             ending,
+            cold: Locked::default(),
+            probations: Locked::default(),
         }
     }
 
@@ -89,8 +121,7 @@ impl GroupsFile {
         &self.run_dir
     }
 
-    /// Writes the file of current groups and the file of removed groups that are still being
-    /// stopped.
+    /// Writes all files.
     pub(super) fn write(&self) -> std::io::Result<()> {
         let mut groups = self.groups.clone();
         let mut gone = Vec::new();
@@ -100,6 +131,11 @@ impl GroupsFile {
                 None => gone.push(ending.clone()),
             }
         }
+
+        let stopping: Vec<_> = self.ending.lock().iter().map(|group| group.id).collect();
+        state::save_runtime(&self.run_dir, STOPPING, &stopping)?;
+        state::save_runtime(&self.run_dir, COLD, &*self.cold.lock())?;
+        probation::write(&self.run_dir, &self.probations.lock())?;
         state::save_runtime(&self.run_dir, GONE, &gone)?;
         state::save_runtime(&self.run_dir, FILE, &groups)
     }
@@ -109,6 +145,28 @@ impl GroupsFile {
     fn record_stopping(&self, group: ResourceGroup) {
         self.ending.lock().push(group);
         let _ = self.write();
+    }
+
+    pub(super) fn record_probation(&self, key: &str, probation: &Probation) {
+        let mut all = self.probations.lock();
+        if !probation.is_over() {
+            all.insert(key.to_owned(), probation.clone());
+        } else if all.remove(key).is_none() {
+            return;
+        }
+        let _ = probation::write(&self.run_dir, &all);
+    }
+
+    fn record_cold(&self, id: GroupId, is_cold: bool) {
+        let mut cold = self.cold.lock();
+        let has_changed = if is_cold {
+            cold.insert(id)
+        } else {
+            cold.remove(&id)
+        };
+        if has_changed {
+            let _ = state::save_runtime(&self.run_dir, COLD, &*cold);
+        }
     }
 
     fn record_stopped(&self, id: GroupId) {
@@ -230,9 +288,42 @@ impl GroupRunner {
         let specs = [self.specs(), earlier.specs()].concat();
         let here = earlier.was_left_here(&specs);
         if !here {
-            self.forget_earlier();
+            self.memory().earlier = None;
+            earlier.stop_removed_warm_services(self);
         }
         here
+    }
+
+    /// Stops the warm services of this outdated definition on a standby, in the background. The
+    /// jobs of `current` wait for that.
+    fn stop_removed_warm_services(self: &Arc<Self>, current: &GroupRunner) {
+        if !self.is_warm() || self.memory().cold {
+            return current.forget_earlier();
+        }
+        let lock = Arc::clone(&current.removal_lock).try_lock_owned();
+        let id = current.id;
+        let runner = Arc::clone(self);
+        tokio::spawn(async move {
+            runner.stop_for_good(StopScope::Warm, id).await;
+            drop(lock);
+        });
+    }
+
+    /// Stops removed resources, and then strikes them from the record of the group `id`.
+    async fn stop_for_good(&self, scope: StopScope, id: GroupId) {
+        if let JobOutcome::Stuck { why } = self.stop(scope, StopOrder::AddressesFirst).await {
+            return self.log(LogLevel::Crit, format!("Resource STOP failure: {why}"));
+        }
+        if let Some(groups_file) = &self.shared.groups_file {
+            groups_file.record_stopped(id);
+        }
+    }
+
+    /// Tells the next daemon whether the warm services run.
+    pub(super) fn save_warm_state(&self) {
+        if let Some(groups_file) = &self.shared.groups_file {
+            groups_file.record_cold(self.id, self.is_warm() && self.memory().cold);
+        }
     }
 
     fn forget_earlier(&self) {
@@ -244,18 +335,25 @@ impl GroupRunner {
 }
 
 impl RemovedGroup {
-    /// Stops the group if it was active here. Its addresses are removed first, because no node
-    /// claims them any more.
+    /// Stops what runs of the group here. Its addresses are removed first, because no node claims
+    /// them any more.
     pub(super) fn stop(self) {
         let RemovedGroup {
             runner,
-            group,
+            mut group,
             addresses,
             was_ending,
         } = self;
-        if !was_ending && !runner.was_left_here(&addresses) {
+        let scope = if was_ending || runner.was_left_here(&addresses) {
+            StopScope::All
+        } else if runner.is_warm() && !runner.memory().cold {
+            group
+                .resources
+                .retain(|resource| resource.options.warm == Some(true));
+            StopScope::Warm
+        } else {
             return;
-        }
+        };
         if let Some(groups_file) = &runner.shared.groups_file {
             groups_file.record_stopping(group);
         }
@@ -265,17 +363,6 @@ impl RemovedGroup {
             format!("{key} was removed from haresources; stopping it on this node"),
         );
         runner.drop_addresses();
-        tokio::spawn(async move {
-            match runner.stop(StopScope::All, StopOrder::AddressesFirst).await {
-                JobOutcome::Stuck { why } => {
-                    runner.log(LogLevel::Crit, format!("Resource STOP failure: {why}"))
-                }
-                _ => runner
-                    .shared
-                    .groups_file
-                    .iter()
-                    .for_each(|groups_file| groups_file.record_stopped(runner.id)),
-            }
-        });
+        tokio::spawn(async move { runner.stop_for_good(scope, runner.id).await });
     }
 }

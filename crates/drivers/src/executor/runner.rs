@@ -5,11 +5,12 @@ use super::ExecutorContext;
 use super::hand_over::DataHandOver;
 use super::member::GroupMember;
 use super::order::StopOrder;
+use super::probation::Probation;
 use super::shared_services::{self, DiskMember, SharedService};
 use super::stop::StopScope;
 use crate::agent::ServiceAgent;
 use crate::agent::process::ProcessLock;
-use crate::monitor::{self, ServiceOutage};
+use crate::monitor::ServiceOutage;
 use crate::network::{Handover, service};
 use crate::replica::GroupReplicas;
 use crate::services::{ActivityGuard, ServiceActivity};
@@ -90,6 +91,7 @@ pub struct RunnerState {
     /// The task that runs the group's preflight and standby checks.
     pub standby_check: Option<Task>,
     pub(super) hand_over: DataHandOver,
+    pub(super) probation: Probation,
     announcing: Option<Task>,
     monitoring: Option<Task>,
 }
@@ -127,6 +129,8 @@ pub struct GroupRunner {
     /// The services shared with other groups, by member index.
     pub(super) shared_services: BTreeMap<usize, Arc<SharedService>>,
     pub(super) disks: Vec<DiskMember>,
+    /// Held while a standby stops removed warm services, whose ports their successors may need.
+    pub(super) removal_lock: Arc<tokio::sync::Mutex<()>>,
     /// Connection draining for switchovers, if the group supports it.
     handover: Option<Handover>,
     pub(super) client_route: Option<ClientRoute>,
@@ -172,6 +176,7 @@ impl GroupRunner {
             process_lock,
             shared_services: services_by_index,
             disks,
+            removal_lock: Arc::default(),
             handover,
             client_route: group.route.clone(),
             shared,
@@ -483,7 +488,7 @@ impl GroupRunner {
     pub fn start_monitoring(self: &Arc<Self>) {
         let runner = Arc::clone(self);
         let task = Task::spawn(async move {
-            let (index, outage) = monitor::group(&runner).await;
+            let (index, outage) = runner.next_group_failure().await;
             runner.restart_from(index);
             match outage {
                 ServiceOutage::Failed(why) => runner.shared.failed(runner.id, why),

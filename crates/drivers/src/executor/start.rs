@@ -81,16 +81,28 @@ impl GroupRunner {
             Ok(restarted) => restarted,
             Err(stuck) => return stop_outcome(&[stuck]),
         };
-        if let Err(stuck) = self.stop_removed_resources(StopOrder::Reverse).await {
-            return stop_outcome(&stuck);
+        if !self.has_failed_change()
+            && let Err(stuck) = self.stop_removed_resources(StopOrder::Reverse).await
+        {
+            match stop_outcome(&stuck) {
+                JobOutcome::Stuck { why } if self.has_pending_change() => self.reject_change(&why),
+                outcome => return outcome,
+            }
         }
+
         let mut changed = !was_held;
         for (index, member) in self.members.iter().enumerate() {
+            if self.has_failed_change() && self.is_addition(index) {
+                continue;
+            }
             match self
                 .start_member(index, member, changed && !restarted)
                 .await
             {
                 Ok(started) => changed |= started,
+                Err(why) if self.serves_without(index) => {
+                    self.reject_change(&format!("{}: {why}", member.name()));
+                }
                 Err(why) => {
                     return self
                         .roll_back(index, format!("{}: {why}", member.name()))
@@ -99,9 +111,15 @@ impl GroupRunner {
             }
         }
         if let Err(error) = self.verify().await {
-            return self.roll_back(error.at, error.to_string()).await;
+            if !self.serves_without(error.at) {
+                return self.roll_back(error.at, error.to_string()).await;
+            }
+            self.reject_change(&error.to_string());
         }
+
+        self.record_change_applied();
         self.memory().ready = self.is_warm();
+        self.memory().cold = false;
         self.note_routes();
         self.start_announcing();
         JobOutcome::Done
@@ -117,6 +135,9 @@ impl GroupRunner {
         // stop.
         let held = self.is_held();
         for (index, member) in self.members.iter().enumerate().skip(failed).rev() {
+            if held && self.is_left_out(index) {
+                continue;
+            }
             if !matches!(member, GroupMember::Mail(_)) && (held || member.is_warm()) {
                 let cause = if index == failed {
                     StopCause::Failed

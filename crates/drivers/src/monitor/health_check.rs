@@ -8,6 +8,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
+use systole_config::Resource;
 use systole_config::service_options::{CheckSpec, CheckUrl, ExpectedResponse};
 use systole_host::machine::processes::ProcessStat;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -135,6 +136,12 @@ pub enum HealthCheckError {
 }
 
 impl ServiceHealthCheck {
+    /// Creates the check that a resource's options configure, if any.
+    pub fn of_resource(resource: &Resource) -> Option<ServiceHealthCheck> {
+        let options = &resource.options;
+        ServiceHealthCheck::of(options.check.as_ref()?, options.expect.as_ref())
+    }
+
     /// Creates the configured check. Returns `None` if only the unit or process is to be monitored.
     pub fn of(check: &CheckSpec, expect: Option<&ExpectedResponse>) -> Option<ServiceHealthCheck> {
         Some(match check {

@@ -86,6 +86,7 @@ impl GroupRunner {
         check: &ServiceHealthCheck,
     ) {
         self.memory().passed_check.insert(index);
+        self.trust_check(agent);
         let Some(server) = &agent.web else { return };
         *server.checked_ports.lock() = check.ports();
     }

@@ -1,15 +1,17 @@
-//! The file `restart` in the run directory: the peers for which the daemon after a planned restart
-//! need not wait for `initdead`.
+//! The files about a planned restart in the run directory: when it began, and the peers for which
+//! the next daemon need not wait for `initdead`.
 
 use super::{load_runtime, save_runtime};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 use systole_io::files;
 use systole_sys::wait::monotonic_ns;
 use systole_types::NodeName;
 
 const FILE: &str = "restart";
+const BEGIN_FILE: &str = "restarted";
 /// The longest planned restart. A daemon that starts later knows nothing about its peers.
 const VALID_NS: u64 = 60_000_000_000;
 
@@ -33,4 +35,20 @@ pub fn take_peers(run_dir: &Path) -> Option<Vec<NodeName>> {
     let note: RestartNote = load_runtime(run_dir, FILE).ok()??;
     files::remove(run_dir.join(FILE)).ok()?;
     (monotonic_ns().checked_sub(note.written_ns)? < VALID_NS).then_some(note.peers)
+}
+
+/// Records that the daemon exits, and that its service manager will start the next one.
+///
+/// # Errors
+/// Fails if the file cannot be written.
+pub fn record_begin(run_dir: &Path) -> io::Result<()> {
+    save_runtime(run_dir, BEGIN_FILE, &monotonic_ns())
+}
+
+/// Returns how long ago the last such restart began, if that is known.
+pub fn time_since_begin(run_dir: &Path) -> Option<Duration> {
+    let begin_ns = load_runtime(run_dir, BEGIN_FILE).ok()??;
+    monotonic_ns()
+        .checked_sub(begin_ns)
+        .map(Duration::from_nanos)
 }

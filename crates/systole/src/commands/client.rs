@@ -19,7 +19,7 @@ use systole_protocol::text::clean;
 use systole_protocol::{
     ControlRequest, ControlResponse, NOT_UNDERSTOOD, RequestKind, WitnessedPairStatus,
 };
-use systole_types::{ClusterRequest, ClusterResponse};
+use systole_types::{ClaimState, ClusterRequest, ClusterResponse};
 
 /// The size limit of a response. It leaves room for the latest decisions about a thousand groups.
 const RESPONSE_MAX: u64 = 64 << 20;
@@ -118,6 +118,14 @@ impl<'a> ControlClient<'a> {
             },
             why if response.undone => ClientError::Undone(why),
             why => ClientError::Refused(why),
+        })
+    }
+
+    /// Returns true once a new daemon responds and has inspected every group.
+    pub fn is_daemon_ready(self) -> bool {
+        self.request(StatusQuery).is_ok_and(|report| {
+            let mut groups = report.status.groups.iter();
+            report.status.hands && groups.all(|group| group.here != ClaimState::Stopping)
         })
     }
 

@@ -144,7 +144,7 @@ impl NodePlan {
         diagnostics
             .retain(|found| found.severity >= Severity::Warning && !kind.resolves(found.code));
 
-        let warnings: Vec<String> = diagnostics.iter().map(render).collect();
+        let mut warnings: Vec<String> = diagnostics.iter().map(render).collect();
         let has_errors = diagnostics
             .iter()
             .any(|found| found.severity == Severity::Error);
@@ -184,8 +184,13 @@ impl NodePlan {
             return Err(refusal(&warnings, &obstacles));
         }
 
+        let running_groups = running_groups.as_deref();
+        warnings.extend(groups::deferred_changes(
+            &change,
+            running_groups.unwrap_or_default(),
+        ));
         Ok(NodePlan {
-            changes: changes::between(running_groups.as_deref(), &configuration.groups),
+            changes: changes::between(running_groups, &configuration.groups),
             keeps_links: change
                 .before
                 .is_some_and(|before| network::keeps_links(before, &configuration)),

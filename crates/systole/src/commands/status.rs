@@ -25,11 +25,14 @@ pub use report::StatusReport;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use systole_host::paths::Paths;
+use systole_host::state::restart;
 use systole_protocol::exit;
 use systole_protocol::health::worst;
 use systole_protocol::level::{LevelFaults, ProtectionLevel};
 use systole_protocol::text::clean;
 
+/// The longest wait for the next daemon during a planned restart.
+const RESTART_WAIT: Duration = Duration::from_secs(5);
 /// The longest wait for the first checks of a daemon that has just started.
 const FIRST_CHECKS_WAIT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -104,12 +107,18 @@ pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
     output::print(&text, code)
 }
 
-/// Requests the status. If only a node's first checks are missing, as after a reload, waits briefly
-/// for them.
+/// Requests the status. Waits briefly for a daemon that reloads, and if only a node's first checks
+/// are missing.
 ///
 /// # Errors
 /// Fails if the daemon does not answer with a status.
 pub fn request_checked(paths: &Paths) -> Result<StatusReport, ClientError> {
+    let is_restarting =
+        || restart::time_since_begin(&paths.run_dir).is_some_and(|time| time < RESTART_WAIT);
+    while is_restarting() && !ControlClient::of(paths).is_daemon_ready() {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+
     let began = Instant::now();
     loop {
         let status_report = ControlClient::of(paths).request(StatusWithLevelQuery)?;

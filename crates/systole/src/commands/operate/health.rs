@@ -5,12 +5,15 @@ use crate::commands::client::{ControlClient, StatusQuery};
 use crate::commands::plan::interrupt;
 use crate::commands::status::request_checked;
 use anyhow::{bail, ensure};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use systole_drivers::executor::probation::{self, Probation};
 use systole_drivers::executor::reload;
 use systole_host::paths::Paths;
 use systole_protocol::NodeFindings;
 use systole_protocol::health::{GroupFailure, VerdictInput, verdict};
 use systole_sys::wait::wall_ms;
+use systole_types::readiness::SafeguardHealth;
 use systole_types::status::GroupStatus;
 use systole_types::{ClaimState, ClusterStatus, NodeName};
 
@@ -19,9 +22,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The wait for services to start or stop. Their own timeouts normally end it sooner.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// How long a service that is added to a running group must stay up.
-const PROBATION: Duration = Duration::from_secs(10);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
+/// The wait for the first checks of a witness or fence device after a reload.
+const SAFEGUARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The nodes that are known to run the new configuration. A failure on another node may be the very
 /// fault that the change repairs, so it does not cause a rollback.
@@ -71,34 +74,81 @@ pub fn wait_for_starts(paths: &Paths, before: &ClusterStatus) -> anyhow::Result<
     settle(paths, before, ChangedNodes::Local, |_| true).map(drop)
 }
 
-/// Fails unless those of the groups that run on this node keep running for a while. A new service
-/// that crashes soon after its start would take its whole group down with it.
-pub fn watch_new_services(paths: &Paths, keys: &[String]) -> anyhow::Result<()> {
-    let groups = || {
-        ControlClient::of(paths)
-            .request(StatusQuery)
-            .map(|report| report.status.groups)
-    };
-    let mut watched = groups()?;
-    watched.retain(|group| keys.contains(&group.key) && group.here == ClaimState::Running);
+/// The failures of a change that only the status reports.
+#[derive(Debug, Clone, Copy)]
+pub struct Tolerated {
+    pub failing_checks: bool,
+    /// Failures that an earlier change has left.
+    pub retries: bool,
+}
 
+impl Tolerated {
+    fn failure_of(self, probation: &Probation) -> Option<String> {
+        if let Some(why) = probation.resource_failure() {
+            return Some(why.to_owned());
+        }
+        let why = probation.check_failure().filter(|_| !self.failing_checks)?;
+        Some(format!("a `check=` does not pass: {why}"))
+    }
+}
+
+/// Waits until the changes of the groups that run on this node have worked, and fails otherwise.
+pub fn wait_for_probation(
+    paths: &Paths,
+    before: &ClusterStatus,
+    tolerated: Tolerated,
+) -> anyhow::Result<()> {
     let started = Instant::now();
-    while !watched.is_empty() && started.elapsed() < PROBATION {
-        std::thread::sleep(POLL_INTERVAL);
-        for group in groups()? {
-            let Some(previous) = watched.iter_mut().find(|it| it.key == group.key) else {
+    let mut uptimes = BTreeMap::new();
+    loop {
+        let mut probations = probation::read(&paths.run_dir)?;
+        probations.retain(|_, probation| !(tolerated.retries && probation.is_retry));
+        if probations.is_empty() {
+            return Ok(());
+        }
+        let status = ControlClient::of(paths).request(StatusQuery)?.status;
+        interrupt::check()?;
+        ensure_no_new_failure(before, &status, ChangedNodes::Local)?;
+
+        let mut undecided = None;
+        for group in &status.groups {
+            let Some(probation) = probations.get(&group.key) else {
                 continue;
             };
+            if let Some(why) = tolerated.failure_of(probation) {
+                bail!(
+                    "the change of {} failed on {}: {why}",
+                    group.label(),
+                    status.node
+                );
+            }
+            if !group.here.runs() || status.is_in_maintenance(&group.key) {
+                continue;
+            }
+
+            let uptime = (group.here == ClaimState::Running).then_some(group.since_ms);
+            let previous = uptimes.insert(group.group, uptime).flatten();
             ensure!(
-                group.here == ClaimState::Running && group.since_ms >= previous.since_ms,
-                "{} did not keep running with its new service: {}",
+                uptime >= previous,
+                "{} did not keep running after the change: {}",
                 group.label(),
                 group.why
             );
-            *previous = group;
+            if probation.is_undecided() {
+                undecided = Some(group);
+            }
         }
+
+        let Some(group) = undecided else {
+            return Ok(());
+        };
+        ensure!(
+            started.elapsed() < SERVICE_TIMEOUT,
+            "the change of {} has not finished, and this command has timed out; see: systole status",
+            group.label()
+        );
+        std::thread::sleep(POLL_INTERVAL);
     }
-    Ok(())
 }
 
 /// Waits until the daemon has stopped the resources that are no longer configured.
@@ -109,7 +159,13 @@ pub fn wait_for_removals(paths: &Paths) -> anyhow::Result<()> {
         let mut states = status.groups.iter().map(|group| group.here);
         let is_busy =
             states.any(|state| matches!(state, ClaimState::Starting | ClaimState::Stopping));
-        if !is_busy && !reload::is_stopping_groups(&paths.run_dir)? {
+        let mut removals = reload::groups_with_removals(&paths.run_dir)?;
+        for group in &status.groups {
+            if status.is_in_maintenance(&group.key) {
+                removals.retain(|id| *id != group.group);
+            }
+        }
+        if !is_busy && removals.is_empty() {
             return Ok(());
         }
         ensure!(
@@ -226,6 +282,11 @@ fn ensure_no_new_failure(
 
 /// Prints the problems that the cluster has after a change, such as a standby that is not ready.
 pub fn print_problems(paths: &Paths) {
+    let started = Instant::now();
+    while started.elapsed() < SAFEGUARD_TIMEOUT && has_unchecked_safeguard(paths) {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+
     match request_checked(paths) {
         Ok(report) => {
             for problem in report
@@ -239,6 +300,14 @@ pub fn print_problems(paths: &Paths) {
         }
         Err(error) => eprintln!("warning: cannot check the cluster: {error}"),
     }
+}
+
+fn has_unchecked_safeguard(paths: &Paths) -> bool {
+    let report = ControlClient::of(paths).request(StatusQuery);
+    report.is_ok_and(|report| {
+        let mut checks = report.status.safeguards.iter();
+        checks.any(|check| check.result == SafeguardHealth::Unknown)
+    })
 }
 
 fn earlier<'a>(before: &'a ClusterStatus, group: &GroupStatus) -> Option<&'a GroupStatus> {

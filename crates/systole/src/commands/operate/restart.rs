@@ -338,6 +338,11 @@ fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(
     if !work.extended.is_empty() {
         health::wait_for_starts(&now, &status).map_err(RestartError::ServiceFailed)?;
     }
+    let tolerated = health::Tolerated {
+        failing_checks: arguments.force,
+        retries: false,
+    };
+    health::wait_for_probation(&now, &status, tolerated).map_err(RestartError::ServiceFailed)?;
     warn_about_peers(&now);
     Ok(())
 }
@@ -420,6 +425,10 @@ fn restart_daemon(
         within_ms: timeout.map(|s| u64::from(s) * 1000),
     };
     let message = ControlClient::of(paths).request(request)?;
+    if manager.is_some() {
+        // Without the note, `status` only reports the stopped daemon instead of waiting for it.
+        let _ = state::restart::record_begin(&paths.run_dir);
+    }
     if let Some(peers) = remembered
         && let Err(error) = state::restart::remember_peers(&next.run_dir, peers)
     {
@@ -438,7 +447,7 @@ fn restart_daemon(
         return Ok(());
     };
     let timeout = timeout.map_or(BACK_WITHIN, |s| Duration::from_secs(s.into()));
-    if !wait_until(timeout, || is_daemon_ready(paths)) {
+    if !wait_until(timeout, || ControlClient::of(paths).is_daemon_ready()) {
         return Err(RestartError::NotBack(manager));
     }
     wait_until(HEARD_WITHIN, || {
@@ -464,19 +473,6 @@ fn nodes(paths: &Paths) -> impl Iterator<Item = NodeStatus> {
         .request(StatusQuery)
         .into_iter()
         .flat_map(|status_report| status_report.status.nodes)
-}
-
-/// Returns true once the new daemon responds and has inspected every group.
-fn is_daemon_ready(paths: &Paths) -> bool {
-    let inspected = |status: &ClusterStatus| {
-        status
-            .groups
-            .iter()
-            .all(|group| group.here != ClaimState::Stopping)
-    };
-    ControlClient::of(paths)
-        .request(StatusQuery)
-        .is_ok_and(|status_report| status_report.status.hands && inspected(&status_report.status))
 }
 
 fn wait_until(timeout: Duration, condition: impl Fn() -> bool) -> bool {

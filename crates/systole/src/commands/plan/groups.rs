@@ -5,7 +5,9 @@ use super::obstacle::Obstacle;
 use super::{Change, ChangeKind};
 use crate::commands::setup::replica;
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
+use systole_config::service_options::CheckSpec;
 use systole_config::service_options::node_check::NodeCheckKind;
 use systole_config::{Resource, ResourceChanges, ResourceGroup, redact_line};
 use systole_drivers::agent::process::ProcessLock;
@@ -13,7 +15,7 @@ use systole_drivers::executor::reload;
 use systole_drivers::group_checks;
 use systole_drivers::{ServiceHealthCheck, run_check};
 use systole_types::status::{GroupStatus, NodeStatus};
-use systole_types::{ClaimState, NodeName, NodeState};
+use systole_types::{ArpProbeMode, ClaimState, NodeName, NodeState};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -37,20 +39,29 @@ pub(super) fn obstacles(
     }
 
     found.extend(paused_with_new_id(change, running));
+    found.extend(checks_of_removed_addresses(change, running));
 
     // Between two reloads, one node could run a resource in its old group and another in its new
     // one. That would mount a file system twice.
     let removed = reload::dropped(running, &change.after.groups);
-    for (resource, old_group) in regrouped(running, &change.after.groups) {
-        // A peer takes over a group that this node has removed, wherever it ran.
-        let peer_would_start_it = resource.address().is_none()
+    let moved = regrouped(running, &change.after.groups);
+    // If both nodes give up a resource, neither can go first.
+    let leaves_this_node = moved
+        .iter()
+        .any(|(_, old)| status_of(change, old).is_some_and(|status| status.here.runs()));
+    for (resource, old_group) in moved {
+        // A peer takes over a group that this node has removed, wherever it ran, unless its
+        // address answers a probe.
+        let peer_would_start_it = (resource.address().is_none() || !is_probed(change, old_group))
             && removed.contains(old_group)
             && unchanged_peers(change)
                 .any(|peer| matches!(peer.state, NodeState::Up | NodeState::Active));
         let resource = redact_line(&resource.word);
-        if change.kind == ChangeKind::Apply || peer_would_start_it {
+        let peer = peer_running(change, old_group);
+        let is_exchange = leaves_this_node && peer.is_some();
+        if change.kind == ChangeKind::Apply || peer_would_start_it || is_exchange {
             found.push(Obstacle::ChangesGroup(resource));
-        } else if let Some(node) = peer_running(change, old_group) {
+        } else if let Some(node) = peer {
             found.push(Obstacle::RunsInOtherGroup {
                 resource,
                 node: node.to_string(),
@@ -99,11 +110,10 @@ fn failing_checks(change: &Change<'_>) -> io::Result<Vec<Obstacle>> {
     Ok(found)
 }
 
-/// Runs each added or changed `check=` of a running group. A wrong one would restart its service
-/// again and again.
+/// Runs each added or changed `check=` of a running group.
 async fn failing_health_checks(earlier: &ResourceGroup, group: &ResourceGroup) -> Vec<Obstacle> {
     let mut found = Vec::new();
-    // The check may need a resource that has yet to start.
+    // The check may need a resource that has yet to start. The daemon tests it then.
     if !ResourceChanges::between(&earlier.resources, &group.resources)
         .new
         .is_empty()
@@ -111,10 +121,7 @@ async fn failing_health_checks(earlier: &ResourceGroup, group: &ResourceGroup) -
         return found;
     }
 
-    let check_of = |resource: &Resource| {
-        let options = &resource.options;
-        ServiceHealthCheck::of(options.check.as_ref()?, options.expect.as_ref())
-    };
+    let check_of = ServiceHealthCheck::of_resource;
     let known: Vec<_> = earlier.resources.iter().filter_map(check_of).collect();
     for resource in &group.resources {
         if let Some(check) = check_of(resource).filter(|check| !known.contains(check))
@@ -127,6 +134,44 @@ async fn failing_health_checks(earlier: &ResourceGroup, group: &ResourceGroup) -
         }
     }
     found
+}
+
+/// Returns an obstacle for each `check=` that connects to a service address which is removed.
+fn checks_of_removed_addresses(change: &Change<'_>, running: &[ResourceGroup]) -> Vec<Obstacle> {
+    let remaining = change.after.service_addresses();
+    let is_removed = |ip: &IpAddr| {
+        !remaining.contains(ip)
+            && running
+                .iter()
+                .flat_map(addresses_of)
+                .any(|old| old.ip == *ip)
+    };
+    let obstacle = |resource: &Resource| {
+        let host = match resource.options.check.as_ref()? {
+            CheckSpec::Http(url) | CheckSpec::Https(url) => &url.host,
+            CheckSpec::Tcp { host, .. } => host,
+            _ => return None,
+        };
+        Some(Obstacle::ChecksRemovedAddress {
+            ip: host.parse().ok().filter(is_removed)?,
+            service: redact_line(&resource.word),
+        })
+    };
+
+    let groups = change.after.groups.iter();
+    groups
+        .flat_map(|group| &group.resources)
+        .filter_map(obstacle)
+        .collect()
+}
+
+/// Returns whether the running configuration probes the group's addresses before a start.
+fn is_probed(change: &Change<'_>, group: &ResourceGroup) -> bool {
+    let mut all = change
+        .before
+        .into_iter()
+        .flat_map(|before| &before.core.groups);
+    all.any(|settings| settings.id == group.id && settings.probe == ArpProbeMode::On)
 }
 
 /// Returns the resources that enter a group, each with the group that it leaves.
@@ -198,6 +243,25 @@ fn paused_with_new_id(change: &Change<'_>, running: &[ResourceGroup]) -> Vec<Obs
         .filter(|old| old.stopped || maintenance.is_some_and(|it| it.groups.contains(&old.key)))
         .map(|old| Obstacle::StartsPausedGroup(redact_line(old.label())))
         .collect()
+}
+
+/// Returns a warning for each running group whose change has to wait for the end of maintenance.
+pub(super) fn deferred_changes(change: &Change<'_>, running: &[ResourceGroup]) -> Vec<String> {
+    let after = &change.after.groups;
+    let warning = |group: &ResourceGroup| {
+        let earlier = group.earlier(running, after)?;
+        let status = status_of(change, earlier).filter(|status| status.here.runs())?;
+        let is_deferred = change.status?.is_in_maintenance(&status.key)
+            && !ResourceChanges::between(&earlier.resources, &group.resources).is_empty();
+        is_deferred.then(|| {
+            format!(
+                "warning: {} is in maintenance, so its resources are started or stopped only when that ends. A \
+                 failure is then not rolled back",
+                redact_line(status.label())
+            )
+        })
+    };
+    after.iter().filter_map(warning).collect()
 }
 
 /// Returns a group for which the daemon would refuse to reload, because no address of it expires.

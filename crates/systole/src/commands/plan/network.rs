@@ -39,6 +39,10 @@ pub(super) fn obstacles(
             interface: present.interface,
         });
     }
+    match addresses_without_carrier(change) {
+        Ok(obstacles) => found.extend(obstacles),
+        Err(error) => found.push(Obstacle::ProbeFailed(error)),
+    }
     match probe(&unused_addresses(change)) {
         Ok(replies) if !replies.is_empty() && peer_has_just_reloaded(paths) => {}
         Ok(replies) => found.extend(
@@ -88,6 +92,34 @@ fn link_obstacles(change: &Change<'_>) -> Vec<Obstacle> {
         }
     }
     found
+}
+
+/// A node gives up a whole group if one of its addresses has no carrier.
+fn addresses_without_carrier(change: &Change<'_>) -> io::Result<Vec<Obstacle>> {
+    let snapshot = kernel::snapshot().map_err(io::Error::other)?;
+    let known: Vec<_> = change
+        .before
+        .into_iter()
+        .flat_map(|before| &before.groups)
+        .flat_map(addresses_of)
+        .collect();
+    let obstacle = |address: AddressSpec| {
+        // An address without an interface has a warning of its own.
+        let interface = snapshot.interface(snapshot.locate(&address).ok()?.index)?;
+        (!interface.carrier).then(|| Obstacle::NoCarrier {
+            ip: address.ip,
+            interface: interface.name.clone(),
+        })
+    };
+
+    let core = &change.after.core;
+    let groups = change.after.groups.iter().zip(&core.groups);
+    Ok(groups
+        .filter(|(_, settings)| settings.nodes.contains(&core.me))
+        .flat_map(|(group, _)| addresses_of(group))
+        .filter(|address| !known.contains(address))
+        .filter_map(obstacle)
+        .collect())
 }
 
 fn has_peer_with_other_files(status: &ClusterStatus) -> bool {

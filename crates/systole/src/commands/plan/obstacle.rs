@@ -27,6 +27,16 @@ pub(super) enum Obstacle {
          with proxy ARP, add --force"
     )]
     AddressInUse { ip: IpAddr, mac: String },
+    #[error(
+        "the new address {ip} belongs on {interface}, which is down or has no carrier, so this node could not \
+         run its group. Connect the interface first, or add --force"
+    )]
+    NoCarrier { ip: IpAddr, interface: String },
+    #[error(
+        "the `check=` of {service} connects to {ip}, which this change removes. Change the check too, or add \
+         --force"
+    )]
+    ChecksRemovedAddress { service: String, ip: IpAddr },
     #[error("cannot check that the new addresses are free (--force skips this): {0}")]
     ProbeFailed(io::Error),
     #[error("heartbeats cannot use {link} (--force skips this): {error}")]
@@ -76,10 +86,7 @@ pub(super) enum Obstacle {
          up what it tests, or add --force"
     )]
     CheckFails { group: String, reason: String },
-    #[error(
-        "the new `check=` fails, so {service} would be restarted again and again: {error}. Correct the check, or \
-         add --force"
-    )]
+    #[error("the new `check=` fails for {service}: {error}. Correct the check, or add --force")]
     HealthCheckFails {
         service: String,
         error: HealthCheckError,
@@ -98,6 +105,8 @@ impl Obstacle {
             Self::NotReady
             | Self::AddressPresent { .. }
             | Self::AddressInUse { .. }
+            | Self::NoCarrier { .. }
+            | Self::ChecksRemovedAddress { .. }
             | Self::ProbeFailed(_)
             | Self::LinkFails { .. }
             | Self::RouteFails { .. }

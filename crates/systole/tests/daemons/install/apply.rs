@@ -1,6 +1,7 @@
 //! `systole apply` on two machines with the packaged unit under a real systemd.
 
 mod plan;
+mod probation;
 
 use super::{ALONE, NAMES, eventually, log, machine_state, plug, run_as_root};
 use crate::lifecycle::unit::daemon_log;
@@ -15,6 +16,8 @@ const HA_CF: &str = "keepalive 200ms\ndeadtime 10\ninitdead 30\nauto_failback of
 const HARESOURCES: &str = "alpha 192.168.1.236/24/eth0 systemd:shop.service\n";
 const AUTHKEYS: &str =
     "auth 1\n1 sealed 5ea1ed00112233445566778899aabbccddeeff00112233445566778899aabbcc\n";
+/// Prints something else after each stop or restart of the service.
+const SHOP_RUN: &str = "systemctl show shop -p InvocationID -p ActiveState";
 
 struct SystemdPair {
     machines: [Throwaway; 2],

@@ -16,7 +16,7 @@ use systole_drivers::executor::reload;
 use systole_host::machine::manager::ServiceManager;
 use systole_host::machine::running;
 use systole_host::paths::Paths;
-use systole_protocol::apply::ApplyPhase;
+use systole_protocol::apply::{ApplyOptions, ApplyPhase};
 use systole_types::{ClusterStatus, NodeState};
 
 /// How long a refused reload is repeated. The daemon refuses while it checks a group, or while a
@@ -32,7 +32,7 @@ pub struct Installation {
     files: Vec<FileChange>,
     scripts: Vec<Script>,
     installed_scripts: InstalledScripts,
-    may_restart_services: bool,
+    options: ApplyOptions,
     plan: NodePlan,
     /// The units that run outside the cluster so far. A rollback must start them again.
     pub running_units: Vec<String>,
@@ -48,7 +48,7 @@ impl Installation {
         paths: Paths,
         files: Vec<FileChange>,
         scripts: Vec<Script>,
-        may_restart_services: bool,
+        options: ApplyOptions,
         plan: NodePlan,
     ) -> anyhow::Result<Installation> {
         Ok(Installation {
@@ -59,7 +59,7 @@ impl Installation {
             paths,
             files,
             scripts,
-            may_restart_services,
+            options,
             plan,
         })
     }
@@ -156,7 +156,7 @@ impl Installation {
             if self.has_outlived_peers() {
                 return Err(RestartError::PeerLost);
             }
-            self.reload(self.may_restart_services)
+            self.reload(self.options.restart)
         };
         retry(RELOAD_TIMEOUT, || self.has_previous_daemon(), reload)?;
         ensure!(
@@ -165,7 +165,12 @@ impl Installation {
              node for the cause"
         );
         health::wait_for_node(&self.paths, &self.before, self.plan.keeps_links)?;
-        health::watch_new_services(&self.paths, &self.plan.changes.extended)
+
+        let tolerated = health::Tolerated {
+            failing_checks: self.options.force,
+            retries: true,
+        };
+        health::wait_for_probation(&self.paths, &self.before, tolerated)
     }
 
     fn has_previous_daemon(&self) -> bool {

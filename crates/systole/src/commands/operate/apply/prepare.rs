@@ -74,7 +74,7 @@ pub fn prepare(
     }
     ensure_node_can_reload(paths)?;
     let files = files.into_iter().filter(FileChange::is_needed).collect();
-    let installation = Installation::new(paths.clone(), files, scripts, options.restart, plan)?;
+    let installation = Installation::new(paths.clone(), files, scripts, options, plan)?;
     for unit in &installation.running_units {
         report.push(format!(
             "{unit} already runs here, and will be stopped unless its group is active here"

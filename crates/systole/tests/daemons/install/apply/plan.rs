@@ -26,6 +26,7 @@ impl SystemdPair {
 #[test]
 fn harmful_edits_are_refused_by_every_command() {
     let pair = SystemdPair::start("");
+    pair.sh(ALPHA, "ip link add eth5 type veth peer eth6; ip address add 10.5.0.1/24 dev eth5; ip link set eth5 up");
     let before = pair.state();
     for (node, edit, command, reason) in [
         (ALPHA, "s/$/ 192.168.1.2/", "apply", "in use by the machine"),
@@ -49,6 +50,13 @@ fn harmful_edits_are_refused_by_every_command() {
         ),
         (ALPHA, "d", "apply --force", "--allow-empty"),
         (ALPHA, "d", "reload", "--allow-empty"),
+        (ALPHA, "s|$| 10.5.0.9/24|", "reload", "has no carrier"),
+        (
+            ALPHA,
+            "s/236/238/; a #@ systemd:shop.service: check=tcp://192.168.1.236:80",
+            "apply",
+            "which this change removes",
+        ),
         (ALPHA, "d", "restart", "has no group"),
         (ALPHA, "s/eth0/eth7/", "apply", "does not exist"),
         (
@@ -188,9 +196,11 @@ fn service_that_crashes_after_its_start_is_rolled_back() {
         );
     }
 
+    let shop = pair.sh(ALPHA, SHOP_RUN);
     let expected = ["mail", "All nodes run with the previous configuration"];
     pair.fails(ALPHA, &format!("{ADD_MAIL}; systole apply"), &expected);
     pair.wait(ALPHA, "systole status");
+    assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
 }
 
 #[test]
@@ -223,9 +233,12 @@ fn splitting_and_merging_groups_deletes_no_address() {
             &format!("{edit}; systole reload"),
             &["would run on two nodes"],
         );
-        for node in [ALPHA, BETA] {
-            pair.sh(node, &format!("{edit}; systole reload"));
+        pair.sh(ALPHA, "systole reload");
+        if groups == MERGED {
+            pair.wait(BETA, "systole why | grep 'answers for 192.168.1.237'");
+            pair.sh(BETA, "! ip address | grep 192.168.1.237");
         }
+        pair.sh(BETA, "systole reload");
         pair.wait(ALPHA, "systole status");
         assert_eq!(state(), before);
     }
@@ -300,4 +313,20 @@ fn peer_that_reloads_during_the_plan_is_no_address_conflict() {
     pair.sh(ALPHA, "touch /run/go");
     pair.wait(ALPHA, "grep ^exit /run/screen");
     pair.sh(ALPHA, "cat /run/screen; grep -x 'exit 0' /run/screen");
+}
+
+#[test]
+fn exchange_of_services_between_nodes_takes_two_changes() {
+    let pair = SystemdPair::start("");
+    pair.sh(
+        ALPHA,
+        "echo beta 192.168.1.237/24 systemd:mail.service >>haresources; systole apply",
+    );
+    for node in [ALPHA, BETA] {
+        pair.fails(
+            node,
+            "sed -i '1s/shop/mail/; 2s/mail/shop/' haresources; systole reload",
+            &["First remove it"],
+        );
+    }
 }

@@ -1,0 +1,139 @@
+//! Resources and checks that are added to a running group, or removed from it.
+
+use super::*;
+
+#[test]
+fn failing_addition_is_reported_and_retried_while_the_group_keeps_running() {
+    let pair = SystemdPair::start("");
+    let shop = pair.sh(ALPHA, SHOP_RUN);
+    let add = "sed -i 's/$/ systemd:broken.service/' haresources";
+    pair.sh(BETA, &format!("{add}; systole reload"));
+    pair.sh(ALPHA, add);
+
+    // The second daemon must remember that the service has never worked.
+    for _ in 0..2 {
+        pair.fails(ALPHA, "systole reload", &["failed on alpha", "broken"]);
+        pair.fails(ALPHA, "systole status", &["a change of", "has failed"]);
+    }
+    pair.sh(
+        BETA,
+        "systemctl reload systoled; systole status | grep ^Group",
+    );
+    pair.wait(BETA, "systole status | grep 'change of'");
+    pair.sh(ALPHA, "echo logfacility daemon >>ha.cf; systole apply");
+
+    pair.sh(
+        ALPHA,
+        "sed -i s/false/true/ /etc/systemd/system/broken.service; systemctl daemon-reload
+         systole reload; systemctl is-active broken",
+    );
+    pair.wait(ALPHA, "systole status");
+    assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
+}
+
+#[test]
+fn check_restarts_nothing_until_it_has_passed() {
+    let pair = SystemdPair::start("");
+    let shop = pair.sh(ALPHA, SHOP_RUN);
+    // With a new address, the plan cannot run the check beforehand.
+    let edit = r"printf '#!/bin/sh\ntest -e /run/ready\n' | install /dev/stdin ready
+        sed -i 's| systemd| 192.168.1.237/24&|' haresources
+        echo '#@ systemd:shop.service: check=cmd=/etc/ha.d/ready start=3s monitor=1s' >>haresources";
+    pair.fails(
+        ALPHA,
+        &format!("{edit}; systole apply"),
+        &[
+            "does not pass",
+            "All nodes run with the previous configuration",
+        ],
+    );
+    pair.sh(ALPHA, "! ip address | grep 192.168.1.237");
+
+    pair.sh(
+        ALPHA,
+        "cp haresources.edited-1 haresources; systole apply --force",
+    );
+    pair.fails(ALPHA, "systole status", &["has not passed"]);
+    pair.sh(ALPHA, "touch /run/ready");
+    pair.wait(ALPHA, "systole status");
+    assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
+
+    pair.sh(ALPHA, "rm /run/ready");
+    pair.wait(ALPHA, "systole history | grep 'restart 1 of'");
+}
+
+#[test]
+fn change_in_maintenance_waits_for_its_end_and_is_no_outage() {
+    let pair = SystemdPair::start("");
+    let shop = pair.sh(ALPHA, SHOP_RUN);
+    for (edit, before, after) in [
+        (ADD_MAIL, "inactive", "active"),
+        (
+            "sed -i 's/ [^ ]*mail.*//' haresources",
+            "active",
+            "inactive",
+        ),
+    ] {
+        let said = pair.sh(
+            ALPHA,
+            &format!("systole maintenance on; {edit}; systole apply"),
+        );
+        assert_in_order(&said, &["only when that ends"]);
+        pair.fails(ALPHA, "systole status", &["maintenance"]);
+        pair.sh(
+            ALPHA,
+            &format!("systemctl is-active mail | grep -x {before}"),
+        );
+
+        pair.sh(ALPHA, "systole maintenance off");
+        pair.wait(
+            ALPHA,
+            &format!("systemctl is-active mail | grep -x {after}; systole status"),
+        );
+    }
+
+    assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
+    for node in [ALPHA, BETA] {
+        let starts = pair
+            .sh(node, "systole history")
+            .matches("alpha starts")
+            .count();
+        assert!(starts <= 1);
+    }
+}
+
+#[test]
+fn removed_warm_services_stop_on_the_standby_too() {
+    let pair = SystemdPair::start("");
+    pair.sh(
+        ALPHA,
+        "echo '#@ systemd:shop.service: warm=yes' >>haresources
+         echo alpha 192.168.1.237/24 systemd:mail.service >>haresources
+         echo '#@ systemd:mail.service: warm=yes' >>haresources; systole apply",
+    );
+    pair.wait(BETA, "systemctl is-active shop; systemctl is-active mail");
+
+    pair.sh(
+        ALPHA,
+        "echo alpha 192.168.1.236/24/eth0 >haresources; systole apply",
+    );
+    for node in [ALPHA, BETA] {
+        pair.wait(node, "! systemctl is-active shop mail");
+    }
+}
+
+#[test]
+fn standby_takes_over_despite_an_untested_failing_addition() {
+    let pair = SystemdPair::start("");
+    pair.sh(
+        BETA,
+        "sed -i 's/$/ systemd:broken.service/' haresources; systole reload",
+    );
+    pair.sh(ALPHA, "ip link set eth0 down");
+
+    pair.wait(BETA, "systole status | grep 'a change of .* has failed'");
+    pair.sh(
+        BETA,
+        "systemctl is-active shop; ip address | grep 192.168.1.236",
+    );
+}
