@@ -293,7 +293,7 @@ impl Executor {
         let mut watchers = shared.network.watch(specs, ping_nodes, move |group| {
             runners.get(&group)?.is_here()
         });
-        watchers.extend(group_checks::start(configuration, &shared.reports));
+        watchers.extend(group_checks::start(configuration, run_dir, &shared.reports));
 
         Executor {
             groups,

@@ -3,12 +3,14 @@
 
 mod follow;
 mod node;
+mod states;
 
 pub use crate::monitor::{HealthCheckError, run_program};
 pub use node::failure_of;
 
 use crate::task::Task;
 use crate::work::TaskReport;
+use std::path::Path;
 use std::time::Duration;
 use systole_config::Configuration;
 use systole_protocol::text::clean;
@@ -22,8 +24,12 @@ const OUTPUT_INTERVAL: Duration = Duration::from_secs(10);
 const OUTPUT_MAX: usize = 500;
 
 /// Starts the checks of all groups.
-pub fn start(configuration: &Configuration, reports: &UnboundedSender<TaskReport>) -> Vec<Task> {
-    let mut tasks = node::start(configuration, reports);
+pub fn start(
+    configuration: &Configuration,
+    run_dir: Option<&Path>,
+    reports: &UnboundedSender<TaskReport>,
+) -> Vec<Task> {
+    let mut tasks = node::start(configuration, run_dir, reports);
     for group in &configuration.groups {
         tasks.extend(follow::begin(group, reports));
     }

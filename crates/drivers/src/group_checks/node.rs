@@ -2,11 +2,13 @@
 //! failure is a finding.
 
 use super::ChangeFilter;
+use super::states::{CheckState, CheckStates};
 use crate::agent::process::{ProcessLock, ProgramCall};
 use crate::monitor::{HealthCheckError, ServiceHealthCheck, run_check, run_program};
 use crate::task::{Locked, Task};
 use crate::work::TaskReport;
 use std::collections::BTreeMap;
+use std::path::Path;
 use systole_config::Configuration;
 use systole_config::service_options::CheckSpec;
 use systole_config::service_options::node_check::{NodeCheck, NodeCheckKind};
@@ -20,9 +22,11 @@ use tokio::time::{Instant, sleep};
 /// share the runs of a check: two copies of a script that lists processes would find each other.
 pub(super) fn start(
     configuration: &Configuration,
+    run_dir: Option<&Path>,
     reports: &UnboundedSender<TaskReport>,
 ) -> Vec<Task> {
     let me = &configuration.core.me;
+    let states = Locked::new(CheckStates::open(run_dir));
     let mut distinct: Vec<(&NodeCheck, Vec<Subscriber>)> = Vec::new();
     for (group, settings) in configuration.groups.iter().zip(&configuration.core.groups) {
         if !settings.has_checks {
@@ -43,10 +47,16 @@ pub(super) fn start(
         results.lock().report_to_core();
 
         for (index, check) in checks {
+            let inherited = states.lock().inherited(check);
             let subscriber = Subscriber {
                 index,
                 check: check.clone(),
-                debounce: Debounce::default(),
+                debounce: Debounce {
+                    passing: inherited.as_ref().map(|state| state.failure.is_none()),
+                    streak: 0,
+                },
+                inherited,
+                states: states.clone(),
                 changes: ChangeFilter::default(),
                 results: results.clone(),
             };
@@ -125,6 +135,9 @@ struct Subscriber {
     index: usize,
     check: NodeCheck,
     debounce: Debounce,
+    /// The state before a reload, which is reported if the first result does not yet replace it.
+    inherited: Option<CheckState>,
+    states: Locked<CheckStates>,
     changes: ChangeFilter<bool>,
     results: Locked<GroupResults>,
 }
@@ -132,18 +145,30 @@ struct Subscriber {
 impl Subscriber {
     fn accept(&mut self, error: Option<&HealthCheckError>) {
         let failure = judge(&self.check, error);
-        let passed = failure.is_none();
-        if self.debounce.confirms(passed, &self.check)
-            && let Some(output) = self.changes.accept(passed, &failure.unwrap_or_default())
-        {
-            self.results
-                .lock()
-                .record(self.index, &self.check, (!passed).then_some(output));
+        let inherited = self.inherited.take();
+        if self.debounce.confirms(failure.is_none(), &self.check) {
+            self.report(failure);
+        } else if let Some(state) = inherited {
+            self.report(state.failure);
         }
+    }
+
+    fn report(&mut self, failure: Option<String>) {
+        let passed = failure.is_none();
+        let Some(output) = self.changes.accept(passed, &failure.unwrap_or_default()) else {
+            return;
+        };
+        let failure = (!passed).then_some(output);
+        self.results
+            .lock()
+            .record(self.index, &self.check, failure.clone());
+
+        let check = self.check.clone();
+        self.states.lock().save(CheckState { check, failure });
     }
 }
 
-/// Applies `fall=` and `rise=`. The first result counts at once.
+/// Applies `fall=` and `rise=`. Without an earlier state, the first result counts at once.
 #[derive(Debug, Default)]
 struct Debounce {
     passing: Option<bool>,

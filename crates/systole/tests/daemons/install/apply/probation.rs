@@ -137,3 +137,21 @@ fn standby_takes_over_despite_an_untested_failing_addition() {
         "systemctl is-active shop; ip address | grep 192.168.1.236",
     );
 }
+
+#[test]
+fn failures_below_fall_do_not_count_after_a_reload() {
+    let pair = SystemdPair::start("");
+    pair.sh(
+        ALPHA,
+        r"printf '#!/bin/sh\ntest ! -e /run/failing\n' | install /dev/stdin ready
+          echo '#@ needs=cmd=/etc/ha.d/ready every=10s fall=50' >>haresources; systole apply",
+    );
+    pair.wait(ALPHA, "systole status");
+    let shop = pair.sh(ALPHA, SHOP_RUN);
+
+    for node in [BETA, ALPHA] {
+        pair.sh(node, "touch /run/failing; systole reload");
+        pair.wait(node, "systole status");
+    }
+    assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
+}
