@@ -6,6 +6,7 @@ mod node;
 mod states;
 
 pub use crate::monitor::{HealthCheckError, run_program};
+pub use follow::leader_state;
 pub use node::failure_of;
 
 use crate::task::Task;

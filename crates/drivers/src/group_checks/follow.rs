@@ -35,15 +35,7 @@ pub fn begin(group: &ResourceGroup, reports: &UnboundedSender<TaskReport>) -> Op
 async fn follow(group: GroupId, what: CheckSpec, reports: UnboundedSender<TaskReport>) {
     let mut changes = ChangeFilter::default();
     loop {
-        let (lead, detail) = match &what {
-            CheckSpec::Cmd(path) => program(path).await,
-            CheckSpec::Http(url) => page(url).await,
-            // The configuration parser rejects other kinds.
-            other => (
-                LeaderState::Unclear,
-                format!("{other} cannot be used in `#@ follow=`; use an http:// URL or cmd=/PATH"),
-            ),
-        };
+        let (lead, detail) = leader_state(&what).await;
         if let Some(detail) = changes.accept(lead, &detail) {
             // Sending fails only after the main loop has exited.
             let _ = reports.send(TaskReport::Input(Input::LeaderChecked {
@@ -53,6 +45,19 @@ async fn follow(group: GroupId, what: CheckSpec, reports: UnboundedSender<TaskRe
             }));
         }
         sleep(PERIOD).await;
+    }
+}
+
+/// Runs a leader check once, and returns its result with an explanation.
+pub async fn leader_state(what: &CheckSpec) -> (LeaderState, String) {
+    match what {
+        CheckSpec::Cmd(path) => program(path).await,
+        CheckSpec::Http(url) => page(url).await,
+        // The configuration parser rejects other kinds.
+        other => (
+            LeaderState::Unclear,
+            format!("{other} cannot be used in `#@ follow=`; use an http:// URL or cmd=/PATH"),
+        ),
     }
 }
 

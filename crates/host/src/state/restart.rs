@@ -42,13 +42,12 @@ pub fn take_peers(run_dir: &Path) -> Option<Vec<NodeName>> {
 /// # Errors
 /// Fails if the file cannot be written.
 pub fn record_begin(run_dir: &Path) -> io::Result<()> {
-    save_runtime(run_dir, BEGIN_FILE, &monotonic_ns())
+    save_runtime(run_dir, BEGIN_FILE, &())
 }
 
 /// Returns how long ago the last such restart began, if that is known.
 pub fn time_since_begin(run_dir: &Path) -> Option<Duration> {
-    let begin_ns = load_runtime(run_dir, BEGIN_FILE).ok()??;
-    monotonic_ns()
-        .checked_sub(begin_ns)
-        .map(Duration::from_nanos)
+    // Unlike its content, the file's time is readable by every user.
+    let file = files::metadata(run_dir.join(BEGIN_FILE)).ok()??;
+    file.modified().ok()?.elapsed().ok()
 }

@@ -1,8 +1,8 @@
 //! The plan behind every command that changes a node's configuration (decision 52).
 //!
-//! [`NodePlan::make`] tests the new files against this machine and changes nothing. `network` and
-//! `groups` have its rules, `changes` lists what would start and stop, and `consent` asks the
-//! operator. `attachments` adapts files that come from another node.
+//! [`NodePlan::make`] tests the new files against this machine and changes nothing. `network`,
+//! `groups`, `placement` and `routes` have its rules, `changes` lists what would start and stop, and
+//! `consent` asks the operator. `attachments` adapts files that come from another node.
 
 pub mod attachments;
 pub mod changes;
@@ -11,6 +11,7 @@ mod groups;
 pub mod interrupt;
 pub mod network;
 mod obstacle;
+pub mod placement;
 mod routes;
 pub mod scripts;
 
@@ -176,6 +177,7 @@ impl NodePlan {
         let mut obstacles = network::obstacles(&change, &facts.interfaces, paths);
         obstacles.extend(of_groups);
         obstacles.extend(routes::obstacles(&change)?);
+        obstacles.extend(placement::obstacles(&change)?);
         if has_new_blocking_warning(&change, diagnostics, running.as_ref()) {
             obstacles.push(Obstacle::NotReady);
         }
@@ -189,6 +191,7 @@ impl NodePlan {
             &change,
             running_groups.unwrap_or_default(),
         ));
+        warnings.extend(placement::possible_moves(&change));
         Ok(NodePlan {
             changes: changes::between(running_groups, &configuration.groups),
             keeps_links: change

@@ -6,6 +6,7 @@ use super::switchover::report;
 use crate::commands::client::{ClientError, ControlClient, ReadKeys, StatusQuery};
 use crate::commands::directories;
 use crate::commands::output;
+use crate::commands::plan::placement::serves_on_lease_alone;
 use crate::commands::plan::{self, ChangeKind, NodePlan, Overrides, changes, consent};
 use clap::Args;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ use systole_host::state::{self, accepted};
 use systole_protocol::exit;
 use systole_protocol::text::clean;
 use systole_types::status::NodeStatus;
-use systole_types::{ClaimState, ClusterRequest, ClusterStatus, NodeName, NodeState};
+use systole_types::{ClaimState, ClusterRequest, NodeName, NodeState};
 use systoled::witness::configs::PairConfigs;
 
 /// The key file, which a running daemon can reload without a restart.
@@ -110,6 +111,8 @@ pub(super) enum RestartError {
         .0.command("status").join(" ")
     )]
     NotBack(ServiceManager),
+    #[error("no service manager runs systoled here; stop and start it yourself")]
+    Unsupervised,
 }
 
 impl RestartError {
@@ -123,6 +126,7 @@ impl RestartError {
             | Self::Configuration(_)
             | Self::Plan(_)
             | Self::PeerLost
+            | Self::Unsupervised
             | Self::ServiceFailed(_)
             | Self::UnknownFenceNode(_) => false,
             Self::Daemon(_) | Self::WouldRestartService | Self::NotBack(_) => true,
@@ -266,6 +270,19 @@ pub(super) fn reload_and_wait(
     try_reload(&arguments, paths, Caller::Apply)
 }
 
+/// Has the service manager restart the daemon, which stops everything that runs on this node.
+pub(super) fn stop_and_start(paths: &Paths) -> Result<(), RestartError> {
+    let manager = running::pid(&paths.run_dir)
+        .and_then(ServiceManager::of)
+        .ok_or(RestartError::Unsupervised)?;
+    let [program, arguments @ ..] = manager.command("restart");
+    let status = Command::new(program).args(arguments).status();
+
+    let is_back = status.is_ok_and(|status| status.success())
+        && wait_until(BACK_WITHIN, || ControlClient::of(paths).is_daemon_ready());
+    is_back.then_some(()).ok_or(RestartError::NotBack(manager))
+}
+
 fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(), RestartError> {
     let RestartPaths { now, next } = RestartPaths::of(paths, arguments.dry_run)?;
     if systoled::witness::configs::is_witness_host(&next) {
@@ -322,8 +339,12 @@ fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(
         );
     }
 
+    if outlasts_lease && !arguments.restart && caller == Caller::Operator {
+        return Err(RestartError::WouldRestartService);
+    }
+
     let status = status?;
-    if outlasts_lease || work.stops_on(&status, |node| *node == status.node) {
+    if work.stops_on(&status, |node| *node == status.node) {
         consent::confirm(arguments.yes).map_err(RestartError::Plan)?;
     }
 
@@ -342,17 +363,13 @@ fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(
         failing_checks: arguments.force,
         retries: false,
     };
-    health::wait_for_probation(&now, &status, tolerated).map_err(RestartError::ServiceFailed)?;
+    // Only root can read the daemon's record of the change.
+    if rustix::process::geteuid().is_root() {
+        health::wait_for_probation(&now, &status, tolerated)
+            .map_err(RestartError::ServiceFailed)?;
+    }
     warn_about_peers(&now);
     Ok(())
-}
-
-/// Returns whether this node runs a group under a quorum, and no peer can promise to wait for it.
-fn serves_on_lease_alone(status: &ClusterStatus) -> bool {
-    let mut peers = status.nodes.iter().filter(|node| !node.me);
-    status.quorum.is_some()
-        && peers.all(|peer| peer.state == NodeState::Dead && !peer.stopped)
-        && status.groups.iter().any(|group| group.here.runs())
 }
 
 /// Returns true if the daemon confirms that none of these groups runs here or is about to.
@@ -450,12 +467,15 @@ fn restart_daemon(
     if !wait_until(timeout, || ControlClient::of(paths).is_daemon_ready()) {
         return Err(RestartError::NotBack(manager));
     }
-    wait_until(HEARD_WITHIN, || {
+    let is_heard = wait_until(HEARD_WITHIN, || {
         others
             .iter()
             .all(|node| peers_receiving_us(paths).contains(node))
     });
     println!("the daemon is running again");
+    if !is_heard {
+        eprintln!("warning: a peer no longer receives this node's heartbeats; see: systole status");
+    }
     Ok(())
 }
 

@@ -210,7 +210,7 @@ fn contains(group: &ResourceGroup, resource: &Resource) -> bool {
             .any(|other| other.identity() == identity)
 }
 
-fn status_of<'a>(change: &Change<'a>, group: &ResourceGroup) -> Option<&'a GroupStatus> {
+pub(super) fn status_of<'a>(change: &Change<'a>, group: &ResourceGroup) -> Option<&'a GroupStatus> {
     change.status?.groups.iter().find(|it| it.group == group.id)
 }
 

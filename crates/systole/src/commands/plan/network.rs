@@ -15,6 +15,7 @@ use systole_host::config_files::own_addresses;
 use systole_host::links::test_link;
 use systole_host::paths::Paths;
 use systole_sys::probe::NeighbourSocket;
+use systole_types::status::{LinkStatus, NodeStatus};
 use systole_types::{ArpProbeMode, ClusterStatus};
 
 pub use kernel::source_address;
@@ -81,6 +82,12 @@ fn link_obstacles(change: &Change<'_>) -> Vec<Obstacle> {
     if change.kind == ChangeKind::Apply && had_peers && known.is_empty() {
         found.push(Obstacle::NoCommonLink);
     }
+    // Node by node, a new link may replace the working ones.
+    let may_be_replaced =
+        change.kind == ChangeKind::Reload && new.iter().any(|link| uses_known_port(change, link));
+    if found.is_empty() && !may_be_replaced {
+        found.extend(peers_cut_off(change).map(Obstacle::RemovesWorkingLinks));
+    }
 
     let services = change.after.service_addresses();
     for link in new {
@@ -92,6 +99,40 @@ fn link_obstacles(change: &Change<'_>) -> Vec<Obstacle> {
         }
     }
     found
+}
+
+/// Returns the port of a network link.
+pub fn udp_port(link: &LinkConfig) -> Option<u16> {
+    match link {
+        LinkConfig::Bcast { port, .. }
+        | LinkConfig::Mcast { port, .. }
+        | LinkConfig::Mcast6 { port, .. }
+        | LinkConfig::Ucast { port, .. }
+        | LinkConfig::Ucast6 { port, .. } => Some(*port),
+        LinkConfig::Serial { .. } => None,
+    }
+}
+
+fn uses_known_port(change: &Change<'_>, link: &LinkConfig) -> bool {
+    let mut known = change.before.into_iter().flat_map(|before| &before.links);
+    known.any(|known| udp_port(known) == udp_port(link))
+}
+
+/// Returns the peers whose heartbeats arrive, but on none of the remaining links.
+fn peers_cut_off(change: &Change<'_>) -> impl Iterator<Item = String> {
+    let remains = |status: &LinkStatus| {
+        let mut links = change.after.links.iter();
+        links.any(|link| link.link() == status.link && uses_known_port(change, link))
+    };
+    let is_cut_off = move |peer: &&NodeStatus| {
+        let working = || peer.links.iter().filter(|link| link.up);
+        working().next().is_some() && !working().any(remains)
+    };
+    let nodes = change.status.into_iter().flat_map(|status| &status.nodes);
+    nodes
+        .filter(|node| !node.me)
+        .filter(is_cut_off)
+        .map(|peer| peer.name.to_string())
 }
 
 /// A node gives up a whole group if one of its addresses has no carrier.

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use systole_config::LinkConfig;
 use systole_drivers::HealthCheckError;
 use systole_drivers::client_route::ClientRouteError;
+use systole_drivers::witness_store::StoreError;
 use systole_host::links::LinkError;
 
 /// One reason not to make a change.
@@ -97,6 +98,30 @@ pub(super) enum Obstacle {
          systole reload --restart"
     )]
     ReplicaNotReady,
+    #[error(
+        "heartbeats from {0} arrive only on links that this change removes. Add or repair another link first, \
+         or add --force"
+    )]
+    RemovesWorkingLinks(String),
+    #[error(
+        "{0} runs on this node, which the new `nodes=` excludes, so it would be stopped. Move it first with \
+         `systole move`, or add --force"
+    )]
+    ExcludesActiveNode(String),
+    #[error(
+        "{group} would be stopped, because this node is not the leader by the new `follow=`: {reason}. Correct \
+         the check, move the group to the leader first, or add --force"
+    )]
+    NotLeader { group: String, reason: String },
+    #[error(
+        "the peer is dead, so the groups run only by the vote of the current witness. Replace it when the peer \
+         is back, or add --force"
+    )]
+    ReplacesNeededWitness,
+    #[error(
+        "the new witness is not usable: {0}. Correct its line, run `systole witness setup`, or add --force"
+    )]
+    WitnessFails(StoreError),
 }
 
 impl Obstacle {
@@ -107,6 +132,11 @@ impl Obstacle {
             | Self::AddressInUse { .. }
             | Self::NoCarrier { .. }
             | Self::ChecksRemovedAddress { .. }
+            | Self::RemovesWorkingLinks(_)
+            | Self::ExcludesActiveNode(_)
+            | Self::NotLeader { .. }
+            | Self::ReplacesNeededWitness
+            | Self::WitnessFails(_)
             | Self::ProbeFailed(_)
             | Self::LinkFails { .. }
             | Self::RouteFails { .. }

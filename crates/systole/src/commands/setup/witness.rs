@@ -216,7 +216,7 @@ fn block_on<T>(work: impl Future<Output = Result<T, StoreError>>) -> Result<T, S
 }
 
 /// Checks that only one of two concurrent writes succeeds, and returns the duration of a write.
-fn race_in(
+pub fn race_in(
     location: &systole_config::StoreLocation,
     configuration: &Configuration,
 ) -> Result<Duration, StoreError> {

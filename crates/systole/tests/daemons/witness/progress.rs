@@ -149,6 +149,16 @@ fn a_witness_that_returns_does_not_stop_a_node_that_was_told_to_take_over() {
     pair.wait("a lease from the witness", |pair| {
         Ok(quorum_status(&pair.alpha)["lease_ms"].as_u64() > Some(0))
     });
+
+    // No peer can wait for the daemon, and only this witness renews the lease.
+    assert_command(&pair.alpha, &["reload"], 1, "reload --restart");
+    pair.alpha.sh("sed -i 's|/shop|/other|' /etc/ha.d/ha.cf");
+    assert_command(
+        &pair.alpha,
+        &["reload", "--restart"],
+        1,
+        "when the peer is back",
+    );
     pair.wait_until_serving("alpha");
     assert!(
         !pair.alpha.daemon_log().contains("Releasing resource group"),

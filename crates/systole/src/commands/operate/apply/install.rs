@@ -100,7 +100,7 @@ impl Installation {
             .try_for_each(|file| file.restore(report))?;
         self.installed_scripts.restore_replaced()?;
         if !self.has_previous_daemon() {
-            retry(ROLLBACK_TIMEOUT, || true, || self.reload(true))?;
+            retry(ROLLBACK_TIMEOUT, || true, || self.reload_previous())?;
             // The daemon needs a new script to stop its resource.
             health::wait_for_removals(&self.paths)?;
             for unit in &self.running_units {
@@ -171,6 +171,24 @@ impl Installation {
             retries: true,
         };
         health::wait_for_probation(&self.paths, &self.before, tolerated)
+    }
+
+    /// A peer that the change has cut off cannot confirm a reload. A standby needs no confirmation.
+    fn reload_previous(&self) -> Result<(), RestartError> {
+        let reloaded = self.reload(true);
+        if reloaded.is_err() && self.is_unheard_standby() {
+            return restart::stop_and_start(&self.paths);
+        }
+        reloaded
+    }
+
+    fn is_unheard_standby(&self) -> bool {
+        let report = ControlClient::of(&self.paths).request(StatusQuery);
+        report.is_ok_and(|report| {
+            let ClusterStatus { nodes, groups, .. } = &*report.status;
+            nodes.iter().any(|node| node.hears_us == Some(false))
+                && !groups.iter().any(|group| group.here.is_held())
+        })
     }
 
     fn has_previous_daemon(&self) -> bool {

@@ -3,11 +3,12 @@
 
 use super::invitation::Invitation;
 use crate::commands::client::{ClientError, ControlClient, StatusQuery};
+use crate::commands::plan::network::udp_port;
 use crate::commands::plan::{NodePlan, interrupt};
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use systole_config::{Configuration, LinkConfig, WitnessedCluster};
+use systole_config::{Configuration, WitnessedCluster};
 use systole_host::config_files::keys::wire_keys;
 use systole_host::links::LinkSet;
 use systole_host::links::background::WakeEvent;
@@ -202,17 +203,6 @@ fn blocked_direction(sender: &NodeName, receiver: &NodeName, ports: &BTreeSet<u1
         ]);
     }
     lines.join("\n")
-}
-
-fn udp_port(link: &LinkConfig) -> Option<u16> {
-    match link {
-        LinkConfig::Bcast { port, .. }
-        | LinkConfig::Mcast { port, .. }
-        | LinkConfig::Mcast6 { port, .. }
-        | LinkConfig::Ucast { port, .. }
-        | LinkConfig::Ucast6 { port, .. } => Some(*port),
-        LinkConfig::Serial { .. } => None,
-    }
 }
 
 fn list(nodes: &[&NodeName]) -> String {

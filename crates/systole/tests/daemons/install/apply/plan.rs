@@ -50,6 +50,18 @@ fn harmful_edits_are_refused_by_every_command() {
         ),
         (ALPHA, "d", "apply --force", "--allow-empty"),
         (ALPHA, "d", "reload", "--allow-empty"),
+        (
+            BETA,
+            "s/alpha/beta/; a #@ nodes=beta",
+            "apply",
+            "Move it first",
+        ),
+        (
+            ALPHA,
+            "a #@ follow=cmd=/usr/bin/false",
+            "reload",
+            "is not the leader",
+        ),
         (ALPHA, "s|$| 10.5.0.9/24|", "reload", "has no carrier"),
         (
             ALPHA,
@@ -329,4 +341,57 @@ fn exchange_of_services_between_nodes_takes_two_changes() {
             &["First remove it"],
         );
     }
+}
+
+#[test]
+fn removal_of_the_working_link_is_refused_or_rolled_back() {
+    let pair = SystemdPair::start("");
+    pair.sh(
+        BETA,
+        "ip link add eth5 type veth peer eth6; ip address add 10.5.0.1/24 brd + dev eth5
+         ip link set eth5 up; ip link set eth6 up; echo bcast eth5 >>ha.cf; systole reload",
+    );
+    pair.fails(
+        BETA,
+        "sed -i.good /ucast/d ha.cf; systole reload",
+        &["only on links that this change removes"],
+    );
+    pair.fails(
+        BETA,
+        "sed '1i udpport 700' ha.cf.good >ha.cf; systole reload",
+        &["only on links that this change removes"],
+    );
+
+    // The status cannot tell two links on one interface apart.
+    pair.sh(
+        BETA,
+        "sed 's/bcast eth5/ucast eth0 192.168.1.2/' ha.cf.good >ha.cf
+         echo ucast eth0 192.168.1.11 >>ha.cf; systole reload
+         systole apply --overwrite --allow-outdated",
+    );
+    let shop = pair.sh(ALPHA, SHOP_RUN);
+    pair.fails(
+        BETA,
+        "sed -i /192.168.1.1$/d ha.cf; systole apply",
+        &[
+            "no longer receives",
+            "All nodes run with the previous configuration",
+        ],
+    );
+    pair.wait(ALPHA, "systole diff");
+    assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
+}
+
+#[test]
+fn mistyped_witness_store_is_refused() {
+    let pair = SystemdPair::start("");
+    pair.sh(
+        ALPHA,
+        "mkdir /srv/votes; echo '#@ witness dir:/srv/votes' >>ha.cf; systole apply",
+    );
+    pair.fails(
+        ALPHA,
+        "sed -i.good s/votes/vetos/ ha.cf; systole apply",
+        &["the new witness is not usable"],
+    );
 }
