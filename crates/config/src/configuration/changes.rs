@@ -207,6 +207,26 @@ mod tests {
     }
 
     #[test]
+    fn group_keeps_serving_unless_it_depends_on_the_change() {
+        let before = line("10.0.0.1/24 shop job");
+        for (after, expected) in [
+            ("10.0.0.1/24 shop job mail", true),
+            ("10.0.0.2 10.0.0.1/24 shop job", true),
+            ("10.0.0.1/24 shop mail", true),
+            ("10.0.0.1/24", true),
+            ("10.0.0.1/24 cache shop job", false),
+            ("10.0.0.1/24 job", false),
+            ("10.0.0.1/24 mail", false),
+            ("10.0.0.1/25 shop job", false),
+            ("10.0.0.1/24 shop job drbddisk", false),
+        ] {
+            let resources = line(after);
+            let changes = ResourceChanges::between(&before, &resources);
+            assert_eq!(changes.keeps_serving(&resources), expected, "{after}");
+        }
+    }
+
+    #[test]
     fn only_changed_resources_and_their_dependants_are_touched() {
         for (before, after, expected) in [
             ("10.0.0.100 shop", "10.0.0.100 shop", ""),

@@ -155,3 +155,33 @@ fn failures_below_fall_do_not_count_after_a_reload() {
     }
     assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
 }
+
+#[test]
+fn removed_service_that_does_not_stop_blocks_nothing() {
+    let pair = SystemdPair::start("");
+    let script = r"#!/bin/sh
+case $1 in
+start) touch /run/job ;;
+stop) test ! -e /run/job ;;
+status) if test -e /run/job; then echo running; else echo stopped; fi ;;
+esac";
+    pair.sh(
+        ALPHA,
+        &format!(
+            "echo '{script}' | install -D /dev/stdin resource.d/job
+             sed -i.good 's/$/ job/; a #@ job: stop=2s' haresources; systole apply"
+        ),
+    );
+    let shop = pair.sh(ALPHA, SHOP_RUN);
+
+    pair.fails(
+        ALPHA,
+        "mv haresources.good haresources; systole apply",
+        &[
+            "failed on alpha",
+            "All nodes run with the previous configuration",
+        ],
+    );
+    pair.wait(ALPHA, "systole status");
+    assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
+}

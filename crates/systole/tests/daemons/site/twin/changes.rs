@@ -14,8 +14,26 @@ pub fn actions() -> Vec<TwinAction> {
     let failing =
         "printf '[Service]\\nType=oneshot\\nExecStart=false' >/etc/systemd/system/broken.service";
     let add_failing = "edit /etc/ha.d/haresources '$a alpha 192.168.1.237/24 broken'";
+    let append_failing = "edit /etc/ha.d/haresources '/^alpha/s/$/ broken/'";
+    let worker = "printf '[Service]\\nExecStart=sleep infinity' >/etc/systemd/system/job.service";
+    let append_worker = "edit /etc/ha.d/haresources '/^alpha/s|$| 192.168.1.237/24 job|'";
 
     vec![
+        action(
+            "apply-service",
+            "Add an address and a service to the site, and remove them",
+            Harmless,
+        )
+        .notifying_at_most(0)
+        .then(&[Run(Nodes, worker), Run(Active, append_worker), APPLY])
+        .then(&[Run(Active, "systemctl is-active job"), RESTORE, APPLY]),
+        action(
+            "apply-failing-service",
+            "Add a failing service to the site",
+            Harmless,
+        )
+        .then(&[Run(Nodes, failing), Run(Active, append_failing)])
+        .then(&[Run(Active, "systole apply | grep 'rolled back'"), RESTORE]),
         action("apply-group", "Add and remove a group", Harmless).then(&[
             Run(Active, ADD_GROUP),
             APPLY,
