@@ -337,6 +337,11 @@ impl ServiceAgent {
         }
     }
 
+    /// Returns whether the service has exited since `time`, although systemd restarts it.
+    pub fn has_crashed_since(&self, time: tokio::time::Instant) -> bool {
+        matches!(&self.kind, AgentKind::Systemd(unit) if unit.has_crashed_since(time))
+    }
+
     /// Returns the driver, if the resource is a route or rule.
     pub fn route(&self) -> Option<&RouteDriver> {
         match &self.kind {

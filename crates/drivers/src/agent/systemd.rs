@@ -39,6 +39,8 @@ pub struct SystemdUnit {
     retries: RetryLimit,
     /// The times of recent automatic restarts.
     restarts: Locked<SlidingWindow>,
+    /// When the unit was last seen to exit and be restarted by systemd.
+    crashed_at: Locked<Option<tokio::time::Instant>>,
     /// Units that got stuck starting or stopping. They are assumed to ignore SIGTERM.
     hung: Locked<BTreeSet<String>>,
     /// When this daemon last started the unit, in milliseconds since 1970.
@@ -60,6 +62,7 @@ impl SystemdUnit {
             bus,
             retries: RetryLimit::default(),
             restarts: Locked::default(),
+            crashed_at: Locked::default(),
             hung: Locked::default(),
             started_ms: Locked::default(),
             had_job: Locked::default(),

@@ -22,7 +22,7 @@ use systole_protocol::bridge::LogLevel;
 use systole_protocol::text::clean;
 use systole_protocol::{Finding, FindingKind};
 use systole_types::{Job, JobKind};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// How long a new service must stay up.
 const PROBATION: Duration = Duration::from_secs(10);
@@ -203,6 +203,7 @@ impl GroupRunner {
 
         let is_new = |agent: &ServiceAgent| added.iter().any(|new| new.word == agent.resource);
         let services: Vec<_> = self.agents().filter(|(_, agent)| is_new(agent)).collect();
+        let begun = Instant::now();
         if !services.is_empty() {
             sleep(PROBATION).await;
         }
@@ -210,16 +211,9 @@ impl GroupRunner {
             sleep(POLL_INTERVAL).await;
         }
 
-        // The next regular poll of a script may be far off.
         for (index, agent) in services {
-            let has_run = self.memory().reported_running.contains(&index);
-            if has_run
-                && agent.is_monitored()
-                && agent.replica.is_none()
-                && agent.interval().await.is_some()
-                && matches!(agent.status(&self.process_lock).await, AgentStatus::Stopped)
-            {
-                let why = format!("{}: it stopped soon after its start", agent.resource);
+            if agent.has_crashed_since(begun) || self.has_stopped_since_poll(index, agent).await {
+                let why = format!("{}: it exited soon after its start", agent.resource);
                 return Some((index, ServiceOutage::Failed(why)));
             }
         }
@@ -230,6 +224,16 @@ impl GroupRunner {
             probation.is_contained = false;
         });
         None
+    }
+
+    /// Asks a script for its status, because its next regular poll may be far off.
+    async fn has_stopped_since_poll(&self, index: usize, agent: &ServiceAgent) -> bool {
+        let has_run = self.memory().reported_running.contains(&index);
+        has_run
+            && agent.is_monitored()
+            && agent.replica.is_none()
+            && agent.interval().await.is_some()
+            && matches!(agent.status(&self.process_lock).await, AgentStatus::Stopped)
     }
 
     fn update_probation(&self, update: impl FnOnce(&mut Probation)) {

@@ -95,6 +95,13 @@ impl SystemdUnit {
         }
     }
 
+    /// Returns whether the unit has needed an automatic restart since `time`.
+    pub fn has_crashed_since(&self, time: Instant) -> bool {
+        self.crashed_at
+            .lock()
+            .is_some_and(|crashed_at| crashed_at >= time)
+    }
+
     fn failure_of(
         &self,
         unit: &UnitSnapshot,
@@ -115,6 +122,9 @@ impl SystemdUnit {
         // systemd resets its restart counter when a unit is started manually, so the counter may
         // have decreased.
         let more = unit.restarts.checked_sub(before).unwrap_or(unit.restarts);
+        if more > 0 || unit.awaits_restart() {
+            *self.crashed_at.lock() = Some(Instant::now());
+        }
         if let Some(why) = self.restarted(name, more) {
             return Some(why);
         }

@@ -224,7 +224,7 @@ fn a_changed_line_stops_what_is_gone_and_starts_what_is_new() {
             &options,
         );
         let found = fixture.executor.inspect_all().await;
-        let [(_, GroupCondition::LastsInPart { for_s })] = found[..] else {
+        let [(_, GroupCondition::Changed { for_s: Some(for_s) })] = found[..] else {
             panic!("{found:?}")
         };
         assert!(

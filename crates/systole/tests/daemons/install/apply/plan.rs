@@ -200,18 +200,23 @@ fn reloading_standby_takes_over_and_keeps_the_change() {
 #[test]
 fn service_that_crashes_after_its_start_is_rolled_back() {
     let pair = SystemdPair::start("");
-    for node in [ALPHA, BETA] {
-        let unit = format!("{ALONE}[Service]\nExecStart=timeout 5 sleep infinity");
-        pair.sh(
-            node,
-            &format!("echo '{unit}' >/etc/systemd/system/mail.service; systemctl daemon-reload"),
-        );
-    }
-
     let shop = pair.sh(ALPHA, SHOP_RUN);
-    let expected = ["mail", "All nodes run with the previous configuration"];
-    pair.fails(ALPHA, &format!("{ADD_MAIL}; systole apply"), &expected);
-    pair.wait(ALPHA, "systole status");
+    for restart in ["no", "always"] {
+        let unit =
+            format!("{ALONE}[Service]\nExecStart=timeout 4 sleep infinity\nRestart={restart}");
+        for node in [ALPHA, BETA] {
+            pair.sh(
+                node,
+                &format!(
+                    "echo '{unit}' >/etc/systemd/system/mail.service; systemctl daemon-reload"
+                ),
+            );
+        }
+
+        let expected = ["mail", "All nodes run with the previous configuration"];
+        pair.fails(ALPHA, &format!("{ADD_MAIL}; systole apply"), &expected);
+        pair.wait(ALPHA, "systole status");
+    }
     assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
 }
 
