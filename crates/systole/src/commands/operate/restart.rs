@@ -6,7 +6,7 @@ use super::switchover::report;
 use crate::commands::client::{ClientError, ControlClient, ReadKeys, StatusQuery};
 use crate::commands::directories;
 use crate::commands::output;
-use crate::commands::plan::placement::serves_on_lease_alone;
+use crate::commands::plan::placement::SoleAuthority;
 use crate::commands::plan::{self, ChangeKind, NodePlan, Overrides, changes, consent};
 use clap::Args;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use systole_host::state::{self, accepted};
 use systole_protocol::exit;
 use systole_protocol::text::clean;
 use systole_types::status::NodeStatus;
-use systole_types::{ClaimState, ClusterRequest, NodeName, NodeState};
+use systole_types::{ClaimState, ClusterRequest, ClusterStatus, NodeName, NodeState};
 use systoled::witness::configs::PairConfigs;
 
 /// The key file, which a running daemon can reload without a restart.
@@ -113,6 +113,12 @@ pub(super) enum RestartError {
     NotBack(ServiceManager),
     #[error("no service manager runs systoled here; stop and start it yourself")]
     Unsupervised,
+    #[error(
+        "refused: this node serves without quorum, and its next daemon would stop the groups. Nothing was \
+         changed. Wait for the peer or the witness, or accept an outage: run `systole reload --restart --force`, \
+         and then `systole takeover --now`"
+    )]
+    WithoutQuorum,
 }
 
 impl RestartError {
@@ -127,6 +133,7 @@ impl RestartError {
             | Self::Plan(_)
             | Self::PeerLost
             | Self::Unsupervised
+            | Self::WithoutQuorum
             | Self::ServiceFailed(_)
             | Self::UnknownFenceNode(_) => false,
             Self::Daemon(_) | Self::WouldRestartService | Self::NotBack(_) => true,
@@ -191,8 +198,14 @@ pub fn restart(arguments: &RestartArgs, paths: &Paths) -> ExitCode {
     };
     // Ask the daemon whether it is a witness, because the configuration may have changed since it
     // started.
-    if let Err(ClientError::Witness(_)) = ControlClient::of(&now).request(StatusQuery) {
+    let response = ControlClient::of(&now).request(StatusQuery);
+    if let Err(ClientError::Witness(_)) = response {
         return restart_witness(&now, &next);
+    }
+    if let Ok(report) = &response
+        && let Err(error) = check_quorum(&report.status, false)
+    {
+        return exit_code(Err(error));
     }
     match changes::of_restart(&next) {
         Ok(work) => work.lines.iter().for_each(|line| println!("{line}")),
@@ -315,13 +328,10 @@ fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(
     let status = ControlClient::of(&now)
         .request(StatusQuery)
         .map(|report| report.status);
-    let outlasts_lease = !only_keys && status.as_deref().is_ok_and(serves_on_lease_alone);
-    if outlasts_lease {
-        println!(
-            "warning: the peer is dead, so the lease from the witness may expire while the daemon restarts. The \
-             groups then restart, which takes about twice deadtime"
-        );
-    }
+    let outlasts_lease = match &status {
+        Ok(status) if !only_keys => check_quorum(status, arguments.force)?,
+        _ => false,
+    };
     if arguments.dry_run {
         return Ok(());
     }
@@ -370,6 +380,27 @@ fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(
     }
     warn_about_peers(&now);
     Ok(())
+}
+
+/// Warns and returns true if the groups may lose their quorum while the daemon restarts.
+///
+/// # Errors
+/// They would stay stopped, and `force` is not set.
+fn check_quorum(status: &ClusterStatus, force: bool) -> Result<bool, RestartError> {
+    match SoleAuthority::of(status) {
+        None => return Ok(false),
+        Some(SoleAuthority::Lease) => println!(
+            "warning: the peer is dead, so the lease from the witness may expire while the daemon restarts. The \
+             groups then restart, which takes about twice deadtime"
+        ),
+        Some(SoleAuthority::WithoutQuorum) if force => {
+            println!(
+                "warning: the groups will stop until this node has quorum, or you run: systole takeover --now"
+            );
+        }
+        Some(SoleAuthority::WithoutQuorum) => return Err(RestartError::WithoutQuorum),
+    }
+    Ok(true)
 }
 
 /// Returns true if the daemon confirms that none of these groups runs here or is about to.

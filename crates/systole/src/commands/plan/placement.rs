@@ -68,26 +68,42 @@ pub(super) fn possible_moves(change: &Change<'_>) -> Vec<String> {
         .collect()
 }
 
-/// Returns whether this node runs a group under a quorum, and no peer can promise to wait for it.
-pub fn serves_on_lease_alone(status: &ClusterStatus) -> bool {
-    let Some(quorum) = &status.quorum else {
-        return false;
-    };
-    let mut peers = status.nodes.iter().filter(|node| !node.me);
-    (quorum.lease_ms.is_some() || quorum.vouched)
-        && peers.all(|peer| peer.state == NodeState::Dead && !peer.stopped)
-        && status.groups.iter().any(|group| group.here.runs())
+/// What lets a node serve under a quorum while no peer can promise to wait for its daemon.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SoleAuthority {
+    /// A lease from the witness, which may expire during a restart.
+    Lease,
+    /// A write grant or a forced takeover, which ends with the daemon.
+    WithoutQuorum,
+}
+
+impl SoleAuthority {
+    /// Returns `None` if no group runs here, or the quorum is no obstacle to a restart.
+    pub fn of(status: &ClusterStatus) -> Option<SoleAuthority> {
+        let quorum = status.quorum.as_ref()?;
+        if !quorum.kept_by_grant.is_empty() {
+            return Some(SoleAuthority::WithoutQuorum);
+        }
+
+        let mut peers = status.nodes.iter().filter(|node| !node.me);
+        let serves_alone = peers.all(|peer| peer.state == NodeState::Dead && !peer.stopped)
+            && status.groups.iter().any(|group| group.here.runs());
+        if !serves_alone {
+            return None;
+        }
+
+        if quorum.lease_ms > Some(0) {
+            return Some(SoleAuthority::Lease);
+        }
+        quorum.vouched.then_some(SoleAuthority::WithoutQuorum)
+    }
 }
 
 /// Tests a witness that replaces another. A new witness machine can only join after the change.
 fn witness_obstacle(change: &Change<'_>, before: &Configuration) -> Option<Obstacle> {
     let old = before.witness.as_ref()?;
     let new = change.after.witness.as_ref().filter(|new| *new != old)?;
-    let has_its_vote = |status: &ClusterStatus| {
-        let lease_ms = status.quorum.as_ref().and_then(|quorum| quorum.lease_ms);
-        lease_ms > Some(0) && serves_on_lease_alone(status)
-    };
-    if change.status.is_some_and(has_its_vote) {
+    if change.status.and_then(SoleAuthority::of) == Some(SoleAuthority::Lease) {
         return Some(Obstacle::ReplacesNeededWitness);
     }
 
