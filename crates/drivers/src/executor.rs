@@ -229,7 +229,8 @@ impl Executor {
         );
 
         let run_dir = options.run_dir.as_deref();
-        let (previous, unreadable) = match run_dir.map(reload::PreviousRun::read).transpose() {
+        let previous = run_dir.map(|dir| reload::PreviousRun::read(dir, &configuration.groups));
+        let (previous, unreadable) = match previous.transpose() {
             Ok(previous) => (previous.unwrap_or_default(), None),
             Err(error) => (reload::PreviousRun::default(), Some(error)),
         };
@@ -506,7 +507,10 @@ impl Executor {
             self.shared.log(LogLevel::Warn, text);
         }
 
-        if let Err(error) = groups_file.write() {
+        if let Err(error) = groups_file
+            .write()
+            .and_then(|()| reload::release(run_dir, &[]))
+        {
             let text = format!(
                 "cannot write to {}: {error}. Until that is fixed, resources removed from \
                  haresources will not be stopped after a reload",

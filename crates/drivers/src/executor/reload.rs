@@ -24,6 +24,8 @@ const GONE: &str = "gone";
 const STOPPING: &str = "stopping";
 /// The file with the groups whose warm services Systole has stopped.
 const COLD: &str = "cold";
+/// The file with resources that the next daemon must not stop, although they are removed.
+const RELEASED: &str = "released";
 
 /// Reads the group definitions saved by the daemon's previous run. Returns `None` if the file is
 /// missing or incompatible.
@@ -43,6 +45,14 @@ pub fn groups_with_removals(run_dir: &Path) -> files::Result<Vec<GroupId>> {
     Ok(state::load_runtime(run_dir, STOPPING)?.unwrap_or_default())
 }
 
+/// Makes the next daemon leave these resources running, if its haresources lacks them.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn release(run_dir: &Path, resources: &[&Resource]) -> std::io::Result<()> {
+    state::save_runtime(run_dir, RELEASED, resources)
+}
+
 /// The groups of the daemon's previous run.
 #[derive(Debug, Default)]
 pub(super) struct PreviousRun {
@@ -54,9 +64,22 @@ pub(super) struct PreviousRun {
 }
 
 impl PreviousRun {
-    pub(super) fn read(run_dir: &Path) -> files::Result<PreviousRun> {
+    /// Reads the files for a daemon that is to run `groups`.
+    pub(super) fn read(run_dir: &Path, groups: &[ResourceGroup]) -> files::Result<PreviousRun> {
+        let mut released: Vec<Resource> =
+            state::load_runtime(run_dir, RELEASED)?.unwrap_or_default();
+        for current in groups.iter().flat_map(|group| &group.resources) {
+            released.retain(|resource| resource.word != current.word);
+        }
+        let mut configured = read(run_dir)?.unwrap_or_default();
+        for group in &mut configured {
+            group
+                .resources
+                .retain(|resource| !released.contains(resource));
+        }
+
         Ok(PreviousRun {
-            configured: read(run_dir)?.unwrap_or_default(),
+            configured,
             stopping: state::load_runtime(run_dir, GONE)?.unwrap_or_default(),
             cold: state::load_runtime(run_dir, COLD)?.unwrap_or_default(),
             probations: probation::read(run_dir)?,

@@ -289,7 +289,11 @@ fn unencrypted_node_neither_sends_nor_accepts_files() {
 #[test]
 fn failing_service_rolls_both_nodes_back_and_the_edit_is_kept() {
     let pair = SystemdPair::start("");
-    pair.sh(BETA, "systemctl start mail");
+    for node in [ALPHA, BETA] {
+        pair.sh(node, "systemctl start mail");
+    }
+    let runs = || pair.sh(ALPHA, &format!("{SHOP_RUN} mail"));
+    let before = runs();
     pair.sh(ALPHA, ADD_MAIL);
     pair.sh(ALPHA, "sed -i 's/$/ systemd:broken.service/' haresources");
     let expected = [
@@ -304,6 +308,7 @@ fn failing_service_rolls_both_nodes_back_and_the_edit_is_kept() {
         .for_each(|node| pair.assert_runs_original_haresources(node));
     pair.wait(ALPHA, "systole status");
     pair.sh(BETA, "systemctl is-active mail");
+    assert_eq!(runs(), before);
 
     let reload = "cp haresources.edited-1 haresources; systole reload";
     pair.fails(

@@ -11,7 +11,7 @@ use crate::commands::setup::cluster::units::{self, UnitState};
 use anyhow::{Context, ensure};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use systole_config::ResourceGroup;
+use systole_config::{Resource, ResourceGroup};
 use systole_drivers::executor::reload;
 use systole_host::machine::manager::ServiceManager;
 use systole_host::machine::running;
@@ -34,7 +34,7 @@ pub struct Installation {
     installed_scripts: InstalledScripts,
     options: ApplyOptions,
     plan: NodePlan,
-    /// The units that run outside the cluster so far. A rollback must start them again.
+    /// The units that run outside the cluster so far. They must run after a rollback.
     pub running_units: Vec<String>,
     /// The status to compare the outcome with.
     before: Box<ClusterStatus>,
@@ -100,6 +100,7 @@ impl Installation {
             .try_for_each(|file| file.restore(report))?;
         self.installed_scripts.restore_replaced()?;
         if !self.has_previous_daemon() {
+            self.release_running_units();
             retry(ROLLBACK_TIMEOUT, || true, || self.reload_previous())?;
             // The daemon needs a new script to stop its resource.
             health::wait_for_removals(&self.paths)?;
@@ -171,6 +172,22 @@ impl Installation {
             retries: true,
         };
         health::wait_for_probation(&self.paths, &self.before, tolerated)
+    }
+
+    /// If this fails, the rollback restarts those units instead of leaving them alone.
+    fn release_running_units(&self) {
+        let ran_before = |resource: &&Resource| {
+            let unit = units::unit_of(resource);
+            self.running_units
+                .iter()
+                .any(|running| Some(running.as_str()) == unit)
+        };
+        let groups = self.plan.configuration.groups.iter();
+        let resources: Vec<_> = groups
+            .flat_map(|group| &group.resources)
+            .filter(ran_before)
+            .collect();
+        let _ = reload::release(&self.paths.run_dir, &resources);
     }
 
     /// A peer that the change has cut off cannot confirm a reload. A standby needs no confirmation.
