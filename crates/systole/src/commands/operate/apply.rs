@@ -174,6 +174,7 @@ fn install(
         .and_then(|()| participants.confirm_installed(nodes));
     if let Err(error) = verified {
         let outcome = roll_back(participants, &touched, consent);
+        health::print_moves(paths, before);
         bail!("{error:#}\n{outcome}");
     }
 

@@ -302,6 +302,25 @@ pub fn print_problems(paths: &Paths) {
     }
 }
 
+/// Names the groups that a failed change has moved. Moving them back would interrupt them again.
+pub fn print_moves(paths: &Paths, before: &ClusterStatus) {
+    let status = match ControlClient::of(paths).request(StatusQuery) {
+        Ok(report) => report.status,
+        Err(error) => return eprintln!("warning: cannot check the cluster: {error}"),
+    };
+    for group in &status.groups {
+        if let Some(earlier) = earlier(before, group)
+            && let ([from], [to]) = (&earlier.active_nodes[..], &group.active_nodes[..])
+            && from != to
+        {
+            eprintln!(
+                "note: {} has moved from {from} to {to} during the change",
+                group.label()
+            );
+        }
+    }
+}
+
 fn has_unchecked_safeguard(paths: &Paths) -> bool {
     let report = ControlClient::of(paths).request(StatusQuery);
     report.is_ok_and(|report| {

@@ -203,7 +203,7 @@ pub fn restart(arguments: &RestartArgs, paths: &Paths) -> ExitCode {
         return restart_witness(&now, &next);
     }
     if let Ok(report) = &response
-        && let Err(error) = check_quorum(&report.status, false)
+        && let Err(error) = confirm_quorum_risk(&report.status)
     {
         return exit_code(Err(error));
     }
@@ -379,6 +379,13 @@ fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(
             .map_err(RestartError::ServiceFailed)?;
     }
     warn_about_peers(&now);
+    Ok(())
+}
+
+fn confirm_quorum_risk(status: &ClusterStatus) -> Result<(), RestartError> {
+    if check_quorum(status, false)? {
+        consent::confirm(false).map_err(RestartError::Plan)?;
+    }
     Ok(())
 }
 

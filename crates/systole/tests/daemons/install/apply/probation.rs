@@ -185,3 +185,18 @@ esac";
     pair.wait(ALPHA, "systole status");
     assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
 }
+
+#[test]
+fn rollback_names_a_group_that_the_failed_change_has_moved() {
+    let pair = SystemdPair::start("");
+    pair.sh(
+        BETA,
+        "sed -i s/false/true/ /etc/systemd/system/broken.service; systemctl daemon-reload",
+    );
+    pair.fails(
+        ALPHA,
+        "sed -i 's/ systemd/ systemd:broken.service&/' haresources; systole apply --restart",
+        &["failed on alpha", "has moved from alpha to beta"],
+    );
+    pair.wait(BETA, "systemctl is-active shop");
+}
