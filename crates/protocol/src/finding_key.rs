@@ -98,6 +98,7 @@ finding_kinds! {
     ServerFiles => "differences in {}", "differences between the nodes in {}";
     WebCheck => "web check of {}", "web check of {}";
     FailedChange => "failed change of {}", "failed change of {}";
+    UnverifiedChange => "unverified change of {}", "unverified change of {}";
     ClientRoute => "client route of {}", "route of {}";
     Misrouted => "clients of {}", "routing of the clients of {}";
     PublicProbe => "public probe of {}", "probe of {} through the router";

@@ -15,6 +15,7 @@ use crate::agent::{AgentStatus, ServiceAgent};
 use crate::monitor::{self, ServiceOutage};
 use crate::network::kernel;
 use crate::work::TaskReport;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::{AddressSpec, Resource};
@@ -28,6 +29,8 @@ use tokio::time::{Instant, sleep};
 const PROBATION: Duration = Duration::from_secs(10);
 /// How long a standby distrusts a change, in case the active node fails before it has tested it.
 const STANDBY_PROBATION: Duration = Duration::from_secs(120);
+/// A change that works sooner is not worth a finding.
+const QUICK_CHANGE: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const REASON_MAX: usize = 500;
 
@@ -183,6 +186,7 @@ impl GroupRunner {
             let (index, outage) = tokio::select! {
                 failure = monitor::group(self) => failure,
                 Some(failure) = self.conclude_probation() => failure,
+                never = self.report_unverified_change() => match never {},
             };
             match outage {
                 ServiceOutage::Failed(why) if self.is_held() && self.is_addition(index) => {
@@ -191,6 +195,27 @@ impl GroupRunner {
                 _ => return (index, outage),
             }
         }
+    }
+
+    /// Degrades the status until the new resources have started and the checks have a result. The
+    /// group counts as running meanwhile, but the peer might be unable to start it.
+    async fn report_unverified_change(&self) -> Infallible {
+        let is_unverified = || {
+            let awaits_check = self.memory().probation.awaits_check();
+            self.is_held()
+                && !self.has_failed_change()
+                && (self.has_pending_change() || awaits_check)
+        };
+        if is_unverified() {
+            sleep(QUICK_CHANGE).await;
+        }
+
+        let finding = is_unverified().then(|| UnverifiedChange::report(self));
+        while is_unverified() {
+            sleep(POLL_INTERVAL).await;
+        }
+        drop(finding);
+        std::future::pending().await
     }
 
     /// Lets the added resources pass after their time, unless one of them has stopped.
@@ -273,5 +298,30 @@ impl GroupRunner {
             "a `check=` of {label} has not passed since the last change: {why}. It restarts nothing until it has \
              passed once, but a failover may not work. Fix the service, or correct the check"
         ))
+    }
+}
+
+/// The finding that a change has neither worked nor failed yet. Dropping this resolves it.
+struct UnverifiedChange<'a>(&'a GroupRunner);
+
+impl<'a> UnverifiedChange<'a> {
+    fn report(runner: &'a GroupRunner) -> Self {
+        let text = format!(
+            "a change of {} is not verified yet, so a failover may not work: a resource has yet to start or \
+             stop, or a `check=` to pass",
+            runner.label
+        );
+        runner.report(TaskReport::Found(Finding {
+            group: Some(runner.key.clone()),
+            ..Finding::new(FindingKind::UnverifiedChange.of(&runner.key), text)
+        }));
+        UnverifiedChange(runner)
+    }
+}
+
+impl Drop for UnverifiedChange<'_> {
+    fn drop(&mut self) {
+        let about = FindingKind::UnverifiedChange.of(&self.0.key);
+        self.0.report(TaskReport::Resolved(about));
     }
 }

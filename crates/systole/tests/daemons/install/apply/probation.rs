@@ -200,3 +200,24 @@ fn rollback_names_a_group_that_the_failed_change_has_moved() {
     );
     pair.wait(BETA, "systemctl is-active shop");
 }
+
+#[test]
+fn status_is_degraded_until_a_new_service_has_started() {
+    let pair = SystemdPair::start("");
+    let gate = "ExecStartPre=/bin/sh -c 'until test -e /run/go; do sleep 0.1; done'";
+    pair.sh(
+        ALPHA,
+        &format!(
+            "echo \"{gate}\" >>/etc/systemd/system/mail.service; systemctl daemon-reload
+             {ADD_MAIL}; systole apply >/run/screen 2>&1 &"
+        ),
+    );
+    pair.wait(ALPHA, "systole status | grep 'is not verified yet'");
+    pair.fails(ALPHA, "systole status", &["is not verified yet"]);
+
+    pair.sh(ALPHA, "touch /run/go");
+    pair.wait(
+        ALPHA,
+        "grep 'All nodes run with the new' /run/screen; systole status",
+    );
+}
