@@ -83,9 +83,11 @@ impl GroupRunner {
             .filter(|(_, member)| !member.is_warm())
         {
             match self.state(member).await {
+                // The group is whole without a new service, unless that may be all that runs.
                 Some(AgentStatus::Stopped) if self.is_left_out(index) => {}
                 Some(AgentStatus::Unknown(_) | AgentStatus::Partial(_))
                     if self.is_left_out(index) && running > 0 => {}
+                // Only new addresses are missing, so the earlier ones tell where the group runs.
                 Some(AgentStatus::Stopped | AgentStatus::Partial(_))
                     if self.agent(index).is_none() && self.serves_without(index) =>
                 {
