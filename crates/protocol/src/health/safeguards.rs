@@ -23,8 +23,8 @@ pub(super) fn problems(status: &ClusterStatus) -> Vec<StatusProblem> {
         // unknown result is left.
         Safeguard::Fence => check.result == SafeguardHealth::Unknown,
         Safeguard::FenceLimit => true,
-        // Replica problems are listed with their group.
-        Safeguard::Replica => false,
+        // Replica problems are listed with their group, once the script has reported.
+        Safeguard::Replica => check.result == SafeguardHealth::Unknown,
         // Failed service and standby checks are already reported by the hands process.
         Safeguard::Service | Safeguard::Standby => false,
     };
@@ -35,10 +35,16 @@ pub(super) fn problems(status: &ClusterStatus) -> Vec<StatusProblem> {
         .filter_map(|check| {
             let cause = match check.safeguard {
                 Safeguard::Quorum => ProblemCause::Quorum(check.subject.clone()),
-                Safeguard::Fence => ProblemCause::NodeStarting(status.node.clone()),
+                Safeguard::Fence | Safeguard::Replica => {
+                    ProblemCause::NodeStarting(status.node.clone())
+                }
                 _ => ProblemCause::Other,
             };
-            Some(problem(check)?.because(cause))
+            let mut problem = problem(check)?.because(cause);
+            if check.safeguard == Safeguard::Replica {
+                problem.kind = super::ProblemKind::Pending;
+            }
+            Some(problem)
         })
         .collect();
     [of_voters, of_checks].concat()
@@ -132,4 +138,21 @@ fn a_fence_without_evidence_degrades_the_status() {
         )];
         assert_eq!(super::worst(&problems(&status)), code);
     }
+}
+
+#[cfg(test)]
+#[test]
+fn a_replica_without_a_report_degrades_the_status() {
+    let mut status = crate::samples::status();
+    status.safeguards = vec![SafeguardCheck {
+        safeguard: Safeguard::Replica,
+        subject: "the replica of shop".into(),
+        result: SafeguardHealth::Unknown,
+        reason: Some("no report".into()),
+        age_ms: None,
+    }];
+
+    let problems = problems(&status);
+    assert_eq!(super::worst(&problems), crate::exit::DEGRADED);
+    assert!(problems.iter().all(StatusProblem::is_pending));
 }
