@@ -1,9 +1,10 @@
 #!/bin/sh
 # Builds target/earlier/COMMIT.deb: the package as the scripts of that commit make it, with its program, which is built already.
-# Arguments: the commit, the program.
+# Arguments: the commit, the program. From 0.4.0 on, systoled and systole-replica lie beside it.
 set -eu
 [ $# -eq 2 ] || { echo "usage: $0 COMMIT PROGRAM" >&2; exit 2; }
 cd "$(dirname "$0")/.."
+mkdir -p target/earlier
 package=$(realpath -m "target/earlier/$1.deb")
 [ ! -e "$package" ] || exit 0
 program=$(realpath "$2")
@@ -11,10 +12,6 @@ tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
 trap 'exit 1' HUP INT TERM
 git archive "$1" | tar x -C "$tree"
-# From 0.4.0 on, the package has two more programs. They are built beside the first.
-if [ -d "$tree/crates/systoled" ]; then
-    for name in systoled systole-replica; do cargo xtask earlier "$1" "$name" >/dev/null; done
-fi
 # Releases up to 2f61f0ea keep their build scripts in packaging/.
 scripts=$tree/scripts
 [ -d "$scripts" ] || scripts=$tree/packaging

@@ -42,6 +42,13 @@ jobs:
         with:
           toolchain: "1.95"
           components: clippy, rustfmt
+      - name: Cache the programs of the released versions
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/systole
+          # The Makefile lists the releases. An older cache still has most of them.
+          key: released-${{ hashFiles('Makefile') }}
+          restore-keys: released-
       - name: Install the test dependencies
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"

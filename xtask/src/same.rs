@@ -25,7 +25,8 @@ pub fn main(root: &Path, arguments: &[String]) -> Result<ExitCode> {
     let directory = root.join("target/same");
     fs::create_dir_all(&directory)?;
     let recorder = earlier::program(root, commit, "systole-sim")?;
-    let replayer = earlier::build(root, &directory.join("today"), "systole-sim")?;
+    let replayer =
+        earlier::build(root, &directory.join("today"), &["systole-sim"])?.join("systole-sim");
     let next = AtomicU64::new(0);
     let recordings = AtomicU64::new(0);
     let differs = AtomicBool::new(false);

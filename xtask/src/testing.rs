@@ -120,9 +120,6 @@ fn released_programs(root: &Path) -> Result<(&'static str, String)> {
         .split_whitespace()
         .map(|commit| earlier::program(root, commit, "systole"));
     let programs = std::env::join_paths(programs.collect::<Result<Vec<_>>>()?)?;
-    if let Some(latest) = commits.split_whitespace().last() {
-        earlier::program(root, latest, "systole-replica")?;
-    }
     Ok(("SYSTOLE_RELEASED", programs.to_string_lossy().into_owned()))
 }
 
