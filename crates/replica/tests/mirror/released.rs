@@ -5,10 +5,22 @@ use systole_lab::TestPermit;
 
 #[test]
 #[ignore = "make upgrade"]
-fn mixed_pair_mirrors_in_both_directions() {
+fn mixed_pair_with_0_4_mirrors_in_both_directions() {
+    mirror_in_both_directions("8a692433");
+}
+
+#[test]
+#[ignore = "make upgrade"]
+fn mixed_pair_with_0_5_mirrors_in_both_directions() {
+    mirror_in_both_directions("4cc5a136");
+}
+
+fn mirror_in_both_directions(commit: &str) {
     let _permit = TestPermit::take();
     let programs = std::env::var("SYSTOLE_RELEASED").unwrap();
-    let released = std::env::split_paths(&programs).last().unwrap();
+    let released = std::env::split_paths(&programs)
+        .find(|path| path.to_string_lossy().contains(commit))
+        .unwrap();
     let (alpha, beta) = machines_with(&released.with_file_name("systole-replica"));
     alpha.sh("m setup");
     beta.sh("m setup");

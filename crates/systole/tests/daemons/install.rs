@@ -7,6 +7,7 @@ mod joining;
 mod mariadb;
 mod node;
 mod pages;
+mod released_guides;
 mod routine;
 
 use std::path::{Path, PathBuf};
@@ -266,6 +267,16 @@ impl ManualLab {
         }
     }
 
+    /// Replaces the package file on both machines with one of a higher version.
+    fn offer_later_package(&self) {
+        let later = package(&self.directory.path().join("later"), "0.1.0-2");
+        let path = format!("/srv/{PACKAGE}");
+        for machine in &self.machines {
+            assert!(machine.run(&["umount", &path]).status.success());
+            std::fs::copy(&later, machine.path(&path)).unwrap();
+        }
+    }
+
     /// Runs the commands of a manual page and checks their output.
     fn follow(&self, page: &str) {
         let page = Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -408,16 +419,7 @@ fn monitoring_and_operation_guides_work() {
         eventually(|| fixture.served(1) == b"alpha\n"),
         "the service goes home"
     );
-    let later = package(&fixture.directory.path().join("later"), "0.1.0-2");
-    for machine in &fixture.machines {
-        assert!(
-            machine
-                .run(&["umount", &format!("/srv/{PACKAGE}")])
-                .status
-                .success()
-        );
-        std::fs::copy(&later, machine.path(&format!("/srv/{PACKAGE}"))).unwrap();
-    }
+    fixture.offer_later_package();
     fixture.follow("monitoring.md");
     fixture.follow("changes.md");
     fixture.follow("operate.md");

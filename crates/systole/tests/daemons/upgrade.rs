@@ -3,6 +3,7 @@
 //! versions.
 
 mod files;
+pub mod manual;
 mod stores;
 
 use crate::pair::{HARESOURCES, TIMEOUT, TestNode, pair, relaxed_pair, write};
@@ -51,6 +52,12 @@ pub fn released() -> Vec<String> {
     let named = std::env::var(RELEASED)
         .unwrap_or_else(|_| panic!("{RELEASED} names no program: run make upgrade"));
     named.split(':').map(str::to_owned).collect()
+}
+
+/// Returns the `systole` of one released commit. Its other programs lie beside it.
+pub fn release(commit: &str) -> String {
+    let found = released().into_iter().find(|path| path.contains(commit));
+    found.unwrap_or_else(|| panic!("{RELEASED} names no program of {commit}"))
 }
 
 fn state(member: &TestNode, file: &str) -> Vec<u8> {

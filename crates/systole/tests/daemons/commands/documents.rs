@@ -82,7 +82,7 @@ fn systole(arguments: &[String]) -> Output {
 
 /// Runs a command harmlessly, with empty directories and no daemon. A usage error is recognised by
 /// clap's closing hint.
-fn parses(words: &[String]) -> Result<(), String> {
+pub fn parses(words: &[String]) -> Result<(), String> {
     let empty = tempfile::tempdir().unwrap();
     let directory = |name: &str| empty.path().join(name).to_str().unwrap().to_owned();
     let mut arguments: Vec<String> = Vec::new();

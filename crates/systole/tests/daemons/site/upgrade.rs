@@ -1,8 +1,10 @@
-//! A site that the latest release has set up, with MariaDB and the mirror, is upgraded node by node.
+//! Sites with MariaDB and the mirror: one that a release has set up is upgraded node by node, and
+//! the guide of a release is typed with the current package.
 
 use super::audit::Audit;
-use super::fixture::{WebSite, wait_for_posts};
+use super::fixture::{WebSite, section_of, wait_for_posts};
 use super::server::Server;
+use crate::upgrade::manual::ReleasedManual;
 use std::path::Path;
 use std::process::Command;
 
@@ -39,15 +41,43 @@ fn upgrade(server: &Server) {
     ));
 }
 
+/// Types one section of a release's PHP guide.
+fn follow_released_guide(site: &WebSite, commit: &str, heading: &str) {
+    let page = ReleasedManual::of(commit).page("docs/php-site.md");
+    site.type_blocks(&section_of(&page, heading));
+}
+
 #[test]
 #[ignore = "make upgrade"]
-fn a_released_site_moves_both_ways_during_its_upgrade_and_loses_nothing() {
-    let release = crate::upgrade::released().pop().unwrap();
+fn a_site_of_0_4_moves_both_ways_during_its_upgrade_and_loses_nothing() {
+    upgrade_site("8a692433");
+}
+
+#[test]
+#[ignore = "make upgrade"]
+fn a_site_of_0_5_moves_both_ways_during_its_upgrade_and_loses_nothing() {
+    upgrade_site("4cc5a136");
+}
+
+#[test]
+#[ignore = "make upgrade"]
+fn php_site_guide_of_0_4_works() {
+    let site = WebSite::single_server();
+    for heading in ["Set up", "Test", "Cron jobs", "Backups"] {
+        follow_released_guide(&site, "8a692433", heading);
+        site.wait_until_fine();
+    }
+    assert_eq!(site.active(), 1);
+    site.servers[1].sh("systemctl is-active blog-cron.timer");
+}
+
+fn upgrade_site(commit: &str) {
+    let release = crate::upgrade::release(commit);
     let site = WebSite::single_server();
     for server in &site.servers {
         install_release(server, Path::new(&release));
     }
-    site.follow("Set up");
+    follow_released_guide(&site, commit, "Set up");
     site.wait_until_fine();
     let visitors = site.start_visitors();
     let [alpha, beta] = &site.servers;
