@@ -60,3 +60,27 @@ pub fn as_root<T>(action: impl FnOnce() -> Result<T>) -> Result<T> {
     previous.assume()?;
     result
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+impl Account {
+    /// An unprivileged user.
+    pub const NOBODY: Account = Account {
+        uid: Uid::from_raw_unchecked(65534),
+        gid: Gid::from_raw_unchecked(65534),
+    };
+
+    /// Runs `action` as this account, in a thread of its own.
+    pub fn run<T: Send>(self, action: impl FnOnce() -> T + Send) -> T {
+        let work = || {
+            self.assume().unwrap();
+            action()
+        };
+        std::thread::scope(|scope| scope.spawn(work).join().unwrap())
+    }
+
+    /// Creates a temporary directory that this account owns.
+    pub fn directory(self) -> tempfile::TempDir {
+        self.run(|| tempfile::tempdir_in("/tmp").unwrap())
+    }
+}

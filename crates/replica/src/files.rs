@@ -1,11 +1,19 @@
 //! The drivers' file operations, built on [`systole_io::files`]. They survive a power failure, and
 //! can be repeated after an interruption.
+//!
+//! They use the thread's effective IDs, and follow symbolic links in a path's directories. So root
+//! uses them only in its own directories. Elsewhere it takes the owner's account first.
 
+use crate::account::Account;
 use crate::command::ExternalProgram;
 use crate::error::{IoContext, Result, SystemError};
 use crate::wait::Deadline;
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
+use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,6 +25,8 @@ use systole_io::files::{remove_tree, replace, sync};
 
 /// The timeout for copying a directory between file systems.
 const COPY_TIMEOUT: Duration = Duration::from_secs(86_400);
+/// The number of nested symbolic links that count as a loop.
+const MAX_LINKS: u8 = 8;
 
 /// Returns the last component of a path, or an empty string.
 pub fn name(path: &Path) -> String {
@@ -64,7 +74,7 @@ pub fn read_value<T>(path: &Path, parse: impl FnOnce(&str) -> Option<T>) -> Resu
 /// Reads a text that must exist.
 pub fn read_text(path: impl AsRef<Path>) -> Result<String> {
     read_optional_text(&path)?
-        .ok_or(rustix::io::Errno::NOENT)
+        .ok_or(Errno::NOENT)
         .context("read", path)
 }
 
@@ -79,7 +89,7 @@ pub fn is_writable(path: &Path) -> bool {
     use rustix::fs::{Access, AtFlags, CWD, accessat};
     // Older kernels cannot check the effective IDs.
     match accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS) {
-        Err(rustix::io::Errno::NOSYS) => ExternalProgram::unprivileged("test")
+        Err(Errno::NOSYS) => ExternalProgram::unprivileged("test")
             .arg("-w")
             .arg(path)
             .output()
@@ -99,8 +109,19 @@ pub fn touch(path: &Path) -> Result<()> {
     if exists(path)? {
         return Ok(());
     }
-    File::create(path).context("create", path)?;
+    open_plain(path, 0o666)?;
     Ok(sync(parent(path))?)
+}
+
+/// Opens a file for appending, and creates it if necessary. A symbolic link is an error.
+fn open_plain(path: &Path, mode: u32) -> Result<File> {
+    File::options()
+        .append(true)
+        .create(true)
+        .mode(mode)
+        .custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
+        .open(path)
+        .context("create", path)
 }
 
 /// Creates a directory and its missing parents, with mode 0700.
@@ -111,6 +132,56 @@ pub fn create_directory(path: &Path) -> Result<()> {
         .create(path)
         .context("create", path)?;
     Ok(sync(parent(path))?)
+}
+
+/// Gives a directory to an account, and creates it with mode 0700 if it is missing. This is for
+/// root, and follows no symbolic link that another user has made.
+pub fn create_directory_for(path: &Path, owner: Account) -> Result<()> {
+    let directory = enter(None, path, 0o700, MAX_LINKS).context("create", path)?;
+    rustix::fs::fchown(&directory, Some(owner.uid), Some(owner.gid))
+        .context("change the owner of", path)?;
+    directory.sync_all().context("sync", path)
+}
+
+/// Opens a directory one component at a time, so that nobody can exchange one after its check.
+/// Creates what is missing, the last component with `mode`.
+fn enter(start: Option<File>, path: &Path, mode: u32, links: u8) -> std::io::Result<File> {
+    use rustix::fs::{mkdirat, openat, readlinkat};
+
+    let mut directory = start.map_or_else(|| File::open("."), Ok)?;
+    let mut names = path.iter().peekable();
+    while let Some(name) = names.next() {
+        let mode = if names.peek().is_some() { 0o755 } else { mode };
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let entry = File::from(match openat(&directory, name, flags, Mode::empty()) {
+            Err(Errno::NOENT) => {
+                match mkdirat(&directory, name, Mode::from_raw_mode(mode)) {
+                    Ok(()) | Err(Errno::EXIST) => directory.sync_all()?,
+                    Err(error) => return Err(error.into()),
+                }
+                openat(&directory, name, flags, Mode::empty())?
+            }
+            result => result?,
+        });
+
+        let found = entry.metadata()?;
+        directory = if !found.is_symlink() {
+            let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
+            openat(&entry, ".", flags, Mode::empty())?.into()
+        } else if found.uid() == 0 {
+            let target = readlinkat(&entry, "", Vec::new())?;
+            let target = Path::new(OsStr::from_bytes(target.as_bytes()));
+            let links = links.checked_sub(1).ok_or(Errno::LOOP)?;
+            enter(Some(directory), target, mode, links)?
+        } else {
+            let cause = format!(
+                "the symbolic link {} does not belong to root. Check its target, then run chown -h root on it.",
+                name.display()
+            );
+            return Err(std::io::Error::new(ErrorKind::PermissionDenied, cause));
+        };
+    }
+    Ok(directory)
 }
 
 /// Replaces a file atomically.
@@ -188,12 +259,7 @@ pub fn relocate(from: &Path, to: &Path) -> Result<()> {
 
 /// Takes an exclusive lock, which lasts until the file is closed.
 pub fn lock(path: &Path) -> Result<File> {
-    let file = File::options()
-        .append(true)
-        .create(true)
-        .mode(0o600)
-        .open(path)
-        .context("create", path)?;
+    let file = open_plain(path, 0o600)?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(SystemError::Locked),
@@ -283,6 +349,34 @@ mod tests {
         snapshot.restore().unwrap();
         assert_eq!(fs::read(&file).unwrap(), b"caf\xe9\nb");
         assert_eq!(list(directory.path()).unwrap(), [alias, file]);
+    }
+
+    #[test]
+    fn a_link_does_not_redirect_a_marker_or_a_lock() {
+        let directory = tempfile::tempdir().unwrap();
+        let [alias, target] = ["alias", "target"].map(|name| directory.path().join(name));
+        link(&alias, &target).unwrap();
+        assert!(touch(&alias).is_err() && lock(&alias).is_err());
+        assert!(!target.exists());
+    }
+
+    #[test]
+    fn only_a_link_of_root_leads_to_a_directory_that_is_given_away() {
+        let user = Account::NOBODY;
+        let (home, private) = (user.directory(), tempfile::tempdir().unwrap());
+        let [planted, approved] = ["planted", "approved"].map(|name| home.path().join(name));
+        user.run(|| link(&planted, private.path()).unwrap());
+        link(&approved, private.path()).unwrap();
+
+        for path in [planted.join("data"), planted] {
+            assert!(create_directory_for(&path, user).is_err());
+        }
+        assert_eq!(private.path().metadata().unwrap().uid(), 0);
+        assert!(list(private.path()).unwrap().is_empty());
+
+        create_directory_for(&approved.join("new/data"), user).unwrap();
+        let data = private.path().join("new/data").metadata().unwrap();
+        assert_eq!((data.uid(), data.mode() & 0o777), (65534, 0o700));
     }
 
     #[test]

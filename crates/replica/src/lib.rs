@@ -11,6 +11,7 @@ mod clock;
 mod command;
 mod error;
 mod files;
+mod identity;
 mod mariadb;
 mod mirror;
 mod names;
