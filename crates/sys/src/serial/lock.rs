@@ -1,19 +1,22 @@
 //! UUCP-style lock files for serial ports, such as `LCK..ttyS0` with the owner's process ID.
-//! Terminal programs respect them.
+//! Terminal programs respect them. Every user can write to their directory, so a file of another
+//! user counts only while its process has the port open.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The lock directories. The first writable one is used.
 pub(super) const DIRECTORIES: [&str; 2] = ["/run/lock", "/var/lock"];
 
-/// How many times a stale lock file is removed before locking the port fails.
+/// How many times a stale lock file is removed before the port is used without a lock.
 const TRIES: usize = 5;
 /// How long another program may take to open a port after locking it.
 const OPENS_WITHIN: Duration = Duration::from_secs(5);
+/// More bytes than any lock file has.
+const LENGTH_MAX: u64 = 256;
 
 /// A lock file, which is removed on drop.
 #[derive(Debug)]
@@ -26,13 +29,15 @@ pub(super) struct SerialLock {
 
 impl SerialLock {
     /// Locks a port, or fails if a running process has locked it. Returns `Ok(None)` if no lock
-    /// directory is writable, since other programs cannot lock it then either.
+    /// directory is writable, or something that is no lock has the name, since other programs cannot
+    /// lock it then either.
     pub fn take<D: AsRef<Path>>(line: &Path, directories: &[D]) -> io::Result<Option<SerialLock>> {
         let name = format!("LCK..{}", name_of(line));
         for directory in directories {
             match SerialLock::take_in(line, directory.as_ref(), &name) {
                 Ok(lock) => return Ok(Some(lock)),
                 Err(e) if not_ours_to_write(&e) => {}
+                Err(e) if e.kind() == io::ErrorKind::AlreadyExists => break,
                 Err(e) => return Err(e),
             }
         }
@@ -41,8 +46,8 @@ impl SerialLock {
 
     fn take_in(line: &Path, directory: &Path, name: &str) -> io::Result<SerialLock> {
         let path = directory.join(name);
-        let (draft, file) = draft(directory, name)?;
-        let mut result = Err(held(line, &path, "the lock file keeps being recreated"));
+        let (draft, file) = draft(line, directory, name)?;
+        let mut result = Err(io::ErrorKind::AlreadyExists.into());
         for _ in 0..TRIES {
             // Linking is the atomic step: the file appears with its content, or not at all.
             match fs::hard_link(&draft, &path) {
@@ -74,29 +79,55 @@ impl Drop for SerialLock {
     }
 }
 
-/// Writes and flocks the lock file under a temporary name.
-fn draft(directory: &Path, name: &str) -> io::Result<(PathBuf, File)> {
+/// Writes and flocks the lock file under a temporary name. Whoever can read it could flock it once
+/// it is stale, so it is only as readable as the port.
+fn draft(line: &Path, directory: &Path, name: &str) -> io::Result<(PathBuf, File)> {
     let path = directory.join(format!("{name}.{}", std::process::id()));
     let _ = fs::remove_file(&path);
-    let mut file = File::create_new(&path)?;
+    let mut file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&path)?;
     writeln!(file, "{:>10}", std::process::id())?;
     file.try_lock().map_err(io::Error::from)?;
+    if let Ok(port) = fs::metadata(line)
+        && std::os::unix::fs::fchown(&file, None, Some(port.gid())).is_ok()
+    {
+        file.set_permissions(fs::Permissions::from_mode(0o600 | port.mode() & 0o044))?;
+    }
     Ok((path, file))
 }
 
 /// Describes the owner of a lock, or returns `None` if the lock is stale. A lock with our own
 /// process ID is stale unless it is flocked.
 fn live_active_node(path: &Path, line: &Path) -> io::Result<Option<String>> {
-    let mut file = match File::open(path) {
-        Ok(file) => file,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(e) => return Err(e),
+    let opened = File::options()
+        .read(true)
+        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
+        .open(path);
+    let file = match opened {
+        Ok(file) if file.metadata()?.is_file() => file,
+        Err(e)
+            if !matches!(
+                e.raw_os_error(),
+                Some(libc::ENOENT | libc::ELOOP | libc::ENXIO | libc::EAGAIN)
+            ) =>
+        {
+            return Err(e);
+        }
+        _ => return Ok(None),
     };
     let mut bytes = Vec::new();
-    file.read_to_end(&mut bytes)?;
+    (&file).take(LENGTH_MAX).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes).trim().to_owned();
     if text.is_empty() {
         return Ok(None);
+    }
+    if ![0, rustix::process::geteuid().as_raw()].contains(&file.metadata()?.uid()) {
+        let pid = text.parse().ok();
+        let user = pid.filter(|pid| is_alive(*pid) && has_open(*pid, line));
+        return Ok(user.map(|pid| format!("process {pid} uses it")));
     }
     let Ok(pid) = text.parse::<u32>() else {
         return Ok(Some(format!(
@@ -162,8 +193,10 @@ fn has_open(pid: u32, line: &Path) -> bool {
     let Ok(open) = fs::read_dir(format!("/proc/{pid}/fd")) else {
         return true;
     };
+    // A descriptor from `O_PATH` needs no permission, and its link has no access bits.
     let mut open = open
         .flatten()
+        .filter(|entry| entry.metadata().is_ok_and(|link| link.mode() & 0o600 != 0))
         .filter_map(|entry| fs::metadata(entry.path()).ok());
     open.any(|file| file.file_type().is_char_device() && file.rdev() == device.rdev())
 }

@@ -269,6 +269,47 @@ fn the_lock_is_there_while_the_line_is_open() {
     );
 }
 
+#[test]
+fn a_user_without_access_to_the_line_cannot_lock_it() {
+    use std::os::unix::fs::{MetadataExt, OpenOptionsExt, lchown, symlink};
+
+    let dir = tempfile::tempdir().unwrap();
+    let pty = Pty::open().unwrap();
+    let file = dir.path().join(lock_name(&pty));
+    let open = || SerialLink::open_locking(&pty.path, 19200, &[dir.path()]).unwrap();
+    let handle = fs::File::options()
+        .read(true)
+        .custom_flags(libc::O_PATH)
+        .open(&pty.path);
+    let mut other = std::process::Command::new("sleep")
+        .arg("1000")
+        .stdin(handle.unwrap())
+        .spawn()
+        .unwrap();
+    until(|| {
+        fs::read(format!("/proc/{}/cmdline", other.id()))
+            .unwrap()
+            .starts_with(b"sleep\0")
+    });
+
+    for text in ["no number".to_owned(), other.id().to_string()] {
+        fs::write(&file, text).unwrap();
+        lchown(&file, Some(65534), None).unwrap();
+        let link = open();
+        assert!(link.locked());
+        assert_eq!(file.metadata().unwrap().mode() & 0o007, 0);
+    }
+    other.kill().unwrap();
+    other.wait().unwrap();
+
+    symlink("/etc/passwd", &file).unwrap();
+    assert!(open().locked());
+    rustix::fs::mkfifoat(rustix::fs::CWD, &file, 0o600.into()).unwrap();
+    assert!(open().locked());
+    fs::create_dir(&file).unwrap();
+    assert!(!open().locked());
+}
+
 /// Writes a lock file dated one hour ago.
 fn old_lock(file: &Path, pid: u32) {
     fs::write(file, format!("{pid:>10}\n")).unwrap();
