@@ -10,6 +10,7 @@ mod follow;
 mod links;
 mod options;
 mod owners;
+mod parents;
 mod position;
 mod preflight;
 mod programs;

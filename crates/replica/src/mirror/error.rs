@@ -78,6 +78,10 @@ pub enum MirrorError {
     )]
     DelayedCommits(String),
     #[error(
+        "{0} is private on the active node, but every user can enter it on the standby. Give it the same owner and mode there."
+    )]
+    PublicParent(PathBuf),
+    #[error(
         "{0} belongs to a database whose mirrored copy can be corrupt. Use a replica or DRBD for it, or add its directory to exclude=."
     )]
     OtherDatabase(String),

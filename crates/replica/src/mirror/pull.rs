@@ -16,7 +16,7 @@ use super::ssh::{client::SshConnection, pairing};
 use super::state::{Fact, Mirror, Share};
 use super::tree::{directory::OpenDirectory, ledger::VersionLedger, marker, watch::TreeWatcher};
 use super::wire::{self, Hello, PullRequest, Scope, SourceReply, Standing};
-use super::{programs, rsync};
+use super::{parents, programs, rsync};
 use crate::error::IoContext;
 use crate::protocol::VerbEnvironment;
 use apply::{TreeMemory, TreeUpdate};
@@ -46,6 +46,8 @@ struct PulledTree {
     findings: EntryFindings,
     owners: OwnerMap,
     links: ExternalLinks,
+    /// The finding of the last full pass about the directories above.
+    public_parent: Option<PathBuf>,
 }
 
 impl PulledTree {
@@ -132,6 +134,7 @@ impl PullSession {
             findings: EntryFindings::default(),
             owners: OwnerMap::default(),
             links: ExternalLinks::default(),
+            public_parent: None,
         };
         let trees = mirror.shares.iter().map(tree).collect();
         Ok(PullSession {
@@ -190,6 +193,7 @@ impl PullSession {
                 tree.findings
                     .report(&tree.share.path)
                     .chain(tree.links.finding(&tree.share.path))
+                    .chain(tree.public_parent.clone().map(MirrorError::PublicParent))
             })
             .collect()
     }
@@ -272,6 +276,15 @@ impl PullSession {
             for ((tree, root), plan) in self.trees.iter().zip(&roots).zip(&plans) {
                 plan.iter()
                     .try_for_each(|plan| tree.check_first(root, plan))?;
+            }
+        }
+        for (tree, plan) in self.trees.iter_mut().zip(&plans) {
+            if let Ok(PassPlan {
+                parents: Some(source),
+                ..
+            }) = plan
+            {
+                tree.public_parent = parents::follow(&tree.share, source)?;
             }
         }
         // A problem in one directory does not hold up the others.

@@ -189,7 +189,10 @@ fn print(follower: &Follower, verdict: &MirrorVerdict) {
 fn add_observed(report: &mut DriverReport, observed: &Observed) {
     let risks = observed.risks.iter().chain(&observed.entry_risks);
     for risk in risks.chain(&observed.hook_failure) {
-        if matches!(risk, MirrorError::DelayedCommits(_)) {
+        if matches!(
+            risk,
+            MirrorError::DelayedCommits(_) | MirrorError::PublicParent(_)
+        ) {
             report
                 .problems
                 .push(Problem::new(DriverSeverity::Note, risk));

@@ -120,6 +120,7 @@ impl SourceSession {
         let version = hello.version.min(wire::VERSION);
         for (tree, share) in self.trees.iter_mut().zip(&self.mirror.shares) {
             tree.sends_details = version >= 2;
+            tree.sends_parents = version >= 3;
             tree.watcher.exclusions = Exclusions::new(&share.path, &hello.exclude);
         }
         self.reply(&SourceReply::Version(version))

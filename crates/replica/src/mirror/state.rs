@@ -36,6 +36,8 @@ pub enum Fact {
     MountDepth,
     /// A hash that identifies the mounted file system.
     Volume,
+    /// The directories above whose owners and modes follow the source's, with one bit for each level.
+    Parents,
     /// See [`Standing::position`].
     Position,
     /// The highest position seen on the peer.
@@ -124,6 +126,7 @@ impl Share {
             Fact::Dropped => self.durable().join("dropped"),
             Fact::MountDepth => self.durable().join("mount-depth"),
             Fact::Volume => self.durable().join("volume"),
+            Fact::Parents => self.durable().join("parents"),
             Fact::Position => self.durable().join("position"),
             Fact::PeerPosition => self.durable().join("peer-position"),
             Fact::Offered => self.durable().join("offered"),

@@ -13,7 +13,7 @@ use std::path::Path;
 /// The first bytes from the forced command. They never change; see [`Hello`].
 pub const GREETING: &[u8; 17] = b"systole-mirror 1\n";
 /// The highest version of the messages that this program speaks.
-pub const VERSION: u32 = 2;
+pub const VERSION: u32 = 3;
 const MAX_MESSAGE: usize = 1 << 20;
 
 /// What the peer asks sshd to run. Directories are named by their keys, never by paths.
@@ -310,6 +310,17 @@ pub enum SourceReply {
     Detail(TreePath, Detail),
     Snapshot(Result<SnapshotImpact, SnapshotFailure>),
     Tail(Option<Tail>),
+    /// Version 3: precedes the listing of a full pass.
+    Parents(Parents),
+}
+
+/// The directories above a mirrored one.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Parents {
+    /// From the top down, without `/`.
+    pub attributes: Vec<Attributes>,
+    /// The names of their users and groups, except root.
+    pub names: Vec<(OwnerKind, u32, String)>,
 }
 
 /// The public keys and the ports of a node.

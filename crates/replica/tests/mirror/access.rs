@@ -74,3 +74,27 @@ fn unused_pairing_key_is_removed_after_a_day() {
     alpha.sh("grep mirror-serve ~root/.ssh/authorized_keys; echo 1 >/var/www/upload");
     beta.matches(&alpha);
 }
+
+#[test]
+fn a_private_parent_is_private_on_the_standby_or_reported() {
+    let (_permit, alpha, beta) = running(
+        "echo /var/shop/files /var/home/files >/etc/directories; mkdir -p /var/home/other
+        if [ $HOSTNAME = alpha ]; then
+            mkdir -p /var/shop/files /var/home/files; echo private >/var/shop/files/order
+            chgrp www-data /var/shop; chmod 750 /var/shop /var/home
+        fi",
+    );
+    let has = |attributes| format!("[ $(stat -c %U:%G:%a /var/shop) = {attributes} ]");
+    beta.sh(&has("root:www-data:750"));
+    beta.says("note: /var/home is private on the active node");
+    assert_eq!(beta.sh("stat -c %a /var/home"), "755");
+
+    // A parent that an earlier release has created.
+    beta.change("chgrp root /var/shop; chmod 755 /var/shop; rm /var/lib/systole-mirror/*/parents");
+    beta.until(&has("root:www-data:750"));
+
+    // It must not stay closed to a service that the active node admits.
+    alpha.sh("chmod 751 /var/shop");
+    beta.change("");
+    beta.until(&has("root:www-data:751"));
+}

@@ -57,6 +57,7 @@ impl Listing<'_> {
                     return Ok(SourceReply::Entry { entry, was_written });
                 }
                 SourceReply::ExternalLink(path) => self.links.add(path),
+                SourceReply::Parents(parents) => plan.parents = Some(parents),
                 other => return Ok(other),
             }
         }

@@ -2,7 +2,7 @@
 
 use crate::mirror::sqlite;
 use crate::mirror::tree::ledger::fingerprint;
-use crate::mirror::wire::{Content, Detail, TreeEntry, TreePath};
+use crate::mirror::wire::{Content, Detail, Parents, TreeEntry, TreePath};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsString;
 
@@ -23,6 +23,8 @@ pub struct PassPlan {
     /// The fingerprints of the versions that both nodes have.
     pub versions: Vec<u64>,
     pub is_full: bool,
+    /// The source's directories above the tree.
+    pub parents: Option<Parents>,
     pub is_source_watched: bool,
     pub details: HashMap<TreePath, Detail>,
     /// The paths from which the source has moved something.

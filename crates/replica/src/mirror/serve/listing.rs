@@ -10,7 +10,7 @@ use crate::mirror::tree::{flush::Unsynced, ledger::fingerprint, marker, walk::wa
 use crate::mirror::wire::{
     self, Attributes, Content, Detail, OwnerKind, Scope, SourceReply, TreeEntry, TreePath,
 };
-use crate::mirror::{links, owners, preflight, rsync, sqlite};
+use crate::mirror::{links, owners, parents, preflight, rsync, sqlite};
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Metadata;
@@ -36,6 +36,8 @@ pub struct ServedTree {
     pub is_full_pass: bool,
     /// Whether the standby understands version 2.
     pub sends_details: bool,
+    /// Whether the standby understands version 3.
+    pub sends_parents: bool,
     /// Whether the standby has acknowledged a pass of this session.
     pub is_known: bool,
     /// The IDs whose names were sent since the last full pass began.
@@ -68,6 +70,11 @@ impl ServedTree {
         if self.is_full_pass {
             self.named.clear();
             self.linked.clear();
+        }
+        if self.is_full_pass && self.sends_parents {
+            parents::describe(&share.path)
+                .and_then(|parents| wire::send(output, &SourceReply::Parents(parents)))
+                .context("read", &share.path)?;
         }
         let writes = self.watcher.writes();
         self.send(&root, &scopes, Some(&writes), mirror, output)

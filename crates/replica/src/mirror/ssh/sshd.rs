@@ -160,7 +160,7 @@ impl SshdSettings {
             )
         });
         Ok(files::edit_lines(&path, |lines| {
-            lines.retain(|line| !line.ends_with(comment.as_bytes()));
+            lines.retain(|line| !line.trim_ascii_end().ends_with(comment.as_bytes()));
             lines.pop_if(|last| last.is_empty());
             lines.extend(line.map(String::into_bytes));
             lines.push(Vec::new());
