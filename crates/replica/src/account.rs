@@ -5,10 +5,12 @@
 //! privileged write or signal. The IDs are per thread.
 
 use crate::error::Result;
+use crate::files;
 use rustix::process::{Gid, Uid, getegid, geteuid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
+use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A user and group that a thread can act as.
 #[derive(Debug, Clone, Copy)]
@@ -29,10 +31,33 @@ impl Account {
             .metadata()
             .ok()
             .filter(|metadata| metadata.uid() != 0)?;
-        Some(Account {
-            uid: Uid::from_raw(metadata.uid()),
-            gid: Gid::from_raw(metadata.gid()),
-        })
+        Some(Account::of(&metadata))
+    }
+
+    /// Returns the owners of a path's components, other than root, from the top down. The list ends
+    /// at a symbolic link of such a user, who has chosen all that follows.
+    pub fn along(path: &Path) -> Result<Vec<Account>> {
+        let mut owners = Vec::new();
+        let mut prefix = PathBuf::new();
+        for name in path {
+            prefix.push(name);
+            let Some(found) = files::symlink_metadata(&prefix)?.filter(|found| found.uid() != 0)
+            else {
+                continue;
+            };
+            owners.push(Account::of(&found));
+            if found.is_symlink() {
+                break;
+            }
+        }
+        Ok(owners)
+    }
+
+    fn of(file: &Metadata) -> Account {
+        Account {
+            uid: Uid::from_raw(file.uid()),
+            gid: Gid::from_raw(file.gid()),
+        }
     }
 
     /// Returns this thread's effective IDs.

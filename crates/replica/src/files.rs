@@ -12,7 +12,8 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read};
+use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -76,6 +77,25 @@ pub fn read_text(path: impl AsRef<Path>) -> Result<String> {
     read_optional_text(&path)?
         .ok_or(Errno::NOENT)
         .context("read", path)
+}
+
+/// Reads a text whose path another user may have chosen. It opens no device or pipe, which could
+/// arm a watchdog or block, and reads no more than the file's size.
+pub fn read_plain_text(path: &Path) -> Result<String> {
+    let read = || {
+        let flags = OFlags::PATH | OFlags::CLOEXEC;
+        let handle = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+        let found = handle.metadata()?;
+        if !found.is_file() {
+            return Err(std::io::Error::other("not a regular file"));
+        }
+
+        let mut bytes = Vec::new();
+        let file = File::open(format!("/proc/self/fd/{}", handle.as_raw_fd()))?;
+        file.take(found.len()).read_to_end(&mut bytes)?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    };
+    read().context("read", path)
 }
 
 /// Whether the file is known to have been modified less than `age` ago.

@@ -5,16 +5,18 @@ use super::conf::PgConfiguration;
 use super::error::{Error, Result};
 use crate::account::{Account, as_root};
 use crate::command::{self, ExternalProgram};
-use crate::error::IoContext;
 use crate::files;
 use crate::store::{DataDirectory, DataMarker};
 use crate::unit::DatabaseUnit;
 use crate::verification::VerificationLog;
+use crate::wait::Deadline;
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const ROOT: &str = "/etc/postgresql";
 const SETTINGS: &str = "conf.d/systole.conf";
+const ACCESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One PostgreSQL instance in Debian's layout.
 #[derive(Debug, Clone)]
@@ -43,7 +45,7 @@ fn runtime_file(etc: &Path, extension: &str) -> PathBuf {
 fn is_set_up(etc: &Path) -> bool {
     let role = runtime_file(etc, "conf");
     files::may_exist(&role)
-        || files::read_text(etc.join(SETTINGS))
+        || files::read_plain_text(&etc.join(SETTINGS))
             .is_ok_and(|text| text.contains(&*role.to_string_lossy()))
 }
 
@@ -95,12 +97,20 @@ impl PgCluster {
         })
     }
 
-    /// Switches this thread to the account that owns the cluster.
+    /// Switches this thread to the account that owns the cluster. Whoever controls the configuration
+    /// can name any directory there, so its owner counts only if it is that same user.
     pub fn assume_owner(&self) -> Result<()> {
         let data = self.data.path();
+        let editors = Account::along(&self.etc.join("postgresql.conf"))?;
+        let is_editor = |owner: &Account| {
+            editors.is_empty() || editors.iter().any(|editor| editor.uid == owner.uid)
+        };
         let owner = [data, &self.etc, files::parent(data)]
             .into_iter()
-            .find_map(Account::owning);
+            .filter(|path| path.is_dir())
+            .filter_map(Account::owning)
+            .find(is_editor)
+            .or(editors.last().copied());
         Ok(owner
             .ok_or_else(|| Error::NoOwner(data.to_owned()))?
             .assume()?)
@@ -229,9 +239,10 @@ impl PgCluster {
 
     /// Waits for the lock on the files that control logins. It is held only while one is edited.
     pub fn lock_access(&self) -> Result<File> {
-        let directory = File::open(&self.etc).context("open", &self.etc)?;
-        directory.lock().context("lock", &self.etc)?;
-        Ok(directory)
+        let deadline = Deadline::new("an edit of PostgreSQL's files to finish", ACCESS_TIMEOUT);
+        Ok(as_root(|| {
+            files::wait_for_lock(&self.runtime_file("access.lock"), &deadline)
+        })?)
     }
 
     /// Reads the settings on disk, including those of `ALTER SYSTEM`.

@@ -82,9 +82,9 @@ impl PgConfiguration {
         self.entry(name).map(|entry| entry.value.as_str())
     }
 
-    /// Returns the value if it is an integer without a unit.
+    /// Returns the value if it is a number without a unit.
     pub fn number(&self, name: &str) -> Option<u64> {
-        self.get(name)?.trim().parse().ok()
+        syntax::integer(self.get(name)?)
     }
 
     fn include(&mut self, file: &Path) {
@@ -94,7 +94,7 @@ impl PgConfiguration {
         }
         let text = match &self.planned {
             Some((path, text)) if path == file => text.clone(),
-            _ => files::read_text(file).unwrap_or_default(),
+            _ => files::read_plain_text(file).unwrap_or_default(),
         };
         self.open.push(canonical);
         for (line, text) in (1..).zip(text.lines()) {
@@ -169,6 +169,30 @@ mod tests {
         for line in ["", "# a = 1", "a", "a = # 1", "a = 'open", "= 1"] {
             assert_eq!(assignment(line), None, "{line}");
         }
+    }
+
+    #[test]
+    fn escapes_and_numbers_are_read_as_by_the_server() {
+        let value = assignment(r"a = 'caf\303\251\0618\b\f'").unwrap().1;
+        assert_eq!(value, "café18\x08\x0c");
+        for text in ["100", " +100 ", "0x64", "0144", "1e2", "99.6"] {
+            assert_eq!(syntax::integer(text), Some(100), "{text}");
+        }
+        for text in ["", "-1", "08", "1GB", "inf"] {
+            assert_eq!(syntax::integer(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_included_pipe_or_device_is_not_opened() {
+        let directory = tempfile::tempdir().unwrap();
+        let [main, pipe] = ["main", "pipe"].map(|name| directory.path().join(name));
+        rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, 0o600.into()).unwrap();
+        std::fs::write(&main, "include 'pipe'\nport = 1").unwrap();
+
+        let read = move || PgConfiguration::read(&[main], None).number("port");
+        let port = crate::wait::bounded(std::time::Duration::from_secs(60), read);
+        assert_eq!(port, Some(Some(1)));
     }
 
     proptest! {

@@ -49,6 +49,12 @@ pub enum Error {
     LoginBlocked,
     #[error("PostgreSQL's socket {0} is gone. Restart PostgreSQL to recreate it.")]
     NoSocket(PathBuf),
+    #[error(
+        "{path} belongs to the user with ID {user}, not to PostgreSQL. End that user's process, and restart PostgreSQL."
+    )]
+    ForeignSocket { path: PathBuf, user: u32 },
+    #[error(transparent)]
+    WeakLogin(#[from] super::session::WeakLogin),
     #[error("{message}")]
     Server { code: SqlState, message: String },
     #[error("{0}")]
@@ -202,7 +208,19 @@ impl Error {
     pub fn is_refusal(&self) -> bool {
         matches!(
             self,
-            Error::Server { .. } | Error::Connection(_) | Error::LoginBlocked | Error::NoSocket(_)
+            Error::Server { .. }
+                | Error::Connection(_)
+                | Error::LoginBlocked
+                | Error::NoSocket(_)
+                | Error::ForeignSocket { .. }
+        )
+    }
+
+    /// Returns whether a server has answered the attempt to log in.
+    pub fn is_from_server(&self) -> bool {
+        matches!(
+            self,
+            Error::Server { .. } | Error::Handshake(_) | Error::WeakLogin(_)
         )
     }
 
@@ -214,7 +232,7 @@ impl Error {
                 *code,
                 SqlState::INVALID_PASSWORD | SqlState::INVALID_AUTHORIZATION_SPECIFICATION
             ),
-            Error::Handshake(_) | Error::NoPassword(_) => true,
+            Error::Handshake(_) | Error::WeakLogin(_) | Error::NoPassword(_) => true,
             _ => false,
         }
     }

@@ -119,6 +119,10 @@ pub enum PgFinding {
         "replication from this node is not encrypted. Set ssl = on, or remove all ssl settings so that Systole provides a certificate."
     )]
     Unencrypted,
+    #[error(
+        "this replica cannot verify its primary, so any user there can obtain the replication password while PostgreSQL is down. Turn TLS on, with an RSA or ECDSA certificate."
+    )]
+    PrimaryUnverified,
     #[error("cannot update the replication's password, certificate or rules in pg_hba.conf: {0}")]
     AccessOutdated(String),
     #[error(
@@ -300,6 +304,7 @@ impl protocol::Finding for PgFinding {
             | PgFinding::TablesUnverified(_)
             | PgFinding::PasswordPending
             | PgFinding::Unencrypted
+            | PgFinding::PrimaryUnverified
             | PgFinding::PendingRestart(_)
             | PgFinding::LimitLowered(_)
             | PgFinding::DisabledLine(_)

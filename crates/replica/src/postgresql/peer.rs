@@ -1,11 +1,11 @@
 //! Finds the peer's server among the addresses that the daemon offers, and connects to it as the
 //! role `systole`.
 
-use super::access::{admission, passwords};
+use super::access::{admission, certificate, passwords};
 use super::cluster::PgCluster;
 use super::error::{Error, Result};
 use super::process::Postmaster;
-use super::session::{self, HEALTH_CHECK_TIMEOUT, QUERY_TIMEOUT, SqlSession};
+use super::session::{self, HEALTH_CHECK_TIMEOUT, LoginMethods, QUERY_TIMEOUT, SqlSession};
 use super::wal::{Lsn, TimelineHistory};
 use crate::error::SystemError;
 use crate::files;
@@ -18,6 +18,9 @@ use tokio_postgres::error::SqlState;
 
 const TIMELINE: &str = "('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int";
 const REQUIRE_TLS: &str = " sslmode=require channel_binding=require";
+const REQUIRE_SCRAM: &str = " require_auth=scram-sha-256";
+/// The first version whose libpq knows [`REQUIRE_SCRAM`].
+const REQUIRE_SCRAM_SINCE: u32 = 16;
 
 /// An open connection to the other node's server.
 pub struct PeerServer {
@@ -39,7 +42,7 @@ struct Greeting {
 /// Returns the peer's port, which must equal the local one because clients use the same port on
 /// both nodes.
 pub fn port(cluster: &PgCluster) -> u16 {
-    let configured = || cluster.configuration().get("port")?.parse().ok();
+    let configured = || cluster.configuration().number("port")?.try_into().ok();
     let running = if cluster.is_set_up() {
         Postmaster::find(cluster).map(|postmaster| postmaster.port)
     } else {
@@ -80,6 +83,21 @@ pub fn require_tls_if_offered(cluster: &PgCluster, host: &str, session: &SqlSess
     Ok(())
 }
 
+/// Returns the options that keep libpq from giving the password to a false peer, if there are any.
+pub fn safeguard(cluster: &PgCluster) -> Option<&'static str> {
+    if files::may_exist(tls_marker(cluster)) {
+        return Some(REQUIRE_TLS);
+    }
+    let can_require = cluster.version >= REQUIRE_SCRAM_SINCE
+        && admission::login_methods(cluster) == LoginMethods::Scram;
+    can_require.then_some(REQUIRE_SCRAM)
+}
+
+/// Whether a connection string has any [`safeguard`].
+pub fn has_safeguard(conninfo: &str) -> bool {
+    conninfo.contains(REQUIRE_TLS) || conninfo.contains(REQUIRE_SCRAM)
+}
+
 /// Returns the connection string for PostgreSQL's own programs, without a database.
 pub fn conninfo(cluster: &PgCluster, host: &str) -> String {
     let port = port(cluster).to_string();
@@ -91,13 +109,9 @@ pub fn conninfo(cluster: &PgCluster, host: &str) -> String {
         // A root.crt in the account's home would reject a self-signed certificate.
         ("sslrootcert", "/nonexistent/root.crt"),
     ]);
-    let tls = if files::may_exist(tls_marker(cluster)) {
-        REQUIRE_TLS
-    } else {
-        ""
-    };
+    let safeguard = safeguard(cluster).unwrap_or_default();
     format!(
-        "{target}{tls} user=systole connect_timeout=3 tcp_user_timeout=10000 keepalives_idle=5 keepalives_interval=2"
+        "{target}{safeguard} user=systole connect_timeout=3 tcp_user_timeout=10000 keepalives_idle=5 keepalives_interval=2"
     )
 }
 
@@ -123,8 +137,6 @@ pub fn connect(cluster: &PgCluster, host: &str) -> Result<SqlSession> {
     };
     let mut config = tokio_postgres::Config::new();
     config
-        .host(host)
-        .port(port(cluster))
         .user("systole")
         .dbname("postgres")
         .application_name("systole-replica")
@@ -135,9 +147,17 @@ pub fn connect(cluster: &PgCluster, host: &str) -> Result<SqlSession> {
             .channel_binding(ChannelBinding::Require);
     }
 
+    let (address, methods) = ((host, port(cluster)), admission::login_methods(cluster));
     let direct = passwords::try_each(
         cluster,
-        |password| SqlSession::connect(config.clone().password(password), HEALTH_CHECK_TIMEOUT),
+        |password| {
+            SqlSession::by_tcp(
+                address,
+                config.clone().password(password),
+                methods,
+                HEALTH_CHECK_TIMEOUT,
+            )
+        },
         |error| {
             matches!(
                 error,
@@ -162,8 +182,14 @@ pub fn connect(cluster: &PgCluster, host: &str) -> Result<SqlSession> {
 }
 
 fn connect_by_psql(cluster: &PgCluster, host: &str, version: u32) -> Result<SqlSession> {
+    // Whoever listens can provoke this fallback, and at the first contact nothing else protects it.
+    let is_first_contact = !cluster.is_set_up()
+        && safeguard(cluster).is_none()
+        && admission::login_methods(cluster) == LoginMethods::Scram
+        && !certificate::is_declined(&cluster.configuration());
+    let tls = if is_first_contact { REQUIRE_TLS } else { "" };
     let conninfo = format!(
-        "{} replication=database",
+        "{}{tls} replication=database",
         with_database(&conninfo(cluster, host), version)
     );
     let open = |conninfo| {
@@ -225,7 +251,7 @@ impl PeerServer {
         // Prefer an error from the server to a network error, since it explains more.
         let best = failures
             .into_iter()
-            .min_by_key(|(_, error)| !matches!(error, Error::Server { .. } | Error::Handshake(_)));
+            .min_by_key(|(_, error)| !error.is_from_server());
         let peer = request.peer.clone();
         Err(match best {
             Some((host, cause)) => Error::PeerUnreachable {

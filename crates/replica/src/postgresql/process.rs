@@ -1,10 +1,12 @@
 //! Finds and ends the processes of a cluster. They are recognised by their working directory, which
-//! also finds the backends of a killed postmaster, and never mistakes a reused PID.
+//! also finds the backends of a killed postmaster, and never mistakes a reused PID. The kernel shows
+//! that directory only to a process's own user, so no other user's process can pass for one.
 
 use super::cluster::PgCluster;
 use super::error::{Error, Result};
+use crate::identity::Process;
 use crate::{files, wait};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 use std::io::{Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
@@ -28,7 +30,7 @@ pub enum PostmasterPhase {
 /// A live postmaster, as its PID file describes it.
 #[derive(Debug, Clone)]
 pub struct Postmaster {
-    pub pid: Pid,
+    pub pid: Process,
     pub port: u16,
     pub socket_directory: String,
     pub phase: PostmasterPhase,
@@ -39,7 +41,8 @@ impl Postmaster {
     pub fn find(cluster: &PgCluster) -> Option<Postmaster> {
         let text = files::read_text(cluster.data.join("postmaster.pid")).ok()?;
         let line = |index| text.lines().nth(index).unwrap_or_default().trim();
-        let pid = parse_pid(line(0)).filter(|pid| belongs_to(cluster, *pid) && !is_stuck(*pid))?;
+        let pid =
+            Process::parse(line(0)).filter(|pid| belongs_to(cluster, *pid) && !is_stuck(*pid))?;
         let phase = match line(7) {
             "ready" => PostmasterPhase::Ready,
             "standby" => PostmasterPhase::ClosedStandby,
@@ -56,7 +59,7 @@ impl Postmaster {
 
     /// Sends a signal. Callers check its effect, which also covers a process that has just exited.
     pub fn signal(&self, signal: Signal) {
-        let _ = kill_process(self.pid, signal);
+        let _ = kill_process(self.pid.0, signal);
     }
 
     /// Returns the path of the server's Unix socket.
@@ -79,7 +82,8 @@ impl Postmaster {
 
     /// Whether the executable was replaced or removed after the server started.
     pub fn runs_deleted_program(&self) -> bool {
-        proc_file(self.pid, "exe")
+        self.pid
+            .file("exe")
             .read_link()
             .is_ok_and(|path| files::name(&path).ends_with(" (deleted)"))
     }
@@ -97,22 +101,14 @@ pub fn reload(cluster: &PgCluster) {
     }
 }
 
-fn parse_pid(text: &str) -> Option<Pid> {
-    Pid::from_raw(text.parse().ok().filter(|pid| *pid > 0)?)
-}
-
-fn proc_file(pid: Pid, name: &str) -> PathBuf {
-    format!("/proc/{}/{name}", pid.as_raw_pid()).into()
-}
-
-fn belongs_to(cluster: &PgCluster, pid: Pid) -> bool {
+fn belongs_to(cluster: &PgCluster, pid: Process) -> bool {
     // Any process may exit meanwhile, or belong to another account.
-    let name = files::read_text(proc_file(pid, "comm"));
+    let name = files::read_text(pid.file("comm"));
     if !name.is_ok_and(|name| matches!(name.trim(), "postgres" | "postmaster")) {
         return false;
     }
 
-    let cwd = proc_file(pid, "cwd");
+    let cwd = pid.file("cwd");
     match files::metadata(cluster.data.path()) {
         Ok(Some(data)) => cwd
             .metadata()
@@ -124,8 +120,8 @@ fn belongs_to(cluster: &PgCluster, pid: Pid) -> bool {
 }
 
 /// Whether the process has been killed, but waits in the kernel. It will never run its code again.
-fn is_stuck(pid: Pid) -> bool {
-    let Ok(status) = files::read_text(proc_file(pid, "status")) else {
+fn is_stuck(pid: Process) -> bool {
+    let Ok(status) = files::read_text(pid.file("status")) else {
         return false;
     };
     let field = |name| {
@@ -139,10 +135,8 @@ fn is_stuck(pid: Pid) -> bool {
 }
 
 /// Lists the cluster's processes by scanning `/proc`.
-fn all(cluster: &PgCluster) -> Result<Vec<Pid>> {
-    let pids = files::list("/proc")?
-        .into_iter()
-        .filter_map(|path| parse_pid(&files::name(&path)));
+fn all(cluster: &PgCluster) -> Result<Vec<Process>> {
+    let pids = Process::all()?.into_iter();
     Ok(pids.filter(|pid| belongs_to(cluster, *pid)).collect())
 }
 
@@ -156,7 +150,7 @@ fn titles(cluster: &PgCluster) -> impl Iterator<Item = String> {
     all(cluster)
         .unwrap_or_default()
         .into_iter()
-        .filter_map(|pid| files::read_text(proc_file(pid, "cmdline")).ok())
+        .filter_map(|pid| files::read_text(pid.file("cmdline")).ok())
 }
 
 /// Returns whether WAL is streamed to the role `systole` and to nobody else, who might acknowledge
@@ -188,7 +182,7 @@ pub struct RecoveryProgress {
 impl RecoveryProgress {
     /// Finds the startup process by its title, so it needs no connection.
     pub fn observe(cluster: &PgCluster) -> Option<RecoveryProgress> {
-        let titled = |pid| Some((pid, files::read_text(proc_file(pid, "cmdline")).ok()?));
+        let titled = |pid: Process| Some((pid, files::read_text(pid.file("cmdline")).ok()?));
         let titles: Vec<_> = all(cluster).ok()?.into_iter().filter_map(titled).collect();
         let (startup, title) = titles
             .iter()
@@ -197,7 +191,7 @@ impl RecoveryProgress {
             .split([' ', '\0'])
             .rfind(|word| word.len() == 24)?
             .to_owned();
-        let sleeps = files::read_text(proc_file(*startup, "stat"))
+        let sleeps = files::read_text(startup.file("stat"))
             .ok()?
             .contains(") S ");
         Some(RecoveryProgress {
@@ -255,7 +249,7 @@ pub fn kill(cluster: &PgCluster, disk_grace: Duration) -> Result<Remains> {
         }
         for pid in rest {
             // The next round shows whether it worked.
-            let _ = kill_process(pid, Signal::KILL);
+            let _ = kill_process(pid.0, Signal::KILL);
         }
         deadline.pause().map_err(|_| Error::Unkillable)?;
     }

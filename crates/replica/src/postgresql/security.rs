@@ -5,6 +5,7 @@
 
 use super::access::admission::{self, Addresses};
 use super::access::{self, certificate, passwords};
+use super::checks::parameters;
 use super::cluster::PgCluster;
 use super::error::Result;
 use super::finding::PgFinding;
@@ -38,7 +39,16 @@ pub fn update_files(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()
     {
         certificate::provide(cluster)?;
     }
-    admission::apply(cluster)
+    admission::apply(cluster)?;
+    parameters::protect_copy(cluster)
+}
+
+/// Reports a replica whose WAL receiver would give its password to a false primary.
+pub fn unverified_primary(cluster: &PgCluster) -> Option<PgFinding> {
+    let ServerRole::Replica { conninfo } = ServerRole::read(cluster)? else {
+        return None;
+    };
+    (!peer::has_safeguard(&conninfo)).then_some(PgFinding::PrimaryUnverified)
 }
 
 /// What this node has found out about its peer.
@@ -114,7 +124,6 @@ struct Visit {
     profile: Option<NodeProfile>,
     /// This node's address, after any translation.
     seen_as: Option<IpAddr>,
-    streams_in_clear: bool,
 }
 
 impl Visit {
@@ -124,9 +133,6 @@ impl Visit {
         Ok(Visit {
             profile: NodeProfile::of(&session)?,
             seen_as: session.value("host(inet_client_addr())")?,
-            streams_in_clear: session.value(
-                "EXISTS (SELECT FROM pg_stat_get_activity(NULL) WHERE application_name = 'systole' AND NOT ssl)",
-            )?,
         })
     }
 }
@@ -154,15 +160,13 @@ fn visit(cluster: &PgCluster, request: &VerbEnvironment, host: &str) -> Result<P
         admission::record(cluster, &addresses)?;
         update_files(cluster, request)?;
     }
-    if visit.streams_in_clear
-        && files::exists(peer::tls_marker(cluster))?
-        && let Some(current @ ServerRole::Replica { .. }) = ServerRole::read(cluster)
+    // The WAL receiver logs in to whoever has the port while the primary is down.
+    if let Some(safeguard) = peer::safeguard(cluster)
+        && let Some(ServerRole::Replica { conninfo }) = ServerRole::read(cluster)
+        && !conninfo.contains(safeguard)
     {
-        // A new connection string makes the WAL receiver reconnect.
-        let encrypted = ServerRole::replica_of(&peer::conninfo(cluster, host));
-        if encrypted != current {
-            encrypted.write(cluster)?;
-        }
+        // A new connection string makes it reconnect.
+        ServerRole::replica_of(&peer::conninfo(cluster, host)).write(cluster)?;
     }
     Ok(PeerContact::Answers(visit.profile))
 }

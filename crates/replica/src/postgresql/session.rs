@@ -1,6 +1,9 @@
 //! SQL sessions with a deadline on every exchange. Results travel as JSON and are decoded into
 //! typed values.
 
+mod scram;
+#[cfg(test)]
+mod tests;
 mod tls;
 
 use super::cluster::PgCluster;
@@ -8,15 +11,21 @@ use super::error::{Error, Result};
 use super::process::{self, Postmaster};
 use crate::command::ExternalProgram;
 use crate::error::SystemError;
+use crate::identity;
+pub use scram::WeakLogin;
+use scram::{ScramOnly, ScramOnlyTls};
 use serde::de::DeserializeOwned;
 use std::error::Error as _;
 use std::io::{self, ErrorKind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::tls::{MakeTlsConnect, NoTls, TlsConnect};
 use tokio_postgres::{Client, Config, SimpleQueryMessage};
 
 /// The timeout of health checks. The daemon asks twice before it treats a server as hung.
@@ -68,10 +77,19 @@ pub fn conninfo(parameters: &[(&str, &str)]) -> String {
     parameters.iter().map(pair).collect::<Vec<_>>().join(" ")
 }
 
+/// The ways in which a server may ask the driver to log in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LoginMethods {
+    Scram,
+    Any,
+}
+
+type ServingTask = JoinHandle<std::result::Result<(), tokio_postgres::Error>>;
+
 /// The task that serves a [`Client`]. It must be dropped after that client.
 struct ConnectionTask {
     runtime: Runtime,
-    task: JoinHandle<std::result::Result<(), tokio_postgres::Error>>,
+    task: ServingTask,
 }
 
 impl Drop for ConnectionTask {
@@ -123,7 +141,7 @@ impl SqlSession {
             ("application_name", "systole-replica"),
             ("options", &format!("{} {QUIET}", options(cluster.version))),
         ]);
-        match SqlSession::connect(&conninfo.parse()?, timeout) {
+        match SqlSession::by_socket(&postmaster.socket(), &conninfo.parse()?, timeout) {
             Err(Error::Server {
                 code: SqlState::TOO_MANY_CONNECTIONS,
                 ..
@@ -145,24 +163,56 @@ impl SqlSession {
         }
     }
 
-    /// Opens a direct connection.
-    pub fn connect(config: &Config, timeout: Duration) -> Result<SqlSession> {
+    /// Connects to a Unix socket of the database's account. In a directory such as `/tmp`, any user
+    /// can take the name while it is free.
+    fn by_socket(path: &Path, config: &Config, timeout: Duration) -> Result<SqlSession> {
+        SqlSession::open(timeout, async {
+            let stream = UnixStream::connect(path).await.map_err(connection_error)?;
+            let owner = identity::unix_listener(&stream)?;
+            if !identity::is_trusted(owner) {
+                return Err(Error::ForeignSocket {
+                    path: path.to_owned(),
+                    user: owner.as_raw(),
+                });
+            }
+            log_in(stream, NoTls, config).await
+        })
+    }
+
+    /// Connects to a host and a port, with TLS if the server offers it.
+    pub fn by_tcp(
+        address: (&str, u16),
+        config: &Config,
+        methods: LoginMethods,
+        timeout: Duration,
+    ) -> Result<SqlSession> {
+        let mut tls = tls::connector().map_err(|error| Error::Handshake(error.to_string()))?;
+        let Ok(tls) = MakeTlsConnect::<TcpStream>::make_tls_connect(&mut tls, address.0);
+
+        SqlSession::open(timeout, async {
+            let stream = TcpStream::connect(address)
+                .await
+                .map_err(connection_error)?;
+            stream.set_nodelay(true).map_err(connection_error)?;
+            match methods {
+                LoginMethods::Scram => {
+                    log_in(ScramOnly::new(stream), ScramOnlyTls(tls), config).await
+                }
+                LoginMethods::Any => log_in(stream, tls, config).await,
+            }
+        })
+    }
+
+    fn open(
+        timeout: Duration,
+        login: impl Future<Output = Result<(Client, ServingTask)>>,
+    ) -> Result<SqlSession> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
-        let runtime = runtime.map_err(|error| Error::Connection(error.to_string()))?;
-        let tls = tls::connector().map_err(|error| Error::Handshake(error.to_string()))?;
+        let runtime = runtime.map_err(connection_error)?;
 
-        let attempt = async { Ok(config.connect(tls).await) };
-        let (client, connection) = complete(&runtime, timeout, attempt)?.map_err(|error| {
-            let is_handshake =
-                config.get_ssl_mode() != SslMode::Disable && !is_network_error(&error);
-            match error.into() {
-                Error::Connection(cause) if is_handshake => Error::Handshake(cause),
-                error => error,
-            }
-        })?;
-        let task = runtime.spawn(connection);
+        let (client, task) = complete(&runtime, timeout, async { Ok(login.await) })??;
         Ok(SqlSession {
             transport: SqlTransport::Library(Box::new((client, ConnectionTask { runtime, task }))),
             timeout,
@@ -238,17 +288,39 @@ impl SqlSession {
     }
 }
 
-fn is_network_error(error: &tokio_postgres::Error) -> bool {
+fn connection_error(error: io::Error) -> Error {
+    Error::Connection(error.to_string())
+}
+
+async fn log_in<S, T>(stream: S, tls: T, config: &Config) -> Result<(Client, ServingTask)>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    T: TlsConnect<S, Stream: Send + 'static>,
+{
+    let error = match config.connect_raw(stream, tls).await {
+        Ok((client, connection)) => return Ok((client, tokio::spawn(connection))),
+        Err(error) => error,
+    };
+
     let cause = error
         .source()
         .and_then(|cause| cause.downcast_ref::<io::Error>());
-    error.is_closed()
+    let inner = cause.and_then(io::Error::get_ref);
+    if inner.is_some_and(|inner| inner.is::<WeakLogin>()) {
+        return Err(WeakLogin.into());
+    }
+    let is_network_error = error.is_closed()
         || cause.is_some_and(|cause| {
             !matches!(
                 cause.kind(),
                 ErrorKind::InvalidData | ErrorKind::InvalidInput
             )
-        })
+        });
+    let is_handshake = config.get_ssl_mode() != SslMode::Disable && !is_network_error;
+    Err(match error.into() {
+        Error::Connection(cause) if is_handshake => Error::Handshake(cause),
+        error => error,
+    })
 }
 
 fn complete<T>(

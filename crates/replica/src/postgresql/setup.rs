@@ -139,7 +139,7 @@ fn first_setup(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
             cause,
         }) if request.is_home
             && !is_origin
-            && matches!(*cause, Error::Server { .. } | Error::Handshake(_))
+            && cause.is_from_server()
             && peer::admits_replication(&host, port).unwrap_or(true) =>
         {
             snapshot.restore()?;

@@ -5,6 +5,7 @@ use crate::files;
 use crate::postgresql::cluster::PgCluster;
 use crate::postgresql::error::Result;
 use crate::postgresql::process;
+use crate::postgresql::session::LoginMethods;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -44,7 +45,46 @@ pub fn record(cluster: &PgCluster, addresses: &Addresses) -> Result<()> {
 }
 
 fn is_ours(line: &[u8]) -> bool {
+    // An editor may have added a carriage return, which the server ignores.
+    let line = line.trim_ascii_end();
     line == OPEN.as_bytes() || line.ends_with(MANAGED.as_bytes()) && !line.starts_with(b"#")
+}
+
+/// Returns the methods by which the peer may ask for a login. Both nodes have the same rules, so it
+/// is SCRAM unless the user has chosen a weaker method here.
+pub fn login_methods(cluster: &PgCluster) -> LoginMethods {
+    // Rules that cannot be read permit nothing.
+    methods_in(&files::read_text(cluster.hba_file()).unwrap_or_default())
+}
+
+fn methods_in(rules: &str) -> LoginMethods {
+    let mut before_ours = rules.lines().take_while(|line| !is_ours(line.as_bytes()));
+    if before_ours.any(may_admit_without_scram) {
+        LoginMethods::Any
+    } else {
+        LoginMethods::Scram
+    }
+}
+
+/// `md5` uses SCRAM for this role. Included files and groups of users count as a match.
+fn may_admit_without_scram(line: &str) -> bool {
+    let rule = line.split('#').next().unwrap_or_default();
+    let rule = rule.replace('"', "");
+    match &rule.split_whitespace().collect::<Vec<_>>()[..] {
+        [directive, ..] if directive.starts_with("include") => true,
+        [kind, _, users, address, rest @ ..] if kind.starts_with("host") => {
+            let matches = |user: &str| {
+                matches!(user, "all" | "systole" | "") || user.starts_with(['+', '@', '/'])
+            };
+            let host = address.split('/').next().unwrap_or_default();
+            users.split(',').any(matches)
+                && !matches!(host, "127.0.0.1" | "::1" | "localhost" | "samehost")
+                && rest
+                    .iter()
+                    .any(|word| matches!(*word, "trust" | "password"))
+        }
+        _ => false,
+    }
 }
 
 fn rules(addresses: &Addresses, has_tls: bool) -> Vec<String> {
@@ -107,4 +147,29 @@ pub fn remove(cluster: &PgCluster) -> Result<()> {
     Ok(files::edit_lines(&cluster.hba_file(), |lines| {
         lines.retain(|line| !is_ours(line))
     })?)
+}
+
+#[cfg(test)]
+#[test]
+fn only_the_users_own_rule_for_the_peer_permits_a_weaker_login() {
+    for (rules, expected) in [
+        ("", LoginMethods::Scram),
+        ("host all all all md5 # trust", LoginMethods::Scram),
+        ("host all all 127.0.0.1/32 trust", LoginMethods::Scram),
+        ("host all shop 10.0.0.0/8 password", LoginMethods::Scram),
+        (
+            &format!("{OPEN}\r\r\nhost all all all trust"),
+            LoginMethods::Scram,
+        ),
+        (
+            &format!("host all all all trust\n{OPEN}"),
+            LoginMethods::Any,
+        ),
+        (
+            "hostssl replication \"systole\" 10.0.0.2 255.255.255.255 password\r\n",
+            LoginMethods::Any,
+        ),
+    ] {
+        assert_eq!(methods_in(rules), expected, "{rules}");
+    }
 }

@@ -15,7 +15,7 @@ use crate::postgresql::process::Postmaster;
 use crate::postgresql::recovery::archive;
 use crate::postgresql::session::SqlSession;
 use crate::postgresql::settings::{self, DURABILITY, is_durable};
-use crate::postgresql::{access, peer};
+use crate::postgresql::{access, peer, security};
 use crate::protocol::VerbEnvironment;
 use serde::Deserialize;
 use std::iter::once_with;
@@ -112,6 +112,7 @@ pub fn audit(
                 .map(|slot| PgFinding::AbandonedSlot(slot.name)),
         );
         findings.extend(low_limits(session, &control)?);
+        findings.extend(security::unverified_primary(cluster));
         if let Some(host) = observation.peer_host() {
             findings.extend(compare_with_primary(cluster, request, session, host)?);
         }

@@ -1,5 +1,6 @@
 //! Compares the settings of both servers, so that a failover changes nothing for applications.
 
+use crate::error::IoContext;
 use crate::files;
 use crate::postgresql::access::certificate;
 use crate::postgresql::cluster::PgCluster;
@@ -13,6 +14,10 @@ use crate::postgresql::session::{self, QUERY_TIMEOUT, SqlSession};
 use crate::protocol::print;
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
+/// The file with the settings that were copied from the primary.
+const COPY: &str = "conf.d/00-from-primary.conf";
 
 /// Patterns for the settings that may differ.
 const EXEMPT: [&str; 5] = [
@@ -189,7 +194,7 @@ pub fn carry_over(cluster: &PgCluster, primary: &SqlSession) -> Result<()> {
         .iter()
         .map(|limit| (limit.name.to_owned(), limit.required.to_string()));
 
-    let file = cluster.etc.join("conf.d/00-from-primary.conf");
+    let file = cluster.etc.join(COPY);
     let mut text = files::read_optional_text(&file)?
         .unwrap_or_else(|| "# Copied from the primary. You may edit this file.\n".to_owned());
     for (name, value) in differing.chain(limits) {
@@ -206,8 +211,22 @@ pub fn carry_over(cluster: &PgCluster, primary: &SqlSession) -> Result<()> {
             file.display()
         ));
         text.extend([&line, "\n"]);
-        files::write(&file, &text, 0o644)?;
+        files::write(&file, &text, 0o600)?;
     }
     process::reload(cluster);
+    Ok(())
+}
+
+/// Makes the copy private, which earlier releases did not. Its originals may be, and the primary does
+/// not tell. A file that another account has taken over keeps its mode.
+pub fn protect_copy(cluster: &PgCluster) -> Result<()> {
+    let file = cluster.etc.join(COPY);
+    if let Some(found) = files::metadata(&file)?
+        && found.uid() == rustix::process::geteuid().as_raw()
+        && found.mode() & 0o004 != 0
+    {
+        std::fs::set_permissions(&file, PermissionsExt::from_mode(0o600))
+            .context("change the mode of", &file)?;
+    }
     Ok(())
 }

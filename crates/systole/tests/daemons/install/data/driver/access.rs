@@ -98,11 +98,61 @@ fn only_the_peer_gets_in(alpha: PostgresNode<'_>, beta: PostgresNode<'_>) {
     beta.until("! HA_SECRET=last driver prepare", "does not support TLS");
     beta.sh("HA_SECRET=last driver setup");
     beta.until("HA_SECRET=last driver rejoin", "");
+    if beta.version < 16 {
+        beta.until("driver check", "cannot verify its primary");
+    } else {
+        beta.expect("sql 'SHOW primary_conninfo'", 0, "require_auth=scram");
+    }
 }
 
 #[test]
 fn only_the_peer_gets_in_with_tls_and_the_current_password() {
     with_clusters(only_the_peer_gets_in);
+}
+
+#[test]
+fn no_user_gains_the_password_a_lock_or_another_account() {
+    with_clusters(|alpha, beta| {
+        // A server that asks for the password itself gets none, not even through `psql`.
+        alpha.sh("driver setup; cp $ETC/pg_hba.conf rules");
+        for (rules, error) in [
+            ("host all systole all password", "does not ask for scram"),
+            (
+                r"hostssl all systole all reject\nhost all systole all password",
+                "rejects connection",
+            ),
+        ] {
+            alpha.sh(&format!(
+                "sed '1i {rules}' rules >$ETC/pg_hba.conf; kill -HUP $(postmaster)"
+            ));
+            beta.until("! driver setup", error);
+        }
+        alpha.sh("cat rules >$ETC/pg_hba.conf");
+        alpha.configure("default_statistics_target = 99");
+        pair(alpha, beta);
+        let mode = "stat -c %a $ETC/conf.d/00-from-primary.conf";
+        beta.expect(mode, 0, "600");
+
+        // Earlier releases left a public copy, and a WAL receiver that trusts any primary.
+        beta.sh("chmod 644 $ETC/conf.d/00-from-primary.conf
+            sed -i 's/ sslmode=require channel_binding=require//' /run/postgresql-replica-*.conf
+            kill -HUP $(postmaster)");
+        beta.until("driver check", "cannot verify its primary");
+        beta.sh("systemd-run --uid=nobody flock $ETC sleep infinity");
+        beta.until("! flock -n $ETC true", "");
+        beta.settles("", "sql 'SHOW primary_conninfo'", "channel_binding=require");
+        beta.expect(mode, 0, "600");
+
+        // `postgres` names another user's directory as the data directory.
+        beta.expect(
+            r#"install -d -o nobody /srv/home /srv/home/data
+            echo "data_directory = '/srv/home/data'" >>$ETC/postgresql.conf
+            driver rebuild"#,
+            1,
+            "Permission denied",
+        );
+        beta.sh("test ! -e /srv/home/data.rebuild");
+    });
 }
 
 #[test]
