@@ -79,6 +79,7 @@ fn unused_pairing_key_is_removed_after_a_day() {
 fn a_private_parent_is_private_on_the_standby_or_reported() {
     let (_permit, alpha, beta) = running(
         "echo /var/shop/files /var/home/files >/etc/directories; mkdir -p /var/home/other
+        DRIVER=\"${DRIVER%% *} mirror $(</etc/directories)\"
         if [ $HOSTNAME = alpha ]; then
             mkdir -p /var/shop/files /var/home/files; echo private >/var/shop/files/order
             chgrp www-data /var/shop; chmod 750 /var/shop /var/home
