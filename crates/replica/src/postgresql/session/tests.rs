@@ -1,3 +1,5 @@
+//! Logins to false servers.
+
 #![allow(clippy::unwrap_used)]
 
 use super::*;
