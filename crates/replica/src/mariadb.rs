@@ -8,6 +8,7 @@ mod access;
 mod admission;
 pub mod binlog;
 mod catch_up;
+mod certificate;
 mod checks;
 mod confirmation;
 mod encryption;
@@ -15,8 +16,11 @@ mod error;
 mod events;
 mod finding;
 pub mod gtid;
+mod includes;
 mod inherit;
 mod instance;
+mod login;
+mod notice;
 mod observation;
 mod password;
 mod peer;
@@ -28,7 +32,9 @@ mod settings;
 mod setup;
 mod switchover;
 mod table;
+mod trust;
 mod upkeep;
+mod wire;
 
 use crate::protocol::{self, Driver, DriverReport, DriverSyncState, Verb, VerbEnvironment};
 use crate::switchover::HandOver;
@@ -56,6 +62,9 @@ pub fn run(action: &str) -> ExitCode {
     match (MariaInstance::open(verb == Some(Verb::Setup)), verb) {
         (Ok(instance), None) if action == server::BEFORE_START => {
             protocol::finish(server::before_start(&instance))
+        }
+        (Ok(instance), None) if action == upkeep::AFTER_UPGRADE => {
+            protocol::finish(upkeep::update_settings(&instance))
         }
         (Ok(instance), None) if action == primary::FINISH_JOB => {
             protocol::finish(primary::finish_promotion(&instance))

@@ -132,9 +132,17 @@ pub fn administrator(instance: &MariaInstance, is_logged: bool) -> Result<MariaS
         "SET sql_log_bin = {is_logged}; CREATE USER IF NOT EXISTS mysql@localhost IDENTIFIED VIA unix_socket;
          GRANT ALL ON *.* TO mysql@localhost WITH GRANT OPTION"
     );
+    // With `local-infile`, the server could ask root's client for any file.
     let grant = |option: &str| {
         ExternalProgram::privileged("mariadb")
-            .args([option, "--skip-ssl", "-e", &sql, "--socket"])
+            .args([
+                option,
+                "--skip-ssl",
+                "--local-infile=0",
+                "-e",
+                &sql,
+                "--socket",
+            ])
             .arg(&instance.socket)
             .output()
     };

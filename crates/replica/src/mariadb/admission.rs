@@ -8,8 +8,10 @@ use super::encryption::{self, NodeLabel};
 use super::error::Result;
 use super::finding::MariaFinding;
 use super::instance::{MariaInstance, RuntimeFlag};
+use super::notice::Notice;
+use super::password::Passwords;
 use super::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
-use super::{password, peer};
+use super::{password, peer, trust};
 use crate::protocol::{self, VerbEnvironment};
 use crate::wait;
 use std::collections::BTreeSet;
@@ -25,10 +27,12 @@ struct Admission {
     /// The addresses of both nodes. Without any, every host is admitted.
     hosts: BTreeSet<IpAddr>,
     requires_tls: bool,
+    /// Whether the local account has its own password. It is replicated, so both drivers must know it.
+    has_local_password: bool,
 }
 
 impl Admission {
-    fn of(accounts: &[DriverAccount]) -> Admission {
+    fn of(accounts: &[DriverAccount], passwords: &Passwords) -> Admission {
         // Until the last step of narrowing, the list of hosts may be incomplete.
         let is_closed = accounts
             .iter()
@@ -41,14 +45,24 @@ impl Admission {
                 .filter(|host| is_closed && !host.is_loopback())
                 .collect(),
             requires_tls: accounts.iter().any(|account| account.requires_tls),
+            has_local_password: passwords
+                .local()
+                .into_iter()
+                .flat_map(DriverAccount::local)
+                .any(|account| accounts.contains(&account)),
         }
     }
 
     /// Returns the accounts in an order in which no step locks the peer out. Those for every host
     /// stay, because a refused password tells a new node's setup that this server has the data.
-    fn accounts(&self, identity: u32, password: &str) -> Vec<DriverAccount> {
+    fn accounts(&self, identity: u32, secret: &str) -> Vec<DriverAccount> {
+        let password = &password::derive(secret);
         let hosts = self.hosts.iter().map(IpAddr::to_string);
-        let mut accounts = DriverAccount::local(password);
+        let mut accounts = if self.has_local_password {
+            DriverAccount::local(&password::derive_local(secret))
+        } else {
+            DriverAccount::local(password)
+        };
         for host in hosts.chain([ANY_HOST.to_owned()]) {
             for account in DriverAccount::remote(&host, identity, password) {
                 accounts.push(DriverAccount {
@@ -73,6 +87,7 @@ impl Admission {
             return Ok(false);
         }
 
+        self.has_local_password |= Notice::HasLocalPassword.is_on(&mut replica)?;
         self.requires_tls |=
             replica.is_encrypted() && encryption::replicates_encrypted(&mut replica)?;
         if self.hosts.is_empty() {
@@ -105,7 +120,7 @@ impl Admission {
 }
 
 /// Returns the addresses that the name service gives in time.
-fn resolve(host: &str) -> BTreeSet<IpAddr> {
+pub fn resolve(host: &str) -> BTreeSet<IpAddr> {
     if let Ok(address) = host.parse() {
         return BTreeSet::from([address]);
     }
@@ -129,13 +144,16 @@ pub fn maintain(
     }
 
     let identity = instance.identity()?;
+    // No account gets a password that this node has failed to record.
+    password::learn(request)?;
     let mut session = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
     let existing = DriverAccount::all(&mut session)?;
     let replica = peer::replica_host(&mut session, identity)?;
-    let mut admission = Admission::of(&existing);
+    let mut admission = Admission::of(&existing, &Passwords::read()?);
 
     let mut is_upgraded = admission.requires_tls || !admission.hosts.is_empty();
-    let is_narrow = admission.requires_tls && !admission.hosts.is_empty();
+    let is_narrow =
+        admission.requires_tls && admission.has_local_password && !admission.hosts.is_empty();
     if is_in_sync
         && !is_narrow
         && let Some(host) = &replica
@@ -149,23 +167,23 @@ pub fn maintain(
         admission.follow_addresses(request, replica.as_deref());
     }
 
-    let password = password::derive(&request.secret);
-    let mut outdated = admission.accounts(identity, &password);
+    let mut outdated = admission.accounts(identity, &request.secret);
     outdated.retain(|account| !existing.contains(account));
-    password::adopt(&password)?;
+    password::adopt(&password::derive(&request.secret))?;
     access::write_accounts(&mut session, &outdated)?;
 
     if !admission.requires_tls {
         return Ok(Some(MariaFinding::NotEncrypted));
     }
-    Ok(replica
-        .filter(|_| admission.hosts.is_empty())
-        .map(MariaFinding::AdmitsAnyHost))
+    if admission.hosts.is_empty() {
+        return Ok(replica.map(MariaFinding::AdmitsAnyHost));
+    }
+    Ok((!trust::is_required()?).then_some(MariaFinding::NotVerified))
 }
 
 /// Creates or repairs the accounts, and admits every host until the replica is next in sync.
 pub fn reset(session: &mut MariaSession, identity: u32, secret: &str) -> Result<()> {
-    let wanted = Admission::default().accounts(identity, &password::derive(secret));
+    let wanted = Admission::default().accounts(identity, secret);
     access::write_accounts(session, &wanted)?;
 
     for account in DriverAccount::all(session)? {

@@ -10,6 +10,7 @@ use crate::files;
 use scan::Extent;
 use std::fs::File;
 use std::io::{BufWriter, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 /// The base name of the binary logs.
@@ -68,7 +69,13 @@ impl LogScan {
                 .flat_map(|transaction| &transaction.extents),
         );
         let write = || {
-            let mut output = BufWriter::new(File::create(path)?);
+            let file = File::options()
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .mode(0o600)
+                .open(path)?;
+            let mut output = BufWriter::new(file);
             output.write_all(MAGIC)?;
             for Extent { file, bytes } in extents {
                 let mut input = File::open(&self.paths[*file])?;

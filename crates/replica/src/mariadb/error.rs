@@ -24,6 +24,17 @@ pub enum Error {
     #[error("no encrypted connection to MariaDB: {0}")]
     Tls(String),
     #[error(
+        "the server does not prove that it is the peer's, so it gets no login. Make authkeys the same on both nodes. \
+         After a change of the peer's certificate or a downgrade, run here: systole replica setup"
+    )]
+    Unverified,
+    #[error("another user than mysql listens in MariaDB's place. See: ss -lpe")]
+    ForeignListener,
+    #[error(
+        "the server asks for another login method than mysql_native_password, so it is not Systole's"
+    )]
+    OtherLoginMethod,
+    #[error(
         "the primary offers no physical copy. It needs mariadb-backup, and Systole 0.5 or later"
     )]
     NoCopyOffered,
@@ -139,30 +150,31 @@ pub enum Error {
     UndoFailed { cause: Box<Error>, undo: Box<Error> },
 }
 
-impl From<mysql::Error> for Error {
-    fn from(error: mysql::Error) -> Error {
+impl Error {
+    /// Classifies the failure of a connection to a server.
+    pub fn of_connection(error: std::io::Error) -> Error {
         use std::io::ErrorKind::{InvalidData, NotFound, TimedOut, WouldBlock};
-        let of_io = |error: &std::io::Error| match error.kind() {
+        match error.kind() {
             TimedOut | WouldBlock => Error::Silent,
             InvalidData => Error::Tls(error.to_string()),
             NotFound => Error::Connection("it has no socket, as during a start or stop".to_owned()),
             _ => Error::Connection(error.to_string()),
-        };
+        }
+    }
+
+    /// Whether a server has answered, but it or this node has refused the login or the statement.
+    pub fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            Error::Server { .. } | Error::Unverified | Error::OtherLoginMethod
+        )
+    }
+}
+
+impl From<PacketCodecError> for Error {
+    fn from(error: PacketCodecError) -> Error {
         match error {
-            mysql::Error::MySqlError(error) => Error::Server {
-                code: error.code,
-                message: error.message,
-            },
-            mysql::Error::IoError(error)
-            | mysql::Error::CodecError(PacketCodecError::Io(error)) => of_io(&error),
-            mysql::Error::DriverError(mysql::DriverError::ConnectTimeout) => Error::Silent,
-            mysql::Error::DriverError(mysql::DriverError::CouldNotConnect(Some((_, _, kind)))) => {
-                of_io(&kind.into())
-            }
-            mysql::Error::TlsError(_)
-            | mysql::Error::DriverError(mysql::DriverError::TlsNotSupported) => {
-                Error::Tls(error.to_string())
-            }
+            PacketCodecError::Io(error) => Error::of_connection(error),
             error => Error::Connection(error.to_string()),
         }
     }

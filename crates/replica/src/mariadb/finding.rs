@@ -1,6 +1,7 @@
 //! The problems that the MariaDB driver reports, each with its cause and fix.
 
 use super::checks::backlog::FailoverDelay;
+use super::trust::Protection;
 pub use crate::names::some_names;
 use crate::protocol::{DriverSeverity, Finding, RiskKey};
 use serde::{Deserialize, Serialize};
@@ -208,6 +209,30 @@ pub enum MariaFinding {
         "MariaDB cannot commit, because its disk does not finish a write. Check that disk, and see: dmesg"
     )]
     DiskHangs,
+    #[error(
+        "MariaDB cannot verify its peer, so someone who redirects the traffic can log in. Upgrade both nodes and switch over once. \
+         A certificate of your own must name the node's address, and come from the ssl_ca of both nodes."
+    )]
+    NotVerified,
+    #[error(
+        "MariaDB's replica cannot verify the primary, which does not know the address {0} as its own. Add a ucast line for it on the primary."
+    )]
+    AddressNotCertified(String),
+    #[error(
+        "a replica of MariaDB {0} can log in without TLS when it disconnects, which someone who redirects the traffic can use. \
+         Upgrade to 10.11.13, 11.4.7, 11.8.2 or later."
+    )]
+    UnverifiedDisconnect(String),
+}
+
+impl MariaFinding {
+    /// Says why a replica does not verify its primary at `host`.
+    pub fn of_unverified(protection: &Protection, host: &str) -> MariaFinding {
+        match protection {
+            Protection::Verified { anchor: None } => Self::AddressNotCertified(host.to_owned()),
+            _ => Self::NotVerified,
+        }
+    }
 }
 
 impl Finding for MariaFinding {
@@ -236,6 +261,9 @@ impl Finding for MariaFinding {
             | Self::CopyFailed(_)
             | Self::AwaitsUpgrade
             | Self::NotEncrypted
+            | Self::NotVerified
+            | Self::UnverifiedDisconnect(_)
+            | Self::AddressNotCertified(_)
             | Self::AdmitsAnyHost(_)
             | Self::ConfirmsFromMemory
             | Self::MemoryAwaitsRestart

@@ -6,14 +6,30 @@ use super::instance::MariaInstance;
 use super::peer::MariaPeer;
 use super::server::{self, CrashRecovery, SLOW_STEP};
 use super::{primary, settings};
-use crate::account::as_root;
-use crate::files::{self, FileSnapshot};
+use crate::account::{Account, as_root};
+use crate::error::IoContext;
+use crate::files;
 use crate::protocol::{VerbEnvironment, print};
 use std::path::Path;
 
 /// MariaDB reads this after Debian's `50-server.cnf`. It belongs to the administrator afterwards.
 const FILE: &str = "/etc/mysql/mariadb.conf.d/60-from-primary.cnf";
 const HEADER: &str = "# `systole replica setup` took these settings from the primary. You may edit them.\n[mariadbd]\n";
+
+/// Root's programs read the file too, so a server must not choose a line of it.
+fn is_option_name(name: &str) -> bool {
+    name.bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
+/// Writes the file for root and the server only, because the primary's may be private.
+fn write(text: &str) -> Result<()> {
+    let group = Account::current().gid;
+    Ok(as_root(|| {
+        files::write(Path::new(FILE), text, 0o640)?;
+        rustix::fs::chown(FILE, None, Some(group)).context("change the owner of", FILE)
+    })?)
+}
 
 fn option_line(name: &str, value: &str) -> String {
     let value = value
@@ -31,7 +47,8 @@ pub fn from_primary(
     peer: &mut MariaPeer,
 ) -> Result<()> {
     let mut local = primary::running_session(instance)?;
-    let options = variables::missing_options(&mut local, &mut peer.session)?;
+    let mut options = variables::missing_options(&mut local, &mut peer.session)?;
+    options.retain(|name, _| is_option_name(name));
     if options.is_empty() {
         return Ok(());
     }
@@ -42,11 +59,11 @@ pub fn from_primary(
         request.peer,
         names.join(", ")
     ));
-    let before = as_root(|| FileSnapshot::take([FILE.into()]))?;
-    let mut text = files::read_optional_text(FILE)?.unwrap_or_else(|| HEADER.to_owned());
+    let before = files::read_optional_text(FILE)?;
+    let mut text = before.clone().unwrap_or_else(|| HEADER.to_owned());
     text.push('\n');
     text.extend(options.iter().map(|(name, value)| option_line(name, value)));
-    as_root(|| files::write(Path::new(FILE), text, 0o644))?;
+    write(&text)?;
 
     let Err(error) = restart(instance, request) else {
         return Ok(());
@@ -54,7 +71,10 @@ pub fn from_primary(
     print(format_args!(
         "warning: those settings do not work here, and were taken back: {error}"
     ));
-    as_root(|| before.restore())?;
+    match before {
+        Some(text) => write(&text)?,
+        None => as_root(|| files::remove(Path::new(FILE)))?,
+    }
     restart(instance, request)
 }
 
@@ -69,4 +89,5 @@ fn restart(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
 #[test]
 fn a_value_cannot_add_an_option() {
     assert_eq!(option_line("a", "\"\nb=\\"), "a = \"\\\"\\nb=\\\\\"\n");
+    assert!(is_option_name("sql_mode") && !is_option_name("[client]\npager"));
 }

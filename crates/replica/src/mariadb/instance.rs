@@ -6,7 +6,6 @@ use super::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
 use super::settings::{self, ServerOptions};
 use crate::account::{Account, as_root};
 use crate::command::ExternalProgram;
-use crate::error::IoContext;
 use crate::files;
 use crate::store::{DataDirectory, DataMarker};
 use rustix::process::{Gid, Uid};
@@ -34,8 +33,10 @@ pub enum RuntimeFlag {
     MayStart,
     /// The server had closed all tables when it was killed.
     Flushed,
-    /// The peer's server did not offer TLS at the last login.
-    PeerLacksTls,
+    /// The local account had the password of the remote ones at the last login.
+    SharesPassword,
+    /// The server may not have loaded its certificate since that was renewed.
+    CertificatePending,
     /// The driver has changed the option file since the server started.
     RestartPending,
     /// This primary has let its replica receive without syncing.
@@ -57,7 +58,8 @@ impl RuntimeFlag {
             RuntimeFlag::InSync => "in-sync",
             RuntimeFlag::MayStart => "may-start",
             RuntimeFlag::Flushed => "flushed",
-            RuntimeFlag::PeerLacksTls => "peer-lacks-tls",
+            RuntimeFlag::SharesPassword => "shares-password",
+            RuntimeFlag::CertificatePending => "certificate-pending",
             RuntimeFlag::RestartPending => "restart-pending",
             RuntimeFlag::DiskHung => "disk-hung",
             RuntimeFlag::RelayUnsynced => "relay-unsynced",
@@ -95,12 +97,8 @@ pub fn runtime_file(name: &str) -> PathBuf {
 }
 
 /// Creates a missing directory for an account, in a place where only root may.
-pub fn create_owned(path: &Path, owner: Account) -> Result<()> {
-    Ok(as_root(|| {
-        files::create_directory(path)?;
-        rustix::fs::chown(path, Some(owner.uid), Some(owner.gid))
-            .context("change the owner of", path)
-    })?)
+fn create_owned(path: &Path, owner: Account) -> Result<()> {
+    Ok(as_root(|| files::create_directory_for(path, owner))?)
 }
 
 fn server_account() -> Option<Account> {
@@ -116,6 +114,15 @@ fn server_account() -> Option<Account> {
         uid: Uid::from_raw(id("-u")?),
         gid: Gid::from_raw(id("-g")?),
     })
+}
+
+/// Whether the server's word on its data directory can be taken. Root gives that directory to the
+/// server's account, and writes its name into the unit.
+fn is_plausible(directory: &Path) -> bool {
+    let is_special = |letter: char| letter.is_control() || "'\"\\".contains(letter);
+    Account::owning(directory).is_some_and(|owner| owner.uid == Account::current().uid)
+        && !directory.to_string_lossy().contains(is_special)
+        && directory.is_dir()
 }
 
 /// The server of `mariadb.service`.
@@ -160,7 +167,10 @@ impl MariaInstance {
 
         let asked = MariaSession::by_socket(&assumed.socket, HEALTH_CHECK_TIMEOUT)
             .and_then(|mut session| session.value::<PathBuf>("@@datadir"));
-        Ok(asked.map_or(assumed, |directory| options.instance(&directory)))
+        Ok(match asked {
+            Ok(directory) if is_plausible(&directory) => options.instance(&directory),
+            _ => assumed,
+        })
     }
 
     /// Returns the place of the markers and old copies. Its own path holds old data while they are

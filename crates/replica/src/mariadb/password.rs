@@ -1,11 +1,13 @@
 //! The password of the driver's accounts. It follows the primary's signing key, so during a key
-//! rotation a node knows several.
+//! rotation a node knows several. The local account may do everything, so it has a password of its
+//! own, which never leaves the machine.
 
 use super::error::{Error, Result};
 use crate::account::{Account, as_root};
 use crate::error::IoContext;
 use crate::files;
 use crate::protocol::VerbEnvironment;
+use sha2::{Digest, Sha256};
 use std::path::Path;
 
 /// An option file with the password, which MariaDB's programs can read too.
@@ -15,6 +17,7 @@ const LENGTH: usize = 32;
 const CURRENT: &str = "password=";
 const PREVIOUS: &str = "# previous=";
 const EXPECTED: &str = "# expected=";
+const LOCAL: &str = "# local=";
 
 /// Returns the password that both nodes derive from a shared secret.
 pub fn derive(secret: &str) -> String {
@@ -23,6 +26,13 @@ pub fn derive(secret: &str) -> String {
         .filter(char::is_ascii_alphanumeric)
         .take(LENGTH)
         .collect()
+}
+
+/// Returns the password of the local account. It cannot be computed from that of [`derive`].
+pub fn derive_local(secret: &str) -> String {
+    let digest = Sha256::digest(format!("systole local account\0{secret}"));
+    let digits: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    derive(&digits)
 }
 
 /// The content of [`PASSWORD_FILE`].
@@ -34,6 +44,8 @@ pub struct Passwords {
     previous: Option<String>,
     /// Those of this node's keys.
     expected: Vec<String>,
+    /// The local account's for this node's keys, and for the one before.
+    local: Vec<String>,
 }
 
 impl Passwords {
@@ -55,6 +67,7 @@ impl Passwords {
             current: values(CURRENT).next()?,
             previous: values(PREVIOUS).next(),
             expected: values(EXPECTED).collect(),
+            local: values(LOCAL).collect(),
         })
     }
 
@@ -70,6 +83,7 @@ impl Passwords {
                 .iter()
                 .map(|value| format!("{EXPECTED}{value}\n")),
         );
+        text.extend(self.local.iter().map(|value| format!("{LOCAL}{value}\n")));
         text
     }
 
@@ -87,16 +101,26 @@ impl Passwords {
         &self.current
     }
 
-    /// Returns the passwords to try if that one is refused.
-    pub fn others(&self) -> impl Iterator<Item = &String> {
-        let previous = self
-            .previous
-            .iter()
-            .filter(|value| !self.expected.contains(value));
-        self.expected
-            .iter()
-            .chain(previous)
-            .filter(|value| **value != self.current)
+    /// Returns the passwords that only the nodes know. The previous one may have been rotated because
+    /// somebody else has it.
+    pub fn valid(&self) -> impl Iterator<Item = &String> {
+        [&self.current].into_iter().chain(&self.expected)
+    }
+
+    /// Returns the passwords of the accounts between the nodes, in the order in which to try them.
+    pub fn shared(&self) -> Vec<&str> {
+        let mut passwords = Vec::new();
+        for password in self.valid().chain(&self.previous) {
+            if !passwords.contains(&password.as_str()) {
+                passwords.push(password.as_str());
+            }
+        }
+        passwords
+    }
+
+    /// Returns the separate passwords that the local account may have.
+    pub fn local(&self) -> Vec<&str> {
+        self.local.iter().map(String::as_str).collect()
     }
 }
 
@@ -123,14 +147,22 @@ pub fn learn(request: &VerbEnvironment) -> Result<()> {
     }
 
     let stored = Passwords::read()?;
-    let secrets = [&request.secret].into_iter().chain(&request.other_secrets);
-    let expected: Vec<_> = secrets.map(|secret| derive(secret)).collect();
+    let secrets = || [&request.secret].into_iter().chain(&request.other_secrets);
+    let mut learned = stored.clone();
+
+    let expected: Vec<_> = secrets().map(|secret| derive(secret)).collect();
+    if !stored.expected.is_empty() || expected != [stored.current()] {
+        learned.expected = expected;
+    }
+    learned.local = secrets().map(|secret| derive_local(secret)).collect();
+    let earlier = stored.local.iter().find(|old| !learned.local.contains(old));
+    learned.local.extend(earlier.cloned());
+
     // The usual case needs no write, so that it works on a full disk.
-    let is_usual = stored.expected.is_empty() && expected == [stored.current()];
-    if is_usual || expected == stored.expected {
+    if learned == stored {
         return Ok(());
     }
-    Passwords { expected, ..stored }.write()
+    learned.write()
 }
 
 #[cfg(test)]
@@ -149,13 +181,14 @@ mod tests {
         let released = "[client]\nuser=systole\npassword=b\n";
         for (comments, others) in [
             ("", vec![]),
+            ("# local=d\n", vec![]),
             ("# previous=a\n# expected=b\n# expected=c\n", vec!["c", "a"]),
             ("# previous=a\n# expected=b\n# expected=a\n", vec!["a"]),
         ] {
             let text = format!("{released}{comments}");
             let passwords = Passwords::parse(&text).unwrap();
             assert_eq!(passwords.current(), "b");
-            assert_eq!(passwords.others().collect::<Vec<_>>(), others);
+            assert_eq!(passwords.shared()[1..], others);
             assert_eq!(passwords.text(), text);
         }
     }

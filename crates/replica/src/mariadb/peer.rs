@@ -86,7 +86,7 @@ impl MariaPeer {
                 Err(error) => error,
             };
             // An error from the server explains more than one from the network.
-            if failure.is_none() || matches!(error, Error::Server { .. }) {
+            if failure.is_none() || error.is_refusal() {
                 failure = Some((host, Box::new(error)));
             }
         }
@@ -107,7 +107,7 @@ impl MariaPeer {
         instance: &MariaInstance,
         replica: &mut MariaSession,
     ) -> Result<()> {
-        let tls = encryption::replication_options(&mut self.session)?;
+        let tls = encryption::replication_options(instance, &mut self.session)?;
         replica.copy_variable("gtid_binlog_pos", "gtid_slave_pos")?;
         replica.execute(&format!(
             "CHANGE MASTER TO MASTER_HOST = {}, MASTER_PORT = {}, MASTER_USER = '{}', MASTER_PASSWORD = {}, {tls},

@@ -5,6 +5,7 @@ use super::checks::{audit, disk, verify};
 use super::confirmation;
 use super::error::{Error, Result};
 use super::events;
+use super::includes::IncludedFile;
 use super::instance::{MariaInstance, RuntimeFlag};
 use super::observation::{ServerObservation, Upstream};
 use super::recovery::{relay, watermark};
@@ -12,7 +13,7 @@ use super::server::{self, CrashRecovery, KilledServer};
 use super::session::{HEALTH_CHECK_TIMEOUT, MariaSession, QUERY_TIMEOUT};
 use super::settings::{DURABLE, SEMI_SYNC, WAITING};
 use crate::store::DataMarker;
-use crate::{command, files, wait};
+use crate::{command, wait};
 use std::time::Duration;
 
 /// The name of the driver action that finishes a promotion in the background.
@@ -48,7 +49,7 @@ pub fn start(instance: &MariaInstance) -> Result<()> {
     instance.require_room()?;
     let store = instance.store();
     let mut session = running_session(instance)?;
-    files::remove(&server::truncation_file())?;
+    IncludedFile::Truncation.remove()?;
     if store.has(DataMarker::Replica)? {
         if let Some(finding) =
             Upstream::observe(&mut session)?.and_then(|upstream| upstream.skipping())
@@ -61,6 +62,7 @@ pub fn start(instance: &MariaInstance) -> Result<()> {
     let observation = ServerObservation::take(&mut session)?;
     watermark::verify(observation.logged.sequence(identity))?;
     store.set(DataMarker::Unconfirmed)?;
+    IncludedFile::Origin.remove()?;
     store.clear(&[
         DataMarker::Origin,
         DataMarker::Replica,

@@ -1,18 +1,20 @@
 //! Starts and ends the server's process.
 
 use super::binlog::{self, LogScan};
-use super::encryption;
 use super::error::{Error, Result};
 use super::finding::MariaFinding;
-use super::instance::{MariaInstance, RuntimeFlag, runtime_file};
+use super::includes::{self, IncludedFile};
+use super::instance::{MariaInstance, RuntimeFlag};
 use super::settings::{self, ServerOptions};
+use super::{encryption, upkeep};
 use crate::account::as_root;
 use crate::command::ExternalProgram;
 use crate::error::IoContext;
+use crate::identity::{self, Process};
 use crate::store::DataMarker;
 use crate::unit::{self, DatabaseUnit};
 use crate::{files, wait};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,6 +24,7 @@ pub const BEFORE_START: &str = "before-start";
 /// The time allowed for crash recovery or a clean shutdown. The unit's own timeout ends one that
 /// stalls.
 pub const SLOW_STEP: Duration = Duration::from_secs(3600);
+const UNIT: &str = "mariadb.service";
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 const DISK_GRACE: Duration = Duration::from_secs(3);
 
@@ -34,14 +37,9 @@ pub enum CrashRecovery {
     Truncate,
 }
 
-/// Returns the option file that selects [`CrashRecovery::Truncate`].
-pub fn truncation_file() -> PathBuf {
-    runtime_file("truncate.cnf")
-}
-
 /// Returns `mariadb.service`.
 pub fn unit() -> Result<DatabaseUnit> {
-    DatabaseUnit::named("mariadb.service".to_owned()).ok_or(Error::NoSystemd)
+    DatabaseUnit::named(UNIT.to_owned()).ok_or(Error::NoSystemd)
 }
 
 /// Makes systemd read a changed drop-in.
@@ -52,36 +50,42 @@ pub fn reload_unit() -> Result<()> {
         .map(drop)?)
 }
 
-fn find(matches: impl Fn(&Path) -> bool) -> Result<Vec<PathBuf>> {
-    let namespace = |process: &Path| process.join("ns/pid").read_link().ok();
-    let is_server = |process: &PathBuf| {
-        files::read_text(process.join("comm"))
-            .is_ok_and(|name| matches!(name.trim(), "mariadbd" | "mysqld"))
-            && namespace(process) == namespace(Path::new("/proc/self"))
-            && matches(process)
-    };
+/// Finds the servers among the processes of `mysql` and root. The name only tells a server from their
+/// other programs, such as this one.
+fn find(matches: impl Fn(Process) -> bool) -> Result<Vec<Process>> {
     // The server has a capability, so its own account may not inspect it.
-    Ok(as_root(|| {
-        Ok(files::list("/proc")?
-            .into_iter()
-            .filter(is_server)
-            .collect())
-    })?)
+    let candidates = as_root(|| {
+        let namespace = Path::new("/proc/self/ns/pid").read_link().ok();
+        let is_candidate = |process: &Process| {
+            files::read_text(process.file("comm"))
+                .is_ok_and(|name| matches!(name.trim(), "mariadbd" | "mysqld"))
+                && process.file("ns/pid").read_link().ok() == namespace
+                && matches(*process)
+        };
+        let found = Process::all()?.into_iter().filter(is_candidate);
+        Ok(Vec::from_iter(
+            found.map(|process| (process, process.owner())),
+        ))
+    })?;
+
+    Ok(candidates
+        .into_iter()
+        .filter(|(_, owner)| owner.is_some_and(identity::is_trusted))
+        .map(|(process, _)| process)
+        .collect())
 }
 
-fn works_in(process: &Path, directory: &Path) -> bool {
+fn works_in(process: Process, directory: &Path) -> bool {
     process
-        .join("cwd")
+        .file("cwd")
         .read_link()
         .is_ok_and(|cwd| directory.canonicalize().is_ok_and(|path| path == cwd))
 }
 
 /// Finds the server even if its directory was moved, or if it was started outside its unit.
-fn processes(instance: &MariaInstance) -> Result<Vec<PathBuf>> {
+fn processes(instance: &MariaInstance) -> Result<Vec<Process>> {
     find(|process| {
-        works_in(process, &instance.directory)
-            || files::read_text(process.join("cgroup"))
-                .is_ok_and(|groups| groups.contains("/mariadb.service\n"))
+        works_in(process, &instance.directory) || process.unit().as_deref() == Some(UNIT)
     })
 }
 
@@ -91,28 +95,25 @@ pub fn is_alive(instance: &MariaInstance) -> Result<bool> {
 }
 
 /// Sends SIGKILL, and returns whether the processes were gone within `limit`.
-fn kill_within(processes: &[PathBuf], limit: Duration) -> Result<bool> {
-    for pid in processes
-        .iter()
-        .filter_map(|process| Pid::from_raw(files::name(process).parse().ok()?))
-    {
-        match kill_process(pid, Signal::KILL) {
+fn kill_within(processes: &[Process], limit: Duration) -> Result<bool> {
+    for Process(pid) in processes {
+        match kill_process(*pid, Signal::KILL) {
             Ok(()) | Err(rustix::io::Errno::SRCH) => {}
             Err(_) => return Err(Error::Unkillable),
         }
     }
 
     // A zombie has one thread and no working directory.
-    let is_gone = |process: &PathBuf| {
-        files::list(process.join("task")).is_ok_and(|threads| threads.len() <= 1)
-            && !process.join("cwd").exists()
+    let is_gone = |process: &Process| {
+        files::list(process.file("task")).is_ok_and(|threads| threads.len() <= 1)
+            && !process.file("cwd").exists()
     };
     Ok(as_root(|| {
         Ok(wait::within(limit, || processes.iter().all(is_gone)))
     })?)
 }
 
-fn kill_all(processes: &[PathBuf]) -> Result<()> {
+fn kill_all(processes: &[Process]) -> Result<()> {
     if !kill_within(processes, KILL_TIMEOUT)? {
         return Err(Error::Unkillable);
     }
@@ -132,7 +133,7 @@ pub fn disable(instance: &MariaInstance) -> Result<KilledServer> {
     let processes = processes(instance)?;
     let deadline = wait::Deadline::new("MariaDB to end", KILL_TIMEOUT);
     while !kill_within(&processes, DISK_GRACE)? {
-        if processes.iter().all(|process| awaits_disk(process)) {
+        if processes.iter().all(awaits_disk) {
             return Ok(KilledServer::AwaitsDisk);
         }
         deadline.pause().map_err(|_| Error::Unkillable)?;
@@ -141,12 +142,12 @@ pub fn disable(instance: &MariaInstance) -> Result<KilledServer> {
 }
 
 /// Whether each thread has ended or sleeps uninterruptibly.
-fn awaits_disk(process: &Path) -> bool {
+fn awaits_disk(process: &Process) -> bool {
     let is_stuck = |thread: &PathBuf| {
         files::read_text(thread.join("status"))
             .is_ok_and(|status| status.contains("\nState:\tD") || status.contains("\nState:\tZ"))
     };
-    files::list(process.join("task")).is_ok_and(|threads| threads.iter().all(is_stuck))
+    files::list(process.file("task")).is_ok_and(|threads| threads.iter().all(is_stuck))
 }
 
 /// Sends SIGKILL to the server, and waits until it is gone.
@@ -182,12 +183,8 @@ pub fn ensure_running(instance: &MariaInstance, recovery: CrashRecovery) -> Resu
     wait_until_settled(instance, &unit)?;
     unit.reset();
     match recovery {
-        CrashRecovery::Commit => files::remove(&truncation_file())?,
-        CrashRecovery::Truncate => files::write(
-            &truncation_file(),
-            "[mariadbd]\ninit_rpl_role=SLAVE\n",
-            0o644,
-        )?,
+        CrashRecovery::Commit => IncludedFile::Truncation.remove()?,
+        CrashRecovery::Truncate => IncludedFile::Truncation.write("init_rpl_role=SLAVE\n")?,
     }
     RuntimeFlag::MayStart.set(true)?;
     let started = unit
@@ -196,7 +193,7 @@ pub fn ensure_running(instance: &MariaInstance, recovery: CrashRecovery) -> Resu
         .timeout(SLOW_STEP)
         .output();
     RuntimeFlag::MayStart.set(false)?;
-    files::remove(&truncation_file())?;
+    IncludedFile::Truncation.remove()?;
     match started {
         Err(error) if unit.systemctl("is-failed").output().is_ok() => Err(Error::StartFailed(
             logged_error(&unit).unwrap_or(error.to_string()),
@@ -260,14 +257,19 @@ pub fn before_start(instance: &MariaInstance) -> Result<()> {
         return Ok(());
     }
 
-    // The server starts in any case, so neither step may prevent the other.
-    let repaired = repair_files(instance);
-    repaired.and(encryption::prepare_start())
+    // The server starts in any case, so no step may prevent another.
+    let steps = [
+        upkeep::update_settings(instance),
+        includes::follow_origin_marker(instance),
+        repair_files(instance),
+        encryption::prepare_start(),
+    ];
+    steps.into_iter().collect()
 }
 
 fn repair_files(instance: &MariaInstance) -> Result<()> {
     if !RuntimeFlag::MayStart.is_set()? {
-        files::remove(&truncation_file())?;
+        IncludedFile::Truncation.remove()?;
     }
     RuntimeFlag::MayStart.set(false)?;
     RuntimeFlag::RestartPending.set(false)?;

@@ -1,13 +1,13 @@
 //! SQL sessions in which every call has a timeout.
 
 use super::error::{Error, Result};
-use super::instance::{MariaInstance, RuntimeFlag};
-use super::password::Passwords;
+use super::instance::MariaInstance;
+use super::login::{self, Login};
 use super::settings::{self, RequiredSetting};
+use super::trust::Protection;
 use crate::command::ExternalProgram;
 use crate::wait;
-use mysql::prelude::Queryable;
-use mysql::{Conn, Opts, OptsBuilder, Row, SslOpts, Value};
+use mysql_common::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::str::FromStr;
@@ -23,8 +23,6 @@ pub const USER_SCHEMAS: &str =
 /// Overrides the server's defaults that would change the meaning of our statements.
 const PRELUDE: &str = "SET NAMES utf8mb4, sql_mode = '', autocommit = 1, max_statement_time = 0, wait_timeout = 86400, \
     sql_select_limit = 1000000000, sql_big_selects = 1, sql_safe_updates = 0, tx_read_only = 0";
-
-const ACCESS_DENIED: u16 = 1045;
 
 /// Returns a string literal.
 pub fn literal(text: &str) -> String {
@@ -73,28 +71,15 @@ impl SqlRow {
 
 /// A connection to a server. It must not be used again after [`Error::Silent`].
 #[derive(Debug)]
-pub struct MariaSession {
-    connection: Conn,
-    options: Opts,
-}
+pub struct MariaSession(Login);
 
 impl MariaSession {
-    fn connect(options: OptsBuilder, timeout: Duration) -> Result<MariaSession> {
-        let options = options
-            .prefer_socket(false)
-            .max_allowed_packet(Some(1 << 30));
-        let options = options
-            .read_timeout(Some(timeout))
-            .write_timeout(Some(timeout));
-        let options = Opts::from(options.tcp_connect_timeout(Some(HEALTH_CHECK_TIMEOUT)));
-
+    fn open(
+        timeout: Duration,
+        log_in: impl FnOnce() -> Result<Login> + Send + 'static,
+    ) -> Result<MariaSession> {
         // Connecting to the Unix socket of a frozen server blocks once its backlog is full.
-        let target = options.clone();
-        let connection = wait::bounded(timeout, || Conn::new(target)).ok_or(Error::Silent)??;
-        let mut session = MariaSession {
-            connection,
-            options,
-        };
+        let mut session = MariaSession(wait::bounded(timeout, log_in).ok_or(Error::Silent)??);
         session.execute(&format!(
             "{PRELUDE}, lock_wait_timeout = {}",
             timeout.as_secs().div_ceil(2).max(1)
@@ -102,100 +87,56 @@ impl MariaSession {
         Ok(session)
     }
 
-    /// Logs in as `mysql@localhost`, which the server recognises by our user ID.
+    /// Logs in as `mysql@localhost`.
     pub fn by_socket(socket: &Path, timeout: Duration) -> Result<MariaSession> {
-        MariaSession::connect(
-            OptsBuilder::new()
-                .socket(socket.to_str())
-                .user(Some("mysql")),
-            timeout,
-        )
+        let socket = socket.to_owned();
+        MariaSession::open(timeout, move || login::by_socket(&socket, timeout))
     }
 
-    /// Logs in as `systole` on the reserved port.
+    /// Logs in to the local server as `systole`, on the reserved port.
+    pub fn by_loopback(instance: &MariaInstance, timeout: Duration) -> Result<MariaSession> {
+        let instance = instance.clone();
+        MariaSession::open(timeout, move || login::by_loopback(&instance, timeout))
+    }
+
+    /// Logs in to the peer as `systole`, on the reserved port.
     pub fn by_tcp(instance: &MariaInstance, host: &str, timeout: Duration) -> Result<MariaSession> {
         MariaSession::as_user(instance, host, "systole", timeout)
     }
 
-    /// Logs in to one of the driver's accounts on the reserved port.
+    /// Logs in to one of the driver's accounts on the peer.
     pub fn as_user(
         instance: &MariaInstance,
         host: &str,
         user: &str,
         timeout: Duration,
     ) -> Result<MariaSession> {
-        let options = OptsBuilder::new()
-            .ip_or_hostname(Some(host))
-            .tcp_port(instance.port)
-            .user(Some(user));
-        let login = |password: &str| {
-            let options = options.clone().pass(Some(password));
-            if host == "127.0.0.1" {
-                MariaSession::connect(options, timeout)
-            } else {
-                MariaSession::prefer_tls(options, timeout)
-            }
-        };
-
-        let passwords = Passwords::read()?;
-        let mut result = login(passwords.current());
-        for password in passwords.others() {
-            if let Err(Error::Server {
-                code: ACCESS_DENIED,
-                ..
-            }) = result
-            {
-                result = login(password);
-            }
-        }
-        result
+        let (instance, host, user) = (instance.clone(), host.to_owned(), user.to_owned());
+        MariaSession::open(timeout, move || {
+            login::to_peer(&instance, &host, &user, timeout)
+        })
     }
 
-    /// Uses TLS if the server offers it. Its accounts decide whether it may be left out.
-    fn prefer_tls(plain: OptsBuilder, timeout: Duration) -> Result<MariaSession> {
-        // A server without TLS would log a warning for each attempt.
-        if RuntimeFlag::PeerLacksTls.is_set()? {
-            match MariaSession::connect(plain.clone(), timeout) {
-                Ok(mut session) => {
-                    if !session.offers_tls()? {
-                        return Ok(session);
-                    }
-                }
-                Err(Error::Server { .. }) => {}
-                Err(error) => return Err(error),
-            }
-            RuntimeFlag::PeerLacksTls.set(false)?;
-        }
-
-        let tls = SslOpts::default().with_danger_accept_invalid_certs(true);
-        match MariaSession::connect(plain.clone().ssl_opts(tls), timeout) {
-            Err(Error::Tls(_)) => {}
-            result => return result,
-        }
-        let mut session = MariaSession::connect(plain, timeout)?;
-        RuntimeFlag::PeerLacksTls.set(!session.offers_tls()?)?;
-        Ok(session)
-    }
-
-    fn offers_tls(&mut self) -> Result<bool> {
-        Ok(self.value::<String>("@@have_ssl")? == "YES")
+    /// Returns what protects this connection.
+    pub fn protection(&self) -> &Protection {
+        &self.0.protection
     }
 
     /// Whether this connection uses TLS.
     pub fn is_encrypted(&self) -> bool {
-        self.options.get_ssl_opts().is_some()
+        self.0.protection != Protection::Plain
     }
 
     /// Returns the password that the server has accepted. A login by the socket has none.
     pub fn password(&self) -> &str {
-        self.options.get_pass().unwrap_or_default()
+        &self.0.password
     }
 
     /// Logs in to the local server, by the reserved port if clients have taken all other slots.
     pub fn local(instance: &MariaInstance, timeout: Duration) -> Result<MariaSession> {
         MariaSession::by_socket(&instance.socket, timeout).or_else(|error| match error {
             Error::Silent => Err(error),
-            _ => MariaSession::by_tcp(instance, "127.0.0.1", timeout).map_err(|_| error),
+            _ => MariaSession::by_loopback(instance, timeout).map_err(|_| error),
         })
     }
 
@@ -206,19 +147,15 @@ impl MariaSession {
 
     /// Runs one query.
     pub fn rows(&mut self, sql: &str) -> Result<Vec<SqlRow>> {
-        let convert = |row: Row| {
-            let text = |index| match row.as_ref(index) {
-                Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
-                _ => String::new(),
-            };
-            let columns = row.columns_ref().iter().enumerate();
-            SqlRow(
-                columns
-                    .map(|(index, column)| (column.name_str().into_owned(), text(index)))
-                    .collect(),
-            )
-        };
-        Ok(self.connection.query_map(sql, convert)?)
+        let text =
+            |value: &Option<&[u8]>| String::from_utf8_lossy(value.unwrap_or_default()).into_owned();
+        let mut rows = Vec::new();
+        self.0.connection.query(sql, |names, values| {
+            let columns = names.iter().cloned().zip(values.iter().map(text));
+            rows.push(SqlRow(columns.collect()));
+            Ok(())
+        })?;
+        Ok(rows)
     }
 
     /// Runs a query of any size, and passes each row to `consume` as a list of SQL literals.
@@ -227,16 +164,13 @@ impl MariaSession {
         sql: &str,
         mut consume: impl FnMut(String) -> Result<()>,
     ) -> Result<()> {
-        for row in self.connection.query_iter(sql)? {
-            let values: Vec<_> = row?
-                .unwrap_raw()
-                .into_iter()
-                .flatten()
-                .map(|value| value.as_sql(false))
+        self.0.connection.query(sql, |_, values| {
+            let literals: Vec<_> = values
+                .iter()
+                .map(|value| Value::from(*value).as_sql(false))
                 .collect();
-            consume(values.join(","))?;
-        }
-        Ok(())
+            consume(literals.join(","))
+        })
     }
 
     /// Begins a transaction with a consistent view, and returns the GTID position that it sees.

@@ -3,8 +3,9 @@
 use super::binlog::{BINARY, RELAY};
 use super::error::Result;
 use super::finding::MariaFinding;
-use super::instance::{MariaInstance, RuntimeFlag, STORE};
-use super::{encryption, server};
+use super::includes::{self, IncludedFile};
+use super::instance::{MariaInstance, RuntimeFlag, STORE, runtime_file};
+use super::{certificate, encryption, server};
 use crate::account::as_root;
 use crate::command::ExternalProgram;
 use crate::error::IoContext;
@@ -267,10 +268,6 @@ impl ServerOptions {
     }
 }
 
-fn start_line() -> String {
-    format!("!include {}", encryption::option_file().display())
-}
-
 fn option_file(
     instance: &MariaInstance,
     request: &VerbEnvironment,
@@ -294,19 +291,19 @@ fn option_file(
         "# Written by `systole replica setup`, for this node only. Put your own settings into another file.\n\
          [mariadbd]\nignore_db_dirs={STORE}\nserver_id={id}\nextra_port={port}\n{lines}{start}\n\
          # These files exist only until the first promotion, and during a rejoin.\n\
-         !include {origin}\n!include {truncate}\n\
+         {origin}\n{truncate}\n\
          # This line only marks the end of Systole's options.\nignore_db_dirs={STORE}-end\n",
         id = server_id(&request.node),
         port = instance.port,
-        start = start_line(),
-        origin = instance.store().marker_path(DataMarker::Origin).display(),
-        truncate = server::truncation_file().display(),
+        start = IncludedFile::Start.line(),
+        origin = IncludedFile::Origin.line(),
+        truncate = IncludedFile::Truncation.line(),
     )
 }
 
 /// Returns Systole's option file with the settings of this version, unless it has them already.
 /// Tuning that the user has edited stays.
-pub fn updated(text: &str) -> Option<String> {
+fn updated(text: &str) -> Option<String> {
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
     let first = lines
         .iter()
@@ -323,11 +320,50 @@ pub fn updated(text: &str) -> Option<String> {
         }
     }
 
-    if !lines.contains(&start_line()) {
-        lines.insert(first, start_line());
+    for file in IncludedFile::ALL {
+        // An earlier release puts its own line back.
+        if lines.contains(&file.line()) {
+            lines.retain(|line| !file.replaces(line));
+        }
+        for line in lines.iter_mut().filter(|line| file.replaces(line)) {
+            *line = file.line();
+        }
+    }
+    if !lines.contains(&IncludedFile::Start.line()) {
+        lines.insert(first, IncludedFile::Start.line());
     }
 
     (!text.lines().eq(&lines)).then(|| lines.join("\n") + "\n")
+}
+
+/// Whether Systole's option file is that of this version, or missing.
+pub fn is_current() -> Result<bool> {
+    Ok(files::read_optional_text(OPTION_FILE)?.is_none_or(|text| updated(&text).is_none()))
+}
+
+/// Brings Systole's option file up to this version. The caller holds the lock.
+pub fn update(instance: &MariaInstance) -> Result<()> {
+    let old = files::read_optional_text(OPTION_FILE)?.unwrap_or_default();
+    let Some(new) = updated(&old) else {
+        return Ok(());
+    };
+
+    includes::follow_origin_marker(instance)?;
+    // A server of version 0.5 already reads the certificate's file, unless it has made its own.
+    let former_start = files::read_optional_text(runtime_file("start.cnf"))?.unwrap_or_default();
+    let has_certificate = former_start.contains(&*certificate::file().to_string_lossy())
+        || encryption::is_configured(&ServerOptions::read()?);
+    let is_setting = |line: &&str| !line.starts_with("!include ");
+    let has_settings = old
+        .lines()
+        .filter(is_setting)
+        .eq(new.lines().filter(is_setting));
+
+    as_root(|| files::write(Path::new(OPTION_FILE), new, 0o644))?;
+    if !has_certificate || !has_settings {
+        RuntimeFlag::RestartPending.set(true)?;
+    }
+    Ok(files::remove(&runtime_file("start.cnf"))?)
 }
 
 fn drop_in(
@@ -375,8 +411,7 @@ fn drop_in(
 /// Writes the drop-in and the option file. Fails if the user's files override them.
 pub fn install(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
     let options = ServerOptions::read()?;
-    let was_outdated =
-        files::read_optional_text(OPTION_FILE)?.is_some_and(|text| updated(&text).is_some());
+    update(instance)?;
     let unit = drop_in(instance, request, &options)?;
     let record = serde_json::to_vec(instance).context("write", INSTANCE_FILE)?;
     let services = files::read_optional_text("/etc/nsswitch.conf")?.unwrap_or_default();
@@ -396,9 +431,6 @@ pub fn install(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()
             0o644,
         )
     })?;
-    if was_outdated {
-        RuntimeFlag::RestartPending.set(true)?;
-    }
     server::reload_unit()?;
     ServerOptions::read()?
         .overriding()
@@ -456,4 +488,21 @@ fn an_update_adds_and_corrects_settings_once() {
     assert!(text.starts_with(start) && text.ends_with("sync_binlog=1\nmax_binlog_size = 1G\n"));
     assert!(text.contains("\nbinlog_row_event_max_size=1M\n"));
     assert_eq!(updated(&text), None);
+}
+
+#[cfg(test)]
+#[test]
+fn an_update_leaves_no_include_in_a_directory_of_the_server() {
+    let start = "!include /run/systole-mariadb/start.cnf\n";
+    let ours = "ignore_db_dirs=.systole\nread_only=1\n";
+    let last =
+        "!include /srv/db/.systole/data.origin\n!include /run/systole-mariadb/truncate.cnf\n";
+    let current = IncludedFile::Start.line() + "\n";
+
+    for lines in ["", start, &format!("{start}{current}")] {
+        let text = updated(&format!("{ours}{lines}{last}")).unwrap_or_default();
+        let includes: Vec<_> = text.lines().filter(|line| line.starts_with('!')).collect();
+        assert_eq!(includes, IncludedFile::ALL.map(IncludedFile::line));
+        assert_eq!(updated(&text), None);
+    }
 }

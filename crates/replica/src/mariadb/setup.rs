@@ -3,6 +3,7 @@
 use super::checks::{audit, verify};
 use super::error::{Error, Result};
 use super::finding::{MariaFinding, some_names};
+use super::includes::{self, IncludedFile};
 use super::instance::{IDENTITY, MariaInstance, RuntimeFlag};
 use super::password::{self, PASSWORD_FILE};
 use super::peer::MariaPeer;
@@ -11,7 +12,7 @@ use super::recovery::{rebuild, rejoin, relay, watermark};
 use super::server::{self, CrashRecovery, SLOW_STEP};
 use super::session::{MariaSession, QUERY_TIMEOUT};
 use super::settings::{self, DROP_IN, INSTANCE_FILE, NAME_SERVICES, OPTION_FILE, ServerOptions};
-use super::{access, admission, binlog, inherit, primary};
+use super::{access, admission, binlog, certificate, encryption, inherit, primary, trust};
 use crate::account::as_root;
 use crate::files::{self, FileSnapshot};
 use crate::protocol::{VerbEnvironment, print};
@@ -34,12 +35,17 @@ pub fn setup(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> 
     if request.remote_hosts().next().is_none() {
         return Err(Error::PeerUnknown(request.peer.clone()));
     }
+    // The peer may have been replaced by a server that cannot be verified.
+    trust::forget()?;
     if settings::is_set_up() && instance.find_identity()?.is_some() {
         refresh(instance, request)?;
     } else {
         let _lock = instance.lock()?;
         preflight(instance)?;
         first_setup(instance, request)?;
+    }
+    if server::is_alive(instance)? {
+        encryption::update_server(instance, request)?;
     }
     if instance.store().has(DataMarker::Origin)? {
         sender::offer()?;
@@ -81,6 +87,7 @@ fn preflight(instance: &MariaInstance) -> Result<()> {
 fn refresh(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
     instance.create_store()?;
     password::adopt(&password::derive(&request.secret))?;
+    encryption::update_files(request)?;
     settings::install(instance, request)?;
     if server::is_alive(instance)? {
         let is_writable =
@@ -108,6 +115,8 @@ fn first_setup(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()
         INSTANCE_FILE,
         NAME_SERVICES,
         PASSWORD_FILE,
+        trust::MARKER,
+        certificate::SAVED,
         STALE_FILE,
         LEFTOVER_FILE,
     ];
@@ -115,7 +124,10 @@ fn first_setup(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()
     let was_running = server::is_alive(instance)?;
     let undo = || -> Result<()> {
         as_root(|| snapshot.restore())?;
+        files::remove(&certificate::file())?;
+        IncludedFile::Origin.remove()?;
         instance.store().clear(&[DataMarker::Origin])?;
+        files::remove(&trust::anchor_file(instance))?;
         // This removes only an empty directory.
         let _ = std::fs::remove_dir(files::parent(instance.store().path()));
         server::reload_unit()?;
@@ -146,6 +158,7 @@ fn first_setup(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()
 /// Returns the peer if the data were copied from it.
 fn convert(instance: &MariaInstance, request: &VerbEnvironment) -> Result<Option<MariaPeer>> {
     password::adopt(&password::derive(&request.secret))?;
+    encryption::update_files(request)?;
     remove_files(&[STALE_FILE, LEFTOVER_FILE])?;
     // Even the home node copies from a primary, because its disk may have been replaced.
     let mut peer = match MariaPeer::primary(instance, request) {
@@ -192,17 +205,10 @@ fn set_up_origin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<
     }
     let options = ServerOptions::read()?;
     let identity = (RandomState::new().hash_one(&request.node) >> 33).max(1) as u32;
-    let events = u8::from(options.wants_events());
-    let writable =
-        format!("[mariadbd]\nread_only=0\ngtid_domain_id={identity}\nevent_scheduler={events}\n");
     instance.create_store()?;
     files::remove(&instance.directory.join(IDENTITY))?;
     instance.store().clear(&DataMarker::ALL)?;
-    files::write(
-        &instance.store().marker_path(DataMarker::Origin),
-        writable,
-        0o644,
-    )?;
+    includes::mark_origin(instance, identity)?;
     install(instance, request)?;
     if options.is_loopback_only() {
         let (peer, port) = (&request.peer, instance.port);
@@ -284,6 +290,7 @@ pub fn remove(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()>
     // Without these, the unit shuts the server down cleanly, as a major upgrade requires.
     RuntimeFlag::clear_role()?;
     verify::forget(instance)?;
+    files::remove(&trust::anchor_file(instance))?;
     store.clear(&DataMarker::ALL)?;
     server::shut_down(instance, SLOW_STEP)?;
     if std::fs::remove_dir(files::parent(store.path())).is_err() {
@@ -296,7 +303,14 @@ pub fn remove(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()>
         INSTANCE_FILE,
         NAME_SERVICES,
         PASSWORD_FILE,
+        trust::MARKER,
+        certificate::SAVED,
     ])?;
+    IncludedFile::ALL
+        .into_iter()
+        .try_for_each(IncludedFile::remove)?;
+
+    files::remove(&certificate::file())?;
     files::remove(&instance.directory.join(IDENTITY))?;
     server::reload_unit()?;
     if request.is_current {

@@ -7,9 +7,7 @@ use super::finding::MariaFinding;
 use super::instance::{MariaInstance, RuntimeFlag, runtime_file};
 use super::recovery::physical::sender;
 use super::session::{HEALTH_CHECK_TIMEOUT, MariaSession, QUERY_TIMEOUT, literal};
-use super::settings::{self, OPTION_FILE};
-use super::{admission, password};
-use crate::account::as_root;
+use super::{admission, encryption, settings};
 use crate::error::SystemError;
 use crate::protocol::{Bytes, VerbEnvironment};
 use crate::{command, files};
@@ -18,6 +16,8 @@ use std::path::{Path, PathBuf};
 /// The name of the driver action that deletes binary logs. It runs in the background, because
 /// `PURGE` can hang while commits wait.
 pub const PURGE_JOB: &str = "purge-logs";
+/// The name of the driver action that the package runs after an upgrade, in case no daemon runs.
+pub const AFTER_UPGRADE: &str = "after-upgrade";
 /// Crash recovery and a rejoin read this many of the newest logs.
 const KEPT_LOGS: usize = 2;
 /// Logs of this size are not what fills a disk.
@@ -27,8 +27,8 @@ const MIN_BUDGET: u64 = 64 << 20;
 pub fn run(instance: &MariaInstance, request: &VerbEnvironment) -> Vec<MariaFinding> {
     let failed = |error: Error| Some(MariaFinding::UpkeepFailed(error.to_string()));
     [
-        password::learn(request).map(|()| None),
-        update_settings(instance),
+        encryption::update_files(request).map(|()| None),
+        update_settings(instance).and_then(|()| pending_restart()),
         limit_logs(instance),
     ]
     .into_iter()
@@ -70,22 +70,19 @@ fn limit_transactions(instance: &MariaInstance) -> Result<()> {
     session.execute(&format!("SET GLOBAL {LIMIT} = {wanted}"))
 }
 
-fn update_settings(instance: &MariaInstance) -> Result<Option<MariaFinding>> {
-    let updated = || -> Result<_> {
-        Ok(files::read_optional_text(OPTION_FILE)?.and_then(|text| settings::updated(&text)))
-    };
-    if updated()?.is_some() {
-        let _lock = match instance.lock() {
-            Err(Error::System(SystemError::Locked)) => return Ok(None),
-            lock => lock?,
-        };
-        // A removal may have finished since the first read.
-        if let Some(text) = updated()? {
-            as_root(|| files::write(Path::new(OPTION_FILE), text, 0o644))?;
-            RuntimeFlag::RestartPending.set(true)?;
-        }
+/// Brings the option file up to this version, unless another action is at work.
+pub fn update_settings(instance: &MariaInstance) -> Result<()> {
+    if settings::is_current()? {
+        return Ok(());
     }
+    let _lock = match instance.lock() {
+        Err(Error::System(SystemError::Locked)) => return Ok(()),
+        lock => lock?,
+    };
+    settings::update(instance)
+}
 
+fn pending_restart() -> Result<Option<MariaFinding>> {
     Ok(RuntimeFlag::RestartPending
         .is_set()?
         .then_some(MariaFinding::RestartPending))

@@ -248,7 +248,7 @@ fn server_findings(
     let mut session = MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)?;
     let mut findings = content(instance, &mut session)?;
     findings.extend((!physical::is_installed()).then_some(MariaFinding::NoBackupProgram));
-    if let Err(error) = MariaSession::by_tcp(instance, "127.0.0.1", HEALTH_CHECK_TIMEOUT) {
+    if let Err(error) = MariaSession::by_loopback(instance, HEALTH_CHECK_TIMEOUT) {
         findings.push(MariaFinding::NoReservedLogin {
             port: instance.port,
             cause: error.to_string(),
@@ -263,11 +263,9 @@ fn server_findings(
     }
     if let Some(primary) = primary {
         findings.extend(variables::differences(&mut session, &mut primary.session)?);
-        findings.extend(
-            session
-                .value::<ServerVersion>("@@version")?
-                .compare(&primary.session.value("@@version")?),
-        );
+        let version: ServerVersion = session.value("@@version")?;
+        findings.extend(version.compare(&primary.session.value("@@version")?));
+        findings.extend(version.review_logins());
         findings.extend(skipped_transactions(
             instance,
             primary.identity,

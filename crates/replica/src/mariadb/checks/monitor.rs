@@ -10,7 +10,7 @@ use crate::mariadb::observation::{ServerObservation, Upstream};
 use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::recovery::{relay, watermark};
 use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
-use crate::mariadb::{encryption, events, password, server, settings, upkeep};
+use crate::mariadb::{encryption, events, password, server, settings, trust, upkeep};
 use crate::protocol::{DriverReport, DriverSyncState, VerbEnvironment};
 use crate::store::DataMarker;
 use crate::wait;
@@ -130,6 +130,9 @@ pub fn fit(
             let is_far = matches!(state, DriverSyncState::Behind { bytes: FAR_BYTES.. })
                 || findings.contains(&MariaFinding::TooSlow);
             report.add(findings);
+            if let Err(error) = encryption::update_server(instance, request) {
+                report.add([MariaFinding::UpkeepFailed(error.to_string())]);
+            }
             if report.is_primary || report.is_origin {
                 report.add(upkeep::as_primary(instance, request));
             }
@@ -232,8 +235,16 @@ fn observe_replica(
             return Ok((DriverSyncState::Disconnected, findings));
         }
         Ok(mut primary) => {
+            if !trust::is_required()? || !encryption::replicates_verified(&mut local)? {
+                findings.push(MariaFinding::of_unverified(
+                    primary.session.protection(),
+                    &host,
+                ));
+            }
+            // The receiver reads the anchor whenever it reconnects.
             let recorded = events::remember_disabled(instance, &mut primary.session)
-                .and_then(|()| password::adopt(primary.session.password()));
+                .and_then(|()| password::adopt(primary.session.password()))
+                .and_then(|()| primary.session.protection().save_anchor(instance).map(drop));
             match recorded {
                 Ok(()) => findings.extend(audit::recent(instance, Some(&mut primary))),
                 Err(error) => findings.push(MariaFinding::Unchecked(error.to_string())),

@@ -119,7 +119,7 @@ impl ReplicaWatch<'_> {
                 }
                 Ok(Some(upstream)) => (upstream, None),
                 // A replica that refuses the login is alive, and commits still wait for it.
-                Err(error @ Error::Server { .. }) if was_in_sync => {
+                Err(error) if was_in_sync && error.is_refusal() => {
                     (Upstream::default(), unasked(error))
                 }
                 Err(error) => return lost(unasked(error)),

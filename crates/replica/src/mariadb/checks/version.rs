@@ -51,6 +51,12 @@ impl ServerVersion {
         (!is_safe).then(|| MariaFinding::UnsafeVersion(self.name()))
     }
 
+    /// Until MDEV-36663, a replica that disconnects logs in to its primary once more, without TLS.
+    pub fn review_logins(&self) -> Option<MariaFinding> {
+        let is_fixed = matches!(self.0, [10, 11, (13..)] | [11, 4, (7..)]) || self.0 >= [11, 8, 2];
+        (!is_fixed).then(|| MariaFinding::UnverifiedDisconnect(self.name()))
+    }
+
     /// Reports a primary of another release series, whose system tables differ.
     pub fn compare(&self, peer: &ServerVersion) -> Option<MariaFinding> {
         (self.0[..2] != peer.0[..2]).then(|| MariaFinding::OtherSeries {
@@ -97,6 +103,10 @@ fn versions_that_lose_commits_are_refused() -> Result<()> {
                 format!("mariadbd  Ver {version}-MariaDB-0+deb12u1 for Linux").parse()?;
             assert_eq!(parsed.review().is_none(), is_safe, "{version}");
         }
+    }
+    for (version, is_reported) in [("10.11.11", true), ("11.4.7", false), ("11.8.1", true)] {
+        let parsed: ServerVersion = format!("{version}-MariaDB").parse()?;
+        assert_eq!(parsed.review_logins().is_some(), is_reported, "{version}");
     }
     assert!(
         "mysqld  Ver 8.0.40 for Linux"

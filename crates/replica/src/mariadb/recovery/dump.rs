@@ -12,9 +12,10 @@ use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::session::{self, MariaSession};
 use crate::protocol::{Bytes, StepProgress};
 
+/// The other login methods are plugins, and some of them reveal the password.
 const OPTIONS: &str = "--all-databases --single-transaction --master-data=1 --gtid --routines --events --hex-blob \
     --flush-privileges --max-allowed-packet=1G --default-character-set=utf8mb4 --ignore-table=mysql.gtid_slave_pos \
-    --skip-ssl-verify-server-cert";
+    --default-auth=mysql_native_password --plugin-dir=/nonexistent";
 
 /// Fills the staging directory.
 pub fn load(instance: &MariaInstance, peer: &mut MariaPeer, staging: &Staging) -> Result<()> {
@@ -23,6 +24,14 @@ pub fn load(instance: &MariaInstance, peer: &mut MariaPeer, staging: &Staging) -
     staging.install_tables()?;
     let mut server = staging.start_server()?;
 
+    peer.reconnect(instance)?;
+    let verification = match peer.session.protection().save_anchor(instance)? {
+        Some(anchor) => vec![
+            format!("--ssl-ca={}", anchor.display()),
+            "--ssl-verify-server-cert".to_owned(),
+        ],
+        None => vec!["--skip-ssl-verify-server-cert".to_owned()],
+    };
     let dump = ExternalProgram::unprivileged("mariadb-dump")
         .args([
             format!("--defaults-file={PASSWORD_FILE}"),
@@ -30,6 +39,7 @@ pub fn load(instance: &MariaInstance, peer: &mut MariaPeer, staging: &Staging) -
             format!("--port={}", instance.port),
             format!("--ssl={}", u8::from(peer.session.is_encrypted())),
         ])
+        .args(verification)
         .args(OPTIONS.split(' '))
         .args(has_history.then_some("--dump-history"));
     let client = session::client(&staging.socket)

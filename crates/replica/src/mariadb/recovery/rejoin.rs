@@ -10,13 +10,14 @@ use crate::mariadb::checks::audit;
 use crate::mariadb::error::{Error, Result};
 use crate::mariadb::finding::MariaFinding;
 use crate::mariadb::gtid::GtidState;
+use crate::mariadb::includes::IncludedFile;
 use crate::mariadb::instance::{MariaInstance, RuntimeFlag, runtime_file};
 use crate::mariadb::observation::{ServerObservation, Upstream};
 use crate::mariadb::peer::MariaPeer;
 use crate::mariadb::server::{self, CrashRecovery};
 use crate::mariadb::session::{HEALTH_CHECK_TIMEOUT, MariaSession, QUERY_TIMEOUT};
-use crate::mariadb::settings::{DURABLE, STANDBY};
-use crate::mariadb::{confirmation, encryption, events, password, primary};
+use crate::mariadb::settings::{self, DURABLE, STANDBY};
+use crate::mariadb::{certificate, confirmation, encryption, events, password, primary};
 use crate::protocol::{self, VerbEnvironment};
 use crate::store::DataMarker;
 use crate::wait::Deadline;
@@ -51,6 +52,9 @@ pub fn request_rebuild(instance: &MariaInstance) -> Result<()> {
 pub fn rejoin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()> {
     let _lock = instance.lock()?;
     password::learn(request)?;
+    // `fit` reports a certificate that cannot be renewed. The old one may still do.
+    let _ = certificate::renew(certificate::addresses(request));
+    settings::update(instance)?;
     let mut peer = MariaPeer::primary(instance, request)?;
     primary::stop(instance)?;
     Staging::of(instance).remove()?;
@@ -93,6 +97,7 @@ pub fn rejoin(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()>
         }
     }
 
+    encryption::update_server(instance, request)?;
     for path in store.preserved()? {
         protocol::report_aside(&path);
     }
@@ -249,6 +254,7 @@ pub fn follow(instance: &MariaInstance, peer: &mut MariaPeer) -> Result<()> {
     session.apply(&DURABLE)?;
     confirmation::prepare_appliers(&mut session)?;
     watermark::clear()?;
+    IncludedFile::Origin.remove()?;
     instance
         .store()
         .clear(&[DataMarker::Origin, DataMarker::Unconfirmed])?;

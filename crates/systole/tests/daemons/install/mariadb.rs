@@ -10,6 +10,7 @@ mod health;
 mod identical;
 mod recipes;
 mod rejoin;
+mod rights;
 mod setup;
 mod slow;
 mod switchover;
@@ -33,6 +34,7 @@ const PRELUDE: &str = r#"exec 2>&1; cd /srv; export LC_ALL=C HOME=/root
         HA_CURHOST=$NODE HA_PEER=$PEER HA_HOME=alpha HA_PEER_HOSTS="192.168.1.1 192.168.1.2" HA_SECRET=$SECRET \
             timeout 300 /usr/lib/systole/resource.d/mariadb-replica "$@"
     }"#;
+const DRIVER: &str = "/usr/lib/systole/systole-replica";
 const COPYING: &str = "step: copying the database";
 
 impl DatabaseVersion for DebianMariaDb {
@@ -89,6 +91,17 @@ fn with_pair(scenario: impl FnOnce(MariaNode<'_>, MariaNode<'_>)) {
 }
 
 impl MariaNode<'_> {
+    /// Replaces the driver by that of a released commit, and keeps it as the file `current`.
+    fn install_release(self, fixture: &ManualLab, commit: &str) {
+        let programs = crate::upgrade::released();
+        let program = programs.iter().find(|path| path.contains(commit)).unwrap();
+        let released = std::path::Path::new(program).with_file_name("systole-replica");
+
+        let target = fixture.machines[self.number].path("/srv/released");
+        std::fs::copy(released, target).unwrap();
+        self.sh(&format!("mv {DRIVER} current; install released {DRIVER}"));
+    }
+
     #[track_caller]
     fn shows(self, text: &str) -> String {
         self.until("driver fit || true", text)

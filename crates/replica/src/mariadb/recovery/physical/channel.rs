@@ -1,7 +1,7 @@
 //! The connection of a physical copy: TLS, in which both nodes prove that they have the key that is
 //! derived from the accounts' password.
 
-use rustls::crypto::{CryptoProvider, ring};
+use crate::tls::provider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
@@ -55,14 +55,6 @@ impl SharedIdentity {
             roots: Arc::new(roots),
         })
     }
-}
-
-#[allow(
-    deprecated,
-    reason = "ring lacks post-quantum key exchange, but builds quickly for every target"
-)]
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
 }
 
 /// Performs the primary's handshake.

@@ -60,7 +60,7 @@ pub fn offer() -> Result<Option<MariaFinding>> {
 /// Answers requests until the replica is in sync, or the server ends.
 pub fn serve(instance: &MariaInstance) -> Result<()> {
     let _lock = files::lock(&runtime_file(JOB_LOCK))?;
-    let mut session = MariaSession::by_tcp(instance, "127.0.0.1", QUERY_TIMEOUT)?;
+    let mut session = MariaSession::by_loopback(instance, QUERY_TIMEOUT)?;
     session.execute(&format!("DO GET_LOCK({OFFER_LOCK}, 0)"))?;
 
     let requester = format!("id = IS_USED_LOCK({REQUEST_LOCK}) AND user = 'systole'");

@@ -53,6 +53,7 @@ fn a_key_rotation_ends_the_old_password_and_restarts_nothing() {
         alpha.sh("systole standby");
         beta.leads();
         alpha.assert_narrow_admission();
+        alpha.assert_verified();
         assert_eq!(alpha.orders(), "1,2");
     });
 }

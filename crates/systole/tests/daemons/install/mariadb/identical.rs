@@ -1,7 +1,6 @@
 //! A copy changes no value, and a comparison finds one that has changed.
 
-use super::{MariaNode, with_servers};
-use std::path::Path;
+use super::{DRIVER, MariaNode, with_servers};
 
 const TABLES: &str = r#"
     CREATE TABLE kinds (id INT AUTO_INCREMENT PRIMARY KEY, f FLOAT, scaled FLOAT(12,3), d DOUBLE, n DECIMAL(30,9),
@@ -71,25 +70,11 @@ fn differences_are_reported_until_a_rebuild(beta: MariaNode<'_>) {
 #[test]
 #[ignore = "make upgrade"]
 fn an_upgraded_standby_finds_and_repairs_what_version_0_4_has_rounded() {
-    const DRIVER: &str = "/usr/lib/systole/systole-replica";
-    let programs = crate::upgrade::released();
-    let program = programs
-        .iter()
-        .find(|path| path.contains("8a692433"))
-        .unwrap();
-    let released = Path::new(program).with_file_name("systole-replica");
-
     with_servers(|fixture, alpha, beta| {
         alpha.sql("CREATE TABLE prices (id INT PRIMARY KEY, f FLOAT); INSERT INTO prices VALUES (1, 1234567)");
         for node in [alpha, beta] {
-            std::fs::copy(
-                &released,
-                fixture.machines[node.number].path("/srv/released"),
-            )
-            .unwrap();
-            node.sh(&format!(
-                "mv {DRIVER} current; install released {DRIVER}; driver setup"
-            ));
+            node.install_release(fixture, "8a692433");
+            node.sh("driver setup");
         }
         alpha.sh("driver start");
         alpha.synchronize();
@@ -115,5 +100,11 @@ fn an_upgraded_standby_finds_and_repairs_what_version_0_4_has_rounded() {
         beta.until("driver fit; sql 'SHOW CREATE USER systole'", "ACCOUNT LOCK");
         alpha.assert_narrow_admission();
         assert_eq!(beta.sh("systemctl show -p MainPID mariadb"), primary);
+
+        // A server has its certificate from its next start.
+        beta.sh("driver stop");
+        alpha.promote();
+        beta.rejoin(false, false);
+        beta.assert_verified();
     });
 }
