@@ -64,6 +64,6 @@ pub use profile::TimingProfile;
 pub use read::{ParseResult, read, read_authkeys};
 pub use service_options::ServiceOptions;
 pub use syntax::difference::{FileDifference, edited};
-pub use syntax::encoding::{first_line, plain_text};
+pub use syntax::encoding::{first_line, plain_text, plain_text_of};
 pub use syntax::sources::{ConfigSources, FILE_MAX, FileReadError, SourceFile, UnreadableFile};
 pub use syntax::words::{printable, without_comment};

@@ -76,7 +76,8 @@ impl KeyRotation {
             mode: 0o600,
             uid: 0,
         };
-        let line = encoding::plain(&file(line.to_vec()), FileKind::Authkeys, &mut Vec::new())
+        let line = file(encoding::whole_line(line));
+        let line = encoding::plain(&line, FileKind::Authkeys, &mut Vec::new())
             .ok_or(RotationError::NotText)?
             .text;
         let index = lines(&line)

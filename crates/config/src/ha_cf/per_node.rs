@@ -1,6 +1,6 @@
 //! Adapts an edited ha.cf to another node, whose devices and peer addresses may differ.
 
-use crate::syntax::encoding::plain_text;
+use crate::syntax::encoding::{fingerprinted_text, plain_text};
 use crate::syntax::words::{ha_cf_separator, without_comment, words};
 use systole_types::GroupId;
 
@@ -101,7 +101,7 @@ pub fn rename_link_devices(ha_cf: &[u8], rename: impl Fn(&str) -> Option<String>
 /// compare the result, so the hashed text must not change.
 pub fn shared_fingerprint(ha_cf: &[u8], haresources: &[u8]) -> u32 {
     let [ha_cf, haresources] =
-        [ha_cf, haresources].map(|text| plain_text(text).unwrap_or_default());
+        [ha_cf, haresources].map(|text| fingerprinted_text(text).unwrap_or_default());
     let is_shared = |line: &&str| {
         PER_NODE
             .iter()
@@ -175,6 +175,16 @@ mod tests {
                 edited
             );
         }
+    }
+
+    #[test]
+    fn own_links_are_found_among_colour_codes() {
+        let own = b"\x1b[32mucast\x1b[0m eth0 a\n";
+        let adapted = adapt_ha_cf(b"ucast eth0 b\n", b"ucast eth0 b\ndeadtime 9\n", own).unwrap();
+        assert_eq!(adapted.text, b"ucast eth0 a\ndeadtime 9\n");
+        assert_eq!(adapted.kept, ["ucast"]);
+        let conflict = adapt_ha_cf(own, b"ucast eth1 a\n", b"");
+        assert_eq!(conflict, Err(PerNodeConflict("ucast")));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use crate::diagnostic::{Diagnostic, FileKind, Severity};
 use crate::syntax::sources::{ConfigSources, SourceFile};
+use std::path::PathBuf;
 use zeroize::Zeroizing;
 
 /// The signatures of file formats that users may mistake for plain text.
@@ -111,14 +112,38 @@ pub fn first_line(bytes: &[u8]) -> Option<String> {
     Some(plain_text(bytes)?.lines().next()?.trim().to_owned()).filter(|line| !line.is_empty())
 }
 
-/// Decodes a small auxiliary file, normalising its encoding and line endings.
+/// Decodes a file that a user has saved, such as a token or a certificate, like ha.cf. Returns
+/// `None` if it is not text.
 pub fn plain_text(bytes: &[u8]) -> Option<String> {
+    plain_text_of(FileKind::HaCf, bytes)
+}
+
+/// Returns the text that the parser sees in a configuration file, or `None` if it is not text.
+/// Bytes that are not UTF-8 become U+FFFD.
+pub fn plain_text_of(kind: FileKind, bytes: &[u8]) -> Option<String> {
+    let file = SourceFile {
+        path: PathBuf::new(),
+        text: bytes.to_vec().into(),
+        mode: 0,
+        uid: 0,
+    };
+    let file = plain(&file, kind, &mut Vec::new())?;
+    Some(String::from_utf8_lossy(&file.text).into_owned())
+}
+
+/// Like [`plain_text`], but keeps colour codes, which released versions include in a fingerprint.
+pub(crate) fn fingerprinted_text(bytes: &[u8]) -> Option<String> {
     let mut text = decoded(bytes, FileKind::HaCf).ok()?;
     normalise_line_endings(&mut text, FileKind::HaCf);
-    Some(
-        String::from_utf8_lossy(&normalise_spaces(&text, FileKind::HaCf).unwrap_or(text))
-            .into_owned(),
-    )
+    let text = normalise_spaces(&text, FileKind::HaCf).unwrap_or(text);
+    Some(String::from_utf8_lossy(&text).into_owned())
+}
+
+/// Completes a line that was read up to the byte LF. In little-endian UTF-16, that is only the first
+/// half of the line feed.
+pub(crate) fn whole_line(line: &[u8]) -> Vec<u8> {
+    let is_cut = line.len() % 2 == 1 && line.ends_with(b"\n") && utf16(line).is_some();
+    [line, if is_cut { b"\0" } else { b"" }].concat()
 }
 
 /// The reason why a file cannot be read as text. The message follows the file name.

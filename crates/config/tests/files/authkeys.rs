@@ -520,3 +520,19 @@ fn fix_adds_a_missing_auth_line() {
     );
     assert_eq!(read(&fixed.sources, &nico()).authkeys.unwrap().active, 3);
 }
+
+#[test]
+fn key_line_in_utf_16_is_read_even_if_its_line_feed_is_cut() {
+    use systole_config::KeyRotation;
+
+    let line = "2 sha1 a-long-and-secret-word\r\n";
+    let expected = KeyRotation::parse_key_line(line.as_bytes()).unwrap();
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        for mark in ["", "\u{feff}"] {
+            let text = format!("{mark}{line}");
+            let bytes: Vec<u8> = text.encode_utf16().flat_map(order).collect();
+            let first = bytes.split_inclusive(|byte| *byte == b'\n').next().unwrap();
+            assert_eq!(KeyRotation::parse_key_line(first).unwrap(), expected);
+        }
+    }
+}

@@ -6,7 +6,7 @@ use anyhow::Context;
 use std::fs::File;
 use std::io::Read;
 use systole_config::directives::directive;
-use systole_config::{FILE_MAX, printable};
+use systole_config::{FILE_MAX, plain_text, printable};
 use systole_host::paths::Paths;
 
 /// Reads ha.cf.
@@ -18,7 +18,8 @@ pub fn file(paths: &Paths) -> anyhow::Result<String> {
     let mut text = Vec::new();
     let read = File::open(&path).and_then(|file| file.take(FILE_MAX as u64).read_to_end(&mut text));
     read.with_context(|| format!("cannot read {}", path.display()))?;
-    Ok(printable(&text))
+    let text = plain_text(&text).with_context(|| format!("{} is not text", path.display()))?;
+    Ok(printable(text.replace("\r\n", "\n").as_bytes()))
 }
 
 /// Answers `hbparameter`.

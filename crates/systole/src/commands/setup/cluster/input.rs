@@ -30,7 +30,9 @@ pub fn read_invitation() -> io::Result<String> {
     } else {
         stdin().take(INPUT_MAX as u64).read_to_end(&mut bytes)?;
     }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    // The line can also be found in a file that is not plain text, such as a saved web page.
+    Ok(systole_config::plain_text(&bytes)
+        .unwrap_or_else(|| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 fn read_paste(bytes: &mut Vec<u8>) -> io::Result<()> {
