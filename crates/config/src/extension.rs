@@ -4,7 +4,7 @@
 pub mod accept;
 mod client_route;
 pub mod fence;
-mod literal;
+pub(crate) mod literal;
 pub(crate) mod mistyped;
 mod name;
 mod node_check;
@@ -103,7 +103,7 @@ const FENCE: &str = "fence";
 const PROFILE: &str = "profile";
 const FASTDEAD: &str = "fastdead";
 /// The settings of ha.cf that have a single value, so that a second line overrides the first.
-pub(crate) const SINGLE_VALUED: [&str; 9] = [
+const SINGLE_VALUED: [&str; 9] = [
     PROFILE,
     FASTDEAD,
     "outside",
@@ -115,6 +115,29 @@ pub(crate) const SINGLE_VALUED: [&str; 9] = [
     "stop-fail",
 ];
 const FASTDEAD_MIN: Duration = Duration::from_millis(50);
+
+/// Returns the name and the word of each value in a line of ha.cf that a later one would override.
+pub(crate) fn single_values(line: &ExtensionLine) -> Vec<(&'static str, &SourceWord)> {
+    let mut words = line.tokens.iter().map(|token| &token.word);
+    let Some(first) = words.next() else {
+        return Vec::new();
+    };
+    if let Some(name) = SINGLE_VALUED.into_iter().find(|name| *name == first.text) {
+        return vec![(name, first)];
+    }
+
+    let mut timeouts = Vec::new();
+    for word in words {
+        let name = match (first.text.as_str(), word.text.split_once('=')) {
+            ("timeout", Some(("start", _))) => "timeout start=",
+            ("timeout", Some(("stop", _))) => "timeout stop=",
+            ("timeout", Some(("monitor", _))) => "timeout monitor=",
+            _ => continue,
+        };
+        timeouts.push((name, word));
+    }
+    timeouts
+}
 
 /// Parses a `#@` line of ha.cf. An unknown setting is an error, or a note after `#@?`. `users`
 /// lists the local mail recipients.

@@ -11,6 +11,7 @@ mod mirror;
 mod names;
 mod node_check;
 pub(crate) mod order;
+mod repeated;
 pub(crate) mod replica;
 mod stateless;
 pub(crate) mod storage;
@@ -24,6 +25,7 @@ use crate::configuration::{Resource, ResourceGroup, ResourceKind};
 use crate::diagnostic::{Diagnostic, Severity, SourceText, codes, too_many};
 use crate::extension::ResourceOverrides;
 use crate::groups::duplicates::SeenResources;
+use crate::groups::repeated::GivenOptions;
 use crate::ha_cf::links::missing_interface;
 use crate::haresources::GroupEntry;
 use crate::haresources::lookup;
@@ -32,7 +34,7 @@ use crate::suggest::nearest;
 use crate::syntax::words::Spanned;
 use std::collections::BTreeSet;
 use std::ops::Range;
-use systole_types::{ArpProbeMode, GroupId, GroupSettings, NodeName};
+use systole_types::{ArpProbeMode, GroupId, GroupSettings, NodeName, RetryLimit};
 
 /// The maximum number of groups. Every heartbeat carries the state of each group, and no more would
 /// fit.
@@ -161,12 +163,8 @@ impl GroupBuilder<'_> {
         let Some((mut resources, interfaces)) = self.resources(entry) else {
             return;
         };
-        let mut retries = entry.retries;
         warm::of_group(entry, &mut resources);
-        for overrides in &entry.overrides {
-            retries = overrides.retries.or(retries);
-            self.apply_overrides(overrides, &mut resources);
-        }
+        let retries = self.apply_all_overrides(entry, &mut resources);
         if fresh {
             self.report_duplicate_resources(entry, &resources, &key);
         }
@@ -288,8 +286,29 @@ impl GroupBuilder<'_> {
         Some((resources, interfaces))
     }
 
-    /// Applies the options of a `#@ RESOURCE:` line to its resource.
-    fn apply_overrides(&mut self, overrides: &ResourceOverrides, resources: &mut [Resource]) {
+    /// Applies the group's `#@ RESOURCE:` lines. Returns its restart limit, which they can set too.
+    fn apply_all_overrides(
+        &mut self,
+        entry: &GroupEntry,
+        resources: &mut [Resource],
+    ) -> Option<RetryLimit> {
+        let mut retries = entry.retries;
+        let mut given = GivenOptions::of(entry);
+        for overrides in &entry.overrides {
+            retries = overrides.retries.or(retries);
+            if let Some(position) = self.apply_overrides(overrides, resources) {
+                given.add(self.source, position, overrides, self.found);
+            }
+        }
+        retries
+    }
+
+    /// Applies the options of a `#@ RESOURCE:` line to its resource, and returns its position.
+    fn apply_overrides(
+        &mut self,
+        overrides: &ResourceOverrides,
+        resources: &mut [Resource],
+    ) -> Option<usize> {
         let name = &overrides.resource.value;
         let (base, location) = match name.rsplit_once('#') {
             Some((base, location)) => (base, location.parse::<usize>().ok()),
@@ -298,8 +317,9 @@ impl GroupBuilder<'_> {
         let named = |r: &Resource| r.word == base || r.word.split("::").next() == Some(base);
         let nth = location.and_then(|location| location.checked_sub(1));
         let known: Vec<String> = resources.iter().map(|r| r.word.clone()).collect();
-        match nth.and_then(|nth| resources.iter_mut().filter(|r| named(r)).nth(nth)) {
-            Some(resource)
+        let mut candidates = resources.iter_mut().enumerate().filter(|(_, r)| named(r));
+        match nth.and_then(|nth| candidates.nth(nth)) {
+            Some((_, resource))
                 if matches!(resource.kind, ResourceKind::Address | ResourceKind::MailTo) =>
             {
                 let message = format!(
@@ -313,7 +333,10 @@ impl GroupBuilder<'_> {
                     message,
                 ));
             }
-            Some(resource) => resource.options = overrides.options.or(&resource.options),
+            Some((position, resource)) => {
+                resource.options = overrides.options.or(&resource.options);
+                return Some(position);
+            }
             None => {
                 let message = format!("the group above has no resource `{name}`");
                 let diagnostic = self.source.at(
@@ -333,6 +356,7 @@ impl GroupBuilder<'_> {
                 });
             }
         }
+        None
     }
 
     fn resource(&mut self, word: &Spanned<String>) -> Option<Resource> {

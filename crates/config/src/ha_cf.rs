@@ -172,13 +172,10 @@ impl HaCfParser<'_> {
             let setting = line.parse(self.found, |found| {
                 extension::ha_cf(self.source, &line, &self.facts.users, found)
             });
-            if setting.is_some()
-                && let Some(first) = line.tokens.first()
-                && let Some(name) = extension::SINGLE_VALUED
-                    .into_iter()
-                    .find(|name| *name == first.word.text)
-            {
-                self.warn_if_repeated(name, &first.word);
+            if setting.is_some() {
+                for (name, word) in extension::single_values(&line) {
+                    self.warn_if_repeated(name, word);
+                }
             }
             match setting {
                 Some(HaCfSetting::Probe(probe)) => self.file.probe = probe,

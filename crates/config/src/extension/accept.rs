@@ -70,6 +70,7 @@ pub(super) fn ha_cf(
         let kind = value.text.split(':').next().unwrap_or_default();
         if ACCEPTABLE_FINDINGS.contains(&kind) {
             keys.push(value.text.clone());
+            found.extend(joined_keys(source, value));
             continue;
         }
         let label = match nearest(kind, ACCEPTABLE_FINDINGS.iter().copied()) {
@@ -90,4 +91,23 @@ pub(super) fn ha_cf(
         )));
     }
     keys
+}
+
+/// Warns of keys that commas join into one, which matches no finding.
+fn joined_keys(source: SourceText<'_>, value: &SourceWord) -> Option<Diagnostic> {
+    let is_key = |text: &str| {
+        let kind = text.split(':').next().unwrap_or_default();
+        ACCEPTABLE_FINDINGS.contains(&kind.trim_matches([' ', '"', '\'']))
+    };
+    if !value.text.split([',', ';']).skip(1).any(is_key) {
+        return None;
+    }
+    let message = "these keys are treated as a single key";
+    let warning = source.at(
+        Severity::Warning,
+        "literal-punctuation",
+        &value.span,
+        message,
+    );
+    Some(warning.label("separate keys with spaces"))
 }

@@ -88,6 +88,7 @@ pub(super) fn ha_cf(
                 kind: kind.span.clone(),
             };
             device(&kind.text, options)
+                .inspect(|device| found.extend(repeated_option(source, kind, device)))
                 .map(fence_line)
                 .map_err(|why| (kind, why))
         }
@@ -102,6 +103,25 @@ pub(super) fn ha_cf(
         );
     };
     read.map_err(report).ok()
+}
+
+/// Warns of an option that an agent gets twice. The warning does not name it, because a mistyped
+/// line can have a password in its place.
+fn repeated_option(
+    source: SourceText<'_>,
+    kind: &SourceWord,
+    device: &FenceDevice,
+) -> Option<Diagnostic> {
+    let FenceMethod::Agent { options, .. } = &device.method else {
+        return None;
+    };
+    let mut names = std::collections::BTreeSet::new();
+    if options.iter().all(|(name, _)| names.insert(name)) {
+        return None;
+    }
+    let message = "an option of this fence agent is set twice; agents use only the last value";
+    let warning = source.at_masked(Severity::Warning, "given-twice", &kind.span, message);
+    Some(warning.note("remove one of the two, or list several values as the agent's manual says"))
 }
 
 fn device(kind: &str, options: &[SettingToken]) -> Result<FenceDevice, FenceSyntaxError> {

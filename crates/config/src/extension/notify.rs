@@ -166,6 +166,10 @@ fn delivery_warning(recipient: &NotifyTarget, users: &[String]) -> Option<String
         NotifyTarget::Hook(hook) => {
             Some(format!("{hook} will reject every notification: the URL must have the form {}", hook.incomplete()?))
         }
+        NotifyTarget::Mail(user) if user.starts_with('\'') || user.ends_with('\'') => Some(
+            "the quotes are treated as part of this address; remove them, and separate recipients with spaces"
+                .to_owned(),
+        ),
         NotifyTarget::Mail(user) if user.contains('.') && !user.contains('@') && !users.contains(user) => Some(
             "this recipient is not an email address, a webhook URL or a local user; is `@` or `https://` missing?"
                 .to_owned(),

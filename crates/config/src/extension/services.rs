@@ -20,6 +20,8 @@ pub(crate) struct ResourceOverrides {
     pub resource: Spanned<String>,
     pub options: ServiceOptions,
     pub retries: Option<RetryLimit>,
+    /// The valid `NAME=VALUE` words, in order.
+    pub words: Vec<SourceWord>,
 }
 
 /// The defaults that ha.cf sets for all services.
@@ -139,6 +141,7 @@ pub(super) fn resource(
         resource,
         options: ServiceOptions::default(),
         retries: None,
+        words: Vec::new(),
     };
     if rest.is_empty() {
         let message = format!("missing settings after `#@ {name}:`");
@@ -167,13 +170,11 @@ pub(super) fn resource(
             continue;
         }
         let set = set(key, value, &mut overrides.options, &mut overrides.retries);
-        ok_or_report(
-            source,
-            word,
-            set,
-            &format!("invalid setting `{}`", word.text),
-            found,
-        );
+        let message = format!("invalid setting `{}`", word.text);
+        if ok_or_report(source, word, set, &message, found) {
+            found.extend(super::literal::list_warning(source, word));
+            overrides.words.push(word.clone());
+        }
     }
     check_expect(source, first, &overrides.options, found);
     Some(overrides)

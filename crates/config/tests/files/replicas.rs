@@ -7,7 +7,7 @@ use systole_types::level::{StorageKind, ceiling};
 const WITNESS: &str = "#@ witness dir:/mnt/nas\n";
 const DOPD: &str = "respawn hacluster /usr/lib/heartbeat/dopd\n";
 
-fn parse_group(more: &str, line: &str) -> ParseResult {
+pub fn parse_group(more: &str, line: &str) -> ParseResult {
     let mut facts = with_systemd(nico());
     let shipped = |name: &str| {
         (
