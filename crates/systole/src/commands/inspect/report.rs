@@ -1,6 +1,7 @@
 //! `systole report`: one archive with the state of all nodes. Each node redacts its own part.
 
 mod collect;
+mod peer;
 mod redact;
 
 use crate::commands::client::{ControlClient, PeerReports};
@@ -9,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use redact::Redactor;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
@@ -60,14 +62,15 @@ fn create(arguments: &ReportArgs, paths: &Paths) -> Result<String> {
         .into()
     });
 
+    let redactor = collect::redactor(paths)?;
     let mut files = ReportFiles::new();
     let host = rustix::system::uname();
     add_node(
         &mut files,
         &host.nodename().to_string_lossy(),
-        collect::local(paths)?,
+        collect::local(paths, &redactor)?,
     );
-    let missing = add_peers(&mut files, paths);
+    let missing = add_peers(&mut files, paths, &redactor);
     if !missing.is_empty() {
         files.insert("missing.txt".into(), missing.clone());
     }
@@ -90,7 +93,7 @@ fn create(arguments: &ReportArgs, paths: &Paths) -> Result<String> {
 }
 
 /// Adds the parts of the peers. Returns a line for each that is missing.
-fn add_peers(files: &mut ReportFiles, paths: &Paths) -> String {
+fn add_peers(files: &mut ReportFiles, paths: &Paths, redactor: &Redactor) -> String {
     let reports = match ControlClient::of(paths).request(PeerReports) {
         Ok(reports) => reports,
         Err(error) => return format!("The other machines are missing: {error}\n"),
@@ -100,7 +103,15 @@ fn add_peers(files: &mut ReportFiles, paths: &Paths) -> String {
     for (node, report) in reports {
         let why = match report {
             NodeReport::Files(theirs) => {
-                add_node(files, node.as_str(), theirs);
+                match peer::redacted(theirs, redactor) {
+                    Some(theirs) => add_node(files, node.as_str(), theirs),
+                    None => {
+                        missing += &format!(
+                            "{node} is missing: its version cannot remove the secrets from files in UTF-16. \
+                             Upgrade it, or save its configuration as UTF-8.\n"
+                        );
+                    }
+                }
                 continue;
             }
             NodeReport::Collecting => "it did not finish in time".to_owned(),

@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use systole_config::{FileKind, plain_text_of};
 use systole_host::machine::host_facts;
 use systole_host::paths::Paths;
 use systole_host::state::accepted;
@@ -14,7 +15,13 @@ use systole_io::process::Runner;
 use systole_protocol::report::{PART_MAX, ReportFiles};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
-const CONFIG_FILES: [&str; 2] = ["ha.cf", "haresources"];
+pub(super) const CONFIG_FILES: [(&str, FileKind); 2] = [
+    ("ha.cf", FileKind::HaCf),
+    ("haresources", FileKind::Haresources),
+];
+/// The content of a configuration file that cannot be decoded.
+pub(super) const LEFT_OUT: &str =
+    "(left out: this file is not plain text, so its secrets cannot be found)\n";
 const LOG_FILE: &str = "logfile.txt";
 
 /// The file for the output of each command.
@@ -41,16 +48,13 @@ const COMMANDS: [(&str, &str); 15] = [
 
 pub(super) fn file_names() -> impl Iterator<Item = &'static str> {
     let outputs = COMMANDS.into_iter().map(|(name, _)| name);
-    outputs.chain(CONFIG_FILES).chain([LOG_FILE])
+    outputs
+        .chain(CONFIG_FILES.map(|(name, _)| name))
+        .chain([LOG_FILE])
 }
 
-pub(super) fn local(paths: &Paths) -> Result<ReportFiles> {
-    let redactor = redactor(paths).context("cannot tell which secrets to remove")?;
-    let mut report = ReportFiles::new();
-    for name in CONFIG_FILES {
-        let text = read(&paths.config().join(name))?;
-        report.insert(name.into(), redact::configuration(&text));
-    }
+pub(super) fn local(paths: &Paths, redactor: &Redactor) -> Result<ReportFiles> {
+    let mut report = configuration(&paths.config())?;
 
     let systole = std::env::current_exe()?;
     for (name, line) in COMMANDS {
@@ -77,7 +81,7 @@ pub(super) fn local(paths: &Paths) -> Result<ReportFiles> {
 
 /// Returns the files as JSON. The longest lose their beginnings until all fit into one transfer.
 pub(super) fn for_peer(paths: &Paths) -> Result<String> {
-    let mut report = local(paths)?;
+    let mut report = local(paths, &redactor(paths)?)?;
     loop {
         let json = serde_json::to_string(&report)?;
         let longest = report.values_mut().max_by_key(|text| text.len());
@@ -89,31 +93,118 @@ pub(super) fn for_peer(paths: &Paths) -> Result<String> {
     }
 }
 
-/// Learns the secrets of the files on disk, and of those with which the daemon runs.
-fn redactor(paths: &Paths) -> Result<Redactor> {
+fn configuration(directory: &Path) -> Result<ReportFiles> {
+    let mut report = ReportFiles::new();
+    for (name, kind) in CONFIG_FILES {
+        let shown = match read(&directory.join(name), kind)? {
+            Some(text) => redact::configuration(&text),
+            None => LEFT_OUT.to_owned(),
+        };
+        report.insert(name.into(), shown);
+    }
+    Ok(report)
+}
+
+/// Learns the secrets of the files on disk, and of those with which the daemon runs. A file that is
+/// not text was never used, so its secrets are in no log.
+pub(super) fn redactor(paths: &Paths) -> Result<Redactor> {
+    let text = |directory: &Path, name: &str, kind| -> Result<String> {
+        let text =
+            read(&directory.join(name), kind).context("cannot tell which secrets to remove")?;
+        Ok(text.unwrap_or_default())
+    };
+
     let mut redactor = Redactor::default();
     for directory in [paths.config(), accepted::directory(&paths.state_dir)] {
-        redactor.learn_keys(&read(&directory.join("authkeys"))?);
-        let mut text = String::new();
-        for name in CONFIG_FILES {
-            text += &(read(&directory.join(name))? + "\n");
+        redactor.learn_keys(&text(&directory, "authkeys", FileKind::Authkeys)?);
+        let mut both = String::new();
+        for (name, kind) in CONFIG_FILES {
+            both += &(text(&directory, name, kind)? + "\n");
         }
-        redactor.learn_configuration(&text);
+        redactor.learn_configuration(&both);
     }
     for directory in [&paths.config(), &paths.run_dir] {
-        redactor.learn(read(&directory.join("webtoken"))?.trim());
+        redactor.learn(text(directory, "webtoken", FileKind::HaCf)?.trim());
     }
     Ok(redactor)
 }
 
-fn read(path: &Path) -> Result<String> {
-    let bytes = files::read(path)?.unwrap_or_default();
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+/// Returns the text as the parser sees it, or `None` if the file is not text. A missing file is empty.
+fn read(path: &Path, kind: FileKind) -> Result<Option<String>> {
+    Ok(plain_text_of(kind, &files::read(path)?.unwrap_or_default()))
 }
 
 fn output_of(command: &mut Command) -> String {
     match Runner::new(COMMAND_TIMEOUT).merge_stderr().run(command) {
         Ok(output) => String::from_utf8_lossy(&output.stdout).into_owned(),
         Err(error) => format!("{error}\n"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const FILES: [(&str, &str); 4] = [
+        (
+            "ha.cf",
+            "# s3cretA\nnode alpha beta\nstonith_host * apcmaster 10.0.0.8 admin s3cretB\n",
+        ),
+        ("haresources", "# s3cretA\nalpha app::s3cretC\n"),
+        ("authkeys", "# keys\nauth 1\n1 sha1 s3cretD\n"),
+        ("webtoken", "s3cretE\n"),
+    ];
+
+    /// Returns the configuration and a log, as a report shows them if the files are saved this way.
+    fn shown(save: fn(&str) -> Vec<u8>) -> (ReportFiles, String) {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, text) in FILES {
+            std::fs::write(directory.path().join(name), save(text)).unwrap();
+        }
+        let paths = Paths {
+            config_dir: Some(directory.path().into()),
+            state_dir: directory.path().into(),
+            run_dir: directory.path().into(),
+        };
+        let log = redactor(&paths)
+            .unwrap()
+            .apply("s3cretB s3cretC s3cretD s3cretE");
+        (configuration(directory.path()).unwrap(), log)
+    }
+
+    #[test]
+    fn every_encoding_loses_the_same_secrets() {
+        let expected = shown(|text| text.into());
+        assert!(!format!("{expected:?}").contains("s3cret"), "{expected:?}");
+        assert_eq!(expected.0["haresources"], "\nalpha app::(hidden)\n");
+
+        let encodings: [fn(&str) -> Vec<u8>; 6] = [
+            |text| format!("\u{feff}{text}").into(),
+            |text| text.replace('\n', "\r").into(),
+            |text| text.replace('\n', "\r\n").into(),
+            |text| {
+                text.replace("stonith_host", "\x1b[1mstonith_host\x1b[0m")
+                    .into()
+            },
+            |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            |text| {
+                let units = [0xfeff].into_iter().chain(text.encode_utf16());
+                units.flat_map(u16::to_le_bytes).collect()
+            },
+        ];
+        for (number, save) in encodings.into_iter().enumerate() {
+            assert_eq!(shown(save), expected, "encoding {number}");
+        }
+    }
+
+    #[test]
+    fn file_that_cannot_be_decoded_is_left_out() {
+        let (files, _) = shown(|text| {
+            text.chars()
+                .flat_map(|letter| u32::from(letter).to_le_bytes())
+                .collect()
+        });
+        assert_eq!([&files["ha.cf"], &files["haresources"]], [LEFT_OUT; 2]);
     }
 }

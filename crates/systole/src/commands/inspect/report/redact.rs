@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
-use systole_config::redact_line;
+use systole_config::{redact_line, without_comment};
 
 const HIDDEN: &str = "(hidden)";
 /// The resources whose arguments are never secret.
@@ -18,7 +18,7 @@ const SECRET_NAMES: [&str; 5] = ["pass", "secret", "token", "key", "credential"]
 const VALUE_MIN: usize = 4;
 
 /// The secret values of one node.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Redactor {
     values: BTreeSet<String>,
 }
@@ -51,6 +51,10 @@ impl Redactor {
                 .filter(|value| !public.contains(value))
                 .for_each(|value| self.learn(value));
         }
+        // `systole check` shows whole lines in its corrections.
+        for line in text.lines() {
+            self.learn(split_comment(line).1.trim_end());
+        }
     }
 
     /// Redacts a log, or the output of a command.
@@ -58,8 +62,11 @@ impl Redactor {
         let lines = text
             .split_inclusive('\n')
             .filter(|line| !is_quoted_source(line));
-        let mut text: String = lines.map(hide_by_place).collect();
+        self.hide_values(lines.map(hide_by_place).collect())
+    }
 
+    /// Hides the known secrets, wherever they are.
+    pub(super) fn hide_values(&self, mut text: String) -> String {
         let mut values: Vec<&String> = self.values.iter().collect();
         values.sort_by_key(|value| std::cmp::Reverse(value.len()));
         for value in values {
@@ -86,13 +93,21 @@ pub(super) fn configuration(text: &str) -> String {
 }
 
 /// Returns the lines without their comments, where old passwords tend to stay.
-fn settings(text: &str) -> Vec<String> {
-    let without_comment = |line: &str| {
-        let words = line.split_whitespace();
-        let words = words.take_while(|word| !word.starts_with('#') || word.starts_with("#@"));
-        words.collect::<Vec<_>>().join(" ")
+pub(super) fn settings(text: &str) -> Vec<String> {
+    let code = |line: &str| {
+        let words: Vec<&str> = split_comment(line).0.split_whitespace().collect();
+        words.join(" ")
     };
-    text.lines().map(without_comment).collect()
+    text.lines().map(code).collect()
+}
+
+/// Splits a line before its comment, which only in a `#@` setting must begin a word.
+fn split_comment(line: &str) -> (&str, &str) {
+    let code = without_comment(line);
+    let is_comment =
+        |at: &usize| code[..*at].ends_with(char::is_whitespace) && !code[*at..].starts_with("#@");
+    let mut marks = code.match_indices('#').map(|(at, _)| at);
+    line.split_at(marks.find(is_comment).unwrap_or(code.len()))
 }
 
 /// Splits a text into words, arguments and parts of URLs, and drops the names of options.
@@ -179,7 +194,8 @@ env\tAPI=s3cretF
 alpha IPaddr2::10.0.0.100/24 2001:db8::7/64 db::s3cretG \\
     Filesystem:://nas/a::/mnt::cifs::user=me,password=s3cretH nginx
 #@ needs=cmd=/bin/probe args=\"-p s3cretI\"
-#@ nginx: check=http://me:s3cretJ@localhost/
+#@ nginx: check=http://me:s3cretJ@localhost/ # s3cretL
+deadtime 5#s3cretM
 ";
 
     #[test]
@@ -209,6 +225,10 @@ alpha IPaddr2::10.0.0.100/24 2001:db8::7/64 db::s3cretG \\
             r#"{"why": "old::(hidden) \"PASS=(hidden)\""}"#
         );
         assert_eq!(redactor.apply(" 1 | node alpha # s3cretA\n"), "");
+        assert_eq!(
+            redactor.apply("ha.cf:1: node alpha beta # was s3cretA\n"),
+            "ha.cf:1: node alpha beta (hidden)\n"
+        );
     }
 
     proptest! {
