@@ -2,6 +2,7 @@
 //! typo which goes unnoticed until the next boot causes no outage. See state/accepted.rs for the
 //! saved copies.
 
+pub mod copies;
 pub mod keys;
 pub mod own_addresses;
 

@@ -1,5 +1,6 @@
 //! Tests whether a program can be executed, and whether root may trust it, without running it.
 
+use crate::access::{has_acl, is_sticky, others_can_write};
 use crate::account::Account;
 use std::fs::{File, Metadata};
 use std::io::{ErrorKind, Read};
@@ -80,8 +81,7 @@ fn is_denied(path: &Path, account: Account, access: u32) -> bool {
         (file.mode() >> shift) & access == 0
     };
     // An access control list may grant more than the mode.
-    let has_acl = || rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0]).is_ok();
-    account.uid != 0 && path.metadata().is_ok_and(lacks_bit) && !has_acl()
+    account.uid != 0 && path.metadata().is_ok_and(lacks_bit) && !has_acl(path)
 }
 
 /// Checks that `path` is an executable that other users cannot modify or replace.
@@ -95,9 +95,7 @@ pub fn trusted(path: &Path) -> std::io::Result<()> {
     if !file.is_file() || file.mode() & 0o111 == 0 {
         return refuse("it is not an executable file (fix it with chmod +x)".to_owned());
     }
-    let me = rustix::process::geteuid().as_raw();
-    let open = |meta: &Metadata| (meta.uid() != 0 && meta.uid() != me) || meta.mode() & 0o022 != 0;
-    if open(&file) {
+    if others_can_write(&file) {
         return refuse(format!(
             "it is writable by users other than root (chown root {0}; chmod go-w {0})",
             path.display()
@@ -106,7 +104,7 @@ pub fn trusted(path: &Path) -> std::io::Result<()> {
     if let Some(dir) = path.parent() {
         let meta = std::fs::metadata(dir)?;
         // A sticky directory (like /tmp) lets nobody else replace the file.
-        if open(&meta) && meta.mode() & 0o1000 == 0 {
+        if others_can_write(&meta) && !is_sticky(&meta) {
             return refuse(format!(
                 "its directory is writable by users other than root (chmod go-w {})",
                 dir.display()

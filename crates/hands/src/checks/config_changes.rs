@@ -1,6 +1,7 @@
 //! Reports configuration changes that were saved but not reloaded, and errors in them. They would
 //! otherwise show only at the next start, which may be unattended.
 
+use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, SystemTime};
 use systole_config::{ConfigSources, FileDifference, FileKind, SourceFile, edited, read_authkeys};
 use systole_drivers::tick;
@@ -19,9 +20,9 @@ const POLL_SECONDS: usize = 2;
 /// uninstalled.
 const REVALIDATE_INTERVAL: Duration = Duration::from_secs(600);
 
-/// The modification time and size of ha.cf, haresources and authkeys, and of the saved copy of
-/// authkeys, which a key reload changes.
-type Stamps = [Option<(SystemTime, u64)>; 4];
+/// The modification time, size, mode and group of ha.cf, haresources and authkeys, and of the saved
+/// copy of authkeys, which a key reload changes.
+type Stamps = [Option<(SystemTime, u64, u32, u32)>; 4];
 
 /// Starts monitoring the files, unless no copy of the running configuration was saved to compare
 /// them with.
@@ -54,7 +55,11 @@ async fn watch(paths: Paths, reports: UnboundedSender<TaskReport>) {
         // Wait until the files are stable: an editor may still be writing.
         if due && now == before {
             let at = paths.clone();
-            let Ok(text) = tokio::task::spawn_blocking(move || find_problem(&at)).await else {
+            let check = move || {
+                let exposed = protect_copies(&at);
+                find_problem(&at).or(exposed)
+            };
+            let Ok(text) = tokio::task::spawn_blocking(check).await else {
                 return;
             };
             let _ = reports.send(text.map_or(
@@ -76,8 +81,21 @@ fn stamps(paths: &Paths) -> Stamps {
     let [ha_cf, haresources, authkeys] = all;
     [ha_cf, haresources, authkeys, kept.join("authkeys")].map(|file| {
         let metadata = std::fs::metadata(file).ok()?;
-        Some((metadata.modified().ok()?, metadata.len()))
+        Some((
+            metadata.modified().ok()?,
+            metadata.len(),
+            metadata.mode(),
+            metadata.gid(),
+        ))
     })
+}
+
+/// Returns a message if a copy of a file may stay more readable than the file.
+fn protect_copies(paths: &Paths) -> Option<String> {
+    let error = config_files::copies::restrict(paths).err()?;
+    Some(format!(
+        "other users may be able to read a copy of the configuration: {error}"
+    ))
 }
 
 /// Returns a message if the configuration files are invalid or differ from the running

@@ -1,9 +1,13 @@
-//! Saves the last valid configuration, as a fallback for the operator and the next daemon. Only
-//! root may read the copy of authkeys, and of an ha.cf with fence lines.
+//! Saves the last valid configuration, as a fallback for the operator and the next daemon.
+//!
+//! A copy is never more readable than its original. Only root may read the copy of authkeys, and of
+//! an ha.cf with fence lines.
 
 use super::{DiskDirectory, FileContent, SaveError, StateStore, WriterProcess, revisions};
+use std::io;
 use std::path::{Path, PathBuf};
 use systole_config::{ConfigSources, SourceFile, fence, plain_text, shared_fingerprint};
+use systole_io::access::Readers;
 
 const AUTHKEYS: &str = "authkeys";
 /// The file with the machine id of the host that saved the copies, to detect a cloned disk.
@@ -19,19 +23,22 @@ pub fn directory(state_dir: &Path) -> PathBuf {
 /// # Errors
 /// Fails if a file cannot be written. The node can run without the copies.
 pub fn save(state_dir: &Path, files: &ConfigSources) -> Result<(), SaveError> {
-    // Write the machine id last, so that it never vouches for another host's files.
-    let machine = machine().unwrap_or_default();
     let all = [
         ("ha.cf", &files.ha_cf),
         ("haresources", &files.haresources),
         (AUTHKEYS, &files.authkeys),
     ];
-    let texts = all
-        .iter()
-        .filter_map(|(name, file)| Some((*name, file.as_ref().ok()?.text.as_slice())));
-    texts
-        .chain([(MACHINE, machine.as_bytes())])
-        .try_for_each(|(name, text)| put(state_dir, name, text))?;
+    // Try every file, so that a full disk leaves none of the earlier copies too readable.
+    let mut saved = Ok(());
+    for (name, file) in all {
+        if let Ok(file) = file {
+            saved = saved.and(put(state_dir, name, &file.text, readers(name, file)));
+        }
+    }
+    saved?;
+    // Write the machine id last, so that it never vouches for another host's files.
+    let machine = machine().unwrap_or_default();
+    put(state_dir, MACHINE, machine.as_bytes(), Readers::Everyone)?;
 
     let (Ok(ha_cf), Ok(haresources)) = (&files.ha_cf, &files.haresources) else {
         return Ok(());
@@ -45,24 +52,39 @@ pub fn save(state_dir: &Path, files: &ConfigSources) -> Result<(), SaveError> {
 /// # Errors
 /// As [`save`].
 pub fn save_keys(state_dir: &Path, file: &SourceFile) -> Result<(), SaveError> {
-    put(state_dir, AUTHKEYS, &file.text)
+    put(state_dir, AUTHKEYS, &file.text, Readers::Nobody)
 }
 
-fn put(state_dir: &Path, name: &str, text: &[u8]) -> Result<(), SaveError> {
-    let directory = directory(state_dir);
-    let secret = name == AUTHKEYS || fence::has_lines(&plain_text(text).unwrap_or_default());
-    let disk = if secret {
-        DiskDirectory::of_secrets(&directory)
-    } else {
-        DiskDirectory::new(&directory)
-    };
-    let store = StateStore::new(disk, WriterProcess::Heart);
-    if matches!(store.read(name), FileContent::Bytes(saved) if saved == *text) {
-        return Ok(());
+/// Returns who may read the copy of a file.
+fn readers(name: &str, file: &SourceFile) -> Readers {
+    let is_secret =
+        name == AUTHKEYS || plain_text(&file.text).is_none_or(|text| fence::has_lines(&text));
+    // A fallback has a private mode, because its text is not that of the file at its path.
+    if is_secret || file.mode & 0o044 == 0 {
+        return Readers::Nobody;
     }
-    store
-        .replace(name, text)
-        .map_err(|error| SaveError::Configuration(directory.join(name), error))
+    Readers::of(&file.path).unwrap_or(Readers::Nobody)
+}
+
+fn put(state_dir: &Path, name: &str, text: &[u8], readers: Readers) -> Result<(), SaveError> {
+    let directory = directory(state_dir);
+    let path = directory.join(name);
+    let store = StateStore::new(DiskDirectory::of_secrets(&directory), WriterProcess::Heart);
+    let write = || -> io::Result<()> {
+        // The earlier copy stays if the new one cannot be written.
+        let restricted = readers.restrict(&path);
+        if !matches!(store.read(name), FileContent::Bytes(saved) if saved == *text) {
+            store.replace(name, text)?;
+        } else {
+            restricted?;
+        }
+        // A copy that stays private still serves the daemon.
+        if readers != Readers::Nobody && Readers::of_entry(&path)? != readers {
+            let _ = readers.grant(&path);
+        }
+        Ok(())
+    };
+    write().map_err(|error| SaveError::Configuration(path.clone(), error))
 }
 
 /// Returns a saved file, or `None` if it is missing or was saved by another host.
@@ -93,7 +115,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use std::fs;
-    use std::os::unix::fs::MetadataExt;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
     fn files(ha_cf: &str) -> ConfigSources {
         let file = |name: &str, text: &str| {
@@ -133,6 +155,36 @@ mod tests {
                 .to_string()
                 .contains("Cannot save the last valid configuration")
         );
+    }
+
+    #[test]
+    fn copy_is_as_readable_as_its_original_even_if_it_was_saved_before() {
+        // TMPDIR may be private.
+        let root = tempfile::tempdir_in("/tmp").unwrap();
+        let chmod =
+            |path: &Path, mode| fs::set_permissions(path, PermissionsExt::from_mode(mode)).unwrap();
+        let original = root.path().join("haresources");
+        fs::write(&original, "alpha app::password=x\n").unwrap();
+        let copy = directory(root.path()).join("haresources");
+
+        for (above, own, expected) in [
+            (0o755, 0o644, 0o644),
+            (0o755, 0o600, 0o600),
+            (0o755, 0o640, 0o640),
+            (0o755, 0o666, 0o644),
+            (0o750, 0o644, 0o640),
+            (0o700, 0o644, 0o600),
+        ] {
+            chmod(root.path(), above);
+            chmod(&original, own);
+            save(
+                root.path(),
+                &crate::machine::host_facts::sources_in(root.path()),
+            )
+            .unwrap();
+            let saved = copy.metadata().unwrap();
+            assert_eq!(saved.mode() & 0o777, expected, "{above:o} {own:o}");
+        }
     }
 
     #[test]

@@ -42,6 +42,15 @@ impl ConfigFile {
             running,
         })
     }
+
+    /// Returns the widest permissions for a peer's copy, whose directory may be public.
+    pub fn mode_for_peer(&self) -> u32 {
+        if systole_io::access::is_in_private_directory(&self.path) {
+            self.mode & 0o700
+        } else {
+            self.mode
+        }
+    }
 }
 
 /// A file and its new content.

@@ -52,8 +52,8 @@ impl ClusterPlan {
         let base = ConfigFile::read(paths, "ha.cf")?.running;
         let revisions = Revisions::read(&paths.state_dir)?;
         let options = ApplyOptions {
-            ha_cf_mode: ha_cf.mode,
-            haresources_mode: haresources.mode,
+            ha_cf_mode: ha_cf.mode_for_peer(),
+            haresources_mode: haresources.mode_for_peer(),
             ..options
         };
 
