@@ -6,10 +6,14 @@ use rustls_pki_types::CertificateDer;
 
 // Encoded object identifiers from RFC 5280.
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];
+const KEY_USAGE: &[u8] = &[0x55, 29, 15];
 const ALTERNATIVE_NAMES: &[u8] = &[0x55, 29, 17];
+const BASIC_CONSTRAINTS: &[u8] = &[0x55, 29, 19];
 const NAME_CONSTRAINTS: &[u8] = &[0x55, 29, 30];
 const EXTENDED_KEY_USAGE: &[u8] = &[0x55, 29, 37];
 const SERVER_AUTHENTICATION: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 1];
+/// The bit `keyCertSign` in the first byte of the key usage.
+const SIGNS_CERTIFICATES: u8 = 0x04;
 
 /// A server's certificate. Times are in seconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,6 +67,7 @@ pub struct CertificateFields<'a> {
     pub not_after: u64,
     /// The encoded `SubjectPublicKeyInfo`.
     pub public_key: &'a [u8],
+    is_version_1: bool,
     extensions: Vec<Attribute<'a>>,
 }
 
@@ -110,6 +115,7 @@ impl<'a> CertificateFields<'a> {
             not_before: seconds(AnyRef::decode(&mut validity)?)?,
             not_after: seconds(AnyRef::decode(&mut validity)?)?,
             public_key,
+            is_version_1: !has_version,
             extensions,
         })
     }
@@ -117,6 +123,30 @@ impl<'a> CertificateFields<'a> {
     /// Returns whether the hosts are listed, in which case the common name does not count.
     pub fn has_alternative_names(&self) -> bool {
         self.extension(ALTERNATIVE_NAMES).is_some()
+    }
+
+    /// Returns whether a trusted certificate may sign others. These are OpenSSL's rules, which admit
+    /// old roots without basic constraints.
+    pub fn is_authority(&self) -> bool {
+        let usage = self.extension(KEY_USAGE);
+        let may_sign = |usage: &[u8]| {
+            BitStringRef::from_der(usage).is_ok_and(|bits| {
+                let first = bits.raw_bytes().first();
+                first.is_some_and(|byte| byte & SIGNS_CERTIFICATES != 0)
+            })
+        };
+        if !usage.is_none_or(may_sign) {
+            return false;
+        }
+
+        let Some(constraints) = self.extension(BASIC_CONSTRAINTS) else {
+            return usage.is_some() || self.is_version_1 && self.issuer == self.subject;
+        };
+        let constraints = AnyRef::from_der(constraints).and_then(elements);
+        constraints.is_ok_and(|all| {
+            all.first()
+                .is_some_and(|flag| flag.tag() == Tag::Boolean && flag.value() != [0])
+        })
     }
 
     /// Returns whether this authority may sign only for certain names.

@@ -3,13 +3,17 @@
 //! Management controllers often have only CBC ciphers or RSA key exchange, and get no new firmware.
 //! Released versions could fence through them, so an upgrade must not end that.
 
-use super::{HttpClient, HttpRequest, HttpResponse, Login};
+use super::{HttpClient, HttpRequest, HttpResponse, Login, tls};
 use crate::agent::environment::PATH;
 use crate::agent::process::ProcessTree;
 use reqwest::header::{HeaderMap, WWW_AUTHENTICATE};
+use rustix::fs::{MemfdFlags, memfd_create};
 use std::fmt::Display;
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, Write};
 use std::net::IpAddr;
+use std::os::fd::AsRawFd;
+use std::path::Path;
 use std::process::Stdio;
 use systole_config::fence::TlsTrust;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -35,8 +39,9 @@ pub(super) fn is_needed_for_login(headers: &HeaderMap) -> bool {
 
 /// Sends a request with the client's proxy and trust settings.
 pub(super) async fn send(client: &HttpClient, request: &HttpRequest) -> io::Result<HttpResponse> {
-    let mut options = CurlOptions::default();
-    options.add_client(client);
+    // Read the certificates on a blocking thread, because the disk may hang.
+    let owned = client.clone();
+    let mut options = tokio::task::spawn_blocking(move || CurlOptions::of(&owned)).await??;
     options.add_request(request);
     options.set("proto", "=http,https");
     options.set("write-out", "\n%{http_code} %{redirect_url}");
@@ -68,7 +73,7 @@ async fn run(client: &HttpClient, options: &CurlOptions) -> io::Result<String> {
     let mut curl = ProcessTree { child };
 
     if let Some(mut stdin) = curl.child.stdin.take() {
-        stdin.write_all(options.0.as_bytes()).await?;
+        stdin.write_all(options.text.as_bytes()).await?;
     }
     let mut output = Vec::new();
     if let Some(stdout) = curl.child.stdout.take() {
@@ -81,15 +86,29 @@ async fn run(client: &HttpClient, options: &CurlOptions) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&output).into_owned())
 }
 
-/// The text of a configuration file for curl.
+/// A configuration file for curl.
 #[derive(Default)]
-struct CurlOptions(String);
+struct CurlOptions {
+    text: String,
+    /// The files in memory that the text names.
+    decoded: Vec<File>,
+}
 
 impl CurlOptions {
-    fn add_client(&mut self, client: &HttpClient) {
+    fn of(client: &HttpClient) -> io::Result<CurlOptions> {
+        let mut options = CurlOptions::default();
+        options.add_client(client)?;
+        Ok(options)
+    }
+
+    fn add_client(&mut self, client: &HttpClient) -> io::Result<()> {
+        if matches!(client.trust, TlsTrust::Authority(_)) {
+            // Debian's curl adds the system's directory to `cacert`, and rejects an empty name.
+            self.set("capath", "/dev/null");
+        }
         match client.effective_trust() {
             TlsTrust::System => {}
-            TlsTrust::Authority(path) => self.set("cacert", path.display()),
+            TlsTrust::Authority(path) => self.set_pem("cacert", &path)?,
             TlsTrust::Pin(pin) => {
                 // curl checks the pinned key even with `insecure`.
                 self.set("pinnedpubkey", pin);
@@ -99,12 +118,33 @@ impl CurlOptions {
         }
 
         if let Some(identity) = &client.identity {
-            self.set("cert", identity.certificate.display());
-            self.set("key", identity.key.display());
+            self.set_pem("cert", &identity.certificate)?;
+            self.set_pem("key", &identity.key)?;
         }
         if let Some(limit) = client.connect_timeout {
             self.set("connect-timeout", limit.as_secs_f64());
         }
+        Ok(())
+    }
+
+    /// Names a PEM file, or a decoded copy if curl might not read it as it is saved. The copy stays
+    /// in this process, because it may be a private key. curl reports an unreadable file if it needs it.
+    fn set_pem(&mut self, name: &str, path: &Path) -> io::Result<()> {
+        let saved = fs::read(path).unwrap_or_default();
+        let Some(plain) = tls::plain_pem(&saved).filter(|plain| *plain != saved) else {
+            self.set(name, path.display());
+            return Ok(());
+        };
+
+        let mut copy = File::from(memfd_create("pem", MemfdFlags::CLOEXEC)?);
+        copy.write_all(&plain)?;
+        let process = fs::canonicalize("/proc/self")?;
+        self.set(
+            name,
+            format_args!("{}/fd/{}", process.display(), copy.as_raw_fd()),
+        );
+        self.decoded.push(copy);
+        Ok(())
     }
 
     fn add_request(&mut self, request: &HttpRequest) {
@@ -138,7 +178,7 @@ impl CurlOptions {
     }
 
     fn enable(&mut self, name: &str) {
-        self.0 += &format!("{name}\n");
+        self.text += &format!("{name}\n");
     }
 
     fn set(&mut self, name: &str, value: impl Display) {
@@ -148,6 +188,6 @@ impl CurlOptions {
             .replace('"', "\\\"")
             .replace('\n', "\\n")
             .replace('\r', "\\r");
-        self.0 += &format!("{name} = \"{quoted}\"\n");
+        self.text += &format!("{name} = \"{quoted}\"\n");
     }
 }

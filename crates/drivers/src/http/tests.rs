@@ -24,6 +24,13 @@ const CERTIFICATES: &str = "
     new other-common-name leaf other $signed
     new other-name leaf plug $signed -addext subjectAltName=DNS:other
     new for-clients leaf plug $signed -addext extendedKeyUsage=clientAuth
+    server='-addext basicConstraints=CA:FALSE'
+    new server leaf plug $server
+    new renewed leaf plug $server -days 60
+    new snakeoil ca ca $server
+    new snakeoil-for-plug ca ca $server -addext subjectAltName=DNS:plug
+    new not-for-signing ca ca -addext keyUsage=digitalSignature
+    openssl req -new -key ca.key -subj /CN=ca | openssl x509 -req -key ca.key -out old-root
     openssl req -new -key leaf.key -subj /CN=plug -out request
     openssl x509 -req -in request $signed -out version-1
     touch index
@@ -93,25 +100,60 @@ fn certificates() -> tempfile::TempDir {
     dir
 }
 
-#[tokio::test]
-async fn a_device_with_only_cbc_ciphers_is_reached_and_still_verified() {
+/// Starts a server that only curl can talk to, and returns a request for it.
+async fn cbc_server(dir: &Path, options: &str) -> (tokio::process::Child, HttpRequest) {
     systole_lab::require_program("curl");
-    let dir = certificates();
     let mut server = tokio::process::Command::new("openssl")
         .args("s_server -www -accept 127.0.0.1:0 -cert own -key leaf.key".split(' '))
         .args("-no_dhe -tls1_2 -cipher ECDHE-ECDSA-AES128-SHA".split(' '))
-        .current_dir(&dir)
+        .args(options.split_whitespace())
+        .current_dir(dir)
         .stdout(std::process::Stdio::piped())
         .stderr(std::process::Stdio::null())
         .kill_on_drop(true)
         .spawn()
         .unwrap();
-    let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
+    let mut lines = BufReader::new(server.stdout.as_mut().unwrap()).lines();
     let ready = lines.next_line().await.unwrap().unwrap();
     let at: SocketAddr = ready.trim_start_matches("ACCEPT ").parse().unwrap();
 
     let mut request = HttpRequest::new(Method::GET, format!("https://plug:{}/", at.port()));
     request.addresses = vec![at.ip()];
+    (server, request)
+}
+
+#[tokio::test]
+async fn pem_files_are_read_in_every_encoding_also_by_curl() {
+    let dir = certificates();
+    let (_server, request) = cbc_server(dir.path(), "-Verify 1").await;
+    let encodings: [fn(&str) -> Vec<u8>; 4] = [
+        |text| format!("\u{feff}{text}").into(),
+        |text| text.replace('\n', "\r").into(),
+        |text| format!("  {}", text.replace('\n', " \r\n  ")).into(),
+        |text| text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+    ];
+
+    for (number, save) in encodings.into_iter().enumerate() {
+        let [certificate, key] = ["own", "leaf.key"].map(|name| {
+            let text = std::fs::read_to_string(dir.path().join(name)).unwrap();
+            let path = dir.path().join(format!("{name}.saved"));
+            std::fs::write(&path, save(&text)).unwrap();
+            path
+        });
+        let client = HttpClient {
+            trust: TlsTrust::Authority(certificate.clone()),
+            identity: Some(ClientIdentity { certificate, key }),
+            ..HttpClient::default()
+        };
+        let response = client.send(&request).await;
+        assert!(response.is_ok(), "encoding {number}: {response:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_device_with_only_cbc_ciphers_is_reached_and_still_verified() {
+    let dir = certificates();
+    let (_server, request) = cbc_server(dir.path(), "").await;
     for (trust, status) in [
         (TlsTrust::Authority(dir.path().join("own")), Some(200)),
         (TlsTrust::Authority(dir.path().join("ca")), None),
@@ -139,6 +181,13 @@ async fn private_certificates_need_the_right_issuer_name_dates_purpose_and_key()
         (["ca", "ordinary", "leaf.key"], true),
         (["ca", "marked-as-ca", "leaf.key"], true),
         (["ca", "version-1", "leaf.key"], true),
+        (["old-root", "ordinary", "leaf.key"], true),
+        (["server", "server", "leaf.key"], true),
+        (["server", "renewed", "leaf.key"], true),
+        (["snakeoil", "ordinary", "leaf.key"], false),
+        (["snakeoil", "version-1", "leaf.key"], false),
+        (["snakeoil", "snakeoil-for-plug", "ca.key"], false),
+        (["not-for-signing", "ordinary", "leaf.key"], false),
         (["ca", "own", "leaf.key"], false),
         (["ca", "other-name", "leaf.key"], false),
         (["ca", "other-common-name", "leaf.key"], false),

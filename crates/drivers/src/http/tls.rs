@@ -85,10 +85,19 @@ fn algorithms() -> WebPkiSupportedAlgorithms {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, HttpError> {
-    std::fs::read(path).map_err(|error| HttpError::UnreadableFile {
+    let saved = std::fs::read(path).map_err(|error| HttpError::UnreadableFile {
         path: path.to_owned(),
         error,
-    })
+    })?;
+    Ok(plain_pem(&saved).unwrap_or(saved))
+}
+
+/// Decodes a PEM file, and removes the indentation and trailing spaces that copying adds. Returns
+/// `None` if it is not plain text, although it may still contain a PEM block.
+pub(super) fn plain_pem(saved: &[u8]) -> Option<Vec<u8>> {
+    let text = systole_config::plain_text(saved)?;
+    let lines = text.lines().flat_map(|line| [line.trim(), "\n"]);
+    Some(lines.collect::<String>().into_bytes())
 }
 
 fn system_authorities() -> Result<Vec<CertificateDer<'static>>, HttpError> {
@@ -105,8 +114,6 @@ fn authorities_in(path: &Path) -> Result<Vec<CertificateDer<'static>>, HttpError
 }
 
 fn certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
-    // Windows editors add a byte order mark.
-    let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem);
     let all: Vec<_> = CertificateDer::pem_slice_iter(pem)
         .collect::<Result<_, _>>()
         .ok()?;
@@ -145,7 +152,7 @@ impl ServerCertVerifier for Verifier {
             Verifier::Pins(pins) => verify_pin(leaf, pins)?,
             Verifier::Authorities(trusted) => {
                 if let Err(error) = verify_chain(leaf, intermediates, trusted, name, now) {
-                    if !trusted.iter().any(|one| vouches_for(one, leaf)) {
+                    if !trusted.iter().any(|one| vouches_for(one, leaf, name)) {
                         return Err(error);
                     }
                     verify_private(leaf, name, now)?;
@@ -226,15 +233,21 @@ fn verify_chain(
     now: UnixTime,
 ) -> Result<(), Error> {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted.iter().cloned());
+    // webpki lets every trust anchor sign, even a server's own certificate.
+    let is_authority = |one: &&CertificateDer<'_>| fields(one).is_ok_and(|one| one.is_authority());
+    roots.add_parsable_certificates(trusted.iter().filter(is_authority).cloned());
 
     let leaf = ParsedCertificate::try_from(leaf)?;
     verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, algorithms().all)?;
     verify_server_name(&leaf, name)
 }
 
-/// Returns whether `trusted` is `leaf` itself, or has signed it and may sign for any name.
-fn vouches_for(trusted: &CertificateDer<'_>, leaf: &CertificateDer<'_>) -> bool {
+/// Returns whether `trusted` is `leaf` itself, or has signed it and may do so for this name.
+fn vouches_for(
+    trusted: &CertificateDer<'_>,
+    leaf: &CertificateDer<'_>,
+    name: &ServerName<'_>,
+) -> bool {
     if trusted == leaf {
         return true;
     }
@@ -242,6 +255,11 @@ fn vouches_for(trusted: &CertificateDer<'_>, leaf: &CertificateDer<'_>) -> bool 
         return false;
     };
     if issuer.subject != leaf.issuer || issuer.has_name_constraints() {
+        return false;
+    }
+    // A server may renew its self-signed certificate, but not for other names.
+    let is_renewal = issuer.public_key == leaf.public_key && verify_name(trusted, name).is_ok();
+    if !issuer.is_authority() && !is_renewal {
         return false;
     }
 
@@ -271,7 +289,11 @@ fn verify_private(
     if !fields.is_for_servers() {
         return Err(CertificateError::InvalidPurpose.into());
     }
+    verify_name(leaf, name)
+}
 
+fn verify_name(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+    let fields = fields(leaf)?;
     if fields.has_alternative_names() {
         return verify_server_name(&ParsedCertificate::try_from(leaf)?, name);
     }
