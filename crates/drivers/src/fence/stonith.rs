@@ -31,7 +31,7 @@ impl StonithPlugin {
     ) -> Result<StonithPlugin, FenceError> {
         let parameters = match parameters {
             SecretValue::Text(text) => text.clone(),
-            SecretValue::File(path) => text_of(path)?,
+            SecretValue::File(path) => text_of(path)?.replace("\r\n", "\n"),
         };
         // Redact every parameter: only the plugin knows which is the password.
         let mut secrets = Secrets::default();

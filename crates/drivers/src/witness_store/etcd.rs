@@ -253,14 +253,12 @@ impl EtcdStore {
             .map_err(|error| unusable(format!("{file} cannot be read: {error}")))?;
         let (name, password) = credentials(&text)
             .ok_or_else(|| unusable(format!("{file} does not contain USER:PASSWORD")))?;
-        match self
-            .call(
-                "auth/authenticate",
-                &json!({"name": name, "password": password}),
-                LOGIN,
-            )
-            .await?
-        {
+        let mut reply = self.authenticate(&name, &password).await?;
+        // Spaces around a password are usually an accident of copying, but etcd allows them.
+        if reply.is_err() && password.trim() != password {
+            reply = self.authenticate(&name, password.trim()).await?;
+        }
+        match reply {
             Ok(answer) => self.token = answer["token"].as_str().map(str::to_owned),
             // Authentication has been switched off.
             Err(EtcdRefusal {
@@ -274,6 +272,11 @@ impl EtcdStore {
             }
         }
         Ok(())
+    }
+
+    async fn authenticate(&mut self, name: &str, password: &str) -> Result<EtcdReply, StoreError> {
+        let login = json!({"name": name, "password": password});
+        self.call("auth/authenticate", &login, LOGIN).await
     }
 
     /// Sends a request to each etcd member in turn until one answers. An unanswered attempt may

@@ -10,11 +10,32 @@ pub(super) fn read(path: &Path) -> Result<Key, ClientRouteError> {
     parse(&text_of(path)?).ok_or_else(|| ClientRouteError::InvalidKey(path.to_owned()))
 }
 
+/// Removes `/* */` comments.
+fn without_block_comments(mut text: &str) -> String {
+    let mut code = String::new();
+    while let Some((before, rest)) = text.split_once("/*")
+        && let Some((_, after)) = rest.split_once("*/")
+    {
+        code.extend([before, " "]);
+        text = after;
+    }
+    code + text
+}
+
+/// Removes a `#` or `//` comment. A secret may contain `//`, but never after the end of a statement.
+fn without_line_comment(line: &str) -> &str {
+    let line = line.split('#').next().unwrap_or_default();
+    let is_comment = |at: &usize| {
+        let before = line[..*at].trim_end();
+        before.is_empty() || before.ends_with([';', '{', '}'])
+    };
+    let mut marks = line.match_indices("//").map(|(at, _)| at);
+    &line[..marks.find(is_comment).unwrap_or(line.len())]
+}
+
 fn parse(text: &str) -> Option<Key> {
-    let lines = text
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.starts_with('#') && !line.starts_with("//"));
+    let text = without_block_comments(text);
+    let lines = text.lines().map(without_line_comment);
     let words: Vec<&str> = lines
         .flat_map(|line| line.split([' ', '\t', '"', ';', ':', '{', '}']))
         .filter(|word| !word.is_empty())
@@ -53,6 +74,8 @@ fn three_formats_are_read_and_incomplete_keys_are_not() {
         "key \"ha\" {\n\talgorithm hmac-sha256;\n\tsecret \"c2VjcmV0\";\n};\n",
         "# hmac-sha256:ha:c2VjcmV0\nkey:\n  - id: ha\n    algorithm: hmac-sha256\n    secret: c2VjcmV0\n",
         "hmac-sha256:ha:c2VjcmV0\r\n",
+        "hmac-sha256:ha://c2 # the key\n",
+        "/* key old\n*/ key ha { // the secret of alpha\nalgorithm hmac-sha256; # secret id\nsecret \"//c2\"; };",
     ] {
         assert_eq!(
             parse(text).map(|key| key.name().to_string()).as_deref(),

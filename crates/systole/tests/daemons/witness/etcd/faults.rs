@@ -102,6 +102,15 @@ fn a_client_certificate_that_only_root_can_read_is_used_and_each_mistake_is_name
     assert_command(&pair.alpha, TEST, 1, "must be a matching pair");
     pair.edit(|text| text.replace("unnamed", "named"));
     assert_command(&pair.alpha, TEST, 0, WORKS);
+
+    // `cacert=` excludes the system's CAs, also in the second attempt with curl.
+    pair.alpha.sh(
+        "mkdir -p /etc/ssl/certs; cp /etc/ca.crt /etc/ssl/certs; openssl rehash /etc/ssl/certs",
+    );
+    pair.edit(|text| text.replace("cacert=/etc/ca.crt", "cacert=/etc/unnamed.crt"));
+    assert_command(&pair.alpha, TEST, 1, "certificate is not trusted");
+    pair.edit(|text| text.replace("cacert=/etc/unnamed.crt", "cacert=/etc/ca.crt"));
+
     enable_logins(&pair, &pi);
     assert_command(&pair.alpha, TEST, 1, "without a common name");
     pair.edit(|text| text.replace("named", "unnamed"));
@@ -125,7 +134,7 @@ fn a_changed_password_shows_in_status_and_setup_repairs_it_without_a_restart() {
         "The etcd user needs read and write permission on /ha/",
     );
     for member in pair.both() {
-        member.sh("echo ha:hunter3 | systole witness setup");
+        member.sh(r"printf 'ha:hunter3 \r\n' | iconv -t utf-16 | systole witness setup");
     }
     wait_until_verified(&pair);
     assert!(!pair.logs().contains("hunter"));
