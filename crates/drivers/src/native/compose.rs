@@ -6,6 +6,7 @@
 
 mod cli;
 mod container;
+mod definition;
 pub mod digest;
 mod engine;
 mod error;
@@ -15,6 +16,7 @@ mod processes;
 mod standby;
 pub mod volumes;
 mod watch;
+pub mod writers;
 
 pub use error::ComposeError;
 pub use standby::ProjectRole;

@@ -4,6 +4,7 @@
 mod cables;
 mod certbot;
 mod client_route;
+mod compose;
 mod containers;
 mod keepalived;
 mod preflight;
@@ -82,6 +83,7 @@ pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
         diagnostics.extend(super::setup::replica::findings(configuration));
         diagnostics.extend(host_findings(configuration));
         diagnostics.extend(certbot::findings(configuration));
+        diagnostics.extend(compose::findings(configuration));
     }
     let text = match arguments.format {
         CheckFormat::Human => outcome.human(&sources, &facts, &renderer()),

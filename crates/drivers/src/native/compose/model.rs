@@ -5,6 +5,7 @@ use super::digest::{SERVICES_MAX, hash};
 use super::error::{ComposeError, Result};
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 /// A project, as its files define it.
 #[derive(Debug, Default, Deserialize)]
@@ -22,6 +23,18 @@ pub struct ProjectModel {
 #[derive(Debug, Deserialize)]
 pub struct VolumeModel {
     pub name: String,
+    #[serde(default)]
+    driver_opts: BTreeMap<String, serde_json::Value>,
+}
+
+impl VolumeModel {
+    /// Returns the directory of the host, if the volume is only a bind mount of it.
+    fn bound_directory(&self) -> Option<&Path> {
+        let option = |name| self.driver_opts.get(name)?.as_str();
+        let flags: Vec<&str> = option("o")?.split(',').collect();
+        let is_bind = flags.contains(&"bind") || flags.contains(&"rbind");
+        (is_bind && !flags.contains(&"ro")).then_some(Path::new(option("device")?))
+    }
 }
 
 /// One service of a project.
@@ -34,6 +47,15 @@ pub struct ServiceModel {
     deploy: Deployment,
     depends_on: BTreeMap<String, Condition>,
     ports: Vec<serde::de::IgnoredAny>,
+    volumes: Vec<MountModel>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct MountModel {
+    r#type: String,
+    source: String,
+    read_only: bool,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -70,6 +92,24 @@ impl ProjectModel {
             .get(service)
             .and_then(|service| service.image.clone());
         named.unwrap_or_else(|| format!("{}-{service}", self.name))
+    }
+
+    /// Returns each path of the host that a service mounts for writing, with the service's name.
+    pub fn writable_binds(&self) -> Vec<(&str, PathBuf)> {
+        let mut binds = Vec::new();
+        for (name, service) in &self.services {
+            for mount in service.volumes.iter().filter(|mount| !mount.read_only) {
+                let path = match mount.r#type.as_str() {
+                    "bind" => Some(Path::new(&mount.source)),
+                    _ => self
+                        .volumes
+                        .get(&mount.source)
+                        .and_then(VolumeModel::bound_directory),
+                };
+                binds.extend(path.map(|path| (name.as_str(), path.to_owned())));
+            }
+        }
+        binds
     }
 
     /// Returns whether another service waits for this one to finish.
