@@ -7,5 +7,6 @@ mod first_use;
 mod heartbeat_tools;
 mod import;
 mod interrupted;
+mod saved_files;
 pub(crate) mod terminal;
 mod why;
