@@ -25,6 +25,8 @@ pub struct Import {
     pub report: Report,
     /// Every file except authkeys, or `None` if a directive is unsupported.
     pub files: Option<Vec<GeneratedFile>>,
+    /// keepalived must keep running on some node, for its virtual servers.
+    pub keeps_keepalived: bool,
 }
 
 /// Converts keepalived's files. Writes nothing and runs nothing.
@@ -56,6 +58,9 @@ pub fn import(host: &dyn Host, options: &ImportOptions) -> Result<Import, Import
     let mut report = Report::default();
     let mut output = Output::new(options);
     let has_ipvs = ipvs::keep(&documents, &mut output, &mut report);
+    let keeps_keepalived = documents
+        .iter()
+        .any(|document| all(&document.directives, "virtual_server").next().is_some());
     let mut nodes = Vec::new();
     for document in &documents {
         nodes.push(
@@ -75,6 +80,7 @@ pub fn import(host: &dyn Host, options: &ImportOptions) -> Result<Import, Import
         return Ok(Import {
             report,
             files: None,
+            keeps_keepalived,
         });
     }
     if let Some((_, path)) = nodes
@@ -94,7 +100,11 @@ pub fn import(host: &dyn Host, options: &ImportOptions) -> Result<Import, Import
         report.note(NoteKind::Difference, &group.first.source.location, text);
     }
     let files = (!is_refused(&report)).then(|| output.into_files());
-    Ok(Import { report, files })
+    Ok(Import {
+        report,
+        files,
+        keeps_keepalived,
+    })
 }
 
 /// Estimates the number of groups, without the cost of converting them.

@@ -106,7 +106,7 @@ const KEYWORDS: &[(&str, Treatment, &str)] = &[
     (
         "*garp_master_refresh",
         Differs,
-        "Systole announces an address when it moves, not periodically",
+        "Systole announces an address when it moves, and then once a minute",
     ),
     (
         "enable_snmp* enable_traps snmp_* enable_dbus dbus_*",

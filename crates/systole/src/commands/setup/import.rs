@@ -103,11 +103,18 @@ fn keepalived(arguments: &KeepalivedArgs, paths: &Paths) -> Result<String> {
     }
     write::all(&with_key, &directory)?;
     let names: Vec<&str> = with_key.iter().map(|file| file.path.as_str()).collect();
+    let last_step = if import.keeps_keepalived {
+        "Do this on the BACKUP node, and then on the MASTER. If the node has virtual servers, replace its \
+         keepalived.conf as the report says, and restart keepalived; otherwise stop and disable keepalived. Then \
+         run: systemctl enable --now systoled"
+    } else {
+        "Run on the BACKUP node, and then on the MASTER: systole import switch"
+    };
     Ok(format!(
         "Wrote to {}: {}\n\nNext:\n  \
          1. Copy these files to the same directory on each peer, with `scp -rp`.\n  \
          2. Allow UDP port 694 between the nodes.\n  \
-         3. Run on the BACKUP node, and then on the MASTER: systole import switch\n",
+         3. {last_step}\n",
         directory.display(),
         names.join(", ")
     ))

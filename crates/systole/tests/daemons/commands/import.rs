@@ -132,6 +132,16 @@ fn a_refused_or_failed_import_changes_no_file() {
 }
 
 #[test]
+fn import_of_virtual_servers_does_not_advise_the_switch_command() {
+    let balancer = "virtual_server 192.168.1.236 80 {\n real_server 192.168.1.9 80 {\n }\n}\n";
+    let report = install(&unconfigured_pair(&format!("{HAPROXY_PAIR}{balancer}")));
+    assert!(
+        report.contains("enable --now systoled") && !report.contains("import switch"),
+        "{report}"
+    );
+}
+
+#[test]
 fn routes_and_rules_move_with_a_group_that_has_no_address() {
     let mut pair = unconfigured_pair(ROUTER);
     install(&pair);
