@@ -279,8 +279,13 @@ enum Command {
 
 /// Runs `systole ...`.
 pub fn main() -> ExitCode {
-    let CommandLine { paths, command } =
-        parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    let CommandLine { paths, command } = match parse(std::env::args_os()) {
+        Ok(line) => line,
+        Err(error) if error.use_stderr() && status::nagios::is_requested(std::env::args_os()) => {
+            return status::nagios::usage_error(&error);
+        }
+        Err(error) => error.exit(),
+    };
     let paths = Paths::from(paths);
     let paths = match command {
         // The daemon uses its own options. `restart` and `reload` look up the directories of both

@@ -5,7 +5,7 @@ mod detailed;
 mod fences;
 mod groups;
 pub mod keys;
-mod nagios;
+pub(super) mod nagios;
 mod report;
 mod summary;
 mod table;

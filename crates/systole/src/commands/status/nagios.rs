@@ -2,7 +2,9 @@
 
 use super::report::StatusReport;
 use crate::commands::client::ClientError;
-use crate::commands::witness_machine;
+use crate::commands::{output, witness_machine};
+use std::ffi::OsString;
+use std::process::ExitCode;
 use systole_protocol::exit;
 use systole_protocol::health::availability::{GroupAvailability, availability};
 use systole_protocol::health::{headline, worst};
@@ -11,6 +13,20 @@ use systole_types::NodeState;
 
 const UNKNOWN: u8 = 3;
 const CAUSE_MAX: usize = 500;
+
+/// Returns whether a command line has `--nagios`, even if it cannot be parsed.
+pub fn is_requested(arguments: impl Iterator<Item = OsString>) -> bool {
+    let mut options = arguments.take_while(|word| word != "--");
+    options.any(|word| word.to_string_lossy().split('=').next() == Some("--nagios"))
+}
+
+/// Reports a wrong command line. Its usual exit status, 2, would mean that the site is down.
+pub fn usage_error(error: &clap::Error) -> ExitCode {
+    let message = error.to_string();
+    eprint!("{message}");
+    let cause = message.lines().next().unwrap_or_default();
+    output::print(&format_line(UNKNOWN, cause, ""), UNKNOWN)
+}
 
 /// Returns the plugin's exit status and its output.
 pub(super) fn line(response: &Result<StatusReport, ClientError>) -> (u8, String) {
@@ -26,6 +42,11 @@ pub(super) fn line(response: &Result<StatusReport, ClientError>) -> (u8, String)
         }
         Err(error) => (UNKNOWN, error.to_string()),
     };
+    let data = response.as_ref().map(performance_data).unwrap_or_default();
+    (code, format_line(code, &cause, &data))
+}
+
+fn format_line(code: u8, cause: &str, data: &str) -> String {
     let state = match code {
         0 => "OK",
         exit::DEGRADED => "WARNING",
@@ -34,9 +55,8 @@ pub(super) fn line(response: &Result<StatusReport, ClientError>) -> (u8, String)
     };
 
     // A bar would begin the performance data.
-    let cause = clean(&cause, CAUSE_MAX).replace('|', "/");
-    let data = response.as_ref().map(performance_data).unwrap_or_default();
-    (code, format!("SYSTOLE {state} - {cause}{data}\n"))
+    let cause = clean(cause, CAUSE_MAX).replace('|', "/");
+    format!("SYSTOLE {state} - {cause}{data}\n")
 }
 
 fn verdict(report: &StatusReport) -> (u8, String) {

@@ -18,6 +18,27 @@ fn an_unknown_command_suggests_no_hidden_one() {
 }
 
 #[test]
+fn usage_error_is_unknown_to_nagios() {
+    for (words, code, beginning) in [
+        ("status --nagios --wrong", 3, "SYSTOLE UNKNOWN - "),
+        ("status --json --nagios", 3, "SYSTOLE UNKNOWN - "),
+        ("status --nagios=yes", 3, "SYSTOLE UNKNOWN - "),
+        ("status --wait=soon --nagios", 3, "SYSTOLE UNKNOWN - "),
+        ("status --nagios --help", 0, "Show the health"),
+        ("status --wrong", 2, ""),
+    ] {
+        let output = std::process::Command::new(env!("CARGO_BIN_EXE_systole"))
+            .args(words.split(' '))
+            .output()
+            .unwrap();
+        assert!(
+            output.status.code() == Some(code) && output.stdout.starts_with(beginning.as_bytes()),
+            "{words}: {output:?}"
+        );
+    }
+}
+
+#[test]
 fn status_lists_the_services_and_leaves_key_and_statistics_to_verbose() {
     let mut pair = relaxed_pair("on", HARESOURCES);
     pair.up();
