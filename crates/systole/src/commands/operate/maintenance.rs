@@ -3,7 +3,7 @@
 mod command;
 
 use super::switchover::report;
-use crate::commands::client::{ControlClient, StatusQuery};
+use crate::commands::client::{ClientError, ControlClient, ExplainQuery, StatusQuery};
 use crate::commands::duration::read_span;
 use crate::commands::output::fail;
 use clap::{Args, ValueEnum};
@@ -11,9 +11,9 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 use systole_host::paths::Paths;
-use systole_protocol::exit;
 use systole_protocol::health::maintenance::maintenance_problem;
 use systole_protocol::time::{clock, ms, span};
+use systole_protocol::{exit, resolve_group};
 use systole_sys::wait::wall_ms;
 use systole_types::{ClusterRequest, ClusterStatus};
 
@@ -42,7 +42,8 @@ pub struct MaintenanceArgs {
     /// With on: the reason, shown in the status and in notifications
     #[arg(long, value_name = "TEXT")]
     why: Option<String>,
-    /// After `--`: a command to run during maintenance, which ends when the command exits
+    /// After `--`: a command to run during maintenance, which ends when the command exits. After
+    /// `on --`, words that all name groups are groups
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
@@ -53,8 +54,46 @@ enum MaintenanceSwitch {
     Off,
 }
 
+impl MaintenanceArgs {
+    /// Takes the words after `--` as ordinary arguments if they are valid as such. In that case, `--`
+    /// only marks the end of the options, as it does for every other command.
+    fn resolve_dashes(mut self, paths: &Paths) -> Result<MaintenanceArgs, ClientError> {
+        let words = self.command.iter().map(|word| word.to_string_lossy());
+        let mut words: Vec<String> = words.map(String::from).collect();
+        let Some(first) = words.first() else {
+            return Ok(self);
+        };
+
+        match (self.what, MaintenanceSwitch::from_str(first, true)) {
+            (None, Ok(switch)) => {
+                self.what = Some(switch);
+                words.remove(0);
+            }
+            (Some(MaintenanceSwitch::On), _) if are_groups(&words, paths)? => {}
+            _ => return Ok(self),
+        }
+        self.groups.extend(words);
+        self.command.clear();
+        Ok(self)
+    }
+}
+
+fn are_groups(words: &[String], paths: &Paths) -> Result<bool, ClientError> {
+    let current = ControlClient::of(paths).request(ExplainQuery { level: false })?;
+    let groups = &current.status.groups;
+    let keys: Vec<&str> = groups.iter().map(|group| group.key.as_str()).collect();
+    Ok(words.iter().all(|word| {
+        let key = resolve_group(word, &keys, &current.group_aliases);
+        keys.contains(&key.as_str())
+    }))
+}
+
 /// Runs `systole maintenance`.
 pub fn run(arguments: &MaintenanceArgs, paths: &Paths) -> ExitCode {
+    let arguments = &match arguments.clone().resolve_dashes(paths) {
+        Ok(arguments) => arguments,
+        Err(error) => return report(Err(error)),
+    };
     let MaintenanceArgs {
         what,
         groups,

@@ -122,6 +122,18 @@ fn maintenance_lasts_as_long_as_its_command(pair: &RoutinePair) {
         );
         pair.expect(ALPHA, "systole maintenance", 0, "maintenance is off");
     }
+
+    for (words, code, state) in [
+        ("on -- apache2 shop", 0, "ends automatically"),
+        ("-- off", 0, "maintenance is off"),
+        ("-- on shop", 0, "ends automatically"),
+        ("off", 0, "maintenance is off"),
+        ("on -- sh -c 'exit 7'", 7, "maintenance is off"),
+        ("on shop -- false", 1, "maintenance is off"),
+    ] {
+        pair.expect(ALPHA, &format!("systole maintenance {words}"), code, "");
+        pair.expect(ALPHA, "systole maintenance", 0, state);
+    }
 }
 
 fn stops_and_upgrades_do_not_count(pair: &RoutinePair) {
