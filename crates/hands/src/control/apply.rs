@@ -4,6 +4,8 @@
 //! The heart process passes these messages only if they are encrypted, fresh, and from a configured
 //! peer.
 
+pub mod outdated;
+
 use super::keys::KeyReloader;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
@@ -24,6 +26,7 @@ use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Semaphore, broadcast};
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// The wait for one response. The command repeats a request that gets none.
@@ -153,6 +156,12 @@ impl ApplyRelay {
             )
         };
         match timeout(RESPONSE_TIMEOUT, self.ask_participant(request)).await {
+            Ok(Ok(ApplyResponse::Begun { token })) => {
+                let run_dir = self.paths.run_dir.clone();
+                spawn_blocking(move || outdated::confirm_begin(&run_dir, token))
+                    .await
+                    .unwrap_or(ApplyResponse::NoResponse)
+            }
             Ok(Ok(response)) => response,
             Ok(Err(error)) if is_absent(&error) => match request {
                 ApplyRequest::Begin { .. } => self.start_participant(),

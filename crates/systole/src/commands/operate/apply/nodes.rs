@@ -10,6 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
+use systole_hands::control::apply::outdated;
 use systole_host::paths::Paths;
 use systole_protocol::apply::{
     self, ApplyPhase, ApplyRefusal, ApplyRequest, ApplyResponse, ApplyStep, CHUNK, UploadedFile,
@@ -219,10 +220,14 @@ impl<'a> Participants<'a> {
             pause()?;
         }
         // Forget the node, so that the rollback of the others does not wait for it again.
-        ensure!(
-            self.tokens.remove(node).is_none(),
-            "{node} has stopped answering. Check that systoled runs there, and that the node is reachable"
-        );
+        if let Some(token) = self.tokens.remove(node) {
+            // If only this request went unanswered, the node need not stay reserved for its lease.
+            let step = ApplyStep::RollBack;
+            let _ = self.send_once(node, &ApplyRequest::Step { token, step });
+            bail!(
+                "{node} has stopped answering. Check that systoled runs there, and that the node is reachable"
+            );
+        }
         ensure!(
             !has_answered,
             "{node} did not become ready; see the log of systoled there"
@@ -256,6 +261,10 @@ impl<'a> Participants<'a> {
                 | ClientError::Timeout { .. }
                 | ClientError::Io(_),
             ) => Ok(ApplyResponse::NoResponse),
+            // An upgrade does not restart the daemon, and an earlier one accepts any participant.
+            Ok(ApplyResponse::Begun { token }) if *node == self.me => {
+                Ok(outdated::confirm_begin(&self.paths.run_dir, token))
+            }
             response => response,
         }
     }
