@@ -100,12 +100,8 @@ pub fn read(paths: &Paths, sources: &ConfigSources, facts: &HostFacts) -> ParseR
         return parsed;
     };
 
-    let errors = own_addresses::errors(configuration, &facts.interfaces, &paths.state_dir);
-    if !errors.is_empty() {
-        parsed.diagnostics.extend(errors);
-        parsed.configuration = None;
-        parsed.authkeys = None;
-    }
+    let warnings = own_addresses::warnings(configuration, &facts.interfaces, &paths.state_dir);
+    parsed.diagnostics.extend(warnings);
     parsed
 }
 

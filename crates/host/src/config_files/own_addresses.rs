@@ -25,12 +25,12 @@ impl PresentAddress {
     /// Describes the problem with an essential address.
     pub fn diagnostic(&self, configuration: &Configuration) -> Diagnostic {
         let message = format!(
-            "{} is the address of {} itself, on {}, so it cannot be a service address",
+            "{} is the address of {} itself, on {}, and the node will remove it as a standby",
             self.ip, configuration.core.me, self.interface
         );
         let path = configuration.directory.join("haresources");
         Diagnostic::of_file(
-            Severity::Error,
+            Severity::Warning,
             codes::OWN_ADDRESS,
             FileKind::Haresources,
             &path,
@@ -74,8 +74,8 @@ pub fn find(
     present
 }
 
-/// Returns an error for each service address that the node cannot do without.
-pub fn errors(
+/// Returns a warning for each service address that the node cannot do without.
+pub fn warnings(
     configuration: &Configuration,
     interfaces: &[InterfaceFact],
     state_dir: &Path,

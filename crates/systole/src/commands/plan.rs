@@ -2,7 +2,8 @@
 //!
 //! [`NodePlan::make`] tests the new files against this machine and changes nothing. `network`,
 //! `groups`, `placement` and `routes` have its rules, `changes` lists what would start and stop, and
-//! `consent` asks the operator. `attachments` adapts files that come from another node.
+//! `obstacle` decides between a warning and a refusal. `attachments` adapts files that come from
+//! another node.
 
 pub mod attachments;
 pub mod changes;
@@ -11,6 +12,7 @@ mod groups;
 pub mod interrupt;
 pub mod network;
 mod obstacle;
+pub mod permissions;
 pub mod placement;
 mod routes;
 pub mod scripts;
@@ -20,7 +22,7 @@ use super::client::{ControlClient, StatusQuery};
 use super::setup::replica;
 use anyhow::{Result, anyhow};
 use changes::RestartChanges;
-use obstacle::Obstacle;
+use obstacle::{Obstacle, ObstacleSeverity};
 use systole_config::diagnostic::codes;
 use systole_config::{AuthKeys, ConfigSources, Configuration, Diagnostic, ParseResult, Severity};
 use systole_drivers::executor::reload;
@@ -31,7 +33,7 @@ use systole_host::state::accepted;
 use systole_types::ClusterStatus;
 
 /// Warnings that a daemon tolerates, but with which this node could not run a group.
-const BLOCKING: [&str; 9] = [
+const BLOCKING: [&str; 8] = [
     codes::BAD_PROGRAM,
     codes::HEARTBEAT_ENABLED,
     codes::KEEPALIVED_ENABLED,
@@ -40,7 +42,6 @@ const BLOCKING: [&str; 9] = [
     codes::NO_NETWORK,
     codes::PREFLIGHT,
     codes::UNIT_MASKED,
-    codes::WRONG_NETWORK,
 ];
 
 /// The command that makes a change.
@@ -54,6 +55,7 @@ pub enum ChangeKind {
     Switch,
     Apply,
     Reload,
+    Restart,
 }
 
 impl ChangeKind {
@@ -66,11 +68,21 @@ impl ChangeKind {
             ChangeKind::Switch => "import switch",
             ChangeKind::Apply => "apply",
             ChangeKind::Reload => "reload",
+            ChangeKind::Restart => "restart",
         }
     }
 
+    /// Returns whether the command may ask before it stops something. Scripts run the others at a
+    /// terminal too, as under `ssh -t`, and some releases have neither the question nor `--yes`.
+    pub fn may_ask(self) -> bool {
+        self == ChangeKind::Switch
+    }
+
     fn is_setup(self) -> bool {
-        !matches!(self, ChangeKind::Apply | ChangeKind::Reload)
+        !matches!(
+            self,
+            ChangeKind::Apply | ChangeKind::Reload | ChangeKind::Restart
+        )
     }
 
     /// Returns whether the command itself removes the cause of a warning.
@@ -79,23 +91,6 @@ impl ChangeKind {
             codes::MANAGED_AND_ENABLED => self.is_setup(),
             codes::KEEPALIVED_ENABLED | codes::KEEPALIVED_RUNNING => self == ChangeKind::Switch,
             _ => false,
-        }
-    }
-}
-
-/// The options with which the operator accepts obstacles.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Overrides {
-    pub force: bool,
-    pub allow_empty: bool,
-}
-
-impl Overrides {
-    /// Returns the overrides of a command that only has `--force`.
-    pub fn forced(force: bool) -> Overrides {
-        Overrides {
-            force,
-            allow_empty: false,
         }
     }
 }
@@ -125,12 +120,12 @@ impl NodePlan {
     /// Tests `sources` as if they were installed.
     ///
     /// # Errors
-    /// Lists every obstacle that `overrides` does not accept, and then the warnings.
+    /// Lists every obstacle that refuses the change, and then the warnings.
     pub fn make(
         kind: ChangeKind,
         paths: &Paths,
         sources: &ConfigSources,
-        overrides: Overrides,
+        force: bool,
     ) -> Result<NodePlan> {
         let facts = host_facts::gather_facts(paths, sources);
         let ParseResult {
@@ -150,7 +145,7 @@ impl NodePlan {
             .iter()
             .any(|found| found.severity == Severity::Error);
         let (Some(configuration), Some(keys), false) = (configuration, authkeys, has_errors) else {
-            return Err(refusal(&warnings, &[Obstacle::Errors]));
+            return Err(refusal(vec![Obstacle::Errors.to_string()], warnings));
         };
 
         let running = running_configuration(paths);
@@ -181,9 +176,20 @@ impl NodePlan {
         if has_new_blocking_warning(&change, diagnostics, running.as_ref()) {
             obstacles.push(Obstacle::NotReady);
         }
-        obstacles.retain(|obstacle| !obstacle.is_accepted_by(overrides));
-        if !obstacles.is_empty() {
-            return Err(refusal(&warnings, &obstacles));
+
+        let mut reasons = Vec::new();
+        for obstacle in obstacles {
+            match obstacle.severity(kind) {
+                ObstacleSeverity::Warning => warnings.push(format!("warning: {obstacle}")),
+                ObstacleSeverity::NeedsForce if force => {}
+                ObstacleSeverity::NeedsForce => {
+                    reasons.push(format!("{obstacle}\nTo continue anyway, add --force"));
+                }
+                ObstacleSeverity::Fatal => reasons.push(obstacle.to_string()),
+            }
+        }
+        if !reasons.is_empty() {
+            return Err(refusal(reasons, warnings));
         }
 
         let running_groups = running_groups.as_deref();
@@ -263,8 +269,6 @@ fn has_new_blocking_warning(
         .any(|code| count(&found, code) > count(&known, code))
 }
 
-fn refusal(warnings: &[String], obstacles: &[Obstacle]) -> anyhow::Error {
-    let mut paragraphs: Vec<String> = obstacles.iter().map(Obstacle::to_string).collect();
-    paragraphs.extend_from_slice(warnings);
-    anyhow!(paragraphs.join("\n\n"))
+fn refusal(reasons: Vec<String>, warnings: Vec<String>) -> anyhow::Error {
+    anyhow!([reasons, warnings].concat().join("\n\n"))
 }

@@ -250,9 +250,7 @@ fn standalone_primary_keeps_committing_when_the_witness_fails_too() {
     site.pair
         .wait_for_log(alpha, "keeps running without quorum");
     crate::witness::wait_for_status(&site.pair, alpha, 1, "keeps running without quorum");
-    for command in ["reload", "restart"] {
-        crate::witness::assert_command(alpha, &[command], 1, "serves without quorum");
-    }
+    crate::witness::assert_command(alpha, &["reload"], 0, "serves without quorum");
     site.pair.wait_for_renewal(alpha);
     serves_all(&site, ALPHA);
     assert!(

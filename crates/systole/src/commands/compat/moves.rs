@@ -2,29 +2,36 @@
 //! it.
 
 use super::{log_line, status};
-use crate::commands::operate::switchover::{MOVE_TIMEOUT, outcome, request_with_progress};
+use crate::commands::operate::switchover::{MOVE_TIMEOUT, move_groups, outcome};
 use std::process::ExitCode;
 use systole_protocol::text::clean;
-use systole_types::{ClusterRequest, GroupSelection};
+use systole_types::{GroupSelection, MoveRequest};
+
+/// Heartbeat has no such option, but a refusal may advise it.
+const FORCE: &str = "--force";
 
 /// The entry point when the program is called as `hb_standby`.
 pub fn standby() -> ExitCode {
-    run("hb_standby", |which| ClusterRequest::Standby { which })
+    run("hb_standby", |which| MoveRequest::Standby { which })
 }
 
 /// The entry point when the program is called as `hb_takeover`.
 pub fn takeover() -> ExitCode {
-    run("hb_takeover", |which| ClusterRequest::Takeover { which })
+    run("hb_takeover", |which| MoveRequest::Takeover { which })
 }
 
-fn run(tool: &str, request: fn(GroupSelection) -> ClusterRequest) -> ExitCode {
-    let (word, which) = match parse_selector(&super::arguments()) {
+fn run(tool: &str, request: fn(GroupSelection) -> MoveRequest) -> ExitCode {
+    let mut arguments = super::arguments();
+    let force = arguments.iter().any(|word| word == FORCE);
+    arguments.retain(|word| word != FORCE);
+
+    let (word, which) = match parse_selector(&arguments) {
         Ok(found) => found,
         Err(wrong) => {
             if let Some(wrong) = wrong {
                 eprintln!("{tool}: wrong resources({}).", clean(&wrong, 200));
             }
-            eprintln!("usage:\n{tool} [all|foreign|local|failback]");
+            eprintln!("usage:\n{tool} [all|foreign|local|failback] [{FORCE}]");
             return ExitCode::from(1);
         }
     };
@@ -34,14 +41,10 @@ fn run(tool: &str, request: fn(GroupSelection) -> ClusterRequest) -> ExitCode {
         eprintln!("{tool}: {why}");
         return ExitCode::from(1);
     }
-    if matches!(request, ClusterRequest::Standby { .. }) {
+    if matches!(request, MoveRequest::Standby { .. }) {
         println!("{} Going standby [{word}].", log_line::stamp());
     }
-    let (code, message) = outcome(request_with_progress(
-        request,
-        MOVE_TIMEOUT,
-        &super::paths(),
-    ));
+    let (code, message) = outcome(move_groups(request, force, MOVE_TIMEOUT, &super::paths()));
     if code == 0 {
         println!("{message}")
     } else {

@@ -18,7 +18,7 @@ use super::health;
 use super::switchover::report;
 use crate::commands::client::{ControlClient, StatusQuery};
 use crate::commands::output;
-use crate::commands::plan::consent::{self, ChangeOutcome, ConsentArgs};
+use crate::commands::plan::consent::{ChangeOutcome, ConsentArgs};
 use crate::commands::plan::interrupt;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
@@ -47,10 +47,11 @@ pub struct ApplyArgs {
     /// Also replace the peers' scripts if they differ from this node's
     #[arg(long)]
     replace_scripts: bool,
-    /// Continue even if a new address is in use, or a new link, check or service does not work
+    /// Continue even if a service or an address could end up on two machines, a new check fails, or
+    /// a peer's change would be lost
     #[arg(long)]
     force: bool,
-    /// Allow a haresources without any group
+    /// Has no effect, because a haresources without any group is only a warning
     #[arg(long)]
     allow_empty: bool,
     /// Discard changes that were made on a peer without this node
@@ -65,8 +66,9 @@ impl ApplyArgs {
             overwrite: self.overwrite,
             dry_run: self.consent.dry_run,
             force: self.force,
-            allow_empty: self.allow_empty,
-            allow_outdated: self.allow_outdated,
+            // Version 0.5 refuses an empty haresources without this.
+            allow_empty: true,
+            allow_outdated: self.allow_outdated || self.force,
             replace_scripts: self.replace_scripts,
             ..ApplyOptions::default()
         }
@@ -104,8 +106,7 @@ fn apply(
         consent,
         paths,
         status,
-    )
-    .and_then(|plan| confirm(&mut participants, &plan, consent).map(|()| plan));
+    );
     let plan = match plan {
         Ok(plan) => plan,
         Err(error) => {
@@ -127,24 +128,6 @@ fn apply(
         changed: !plan.nodes.is_empty(),
         ..ChangeOutcome::of(plan.lines, result?)
     })
-}
-
-/// Asks before something is stopped, and keeps the nodes reserved meanwhile.
-fn confirm(
-    participants: &mut Participants<'_>,
-    plan: &ClusterPlan,
-    consent: ConsentArgs,
-) -> anyhow::Result<()> {
-    if !plan.stops || consent.dry_run {
-        return Ok(());
-    }
-
-    let question = std::thread::Builder::new().spawn(move || consent::confirm(consent.yes))?;
-    while !question.is_finished() {
-        participants.renew_leases();
-        std::thread::sleep(local::POLL_INTERVAL);
-    }
-    question.join().ok().context("cannot read the answer")?
 }
 
 /// Installs the files node by node, and then commits or rolls back.

@@ -14,6 +14,7 @@ use steps::{DrillRun, DrillStep};
 use systole_hands::control::drill::DrillJournal;
 use systole_host::paths::Paths;
 use systole_protocol::exit;
+use systole_protocol::health::{ProblemCause, StatusProblem};
 use systole_protocol::{FindingKind, resolve_group};
 use systole_types::status::GroupStatus;
 use systole_types::{ClaimState, NodeName, NodeState};
@@ -141,9 +142,14 @@ fn plan(status_report: &StatusReport, wanted: Option<&str>) -> Result<Vec<DrillS
             .as_ref()
             .is_some_and(|key| FindingKind::Notifications.has_key(key))
     });
-    if let Some(problem) = problems.iter().find(|problem| problem.code > 0) {
+    problems.retain(|problem| problem.code > 0);
+    if let Some(problem) = problems.iter().find(|problem| prevents_drill(problem)) {
         return Err(anyhow!("a drill needs a healthy cluster: {}", problem.text));
     }
+    for problem in &problems {
+        eprintln!("warning: {}", problem.text_with_key());
+    }
+
     let status = &status_report.status;
     let other = status
         .nodes
@@ -223,6 +229,23 @@ fn plan(status_report: &StatusReport, wanted: Option<&str>) -> Result<Vec<DrillS
         })
     };
     chosen.iter().map(step).collect()
+}
+
+/// Returns false for a finding with which the groups can still move and come back, such as an
+/// expired certificate. The preparation of each move has the last word.
+fn prevents_drill(problem: &StatusProblem) -> bool {
+    use FindingKind::{AddressPreflight, Service, ServicePreflight, ServiceProbe};
+    match &problem.cause {
+        ProblemCause::Finding(key) | ProblemCause::PeerFinding { key, .. } => {
+            [AddressPreflight, Service, ServicePreflight, ServiceProbe]
+                .iter()
+                .any(|kind| kind.has_key(key))
+        }
+        ProblemCause::ReplicaRisk { .. } | ProblemCause::MoveFailed(_) => false,
+        // A boot may never end, unlike the daemon's first checks.
+        ProblemCause::NodeStarting(_) => problem.key.is_none(),
+        _ => true,
+    }
 }
 
 fn agreed() -> Result<bool> {

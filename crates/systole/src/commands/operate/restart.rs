@@ -7,7 +7,7 @@ use crate::commands::client::{ClientError, ControlClient, ReadKeys, StatusQuery}
 use crate::commands::directories;
 use crate::commands::output;
 use crate::commands::plan::placement::SoleAuthority;
-use crate::commands::plan::{self, ChangeKind, NodePlan, Overrides, changes, consent};
+use crate::commands::plan::{self, ChangeKind, NodePlan, changes};
 use clap::Args;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -42,6 +42,9 @@ pub struct RestartArgs {
     /// initdead [default: 30, or initdead if less]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
     within: Option<u32>,
+    /// Continue even if a service or an address could end up on two machines
+    #[arg(long)]
+    force: bool,
 }
 
 /// Arguments of `systole reload`.
@@ -56,13 +59,13 @@ pub struct ReloadArgs {
     /// Do not wait for the new daemon (for systemd, which starts it only after this command exits)
     #[arg(long, conflicts_with = "dry_run")]
     no_wait: bool,
-    /// Do not ask at a terminal before something is stopped
+    /// Has no effect, because this command asks nothing
     #[arg(long, short)]
     yes: bool,
-    /// Continue even if a new address is in use, or a new link, check or service does not work
+    /// Continue even if a service or an address could end up on two machines
     #[arg(long)]
     force: bool,
-    /// Allow a haresources without any group
+    /// Has no effect, because a haresources without any group is only a warning
     #[arg(long)]
     allow_empty: bool,
 }
@@ -113,12 +116,6 @@ pub(super) enum RestartError {
     NotBack(ServiceManager),
     #[error("no service manager runs systoled here; stop and start it yourself")]
     Unsupervised,
-    #[error(
-        "refused: this node serves without quorum, and its next daemon would stop the groups. Nothing was \
-         changed. Wait for the peer or the witness, or accept an outage: run `systole reload --restart --force`, \
-         and then `systole takeover --now`"
-    )]
-    WithoutQuorum,
 }
 
 impl RestartError {
@@ -133,7 +130,6 @@ impl RestartError {
             | Self::Plan(_)
             | Self::PeerLost
             | Self::Unsupervised
-            | Self::WithoutQuorum
             | Self::ServiceFailed(_)
             | Self::UnknownFenceNode(_) => false,
             Self::Daemon(_) | Self::WouldRestartService | Self::NotBack(_) => true,
@@ -202,32 +198,30 @@ pub fn restart(arguments: &RestartArgs, paths: &Paths) -> ExitCode {
     if let Err(ClientError::Witness(_)) = response {
         return restart_witness(&now, &next);
     }
-    if let Ok(report) = &response
-        && let Err(error) = confirm_quorum_risk(&report.status)
-    {
-        return exit_code(Err(error));
-    }
     match changes::of_restart(&next) {
         Ok(work) => work.lines.iter().for_each(|line| println!("{line}")),
         Err(why) => return output::fail(exit::REFUSED, why),
     }
-    if let Err(why) = check_edits(&next, Overrides::forced(true)) {
-        let advice = "A restart would apply the edited files. To do that, run: systole reload";
-        return refused(&format!("{why}\n{advice}"));
+    if let Err(why) = check_edits(ChangeKind::Restart, &next, arguments.force) {
+        return refused(&format!("{why}\nA restart would apply the edited files."));
+    }
+    if let Ok(report) = &response
+        && let Some(authority) = SoleAuthority::of(&report.status)
+    {
+        println!("warning: {}", restart_risk(authority));
     }
     exit_code(restart_daemon(arguments.within, true, &now, &next))
 }
 
 /// Makes the plan for edited files. Other users than root can neither read the key nor send probes.
-fn check_edits(next: &Paths, overrides: Overrides) -> Result<(), RestartError> {
+fn check_edits(kind: ChangeKind, next: &Paths, force: bool) -> Result<(), RestartError> {
     if !rustix::process::geteuid().is_root()
         || running::uses_current_configuration(next) != Some(false)
     {
         return Ok(());
     }
     let sources = host_facts::sources(next);
-    let plan = NodePlan::make(ChangeKind::Reload, next, &sources, overrides)
-        .map_err(RestartError::Plan)?;
+    let plan = NodePlan::make(kind, next, &sources, force).map_err(RestartError::Plan)?;
     plan.print_warnings();
     Ok(())
 }
@@ -277,7 +271,6 @@ pub(super) fn reload_and_wait(
 ) -> Result<(), RestartError> {
     let arguments = ReloadArgs {
         restart: may_restart_services,
-        yes: true,
         ..ReloadArgs::default()
     };
     try_reload(&arguments, paths, Caller::Apply)
@@ -308,15 +301,11 @@ fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(
         return Err(RestartError::UnknownFenceNode(clean(&name, 100)));
     }
     if caller == Caller::Operator {
-        let overrides = Overrides {
-            force: arguments.force,
-            allow_empty: arguments.allow_empty,
-        };
-        check_edits(&next, overrides)?;
+        check_edits(ChangeKind::Reload, &next, arguments.force)?;
     }
 
-    let only_keys = running::pid(&now.run_dir)
-        .is_some_and(|pid| running::changed_files(&next, pid) == [KEYS])
+    let changed_files = running::pid(&now.run_dir).map(|pid| running::changed_files(&next, pid));
+    let only_keys = changed_files.as_deref() == Some(&[KEYS])
         && running::uses_current_configuration(&next) == Some(true);
     if only_keys {
         println!("only {KEYS} has changed; the daemon reloads it without a restart");
@@ -328,10 +317,23 @@ fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(
     let status = ControlClient::of(&now)
         .request(StatusQuery)
         .map(|report| report.status);
-    let outlasts_lease = match &status {
-        Ok(status) if !only_keys => check_quorum(status, arguments.force)?,
-        _ => false,
-    };
+    if let Ok(status) = &status
+        && !only_keys
+        && let Some(authority) = SoleAuthority::of(status)
+    {
+        if caller == Caller::Apply && authority == SoleAuthority::WithoutQuorum {
+            return Err(RestartError::PeerLost);
+        }
+        let is_unchanged = changed_files.is_some_and(|files| files.is_empty());
+        if is_unchanged && !arguments.restart {
+            println!(
+                "no file has changed, so the daemon is not restarted. `systole restart` would do that, but {}",
+                restart_risk(authority)
+            );
+            return Ok(());
+        }
+        println!("warning: {}", restart_risk(authority));
+    }
     if arguments.dry_run {
         return Ok(());
     }
@@ -349,15 +351,7 @@ fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(
         );
     }
 
-    if outlasts_lease && !arguments.restart && caller == Caller::Operator {
-        return Err(RestartError::WouldRestartService);
-    }
-
     let status = status?;
-    if work.stops_on(&status, |node| *node == status.node) {
-        consent::confirm(arguments.yes).map_err(RestartError::Plan)?;
-    }
-
     let is_supervised = running::pid(&now.run_dir)
         .and_then(ServiceManager::of)
         .is_some();
@@ -382,32 +376,18 @@ fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(
     Ok(())
 }
 
-fn confirm_quorum_risk(status: &ClusterStatus) -> Result<(), RestartError> {
-    if check_quorum(status, false)? {
-        consent::confirm(false).map_err(RestartError::Plan)?;
-    }
-    Ok(())
-}
-
-/// Warns and returns true if the groups may lose their quorum while the daemon restarts.
-///
-/// # Errors
-/// They would stay stopped, and `force` is not set.
-fn check_quorum(status: &ClusterStatus, force: bool) -> Result<bool, RestartError> {
-    match SoleAuthority::of(status) {
-        None => return Ok(false),
-        Some(SoleAuthority::Lease) => println!(
-            "warning: the peer is dead, so the lease from the witness may expire while the daemon restarts. The \
-             groups then restart, which takes about twice deadtime"
-        ),
-        Some(SoleAuthority::WithoutQuorum) if force => {
-            println!(
-                "warning: the groups will stop until this node has quorum, or you run: systole takeover --now"
-            );
+/// Describes how the groups may lose their quorum while the daemon restarts.
+fn restart_risk(authority: SoleAuthority) -> &'static str {
+    match authority {
+        SoleAuthority::Lease => {
+            "the peer is dead, so the lease from the witness may expire while the daemon restarts. The groups \
+             then restart, which takes about twice deadtime"
         }
-        Some(SoleAuthority::WithoutQuorum) => return Err(RestartError::WithoutQuorum),
+        SoleAuthority::WithoutQuorum => {
+            "this node serves without quorum, so its next daemon stops the groups until it has quorum, or you \
+             run: systole takeover --now"
+        }
     }
-    Ok(true)
 }
 
 /// Returns true if the daemon confirms that none of these groups runs here or is about to.

@@ -12,6 +12,7 @@ use systole_protocol::exit;
 use systole_protocol::health;
 use systole_protocol::text::{clean, several};
 use systole_sys::wait::wall_ms;
+use systole_types::readiness::node::{GroupReadiness, NodeReadiness};
 use systole_types::status::GroupStatus;
 use systole_types::switchover::{MoveStage, MoveStatus, PREPARE_TIMEOUT};
 use systole_types::{
@@ -176,12 +177,53 @@ pub fn cleanup(arguments: &CleanupArgs, paths: &Paths) -> ExitCode {
 }
 
 fn request_move(request: MoveRequest, options: MoveOptions, paths: &Paths) -> ExitCode {
-    let request = if options.force {
+    let timeout = Duration::from_secs(options.timeout);
+    report(move_groups(request, options.force, timeout, paths))
+}
+
+/// Requests a move, and warns if a group has moved to a node that was not ready.
+///
+/// # Errors
+/// Fails if the daemon does not respond, refuses the request or undoes the move.
+pub fn move_groups(
+    request: MoveRequest,
+    force: bool,
+    timeout: Duration,
+    paths: &Paths,
+) -> Result<String, ClientError> {
+    let request = if force {
         ClusterRequest::Force(request)
     } else {
         request.into()
     };
-    act(request, options.timeout, paths)
+
+    // Some checks compare the standby with the active node, so their findings end with the move.
+    let client = ControlClient::of(paths).within(EXPLAIN_AFTER);
+    let before = client.request(StatusQuery);
+    let message = request_with_progress(request, timeout, paths)?;
+    if let (Ok(before), Ok(after)) = (before, client.request(StatusQuery)) {
+        for (earlier, group) in before.status.groups.iter().zip(&after.status.groups) {
+            warn_of_unready_targets(earlier, group);
+        }
+    }
+    Ok(message)
+}
+
+fn warn_of_unready_targets(before: &GroupStatus, after: &GroupStatus) {
+    for NodeReadiness { node, readiness } in &before.readiness {
+        let is_target = after.active_nodes.contains(node) && !before.active_nodes.contains(node);
+        if is_target
+            && let Some(GroupReadiness::NotReady(reason) | GroupReadiness::Unknown(reason)) =
+                readiness
+        {
+            let warning = format!(
+                "warning: {} has moved to {node}, which had reported: {}",
+                after.label(),
+                reason.text
+            );
+            eprintln!("{}", clean(&warning, 1000));
+        }
+    }
 }
 
 fn act(request: ClusterRequest, timeout_s: u64, paths: &Paths) -> ExitCode {

@@ -7,7 +7,6 @@ use systole_host::config_files;
 use systole_host::machine::host_facts;
 use systole_host::paths::Paths;
 use systole_host::state::accepted;
-use systole_types::{ClusterStatus, NodeName};
 
 /// The changes that the next daemon will apply when it starts.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -16,25 +15,8 @@ pub struct RestartChanges {
     pub lines: Vec<String>,
     /// The current keys of the groups in which a running service will be restarted.
     pub interrupts: Vec<String>,
-    /// The current keys of the groups that lose a resource, or are removed.
-    pub stops: Vec<String>,
     /// The new keys of the existing groups that get a new service.
     pub extended: Vec<String>,
-}
-
-impl RestartChanges {
-    /// Returns whether something is stopped for good that runs on one of the selected nodes.
-    pub fn stops_on(
-        &self,
-        status: &ClusterStatus,
-        is_selected: impl Fn(&NodeName) -> bool,
-    ) -> bool {
-        let mut affected = status
-            .groups
-            .iter()
-            .filter(|group| self.stops.contains(&group.key));
-        affected.any(|group| group.active_nodes.iter().any(&is_selected))
-    }
 }
 
 /// Returns the changes that a restart would apply.
@@ -77,7 +59,6 @@ pub fn of_restart(paths: &Paths) -> anyhow::Result<RestartChanges> {
 pub fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> RestartChanges {
     let mut lines = Vec::new();
     let mut interrupts = Vec::new();
-    let mut stops = Vec::new();
     let mut extended = Vec::new();
     let known = before.is_some();
     let before = before.unwrap_or_default();
@@ -98,7 +79,6 @@ pub fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> Res
         for ended in &changes.ended {
             let word = &ended.resource.word;
             interrupts.extend(ended.restart_cause.is_some().then(|| earlier.key.clone()));
-            stops.extend(ended.restart_cause.is_none().then(|| earlier.key.clone()));
             lines.push(match &ended.restart_cause {
                 None => {
                     let stays = stays_for(&ended.resource, after, group);
@@ -128,11 +108,9 @@ pub fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> Res
             old_labels[&old.key]
         )
     }));
-    stops.extend(dropped.into_iter().map(|old| old.key));
     RestartChanges {
         lines,
         interrupts,
-        stops,
         extended,
     }
 }

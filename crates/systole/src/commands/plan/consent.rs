@@ -16,7 +16,7 @@ pub struct ConsentArgs {
     /// Only run the checks and print the plan
     #[arg(long)]
     pub dry_run: bool,
-    /// Do not ask at a terminal before something is stopped
+    /// Do not ask at a terminal before something is stopped; only `leave` and `import switch` ask
     #[arg(long, short)]
     pub yes: bool,
     /// Print the result as JSON, with the key `changed`
@@ -61,8 +61,8 @@ impl ConsentArgs {
     /// Prints a plan. Returns the outcome of a dry run, or `None` if the plan is to be carried out.
     ///
     /// # Errors
-    /// Fails if the plan `stops` something, and the operator declines.
-    pub fn review(self, plan: &[String], stops: bool) -> Result<Option<ChangeOutcome>> {
+    /// Fails if the operator declines the question that `asks` calls for.
+    pub fn review(self, plan: &[String], asks: bool) -> Result<Option<ChangeOutcome>> {
         let steps: String = plan.iter().map(|step| format!("\n  {step}")).collect();
         let text = if plan.is_empty() {
             "Nothing needs to be changed.".to_owned()
@@ -77,7 +77,7 @@ impl ConsentArgs {
 
         // Standard output may be piped to another machine.
         eprintln!("{text}\n");
-        if stops {
+        if asks {
             confirm(self.yes)?;
         }
         Ok(None)
@@ -106,7 +106,7 @@ impl ConsentArgs {
 ///
 /// # Errors
 /// Fails unless the answer is yes.
-pub fn confirm(yes: bool) -> Result<()> {
+fn confirm(yes: bool) -> Result<()> {
     if yes || !stdin().is_terminal() || !stderr().is_terminal() {
         return Ok(());
     }

@@ -240,8 +240,14 @@ fn paused_with_new_id(change: &Change<'_>, running: &[ResourceGroup]) -> Vec<Obs
                 .filter(|old| old.id != group.id)
         })
         .filter_map(|old| status_of(change, old))
-        .filter(|old| old.stopped || maintenance.is_some_and(|it| it.groups.contains(&old.key)))
-        .map(|old| Obstacle::StartsPausedGroup(redact_line(old.label())))
+        .filter_map(|old| {
+            let label = redact_line(old.label());
+            if old.stopped {
+                return Some(Obstacle::StartsStoppedGroup(label));
+            }
+            let is_paused = maintenance.is_some_and(|it| it.groups.contains(&old.key));
+            is_paused.then_some(Obstacle::EndsMaintenance(label))
+        })
         .collect()
 }
 

@@ -29,31 +29,49 @@ pub(super) fn obstacles(
     paths: &Paths,
 ) -> Vec<Obstacle> {
     let mut found = link_obstacles(change);
-    // keepalived has the addresses, here or on the peer.
-    if change.kind == ChangeKind::Switch {
+    // keepalived has the service addresses, here or on the peer.
+    let are_in_service = change.kind == ChangeKind::Switch;
+
+    for present in own_addresses::find(change.after, interfaces, &paths.state_dir) {
+        if present.is_essential {
+            found.push(Obstacle::OwnAddress(present.ip));
+        } else if !are_in_service {
+            found.push(Obstacle::AddressPresent {
+                ip: present.ip,
+                interface: present.interface,
+            });
+        }
+    }
+    if are_in_service {
         return found;
     }
 
-    for present in own_addresses::find(change.after, interfaces, &paths.state_dir) {
-        found.push(Obstacle::AddressPresent {
-            ip: present.ip,
-            interface: present.interface,
-        });
-    }
     match addresses_without_carrier(change) {
         Ok(obstacles) => found.extend(obstacles),
         Err(error) => found.push(Obstacle::ProbeFailed(error)),
     }
     match probe(&unused_addresses(change)) {
         Ok(replies) if !replies.is_empty() && peer_has_just_reloaded(paths) => {}
-        Ok(replies) => found.extend(
-            replies
-                .into_iter()
-                .map(|(ip, mac)| Obstacle::AddressInUse { ip, mac }),
-        ),
+        Ok(replies) => {
+            for (ip, mac) in replies {
+                found.push(Obstacle::AddressInUse {
+                    ip,
+                    mac,
+                    is_probed_again: is_in_new_group(change, ip),
+                });
+            }
+        }
         Err(error) => found.push(Obstacle::ProbeFailed(error)),
     }
     found
+}
+
+fn is_in_new_group(change: &Change<'_>, ip: IpAddr) -> bool {
+    let before = change.before.map_or(&[][..], |before| &before.groups);
+    let after = &change.after.groups;
+    after.iter().any(|group| {
+        group.earlier(before, after).is_none() && addresses_of(group).any(|it| it.ip == ip)
+    })
 }
 
 /// Returns whether `after` has every link of `before`.
@@ -83,8 +101,8 @@ fn link_obstacles(change: &Change<'_>) -> Vec<Obstacle> {
         found.push(Obstacle::NoCommonLink);
     }
     // Node by node, a new link may replace the working ones.
-    let may_be_replaced =
-        change.kind == ChangeKind::Reload && new.iter().any(|link| uses_known_port(change, link));
+    let may_be_replaced = matches!(change.kind, ChangeKind::Reload | ChangeKind::Restart)
+        && new.iter().any(|link| uses_known_port(change, link));
     if found.is_empty() && !may_be_replaced {
         found.extend(peers_cut_off(change).map(Obstacle::RemovesWorkingLinks));
     }

@@ -1,6 +1,7 @@
 //! Finds the scripts in the configuration directory that a configuration names, and installs them on
 //! another node.
 
+use super::permissions;
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -42,6 +43,12 @@ impl TryFrom<String> for ScriptName {
 pub struct Script {
     name: ScriptName,
     mode: u32,
+    /// The sender's further permission bits, which a private directory makes useless there.
+    #[serde(default)]
+    hidden_bits: u32,
+    /// The modes of the directories in `name`, innermost first. Version 0.5 sends none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    directory_modes: Vec<u32>,
     text: String,
 }
 
@@ -128,8 +135,29 @@ fn read(name: ScriptName, path: &Path, room: u64) -> std::io::Result<Option<Scri
     if mode & 0o111 == 0 || !is_trusted || metadata.len() > room {
         return Ok(None);
     }
-    let text = String::from_utf8(fs::read(path)?).ok();
-    Ok(text.map(|text| Script { name, mode, text }))
+    let Ok(text) = String::from_utf8(fs::read(path)?) else {
+        return Ok(None);
+    };
+
+    let mut directory_modes = Vec::new();
+    let depth = Path::new(&name.0).components().count();
+    for directory in path.ancestors().take(depth).skip(1) {
+        directory_modes.push(permissions::mode_of_copy(&fs::metadata(directory)?));
+    }
+
+    // The receiver may have these directories already, with wider permissions.
+    let mode = permissions::mode_of_copy(&metadata);
+    let mut reachable = permissions::reachable_bits(path)?;
+    if directory_modes.iter().any(|mode| mode & 0o011 == 0) {
+        reachable = permissions::private(reachable);
+    }
+    Ok(Some(Script {
+        name,
+        mode: mode & reachable,
+        hidden_bits: mode & !reachable,
+        directory_modes,
+        text,
+    }))
 }
 
 fn names_in(text: &str, directory: &Path) -> Vec<ScriptName> {
@@ -156,12 +184,13 @@ fn name_of(path: &Path, directory: &Path) -> Option<ScriptName> {
 #[derive(Debug, Default)]
 pub struct InstalledScripts {
     created: Vec<PathBuf>,
-    replaced: Vec<PathBuf>,
+    /// Each with its previous permissions.
+    replaced: Vec<(PathBuf, Permissions)>,
     directories: Vec<PathBuf>,
 }
 
 impl InstalledScripts {
-    /// Creates or replaces a script. The previous one is kept as NAME.before-apply.
+    /// Creates or replaces a script. The previous one is kept as NAME.before-apply, for root alone.
     pub fn install(&mut self, script: &Script, directory: &Path) -> Result<()> {
         let path = script.path(directory);
         let cannot_write = || format!("cannot write {}", path.display());
@@ -171,37 +200,52 @@ impl InstalledScripts {
             .skip(1)
             .take_while(|it| !it.is_dir())
             .collect();
-        for parent in missing.into_iter().rev() {
+        for (index, parent) in missing.into_iter().enumerate().rev() {
+            let mode = match script.directory_modes.get(index) {
+                Some(mode) => mode & 0o755 | 0o700,
+                // `join` may have to create the configuration directory, which others must enter.
+                None if directory.starts_with(parent) => 0o755,
+                None => 0o700,
+            };
             DirBuilder::new()
-                .mode(0o755)
+                .mode(mode)
                 .create(parent)
                 .with_context(cannot_write)?;
             self.directories.push(parent.to_owned());
         }
 
-        if let Some(metadata) = files::symlink_metadata(&path)? {
+        let backup = path.with_added_extension(BACKUP);
+        let previous = files::symlink_metadata(&path)?;
+        if let Some(metadata) = &previous {
             ensure!(
                 metadata.is_file(),
                 "{} is not a regular file; update it yourself",
                 path.display()
             );
-            let name = path.with_added_extension(BACKUP);
-            files::remove(&name)?;
-            fs::hard_link(&path, &name).with_context(cannot_write)?;
-            self.replaced.push(path.clone());
+            files::remove(&backup)?;
+            fs::hard_link(&path, &backup).with_context(cannot_write)?;
+            self.replaced.push((path.clone(), metadata.permissions()));
         } else {
             self.created.push(path.clone());
         }
 
-        let mode = script.mode & 0o755;
-        files::replace(&path, &script.text, mode)?;
-        fs::set_permissions(&path, Permissions::from_mode(mode)).with_context(cannot_write)
+        files::replace(&path, &script.text, script.mode & 0o755)?;
+        let reachable = permissions::reachable_bits(&path).with_context(cannot_write)?;
+        let mode = (script.mode | script.hidden_bits & !reachable) & 0o755;
+        fs::set_permissions(&path, Permissions::from_mode(mode)).with_context(cannot_write)?;
+        if let Some(metadata) = previous {
+            let private = Permissions::from_mode(permissions::private(metadata.mode()));
+            fs::set_permissions(&backup, private).with_context(cannot_write)?;
+        }
+        Ok(())
     }
 
     /// Puts the previous versions back, and leaves the new scripts.
     pub fn restore_replaced(&mut self) -> Result<()> {
-        while let Some(path) = self.replaced.pop() {
-            fs::rename(path.with_added_extension(BACKUP), &path)
+        while let Some((path, permissions)) = self.replaced.pop() {
+            let backup = path.with_added_extension(BACKUP);
+            fs::set_permissions(&backup, permissions)
+                .and_then(|()| fs::rename(&backup, &path))
                 .with_context(|| format!("cannot restore {}", path.display()))?;
         }
         Ok(())
@@ -242,20 +286,90 @@ pub fn with_missing<T>(
 }
 
 #[cfg(test)]
-#[test]
-fn received_name_cannot_leave_the_directory_or_replace_a_key() {
-    let parse = |name| serde_json::from_value::<ScriptName>(serde_json::json!(name));
-    assert!(parse("resource.d/shop").is_ok());
-    for name in [
-        "",
-        "/etc/passwd",
-        "../passwd",
-        "a/../../b",
-        "./authkeys",
-        "authkeys",
-        "witness.key",
-        "a\nb",
-    ] {
-        assert!(parse(name).is_err(), "{name}");
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const NAME: &str = "checks/private/login";
+
+    fn set_mode(path: &Path, mode: u32) {
+        fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+    }
+
+    fn modes<const N: usize>(directory: &Path, names: [&str; N]) -> [u32; N] {
+        names.map(|name| fs::metadata(directory.join(name)).unwrap().mode() & 0o777)
+    }
+
+    fn write_script(directory: &Path) -> PathBuf {
+        let path = directory.join(NAME);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, "#!/bin/sh\n").unwrap();
+        set_mode(&path, 0o755);
+        path
+    }
+
+    /// Returns a script that only its directory hides, as another node receives it.
+    fn hidden_script() -> Script {
+        let sender = tempfile::tempdir().unwrap();
+        let path = write_script(sender.path());
+        set_mode(&sender.path().join("checks"), 0o750);
+        set_mode(&sender.path().join("checks/private"), 0o700);
+
+        let script = read(ScriptName(NAME.into()), &path, TOTAL_MAX).unwrap();
+        serde_json::from_value(serde_json::json!(script)).unwrap()
+    }
+
+    #[test]
+    fn new_directories_are_no_wider_than_the_senders() {
+        let script = hidden_script();
+        let of_version_0_5 = Script {
+            directory_modes: Vec::new(),
+            ..script.clone()
+        };
+        for (script, outer) in [(script, 0o750), (of_version_0_5, 0o700)] {
+            let receiver = tempfile::tempdir().unwrap();
+            let mut installed = InstalledScripts::default();
+            installed.install(&script, receiver.path()).unwrap();
+            assert_eq!(
+                modes(receiver.path(), ["checks", "checks/private", NAME]),
+                [outer, 0o700, 0o755]
+            );
+        }
+    }
+
+    #[test]
+    fn hidden_script_and_its_backup_are_private_in_a_public_directory() {
+        let receiver = tempfile::tempdir().unwrap();
+        let path = write_script(receiver.path());
+        set_mode(receiver.path(), 0o755);
+        let mut installed = InstalledScripts::default();
+        installed
+            .install(&hidden_script(), receiver.path())
+            .unwrap();
+        let backup = format!("{NAME}.{BACKUP}");
+        let reachable = permissions::reachable_bits(&path).unwrap();
+        let modes_in_effect = modes(receiver.path(), [NAME, &backup]).map(|mode| mode & reachable);
+        assert_eq!(modes_in_effect, [0o700; 2]);
+
+        installed.undo().unwrap();
+        assert_eq!(modes(receiver.path(), [NAME]), [0o755]);
+    }
+
+    #[test]
+    fn received_name_cannot_leave_the_directory_or_replace_a_key() {
+        let parse = |name| serde_json::from_value::<ScriptName>(serde_json::json!(name));
+        assert!(parse("resource.d/shop").is_ok());
+        for name in [
+            "",
+            "/etc/passwd",
+            "../passwd",
+            "a/../../b",
+            "./authkeys",
+            "authkeys",
+            "witness.key",
+            "a\nb",
+        ] {
+            assert!(parse(name).is_err(), "{name}");
+        }
     }
 }

@@ -218,6 +218,9 @@ fn moves_wait_for_their_result() {
     assert_eq!(code, Some(0), "{error}");
     assert_eq!(pair.holders.now().unwrap(), ["alpha"], "{}", pair.logs());
     pair.wait_until_serving("alpha");
+    let (code, _, error) = run_tool(&pair.alpha, "hb_standby --force local");
+    assert_eq!(code, Some(0), "{error}");
+    pair.wait_until_serving("beta");
     pair.assert_no_split_brain(from);
 
     assert_refused(

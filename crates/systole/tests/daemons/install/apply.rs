@@ -2,6 +2,7 @@
 
 mod plan;
 mod probation;
+mod upgraded;
 
 use super::{ALONE, NAMES, eventually, log, machine_state, plug, run_as_root};
 use crate::lifecycle::unit::daemon_log;
@@ -62,6 +63,11 @@ fn boot(number: usize, timers: &str) -> Throwaway {
 
 impl SystemdPair {
     fn start(timers: &str) -> SystemdPair {
+        SystemdPair::start_after(timers, |_, _| {})
+    }
+
+    /// Calls `prepare` for each node before its daemon starts.
+    fn start_after(timers: &str, prepare: impl Fn(&SystemdPair, usize)) -> SystemdPair {
         let permit = TestPermit::take();
         let machines = [ALPHA, BETA].map(|number| boot(number, timers));
         let lab = Lab::new(&StopSignal::new().unwrap()).unwrap();
@@ -73,6 +79,7 @@ impl SystemdPair {
         };
         for (node, name) in NAMES.iter().enumerate() {
             pair.sh(node, &format!("hostname {name}; echo 127.0.0.1 localhost {name} >/etc/hosts; ip link set lo up"));
+            prepare(&pair, node);
             pair.sh(node, "chmod 600 authkeys; systemctl start systoled");
         }
         pair.wait(ALPHA, "systemctl is-active shop; systole diff");
@@ -415,19 +422,20 @@ fn service_address_changes_in_two_steps_so_that_the_service_never_runs_twice() {
 #[test]
 fn lost_packets_leave_no_node_reserved() {
     let pair = SystemdPair::start("");
-    let removal = "cp haresources good; : >haresources; systole apply --allow-empty";
     let drop_all = "table inet loss { chain out { type filter hook output priority 0; udp dport 694 counter drop; }; }";
 
-    // The question holds the command between its plan and the release of the nodes.
+    // A pipe of one page (F_SETPIPE_SZ) holds the command in its last report, before it releases the nodes.
     pair.sh(
         ALPHA,
         &format!(
-            "mount -t devpts devpts /dev/pts; ln -sf pts/ptmx /dev/ptmx; mkfifo /run/keyboard
-             timeout 120 script -qfc '{removal}' /run/screen <>/run/keyboard &
-             until grep -qs Continue /run/screen; do kill -0 $!; sleep 0.05; done
-             nft '{drop_all}'; echo no >/run/keyboard
-             until nft list ruleset | grep -qE 'packets (1[5-9]|[2-9][0-9])'; do sleep 0.05; done
-             nft flush ruleset; wait $!; grep cancelled /run/screen; mv good haresources"
+            r#"set -o pipefail; cp ha.cf good; seq -f '# %g' 1000 >>ha.cf
+            perl -e 'fcntl STDOUT, 1031, 4096 or die; exec @ARGV' systole apply --dry-run | {{
+                until [ "$line" = beta: ]; do read line; done
+                nft '{drop_all}'; cat <&0 >/dev/null &
+                until nft list ruleset | grep -E 'packets (1[5-9]|[2-9][0-9])'; do sleep 0.05; done
+                nft flush ruleset; wait
+            }}
+            mv good ha.cf"#
         ),
     );
     assert_in_order(&pair.sh(BETA, "systole apply"), &["already"]);

@@ -91,6 +91,9 @@ fn failed_init_and_join_name_the_cause_and_change_nothing() {
     ] {
         is_refused(alpha, &format!("systole init {arguments}"), reason);
     }
+    let doubtful = "systole init beta 192.0.2.80/32/eth0 apache2 --dry-run 2>&1";
+    assert!(succeeds(alpha, doubtful).contains("warning: 192.0.2.80 is in no subnet"));
+
     succeeds(
         alpha,
         "systole init beta 192.168.1.236 apache2 --witness dir:/mnt/nas/ha >/mnt/nas/line",
@@ -169,9 +172,7 @@ fn reinstalled_node_and_third_node_join_a_serving_cluster() {
         r"printf 'beta\n192.168.1.236\napache2\n\n'",
     );
     std::fs::write(alpha.path("/mnt/nas/line"), screen).unwrap();
-    let answer = "until grep -q Continue screen; do kill -0 $!; sleep 0.05; done; echo y";
-    let input = format!("{{ fold /mnt/nas/line; {answer}; }}");
-    let screen = at_terminal(beta, "systole join", "Paste", &input);
+    let screen = at_terminal(beta, "systole join", "Paste", "fold /mnt/nas/line");
     assert!(screen.contains("stop apache2 on this machine"), "{screen}");
     lab.run_until(0, "systole status", FINE);
 

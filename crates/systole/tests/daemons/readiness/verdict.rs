@@ -75,6 +75,10 @@ fn standby_without_the_default_route_is_not_ready_until_that_is_accepted() {
 
     pair.alpha.sh(&format!("ip route add default via {CLIENT}"));
     both_degraded(&pair, "has no IPv4 default route, unlike alpha");
+    pair.wait("a drill to be possible, with a warning", |pair| {
+        let drill = pair.alpha.systole(&["drill", "--dry-run"]);
+        Ok(drill.code() == Some(0) && drill.err.contains("[default-route:IPv4]"))
+    });
     let refused = pair.alpha.systole(&["standby"]);
     assert!(refused.err.contains("[default-route:IPv4]"), "{refused:?}");
 

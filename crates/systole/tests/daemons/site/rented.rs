@@ -88,8 +88,7 @@ fn init_explains_what_is_missing(alpha: &Server) {
     let init = format!("systole init beta --peer-address {BETA} --database none --mirror none");
     let dns = format!("--route 'rfc2136 server={THIRD}:{PRIMARY_PORT} key=@/srv/dns.key'");
     for (arguments, words) in [
-        ("192.0.2.80/32/eth0 apache2".to_owned(), "--route"),
-        ("198.51.100.80 apache2".to_owned(), "behind a router"),
+        ("192.0.2.80 apache2".to_owned(), "--route"),
         (format!("blog.example.com apache2 {dns}"), "--witness"),
         (
             format!("www.example.com apache2 {dns} --witness 'pi 192.0.2.3'"),
@@ -98,6 +97,12 @@ fn init_explains_what_is_missing(alpha: &Server) {
     ] {
         assert_refused(alpha, &format!("{init} {arguments}"), words);
     }
+
+    let (succeeded, output) = alpha.attempt(&format!("{init} 198.51.100.80 apache2 --dry-run"));
+    assert!(
+        succeeded && output.contains("warning: the peer is behind a router"),
+        "{output}"
+    );
 }
 
 #[test]

@@ -151,7 +151,9 @@ fn a_witness_that_returns_does_not_stop_a_node_that_was_told_to_take_over() {
     });
 
     // No peer can wait for the daemon, and only this witness renews the lease.
-    assert_command(&pair.alpha, &["reload"], 1, "reload --restart");
+    assert_command(&pair.alpha, &["reload", "--no-wait"], 0, "is not restarted");
+    pair.alpha.sh("echo '# edited' >>/etc/ha.d/ha.cf");
+    assert_command(&pair.alpha, &["reload", "--dry-run"], 0, "may expire");
     pair.alpha.sh("sed -i 's|/shop|/other|' /etc/ha.d/ha.cf");
     assert_command(
         &pair.alpha,

@@ -1,10 +1,11 @@
 //! Replaces and restores one configuration file without losing an operator's edit.
 
+use crate::commands::plan::permissions;
 use crate::commands::plan::scripts::BACKUP;
 use anyhow::{Context, ensure};
-use std::fs;
+use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use systole_host::config_files::keys;
 use systole_host::paths::Paths;
@@ -17,7 +18,9 @@ pub struct ConfigFile {
     pub name: &'static str,
     /// The path with symbolic links resolved.
     path: PathBuf,
-    pub mode: u32,
+    mode: u32,
+    /// The permission bits that the directories above the file leave in effect.
+    reachable: u32,
     pub on_disk: Vec<u8>,
     /// The text that the daemon runs with.
     pub running: Vec<u8>,
@@ -34,13 +37,21 @@ impl ConfigFile {
             )
         })?;
         let path = fs::canonicalize(&source.path)?;
+        let reachable = permissions::reachable_bits(&path)
+            .with_context(|| format!("cannot read the permissions of {}", path.display()))?;
         Ok(ConfigFile {
             name,
             path,
             mode: source.mode,
+            reachable,
             on_disk: source.text.to_vec(),
             running,
         })
+    }
+
+    /// Returns the file's permissions, without those that its directories make useless.
+    pub fn effective_mode(&self) -> u32 {
+        self.mode & self.reachable
     }
 }
 
@@ -67,16 +78,16 @@ impl FileChange {
 
     /// Returns the permissions of the new file.
     pub fn mode(&self) -> u32 {
-        self.file.mode & (self.sender_mode | 0o700)
+        self.file.mode & (self.sender_mode | 0o700 | !self.file.reachable)
     }
 
     /// Saves the running text beside the file, so that a rollback only has to rename it, even on a
-    /// full disk.
+    /// full disk. The copy is private, because the text may be from a time when the file was.
     pub fn back_up(&self) -> anyhow::Result<()> {
         self.write(
             &self.file.path.with_added_extension(BACKUP),
             &self.file.running,
-            self.file.mode,
+            permissions::private(self.file.mode),
         )
     }
 
@@ -114,6 +125,7 @@ impl FileChange {
             _ => self.save_edit(report)?,
         }
         fs::rename(path.with_added_extension(BACKUP), path)
+            .and_then(|()| fs::set_permissions(path, Permissions::from_mode(self.file.mode)))
             .and_then(|()| {
                 path.parent()
                     .map_or(Ok(()), |directory| Ok(files::sync(directory)?))
@@ -122,7 +134,7 @@ impl FileChange {
     }
 
     /// Gives the file a second, unused name before it is replaced. A hard link needs no space for
-    /// the content.
+    /// the content. The saved file is private, because a later `chmod` of the original would miss it.
     fn save_edit(&self, report: &mut Vec<String>) -> anyhow::Result<()> {
         let path = &self.file.path;
         let mut names =
@@ -130,8 +142,10 @@ impl FileChange {
         let saved = names
             .find(|name| name.symlink_metadata().is_err())
             .context("too many saved edits; delete the *.edited-NUMBER files next to ha.cf")?;
+        let private = Permissions::from_mode(permissions::private(self.file.mode));
         fs::hard_link(path, &saved)
             .or_else(|_| fs::copy(path, &saved).map(drop))
+            .and_then(|()| fs::set_permissions(&saved, private))
             .with_context(|| format!("cannot create {}", saved.display()))?;
         report.push(format!(
             "the edited {} is saved as {}",
@@ -168,6 +182,7 @@ mod tests {
             name: "ha.cf",
             path,
             mode: 0o644,
+            reachable: 0o777,
             on_disk: on_disk.into(),
             running: "old".into(),
         };
@@ -201,12 +216,27 @@ mod tests {
     }
 
     #[test]
-    fn private_file_stays_private_on_the_receiver() {
+    fn private_file_and_its_saved_versions_are_private_on_the_receiver() {
         let directory = tempfile::tempdir().unwrap();
-        let change = installed(directory.path(), "old");
+        let mode = |name| fs::metadata(directory.path().join(name)).unwrap().mode() & 0o777;
+        let change = installed(directory.path(), "other");
         assert_eq!(
-            fs::metadata(change.file.path).unwrap().mode() & 0o777,
-            0o600
+            ["ha.cf", "ha.cf.before-apply", "ha.cf.edited-1"].map(mode),
+            [0o600; 3]
         );
+
+        change.restore(&mut Vec::new()).unwrap();
+        assert_eq!(mode("ha.cf"), 0o644);
+    }
+
+    #[test]
+    fn private_directory_counts_like_a_private_file_on_either_node() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut change = installed(directory.path(), "old");
+        fs::set_permissions(directory.path(), Permissions::from_mode(0o700)).unwrap();
+        change.file.reachable = permissions::reachable_bits(&change.file.path).unwrap();
+
+        assert_eq!(change.file.effective_mode(), 0o600);
+        assert_eq!(change.mode(), 0o644);
     }
 }

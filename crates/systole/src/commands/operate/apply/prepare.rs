@@ -6,7 +6,7 @@ use super::transaction::Upload;
 use crate::commands::operate::restart;
 use crate::commands::plan::attachments::Attachments;
 use crate::commands::plan::scripts::{self, Script, ScriptState};
-use crate::commands::plan::{ChangeKind, NodePlan, Overrides};
+use crate::commands::plan::{ChangeKind, NodePlan};
 use anyhow::{Context, anyhow, ensure};
 use serde::de::DeserializeOwned;
 use similar::{ChangeTag, TextDiff};
@@ -54,12 +54,13 @@ pub fn prepare(
         ensure_base_is_current(paths, &files, &sender_revisions)?;
     }
 
-    let overrides = Overrides {
-        force: options.force,
-        allow_empty: options.allow_empty,
-    };
     let plan = scripts::with_missing(&scripts, &paths.config(), || {
-        NodePlan::make(ChangeKind::Apply, paths, &sources(paths, &files), overrides)
+        NodePlan::make(
+            ChangeKind::Apply,
+            paths,
+            &sources(paths, &files),
+            options.force,
+        )
     })?;
     let work = &plan.changes;
     report.extend_from_slice(&plan.warnings);

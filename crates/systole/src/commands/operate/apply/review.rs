@@ -3,7 +3,6 @@
 use super::files::ConfigFile;
 use super::nodes::Participants;
 use crate::commands::plan::attachments::Attachments;
-use crate::commands::plan::changes;
 use crate::commands::plan::consent::ConsentArgs;
 use anyhow::{Result, bail};
 use systole_config::Configuration;
@@ -22,8 +21,6 @@ pub struct ClusterPlan {
     pub nodes: Vec<NodeName>,
     /// The nodes' reports.
     pub lines: Vec<String>,
-    /// A running resource is removed.
-    pub stops: bool,
     pub new_groups: Vec<GroupId>,
 }
 
@@ -52,8 +49,8 @@ impl ClusterPlan {
         let base = ConfigFile::read(paths, "ha.cf")?.running;
         let revisions = Revisions::read(&paths.state_dir)?;
         let options = ApplyOptions {
-            ha_cf_mode: ha_cf.mode,
-            haresources_mode: haresources.mode,
+            ha_cf_mode: ha_cf.effective_mode(),
+            haresources_mode: haresources.effective_mode(),
             ..options
         };
 
@@ -95,7 +92,6 @@ impl ClusterPlan {
                 .count()
         });
         if let (Some(after), Some(before)) = (configuration, reload::read(&paths.run_dir)?) {
-            plan.stops = changes::between(Some(&before), &after.groups).stops_on(status, |_| true);
             let new = after
                 .groups
                 .iter()

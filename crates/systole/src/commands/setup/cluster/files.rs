@@ -1,6 +1,7 @@
 //! The three configuration files in memory, before they are installed.
 
-use anyhow::{Result, anyhow, ensure};
+use crate::commands::plan::permissions;
+use anyhow::{Context, Result, anyhow, ensure};
 use std::fmt;
 use std::path::Path;
 use systole_config::{ConfigSources, SourceFile, UnreadableFile};
@@ -45,10 +46,15 @@ impl ClusterFiles {
     /// Copies the files that were read from disk.
     pub fn from_sources(sources: &ConfigSources) -> Result<ClusterFiles> {
         let contents = |source: &Result<SourceFile, UnreadableFile>| match source {
-            Ok(file) => Ok(FileContents {
-                text: file.text.to_vec(),
-                private: file.mode & 0o004 == 0,
-            }),
+            Ok(file) => {
+                let reachable = permissions::reachable_bits(&file.path).with_context(|| {
+                    format!("cannot read the permissions of {}", file.path.display())
+                })?;
+                Ok(FileContents {
+                    text: file.text.to_vec(),
+                    private: file.mode & reachable & 0o044 != 0o044,
+                })
+            }
             Err(file) => Err(anyhow!("cannot read {}: {}", file.path.display(), file.why)),
         };
         Ok(ClusterFiles {

@@ -15,7 +15,7 @@ use super::record::request_hash;
 use super::steps::{REPLICA_STEPS, SetupPlan};
 use crate::commands::plan::attachments::Attachments;
 use crate::commands::plan::consent::{ChangeOutcome, ConsentArgs, ask};
-use crate::commands::plan::{ChangeKind, NodePlan, Overrides};
+use crate::commands::plan::{ChangeKind, NodePlan};
 use crate::commands::setup::keys::KeyType;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
@@ -93,7 +93,7 @@ impl InitArgs {
         self.route.as_deref().filter(|route| *route != route::ARP)
     }
 
-    /// Asks how clients reach the nodes, if the address does not seem able to move by ARP.
+    /// Asks how clients reach the nodes, if the address cannot move by ARP. Warns if that only seems so.
     fn require_route(&mut self) -> Result<()> {
         let (Some(target), None, false) = (&self.address, &self.route, self.force) else {
             return Ok(());
@@ -104,6 +104,14 @@ impl InitArgs {
         };
 
         let problem = format!("{reason}, so clients cannot follow a failover by ARP");
+        if ServiceAddress::locate(target, &interfaces).is_ok() {
+            eprintln!(
+                "warning: {problem}. If so, run `systole leave`, and repeat this command with --route \"ROUTE\":{}",
+                route::CHOICES
+            );
+            return Ok(());
+        }
+
         ensure!(
             stdin().is_terminal(),
             "{problem}. If that is no mistake, add --route \"ROUTE\" with one of:{}",
@@ -230,16 +238,13 @@ fn make_plan(plan: &mut SetupPlan<'_>, mut arguments: InitArgs) -> Result<(NodeP
     }
     plan.request = Some(request_hash(arguments.request().as_bytes()));
 
-    let (files, overrides) = match plan.files_of_earlier_run() {
+    let (files, force) = match plan.files_of_earlier_run() {
         // These files have passed the plan, and the peer may be serving their address.
-        Some(files) => (files, Overrides::forced(true)),
-        None => (
-            new_files(plan, &mut arguments)?,
-            Overrides::forced(arguments.force),
-        ),
+        Some(files) => (files, true),
+        None => (new_files(plan, &mut arguments)?, arguments.force),
     };
     let sources = files.sources(&paths.config());
-    let node = NodePlan::make(plan.kind, paths, &sources, overrides)?;
+    let node = NodePlan::make(plan.kind, paths, &sources, force)?;
     node.print_warnings();
     plan.set_up_node(&node, &files)?;
 

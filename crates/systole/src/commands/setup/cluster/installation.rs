@@ -28,8 +28,8 @@ pub fn carry_out(
     verify: impl FnOnce() -> Result<String>,
 ) -> Result<ChangeOutcome> {
     let lines: Vec<String> = plan.steps.iter().map(SetupStep::to_string).collect();
-    let stops = plan.steps.iter().any(SetupStep::stops);
-    if let Some(dry_run) = consent.review(&lines, stops).map_err(unchanged)? {
+    let asks = plan.kind.may_ask() && plan.steps.iter().any(SetupStep::stops);
+    if let Some(dry_run) = consent.review(&lines, asks).map_err(unchanged)? {
         return Ok(dry_run);
     }
 

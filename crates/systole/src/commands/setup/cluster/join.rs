@@ -8,7 +8,7 @@ use super::{contact, input};
 use crate::commands::check::render;
 use crate::commands::output;
 use crate::commands::plan::consent::{ChangeOutcome, ConsentArgs};
-use crate::commands::plan::{ChangeKind, NodePlan, Overrides, scripts};
+use crate::commands::plan::{ChangeKind, NodePlan, scripts};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use std::process::ExitCode;
@@ -138,8 +138,12 @@ fn make_plan(
 
     plan.write_scripts(&attachments.scripts)?;
     let node = scripts::with_missing(&attachments.scripts, &directory, || {
-        let overrides = Overrides::forced(arguments.force);
-        let node = NodePlan::make(plan.kind, paths, &files.sources(&directory), overrides)?;
+        let node = NodePlan::make(
+            plan.kind,
+            paths,
+            &files.sources(&directory),
+            arguments.force,
+        )?;
         plan.set_up_node(&node, &files)?;
         Ok(node)
     })?;

@@ -6,7 +6,7 @@ use super::files::ClusterFiles;
 use super::installation::{self, unchanged};
 use super::steps::SetupPlan;
 use crate::commands::plan::consent::ConsentArgs;
-use crate::commands::plan::{ChangeKind, NodePlan, Overrides};
+use crate::commands::plan::{ChangeKind, NodePlan};
 use anyhow::Result;
 use systole_config::Configuration;
 use systole_host::machine::host_facts;
@@ -16,15 +16,11 @@ use systole_types::NodeName;
 /// Takes the services over from the service manager, and starts the daemon.
 pub fn after_replica_setup(paths: &Paths) -> Result<()> {
     let plan = plan(paths).map_err(unchanged)?;
-    // The data have just been replaced on request, so there is nothing left to ask.
-    let consent = ConsentArgs {
-        yes: true,
-        ..ConsentArgs::default()
-    };
     let message =
         "The group starts as soon as both daemons run. To see the progress, run: systole status";
 
-    let outcome = installation::carry_out(&plan, consent, || Ok(message.to_owned()))?;
+    let outcome =
+        installation::carry_out(&plan, ConsentArgs::default(), || Ok(message.to_owned()))?;
     eprintln!("{}", outcome.message);
     Ok(())
 }
@@ -34,7 +30,7 @@ pub fn after_replica_setup(paths: &Paths) -> Result<()> {
 fn plan(paths: &Paths) -> Result<SetupPlan<'_>> {
     let mut plan = SetupPlan::new(ChangeKind::Start, paths)?;
     let sources = host_facts::sources(paths);
-    let node = NodePlan::make(plan.kind, paths, &sources, Overrides::forced(true))?;
+    let node = NodePlan::make(plan.kind, paths, &sources, true)?;
     node.print_warnings();
 
     if let Some(peer) = awaited_peer(&node.configuration)

@@ -7,7 +7,7 @@ use super::installation::{self, unchanged};
 use super::steps::{SetupPlan, SetupStep};
 use super::units::{self, KEEPALIVED, UnitState};
 use crate::commands::plan::consent::{ChangeOutcome, ConsentArgs};
-use crate::commands::plan::{ChangeKind, NodePlan, Overrides, network};
+use crate::commands::plan::{ChangeKind, NodePlan, network};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use std::net::IpAddr;
@@ -53,7 +53,7 @@ fn plan(force: bool, paths: &Paths) -> Result<(SetupPlan<'_>, NodePlan, Option<N
     let sources = host_facts::sources(paths);
     ClusterFiles::from_sources(&sources)
         .context("first copy the files of `systole import keepalived` to this node")?;
-    let node = NodePlan::make(plan.kind, paths, &sources, Overrides::forced(force))?;
+    let node = NodePlan::make(plan.kind, paths, &sources, force)?;
     node.print_warnings();
 
     let configuration = &node.configuration;

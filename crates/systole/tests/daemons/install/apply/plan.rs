@@ -24,53 +24,16 @@ impl SystemdPair {
 }
 
 #[test]
-fn harmful_edits_are_refused_by_every_command() {
+fn edit_that_could_run_something_twice_needs_force() {
     let pair = SystemdPair::start("");
-    pair.sh(ALPHA, "ip link add eth5 type veth peer eth6; ip address add 10.5.0.1/24 dev eth5; ip link set eth5 up");
     let before = pair.state();
+    let peers_address = "s/$/ 192.168.1.2/";
     for (node, edit, command, reason) in [
-        (ALPHA, "s/$/ 192.168.1.2/", "apply", "in use by the machine"),
-        (
-            ALPHA,
-            "s/$/ 192.168.1.2/",
-            "reload",
-            "in use by the machine",
-        ),
-        (
-            ALPHA,
-            "s/$/ 192.168.1.2/",
-            "apply --force",
-            "address of beta itself",
-        ),
-        (
-            BETA,
-            "s/$/ 192.168.1.2/",
-            "reload --force",
-            "address of beta itself",
-        ),
-        (ALPHA, "d", "apply --force", "--allow-empty"),
-        (ALPHA, "d", "reload", "--allow-empty"),
-        (
-            BETA,
-            "s/alpha/beta/; a #@ nodes=beta",
-            "apply",
-            "Move it first",
-        ),
-        (
-            ALPHA,
-            "a #@ follow=cmd=/usr/bin/false",
-            "reload",
-            "is not the leader",
-        ),
-        (ALPHA, "s|$| 10.5.0.9/24|", "reload", "has no carrier"),
-        (
-            ALPHA,
-            "s/236/238/; a #@ systemd:shop.service: check=tcp://192.168.1.236:80",
-            "apply",
-            "which this change removes",
-        ),
-        (ALPHA, "d", "restart", "has no group"),
-        (ALPHA, "s/eth0/eth7/", "apply", "does not exist"),
+        (ALPHA, peers_address, "apply", "in use by the machine"),
+        (ALPHA, peers_address, "reload", "in use by the machine"),
+        (ALPHA, "$a beta 192.168.1.2", "apply", "own address"),
+        (BETA, peers_address, "reload", "own address"),
+        (BETA, peers_address, "restart", "own address"),
         (
             BETA,
             "s/236/238/; s/alpha/beta/",
@@ -78,37 +41,72 @@ fn harmful_edits_are_refused_by_every_command() {
             "add the new one first",
         ),
         (ALPHA, "s/236/238/", "reload", "add the new one first"),
+        (ALPHA, "s/236/238/", "restart", "add the new one first"),
     ] {
         pair.fails(
             node,
             &format!("sed -i.good '{edit}' haresources; systole {command}"),
-            &[reason],
+            &[reason, "--force"],
         );
         pair.sh(node, "mv haresources.good haresources");
         assert_eq!(pair.state(), before, "{edit}: {command}");
     }
 
-    // A daemon that starts with the typing error falls back to the previous files.
-    pair.sh(
-        BETA,
-        "sed -i.good 's/$/ 192.168.1.2/' haresources; systemctl restart systoled",
-    );
-    pair.wait(BETA, "systole status | grep 'address of beta itself'");
-    pair.sh(BETA, "mv haresources.good haresources");
-    assert_eq!(pair.state(), before);
-
-    pair.wait(ALPHA, "systole diff");
-    let at_terminal = "mount -t devpts devpts /dev/pts; ln -sf pts/ptmx /dev/ptmx
-        : >haresources; echo n | script -qec 'systole apply --allow-empty' /dev/null";
     pair.fails(
-        ALPHA,
-        at_terminal,
-        &["will be stopped", "Continue?", "cancelled"],
+        BETA,
+        &format!("sed -i.good '{peers_address}' haresources; systole check"),
+        &["address of beta itself", "The node can start"],
     );
+    pair.sh(BETA, "mv haresources.good haresources");
+
+    for node in [BETA, ALPHA] {
+        pair.sh(
+            node,
+            "sed -i s/236/238/ haresources; systole reload --restart --force",
+        );
+    }
+    pair.wait(ALPHA, "systole status | grep 192.168.1.238; systole status");
+}
+
+#[test]
+fn risky_edit_is_a_warning_and_no_question() {
+    let pair = SystemdPair::start("");
+    pair.sh(ALPHA, "ip link add eth5 type veth peer eth6; ip address add 10.5.0.1/24 dev eth5; ip link set eth5 up");
+    for (edit, command, warning) in [
+        ("s/alpha/beta/; a #@ nodes=beta", "apply", "excludes"),
+        (
+            "a #@ follow=cmd=/usr/bin/false",
+            "reload",
+            "is not the leader",
+        ),
+        ("a #@ needs=cmd=/usr/bin/false", "reload", "check fails"),
+        ("s|$| 10.5.0.9/24|", "reload", "has no carrier"),
+        ("$a alpha 10.5.0.1/24", "reload --force", "itself"),
+        ("$a alpha 10.7.0.1/24/eth7", "apply", "does not exist"),
+        ("$a beta 192.168.1.2", "reload", "in use by the machine"),
+        ("d", "reload --yes --allow-empty", "has no group"),
+    ] {
+        let said = pair.sh(
+            ALPHA,
+            &format!(
+                "sed -i.good '{edit}' haresources; systole {command} --dry-run; mv haresources.good haresources"
+            ),
+        );
+        assert_in_order(&said, &["warning", warning]);
+    }
+
+    // A question would be answered with no.
+    let at_terminal = |command| format!("echo n | script -qec 'systole {command}' /dev/null");
     pair.sh(
         ALPHA,
-        "systemctl is-active shop; systole apply --allow-empty",
+        &format!(
+            "mount -t devpts devpts /dev/pts; ln -sf pts/ptmx /dev/ptmx
+             sed -i 's/ systemd.*//' haresources; {}",
+            at_terminal("reload")
+        ),
     );
+    let said = pair.sh(ALPHA, &format!(": >haresources; {}", at_terminal("apply")));
+    assert_in_order(&said, &["has no group", "will be stopped"]);
     pair.fails(ALPHA, "systole status", &["haresources has no group"]);
 }
 
@@ -126,7 +124,10 @@ fn outdated_node_cannot_undo_a_change_of_its_peer() {
         "systole apply",
         &["beta:", "outdated", "Nothing was changed"],
     );
-    pair.sh(ALPHA, "systole apply --dry-run --allow-outdated");
+    pair.sh(
+        ALPHA,
+        "systole apply --dry-run --allow-outdated; systole apply --dry-run --force",
+    );
     pair.sh(
         BETA,
         "systole apply; systole diff; ip address | grep 192.168.1.237",
@@ -141,7 +142,7 @@ fn scripts_arrive_with_a_change_and_go_with_its_rollback() {
         ALPHA,
         &format!(
             r"printf '{script}' | install -D /dev/stdin resource.d/job
-              printf '#!/bin/sh\nexit 1\n' | install -D -m 700 /dev/stdin bin/helper"
+              printf '#!/bin/sh\nexit 1\n' | install -D -m 700 /dev/stdin bin/helper; chmod 750 bin"
         ),
     );
     let before = pair.state();
@@ -165,8 +166,8 @@ fn scripts_arrive_with_a_change_and_go_with_its_rollback() {
     );
     pair.sh(ALPHA, "systole apply --replace-scripts");
     assert_eq!(
-        pair.sh(BETA, "stat -c %a bin/helper; tail -n 1 bin/helper"),
-        "700\n# edited\n"
+        pair.sh(BETA, "stat -c %a bin bin/helper; tail -n 1 bin/helper"),
+        "750\n700\n# edited\n"
     );
 }
 
@@ -289,24 +290,28 @@ fn new_health_check_must_pass_on_the_active_node() {
 }
 
 #[test]
-fn edit_cannot_start_a_group_that_is_stopped_or_in_maintenance() {
+fn edit_cannot_start_a_stopped_group_and_warns_if_it_ends_maintenance() {
     let pair = SystemdPair::start("");
-    for (pause, resume) in [
-        ("group stop 192.168.1.236", "group start 192.168.1.236"),
-        ("maintenance on 192.168.1.236", "maintenance off"),
-    ] {
-        pair.sh(ALPHA, &format!("systole {pause}; {RESPELL}"));
-        for command in ["systole apply", "systole reload"] {
-            pair.fails(
-                ALPHA,
-                command,
-                &["a change of its first resource would start it"],
-            );
-        }
-        pair.sh(ALPHA, &format!("systole {resume}"));
-        pair.wait(ALPHA, "systemctl is-active shop");
+    pair.sh(
+        ALPHA,
+        &format!("systole group stop 192.168.1.236; {RESPELL}"),
+    );
+    for command in ["systole apply", "systole reload"] {
+        pair.fails(
+            ALPHA,
+            command,
+            &["a change of its first resource would start it"],
+        );
     }
-    pair.sh(ALPHA, "systole apply");
+    pair.sh(ALPHA, "systole group start 192.168.1.236");
+    pair.wait(ALPHA, "systemctl is-active shop");
+
+    let said = pair.sh(
+        ALPHA,
+        "systole maintenance on 192.168.1.236; systole reload --dry-run",
+    );
+    assert_in_order(&said, &["warning", "ends the maintenance"]);
+    pair.sh(ALPHA, "systole maintenance off; systole apply");
 }
 
 #[test]
@@ -388,15 +393,15 @@ fn removal_of_the_working_link_is_refused_or_rolled_back() {
 }
 
 #[test]
-fn mistyped_witness_store_is_refused() {
+fn mistyped_witness_store_is_a_warning() {
     let pair = SystemdPair::start("");
     pair.sh(
         ALPHA,
         "mkdir /srv/votes; echo '#@ witness dir:/srv/votes' >>ha.cf; systole apply",
     );
-    pair.fails(
+    let said = pair.sh(
         ALPHA,
-        "sed -i.good s/votes/vetos/ ha.cf; systole apply",
-        &["the new witness is not usable"],
+        "sed -i s/votes/vetos/ ha.cf; systole apply --dry-run",
     );
+    assert_in_order(&said, &["warning: the new witness is not usable"]);
 }

@@ -46,12 +46,11 @@ pub fn actions() -> Vec<TwinAction> {
             Refused("itself"),
         )
         .then(&[Run(Active, own_address), APPLY, RESTORE]),
-        action(
-            "apply-empty",
-            "Apply an empty haresources",
-            Refused("has no group"),
-        )
-        .then(&[Run(Active, "edit /etc/ha.d/haresources d"), APPLY, RESTORE]),
+        action("apply-empty", "Preview an empty haresources", Harmless).then(&[
+            Run(Active, "edit /etc/ha.d/haresources d"),
+            Run(Active, "systole apply --dry-run | grep 'has no group'"),
+            RESTORE,
+        ]),
         action(
             "apply-failing",
             "Apply a group that fails to start",
