@@ -20,7 +20,7 @@ use systole_host::state::{self, accepted};
 use systole_protocol::exit;
 use systole_protocol::text::clean;
 use systole_types::status::NodeStatus;
-use systole_types::{ClaimState, ClusterRequest, ClusterStatus, NodeName, NodeState};
+use systole_types::{ClaimState, ClusterRequest, NodeName, NodeState};
 use systoled::witness::configs::PairConfigs;
 
 /// The key file, which a running daemon can reload without a restart.

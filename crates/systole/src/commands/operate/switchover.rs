@@ -181,7 +181,7 @@ fn request_move(request: MoveRequest, options: MoveOptions, paths: &Paths) -> Ex
     report(move_groups(request, options.force, timeout, paths))
 }
 
-/// Requests a move, and warns if a group has moved to a node that was not ready.
+/// Requests a move, and warns if a group has moved to a node that has a problem.
 ///
 /// # Errors
 /// Fails if the daemon does not respond, refuses the request or undoes the move.
@@ -203,19 +203,16 @@ pub fn move_groups(
     let message = request_with_progress(request, timeout, paths)?;
     if let (Ok(before), Ok(after)) = (before, client.request(StatusQuery)) {
         for (earlier, group) in before.status.groups.iter().zip(&after.status.groups) {
-            warn_of_unready_targets(earlier, group);
+            warn_of_target_problems(earlier, group);
         }
     }
     Ok(message)
 }
 
-fn warn_of_unready_targets(before: &GroupStatus, after: &GroupStatus) {
+fn warn_of_target_problems(before: &GroupStatus, after: &GroupStatus) {
     for NodeReadiness { node, readiness } in &before.readiness {
         let is_target = after.active_nodes.contains(node) && !before.active_nodes.contains(node);
-        if is_target
-            && let Some(GroupReadiness::NotReady(reason) | GroupReadiness::Unknown(reason)) =
-                readiness
-        {
+        if is_target && let Some(reason) = readiness.as_ref().and_then(GroupReadiness::reason) {
             let warning = format!(
                 "warning: {} has moved to {node}, which had reported: {}",
                 after.label(),

@@ -81,7 +81,7 @@ fn risky_edit_is_a_warning_and_no_question() {
         ),
         ("a #@ needs=cmd=/usr/bin/false", "reload", "check fails"),
         ("s|$| 10.5.0.9/24|", "reload", "has no carrier"),
-        ("$a alpha 10.5.0.1/24", "reload --force", "itself"),
+        ("$a alpha 10.5.0.1/24", "reload", "is in use on eth5"),
         ("$a alpha 10.7.0.1/24/eth7", "apply", "does not exist"),
         ("$a beta 192.168.1.2", "reload", "in use by the machine"),
         ("d", "reload --yes --allow-empty", "has no group"),
