@@ -76,7 +76,8 @@ impl<'a> Participants<'a> {
         Ok(())
     }
 
-    /// Sends a value that version 0.4 does not know. Returns false if the node runs that version.
+    /// Sends a value that version 0.4 does not know. Returns false if the node runs that version, or
+    /// the local daemon that relays the request does.
     pub fn offer(
         &mut self,
         node: &NodeName,
@@ -86,8 +87,10 @@ impl<'a> Participants<'a> {
         let Err(error) = self.upload(node, file, &serde_json::to_vec(value)?) else {
             return Ok(true);
         };
-        match error.downcast_ref() {
-            Some(NodeRefused(_, ApplyRefusal::Invalid)) => Ok(false),
+        match (error.downcast_ref(), error.downcast_ref()) {
+            (Some(NodeRefused(_, ApplyRefusal::Invalid)), _) | (_, Some(ClientError::Outdated)) => {
+                Ok(false)
+            }
             _ => Err(error),
         }
     }

@@ -64,7 +64,7 @@ impl ClusterPlan {
                 for script in &attachments.scripts {
                     let path = script.path(&paths.config());
                     eprintln!(
-                        "note: copy {} to {node} yourself; its version accepts no scripts.",
+                        "note: copy {} to {node} yourself; a daemon of version 0.4 carries no scripts.",
                         path.display()
                     );
                 }
