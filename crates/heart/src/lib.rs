@@ -30,7 +30,7 @@ use anyhow::Context;
 use std::process::ExitCode;
 use systole_config::{ConfigSources, Configuration, LogTarget};
 use systole_host::links::witness::WitnessEndpoint;
-use systole_host::machine::{new_session_id, running};
+use systole_host::machine::{heart_lock, new_session_id};
 use systole_host::paths::Paths;
 use systole_host::state::accepted;
 use systole_protocol::bridge::{LogLevel, StartupMessage};
@@ -66,7 +66,7 @@ pub fn run(options: HeartOptions) -> ExitCode {
 }
 
 fn initialise(options: HeartOptions) -> anyhow::Result<event_loop::Heart> {
-    let lock = running::lock(&options.paths.run_dir)?;
+    let lock = heart_lock::take(&options.paths.run_dir)?;
     let (identity, warnings) = identity::load(&options.paths.state_dir)
         .context("cannot generate a node UUID from /dev/urandom")?;
     let session_id = new_session_id();

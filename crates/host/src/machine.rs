@@ -1,5 +1,6 @@
 //! Inspects the local host through /proc, /sys and /etc.
 
+pub mod heart_lock;
 pub mod host_facts;
 pub mod keepalived;
 pub mod listening;

@@ -54,7 +54,7 @@ async fn serve(paths: &Paths) -> anyhow::Result<()> {
     let mut terminated = listen(SignalKind::terminate())?;
     let mut interrupted = listen(SignalKind::interrupt())?;
     let _hung_up = listen(SignalKind::hangup())?;
-    let _lock = systole_host::machine::running::lock(&paths.run_dir)?;
+    let _lock = systole_host::machine::heart_lock::take(&paths.run_dir)?;
     let control = socket::bind(&paths.control(), socket::READERS).await?;
     let pairs = Rc::new(RefCell::new(ServedPairs::new(&paths.state_dir)));
     let mut pair_configs = PairConfigs::below(paths.config());

@@ -1,7 +1,7 @@
 //! Finds a running keepalived that manages one of our service addresses. Both programs would add
 //! and remove it.
 
-use super::processes::ProcessStat;
+use super::processes::{self, ProcessStat};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -121,12 +121,9 @@ fn default_config_id() -> String {
 }
 
 fn is_local_keepalived(pid: i32) -> bool {
-    let read = |name| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
     // Any user can give a process this name, and must not choose the files that we read.
-    read("comm") == "keepalived\n"
-        && read("status")
-            .lines()
-            .any(|line| line.starts_with("Uid:\t0\t"))
+    fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"keepalived\n")
+        && processes::owner(pid) == Some(0)
         && fs::read_link(format!("/proc/{pid}/ns/net")).is_ok_and(|theirs| {
             fs::read_link("/proc/thread-self/ns/net").is_ok_and(|ours| ours == theirs)
         })

@@ -12,6 +12,32 @@ pub fn ticks_now() -> u64 {
     std::time::Duration::try_from(now).map_or(0, |now| systole_protocol::time::ms(now) / 10)
 }
 
+/// Returns the real user of a process. Unlike its name, a user cannot choose that, and unlike the
+/// effective user, it is not changed by running a set-uid program.
+pub fn owner(pid: i32) -> Option<u32> {
+    let status = std::fs::read(format!("/proc/{pid}/status")).ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
+    ids.split_whitespace().next()?.parse().ok()
+}
+
+/// Returns whether a process belongs to root or to the caller.
+pub fn has_trusted_owner(pid: i32) -> bool {
+    owner(pid).is_some_and(|uid| uid == 0 || uid == rustix::process::geteuid().as_raw())
+}
+
+/// Returns the system's services that contain a process, given its /proc/PID/cgroup. Users name
+/// the units below their own `user@UID.service` freely, so those are left out.
+pub fn system_units(cgroup: &str) -> Vec<&str> {
+    let mut units = Vec::new();
+    for hierarchy in cgroup.lines() {
+        let parts = hierarchy.split('/');
+        let of_system = parts.take_while(|part| !part.starts_with("user@"));
+        units.extend(of_system.filter(|part| part.ends_with(".service")));
+    }
+    units
+}
+
 /// Signals a whole process group and all descendants of its leader, also those that left the group.
 pub fn signal(leader: Pid, signal: Signal) {
     let family = descendants(leader.as_raw_pid(), &ProcessStat::all());

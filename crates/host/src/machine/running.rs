@@ -1,96 +1,21 @@
 //! Finds the running daemon by the lock that its heart process holds. Unlike a PID file, the lock
 //! cannot be stale, and unlike the control socket, it works while the daemon is unresponsive.
 
-use super::host_facts;
 use super::processes::ProcessStat;
+use super::{heart_lock, host_facts};
 use crate::paths::Paths;
 use crate::state::accepted;
 use std::fs;
-use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 use systole_io::files;
 
 /// The clock ticks per second in /proc (`USER_HZ`), which is part of the kernel's ABI.
 const TICKS: u64 = 100;
-/// The kernel skips a line of /proc/locks if any process releases a lock between two reads.
-const LOCK_LIST_PASSES: usize = 3;
 
 /// Returns the PID of the heart process that holds the lock in `run_dir`.
 pub fn pid(run_dir: &Path) -> Option<u32> {
-    let inode = fs::metadata(run_dir.join("heart.lock")).ok()?.ino();
-    (0..LOCK_LIST_PASSES).find_map(|_| holders(&lock_list().ok()?, inode).find(|pid| is_ours(*pid)))
-}
-
-/// Reads /proc/locks in as few pieces as the kernel allows.
-fn lock_list() -> io::Result<String> {
-    let mut locks = String::with_capacity(1 << 16);
-    fs::File::open("/proc/locks")?.read_to_string(&mut locks)?;
-    Ok(locks)
-}
-
-/// The reason why the daemon's lock cannot be acquired.
-#[derive(Debug, thiserror::Error)]
-pub enum LockError {
-    #[error("cannot create directory {}: {error}; create it, or choose another with --run-dir", .path.display())]
-    Directory { path: PathBuf, error: io::Error },
-    #[error("cannot open {}: {error}", .path.display())]
-    Open { path: PathBuf, error: io::Error },
-    #[error("already running: another systoled holds {}; see `systole status`", .path.display())]
-    AlreadyRunning { path: PathBuf },
-    #[error("cannot lock {}: {error}", .path.display())]
-    Lock { path: PathBuf, error: io::Error },
-}
-
-/// Acquires the daemon's lock. Two daemons that share their state would act as two nodes with the
-/// same name.
-///
-/// # Errors
-/// Another daemon is running, or the lock file cannot be created or locked.
-pub fn lock(run_dir: &Path) -> Result<fs::File, LockError> {
-    fs::create_dir_all(run_dir).map_err(|error| LockError::Directory {
-        path: run_dir.to_owned(),
-        error,
-    })?;
-    let path = run_dir.join("heart.lock");
-    let file = fs::OpenOptions::new()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&path)
-        .map_err(|error| LockError::Open {
-            path: path.clone(),
-            error,
-        })?;
-    match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(LockError::AlreadyRunning { path }),
-        Err(error) => Err(LockError::Lock {
-            path,
-            error: error.into(),
-        }),
-    }
-}
-
-/// Holders of whole-file locks on an inode, in the text of /proc/locks.
-fn holders(locks: &str, inode: u64) -> impl Iterator<Item = u32> {
-    locks.lines().filter_map(move |line| {
-        let mut fields = line.split_ascii_whitespace().skip(1);
-        // Processes that only wait for a lock have `->` in this field.
-        if fields.next()? != "FLOCK" {
-            return None;
-        }
-        let pid = fields.nth(2)?.parse().ok()?;
-        let file = fields.next()?;
-        (file.rsplit(':').next()?.parse() == Ok(inode)).then_some(pid)
-    })
-}
-
-/// Returns whether the process name is Systole's. The lock's inode number is not enough, because
-/// another file system may use the same one.
-pub(crate) fn is_ours(pid: u32) -> bool {
-    fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name.starts_with("systole"))
+    heart_lock::holder(run_dir)
 }
 
 /// Returns the local node name, determined as the daemon does.
@@ -160,16 +85,6 @@ pub fn is_stopped(pid: u32) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-
-    #[test]
-    fn holders_are_told_from_waiters_and_other_files() {
-        let locks = "1: FLOCK  ADVISORY  WRITE 8311 fe:00:6078487 0 EOF\n\
-                     1: -> FLOCK  ADVISORY  WRITE 8312 fe:00:6078487 0 EOF\n\
-                     2: POSIX  ADVISORY  WRITE 8313 fe:00:6078487 0 EOF\n\
-                     3: FLOCK  ADVISORY  WRITE 8314 fe:00:60784 0 EOF\nnonsense\n";
-        assert_eq!(holders(locks, 6_078_487).collect::<Vec<_>>(), [8311]);
-        assert_eq!(holders(locks, 1).count(), 0);
-    }
 
     #[test]
     fn without_accepted_copies_files_written_after_the_start_of_the_process_are_changed() {

@@ -2,7 +2,8 @@
 //! neither finished nor been undone.
 
 use super::{load_runtime, save_runtime};
-use crate::machine::running;
+use crate::machine::heart_lock;
+use crate::machine::processes::has_trusted_owner;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
@@ -64,7 +65,7 @@ pub fn close(run_dir: &Path) -> files::Result<()> {
 pub fn read(run_dir: &Path) -> files::Result<Option<OpenChange>> {
     let mut change: Option<OpenChange> = load_runtime(run_dir, FILE)?;
     if let Some(change) = &mut change
-        && !running::is_ours(change.pid)
+        && !(heart_lock::is_systole(change.pid) && has_trusted_owner(change.pid.cast_signed()))
     {
         change.state = ChangeState::Interrupted;
     }
