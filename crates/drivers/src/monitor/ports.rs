@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use systole_host::machine::listening;
-use systole_host::machine::processes::ProcessStat;
+use systole_host::machine::processes::{ProcessStat, system_units};
 
 /// The most ports that are probed at one address.
 pub const PORTS_MAX: usize = 16;
@@ -77,7 +77,7 @@ impl RunningService {
             .as_ref()
             .is_some_and(|ticks| ticks.contains(&process.stat.started));
         match (named, timed) {
-            _ if process.cgroup.split(['/', '\n']).any(is_unit) => Some(Ownership::Unit),
+            _ if system_units(&process.cgroup).into_iter().any(is_unit) => Some(Ownership::Unit),
             _ if !process.in_our_cgroup || process.name.starts_with("systole") => None,
             (true, true) => Some(Ownership::NameAndStartTime),
             (true, false) => Some(Ownership::Name),
@@ -324,6 +324,7 @@ fn a_socket_belongs_to_the_service_with_the_best_evidence() {
         ("sshd", "ssh", 17, &[]),
         ("nginx", "nginx-exporter", 17, &[]),
         ("sshd", "systoled", 3, &[]),
+        ("nginx", "user@1000.service/app.slice/nginx", 17, &[]),
     ] {
         let cgroup = format!("0::/system.slice/{unit}.service");
         let stat = ProcessStat {

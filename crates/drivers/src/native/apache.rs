@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use systole_host::machine::listening;
-use systole_host::machine::processes::ProcessStat;
+use systole_host::machine::processes::{ProcessStat, has_trusted_owner};
 use systole_io::files;
 use tokio::sync::Mutex;
 
@@ -245,6 +245,12 @@ fn is_apache(pid: i32, program: &Path) -> bool {
     Path::new(exe.strip_suffix(" (deleted)").unwrap_or(&exe)) == program
 }
 
+/// Whether the process can be the main process. Any user can run Apache's program, also on its port
+/// if that is above 1023, so the owner counts too.
+fn is_privileged_apache(pid: i32, program: &Path) -> bool {
+    is_apache(pid, program) && has_trusted_owner(pid)
+}
+
 /// Whether the process is exiting. It loses its executable before its sockets, so it may still hold
 /// the port.
 fn is_dying(pid: i32) -> bool {
@@ -282,7 +288,8 @@ fn open_if_apache(pid: Option<Pid>, layout: &ApacheLayout) -> std::io::Result<Op
         Err(error) => return Err(error.into()),
     };
 
-    Ok(is_apache(pid.as_raw_pid(), &layout.program).then_some(MainProcess { pid, handle }))
+    let is_main = is_privileged_apache(pid.as_raw_pid(), &layout.program);
+    Ok(is_main.then_some(MainProcess { pid, handle }))
 }
 
 /// Returns whether the main process is known to run.
@@ -295,7 +302,9 @@ fn is_running(layout: &ApacheLayout) -> bool {
 fn by_port(layout: &ApacheLayout) -> Option<Pid> {
     let at = layout.listen().filter(|at| listening::is_taken(*at))?;
     let sockets = listening::sockets(at);
-    let leads = |stat: &ProcessStat| stat.group == stat.pid && is_apache(stat.pid, &layout.program);
+    let leads = |stat: &ProcessStat| {
+        stat.group == stat.pid && is_privileged_apache(stat.pid, &layout.program)
+    };
     let found = ProcessStat::all()
         .into_iter()
         .filter(leads)

@@ -173,7 +173,9 @@ impl ApacheLayout {
     /// script does.
     pub fn call(&self, deadline: Duration) -> Result<ProgramCall, LayoutError> {
         for (path, owned) in &self.directories {
-            if path.is_dir() {
+            // Any user can put a file in the place of Debian's /run/lock/apache2. That must not
+            // prevent a failover: few modules need the directory, and Apache names it if they do.
+            if path.is_dir() || *owned && path.symlink_metadata().is_ok() {
                 continue;
             }
             std::fs::create_dir_all(path).map_err(|error| LayoutError::CreateDirectory {

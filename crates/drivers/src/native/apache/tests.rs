@@ -351,3 +351,46 @@ fn an_apache_without_a_pid_file_in_its_settings_is_found_where_it_was_built_to_w
         assert!(page("127.0.0.1").is_err());
     });
 }
+
+#[test]
+fn a_file_in_place_of_the_lock_directory_does_not_prevent_the_start() {
+    in_private_network(|| async {
+        veth_pair();
+        let _site = ApacheSandbox::new();
+        std::fs::write("/run/lock/apache2", "").unwrap();
+        let mut fixture = ExecutorFixture::new(vec![vec![apache()]], &ExecutorOptions::default());
+        fixture.executor.inspect_all().await;
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert!(page("10.9.0.1").unwrap().ends_with("this is alpha\n"));
+    });
+}
+
+#[test]
+fn another_users_apache_on_the_port_is_not_the_service() {
+    use std::os::unix::process::CommandExt;
+
+    in_private_network(|| async {
+        veth_pair();
+        let _site = ApacheSandbox::new();
+        std::fs::create_dir("/run/theirs").unwrap();
+        std::os::unix::fs::chown("/run/theirs", Some(65534), None).unwrap();
+        let settings = |directory: &str| {
+            format!(
+                "LoadModule mpm_event_module /usr/lib/apache2/modules/mod_mpm_event.so\nListen 8080\n\
+                 ServerName test\nErrorLog {directory}/log\nPidFile {directory}/pid\nDefaultRuntimeDir {directory}\n"
+            )
+        };
+        std::fs::write("/run/ours.conf", settings("/run")).unwrap();
+        std::fs::write("/run/theirs.conf", settings("/run/theirs")).unwrap();
+
+        let mut command = std::process::Command::new("/usr/sbin/apache2");
+        command.args(["-f", "/run/theirs.conf", "-DFOREGROUND"]);
+        let mut theirs = command.uid(65534).process_group(0).spawn().unwrap();
+        until("it listens", || Path::new("/run/theirs/pid").exists()).await;
+
+        let status = ApacheDriver::new(&["/run/ours.conf".into()]).status().await;
+        rustix::process::kill_process_group(Pid::from_child(&theirs), Signal::KILL).unwrap();
+        theirs.wait().unwrap();
+        assert_eq!(status, AgentStatus::Stopped);
+    });
+}
