@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use systole_config::service_options::{CheckSpec, ExpectedResponse, MonitorInterval, StopFail};
-use systole_config::{Resource, ResourceKind, ServiceOptions};
+use systole_config::{Resource, ResourceKind, ServiceOptions, redact_line};
 use systole_host::machine::processes::LeftoverGroup;
 use systole_types::RetryLimit;
 pub use timeouts::ActionTimeouts;
@@ -137,8 +137,10 @@ pub struct ActionOutput {
 /// A resource and how to run it.
 #[derive(Debug)]
 pub struct ServiceAgent {
-    /// The resource as written in haresources.
+    /// The resource as written in haresources. It may contain a password.
     pub resource: String,
+    /// The resource with its passwords hidden, for messages.
+    pub label: String,
     kind: AgentKind,
     /// Timeouts that replace the defaults for this kind of agent.
     limits: Option<ActionTimeouts>,
@@ -210,6 +212,7 @@ impl ServiceAgent {
         };
         Some(ServiceAgent {
             resource: resource.word.clone(),
+            label: redact_line(&resource.word),
             kind,
             limits: None,
             options: resource.options.clone(),
@@ -305,7 +308,7 @@ impl ServiceAgent {
         match &self.kind {
             AgentKind::Script(script) => {
                 let words = std::iter::once(script.path.display().to_string())
-                    .chain(script.arguments.iter().cloned());
+                    .chain(script.arguments.iter().map(|word| redact_line(word)));
                 words
                     .chain([action.as_str().to_owned()])
                     .collect::<Vec<_>>()
@@ -316,7 +319,7 @@ impl ServiceAgent {
             | AgentKind::Apache(_)
             | AgentKind::Compose(_)
             | AgentKind::Route(_) => {
-                format!("{} {}", self.resource, action.as_str())
+                format!("{} {}", self.label, action.as_str())
             }
         }
     }

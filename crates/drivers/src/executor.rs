@@ -84,6 +84,7 @@ pub struct ExecutorOptions {
     pub run_dir: Option<PathBuf>,
     /// The directory with the saved copy of the keys.
     pub state_dir: Option<PathBuf>,
+    pub instance_names: crate::agent::ocf::InstanceNames,
 }
 
 /// Runs a job, resumes monitoring if services remain, and reports the outcome.

@@ -104,7 +104,7 @@ async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> Servic
             Some(OutsideJob::Restarted) => {
                 runner.log(
                     LogLevel::Info,
-                    format!("{} was restarted outside Systole", agent.resource),
+                    format!("{} was restarted outside Systole", agent.label),
                 );
             }
             Some(OutsideJob::Stopped) => {
@@ -112,7 +112,7 @@ async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> Servic
                 on_state(None);
                 return ServiceOutage::Stopped(format!(
                     "{} was stopped outside Systole",
-                    agent.resource
+                    agent.label
                 ));
             }
             None if packages::is_upgrading().await => {
@@ -132,7 +132,7 @@ async fn first_failure(runner: &GroupRunner, at: usize, agent: &ServiceAgent) ->
         if what == Some(ServiceActivity::NotWatched) && !warned.swap(true, Relaxed) {
             let why = "the unit has no process to monitor, so a failure would go unnoticed. Add a health check \
                  below its group in haresources, such as `#@ SERVICE: check=tcp://HOST:PORT`";
-            runner.log(LogLevel::Warn, format!("{}: {why}", agent.resource));
+            runner.log(LogLevel::Warn, format!("{}: {why}", agent.label));
         }
         runner.report_state(at, agent, what);
     };
@@ -144,14 +144,14 @@ async fn first_failure(runner: &GroupRunner, at: usize, agent: &ServiceAgent) ->
         never = route::restore(runner, at, agent) => match never {},
         never = record_first_response(runner, at, agent) => match never {},
     };
-    format!("{}: {why}", agent.resource)
+    format!("{}: {why}", agent.label)
 }
 
 async fn watch_containers(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
     let Some(project) = agent.project() else {
         return std::future::pending().await;
     };
-    let log = |text| runner.log(LogLevel::Warn, format!("{}: {text}", agent.resource));
+    let log = |text| runner.log(LogLevel::Warn, format!("{}: {text}", agent.label));
     let on_problem =
         |why: Option<String>| runner.report_state(at, agent, why.map(ServiceActivity::Degraded));
     project
@@ -182,7 +182,7 @@ async fn record_first_response(
             }
             if let Ok(Ok(())) = timeout(deadline, check.run(deadline, &runner.process_lock)).await {
                 runner.record_passed(at, agent, &check);
-                runner.reached(DecisionStage::answered(agent.resource.clone()));
+                runner.reached(DecisionStage::answered(agent.label.clone()));
                 break;
             }
         }
@@ -229,7 +229,7 @@ async fn poll_status(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> S
             LogLevel::Warn,
             format!(
                 "{}: {why}. A second check passed, so no action is needed unless this recurs",
-                agent.resource
+                agent.label
             ),
         );
     }
@@ -270,7 +270,7 @@ async fn wait_until_running(
                 format!(
                     "{}: {why}. The service is not monitored until its status reports running. Check the `status` \
                      action of its script",
-                    agent.resource
+                    agent.label
                 ),
             );
         }
@@ -404,7 +404,7 @@ async fn poll_health_check(runner: &GroupRunner, at: usize, agent: &ServiceAgent
                 let text = format!(
                     "{}: {why}. HTTP monitoring starts after the first response. If the server listens elsewhere, \
                      set `check=` for it in haresources",
-                    agent.resource
+                    agent.label
                 );
                 runner.log(LogLevel::Warn, text);
             }
@@ -478,7 +478,7 @@ async fn confirm_failure(
 
     let text = format!(
         "{}: {why}. A second check passed, so no action is needed unless this recurs",
-        agent.resource
+        agent.label
     );
     runner.log(LogLevel::Warn, text);
     None

@@ -41,8 +41,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::sync::{Semaphore, watch};
 
-/// The limit on concurrent connections. Further clients get an error.
-const CONNECTIONS: usize = 64;
+/// The limit on concurrent connections. Further clients get an error. Read-only users have a limit
+/// of their own, so that they cannot lock root out.
+pub(crate) const CONNECTIONS: usize = 64;
 /// The delay between attempts to open the socket.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -143,10 +144,14 @@ async fn accept(
     context: ConnectionContext,
     reports: UnboundedSender<TaskReport>,
 ) {
-    let permits = Arc::new(Semaphore::new(CONNECTIONS));
+    let [for_root, for_readers] = [CONNECTIONS; 2].map(|limit| Arc::new(Semaphore::new(limit)));
+    let permits_for = |stream: &UnixStream| match stream.peer_cred() {
+        Ok(peer) if connection::may_act(&peer) => Arc::clone(&for_root),
+        _ => Arc::clone(&for_readers),
+    };
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => match permits.clone().try_acquire_owned() {
+            Ok((stream, _)) => match permits_for(&stream).try_acquire_owned() {
                 Ok(permit) => {
                     let context = context.clone();
                     tokio::spawn(async move {

@@ -8,7 +8,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::slice::from_ref;
 use std::sync::Arc;
-use systole_config::Configuration;
+use systole_config::{Configuration, redact_line};
 use systole_protocol::Finding;
 use systole_protocol::bridge::LogLevel;
 use systole_types::{Event, NodeName};
@@ -35,7 +35,7 @@ pub struct EventFormatter {
     pub me: NodeName,
     /// The display name of each group, by key.
     labels: BTreeMap<String, String>,
-    /// The haresources line and home node of each group, by key.
+    /// The haresources line, with its passwords hidden, and the home node of each group, by key.
     lines: Arc<BTreeMap<String, (String, NodeName)>>,
 }
 
@@ -66,10 +66,12 @@ impl EventFormatter {
     /// Collects the names from the configuration.
     pub fn new(configuration: &Configuration) -> EventFormatter {
         let called = systole_config::labels(&configuration.groups);
-        let lines = configuration
-            .groups
-            .iter()
-            .map(|group| (group.key.clone(), (group.line.clone(), group.home.clone())));
+        let lines = configuration.groups.iter().map(|group| {
+            (
+                group.key.clone(),
+                (redact_line(&group.line), group.home.clone()),
+            )
+        });
         EventFormatter {
             lines: Arc::new(lines.collect()),
             me: configuration.core.me.clone(),

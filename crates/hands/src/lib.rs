@@ -82,8 +82,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 
 /// How long an idle blocking thread lives. The check of the state directory uses it more often than
 /// that.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(120);
-/// The queue length for control requests.
-const REQUEST_QUEUE_LENGTH: usize = 64;
+/// The queue length for control requests: one for each connection of root and of read-only users.
+const REQUEST_QUEUE_LENGTH: usize = 2 * control::CONNECTIONS;
 /// The size limit of the start-up message. The configuration of a thousand groups exceeds 1 MiB.
 const STARTUP_MESSAGE_MAX: usize = 8 << 20;
 
@@ -129,6 +129,7 @@ fn executor(
     let options = executor::ExecutorOptions {
         run_dir: Some(startup.run_dir.clone()),
         state_dir: Some(startup.state_dir.clone()),
+        instance_names: persist::instances::names_until_boot(&startup.run_dir),
         ..Default::default()
     };
     executor::Executor::with(&startup.configuration, reports, &options)

@@ -9,6 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 use systole_host::rate_limit::ReportOnce;
 
+/// The lock file. It stays until the next boot.
+pub const FILE: &str = "hands.lock";
 /// A wait for the lock is logged after this time.
 const QUIET: Duration = Duration::from_secs(1);
 /// The polling interval. flock has no timeout, and a thread blocked in it could not be cancelled.
@@ -29,7 +31,7 @@ pub async fn take(run_dir: &Path, mut waiting: impl FnMut()) -> io::Result<Hands
         .recursive(true)
         .mode(0o755)
         .create(run_dir)?;
-    let path = run_dir.join("hands.lock");
+    let path = run_dir.join(FILE);
     let file = OpenOptions::new()
         .write(true)
         .create(true)

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 use systole_config::LogTarget;
+use systole_io::access::Readers;
 use systole_protocol::bridge::{LogLevel, StartupMessage};
 use systole_protocol::text::clean;
 use systole_sys::wait::wall_ms;
@@ -138,14 +139,26 @@ impl DaemonLog {
 fn targets(startup: &StartupMessage, syslog: &Path, warn: &Warn) -> Vec<Box<dyn queue::LogSink>> {
     let logging = &startup.configuration.logging;
     let debug = logging.debug > 0;
+    let is_public = ["ha.cf", "haresources"].into_iter().all(|name| {
+        let readers = Readers::of(&startup.configuration.directory.join(name));
+        matches!(readers, Ok(Readers::Everyone))
+    });
     let mut all: Vec<Box<dyn queue::LogSink>> = Vec::new();
     if let Some(path) = &logging.logfile
         && logging.debugfile.as_ref() != Some(path)
     {
-        all.push(Box::new(files::LogFile::new(path, LogLevel::Info)));
+        all.push(Box::new(files::LogFile::new(
+            path,
+            LogLevel::Info,
+            is_public,
+        )));
     }
     if let Some(path) = &logging.debugfile {
-        all.push(Box::new(files::LogFile::new(path, LogLevel::Debug)));
+        all.push(Box::new(files::LogFile::new(
+            path,
+            LogLevel::Debug,
+            is_public,
+        )));
     }
     let unnamed = all.is_empty() && startup.log == LogTarget::Syslog;
     let word = logging

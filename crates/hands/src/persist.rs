@@ -2,10 +2,12 @@
 
 pub mod history;
 pub(crate) mod incidents;
+pub(crate) mod instances;
 pub(crate) mod maintenance;
 pub(crate) mod overrides;
 pub(crate) mod peers;
 pub(crate) mod periods;
+mod private;
 pub(crate) mod record;
 pub(crate) mod rule;
 pub(crate) mod silences;

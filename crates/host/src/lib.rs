@@ -15,5 +15,6 @@ pub mod paths;
 #[cfg(not(test))]
 mod print;
 pub mod rate_limit;
+pub mod redact;
 pub mod state;
 pub mod timer;

@@ -10,7 +10,7 @@ use systole_host::config_files::{self, LoadOutcome, LoadedConfig};
 use systole_host::machine::keepalived::{self, KeepalivedProblem};
 use systole_host::machine::manager::query_systemd;
 use systole_host::paths::Paths;
-use systole_host::state;
+use systole_host::{redact, state};
 use systole_sys::notify::{SystemdMessage, SystemdNotifier};
 use systole_sys::watchdog;
 
@@ -78,7 +78,7 @@ pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
         .iter()
         .filter(|d| d.severity >= Severity::Warning)
     {
-        eprintln!("{}", crate::diagnostics::render(diagnostic));
+        eprintln!("{}", crate::diagnostics::render_for_log(diagnostic));
     }
     let LoadedConfig {
         configuration,
@@ -95,6 +95,7 @@ pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
     if let Some(code) = skip_boot_before_switch(&configuration, paths) {
         return code;
     }
+    let fallback_reason = fallback_reason.as_deref().map(redact::resources_in);
     if let Some(fallback_reason) = &fallback_reason {
         // `systemctl start` succeeds silently, so log at emergency level, which journald sends to
         // every terminal.

@@ -6,11 +6,12 @@ use super::process::{CallError, FinishedProcess, ProcessLock, ProgramCall, descr
 use super::{
     ActionFailure, ActionOutput, ActionTimeouts, AgentAction, AgentStatus, judge, preflight,
 };
+use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
-use systole_config::Resource;
+use systole_config::{Resource, redact_line};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -20,6 +21,18 @@ const METADATA_LIMIT: Duration = Duration::from_secs(5);
 const METADATA_AGAIN: Duration = Duration::from_secs(60);
 /// The monitor interval that most agents declare.
 const USUAL_INTERVAL: Duration = Duration::from_secs(10);
+
+const INSTANCE: &str = "OCF_RESOURCE_INSTANCE";
+
+/// The way to name instances. Agents put that name in their log lines and in the names of files.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum InstanceNames {
+    #[default]
+    Redacted,
+    /// With any password among the parameters, as up to version 0.5.
+    Verbatim,
+}
 
 /// One agent with its parameters.
 #[derive(Debug)]
@@ -74,7 +87,10 @@ impl OcfAgent {
             (!name.is_empty()).then(|| (format!("OCF_RESKEY_{name}"), value.to_owned()))
         };
         let fixed = [
-            ("OCF_RESOURCE_INSTANCE", instance(group, &resource.word)),
+            (
+                INSTANCE,
+                instance(group, &resource.word, InstanceNames::Redacted),
+            ),
             ("OCF_RESOURCE_TYPE", agent.to_owned()),
             ("OCF_RESOURCE_PROVIDER", provider.to_owned()),
             ("OCF_RA_VERSION_MAJOR", "1".to_owned()),
@@ -98,6 +114,12 @@ impl OcfAgent {
             stated: Mutex::default(),
             runs: AtomicBool::new(false),
         }
+    }
+
+    /// Names the instance in another way than the default.
+    pub fn name_instance(&mut self, group: &str, word: &str, names: InstanceNames) {
+        let name = (INSTANCE.to_owned(), instance(group, word, names));
+        self.environment = self.environment.with([name]);
     }
 
     /// Reads the metadata ahead of time.
@@ -289,7 +311,7 @@ impl OcfAgent {
 
 /// Returns the OCF instance name of a resource. Agents use it in file names, so it is stable over
 /// restarts and the same on all nodes.
-fn instance(group: &str, word: &str) -> String {
+fn instance(group: &str, word: &str, names: InstanceNames) -> String {
     let clean = |text: &str| -> String {
         text.chars()
             .map(|c| {
@@ -303,7 +325,10 @@ fn instance(group: &str, word: &str) -> String {
             .collect()
     };
     let digest = systole_types::GroupId::of_key(&format!("{group} {word}"));
-    format!("{}-{digest}", clean(word))
+    match names {
+        InstanceNames::Redacted => format!("{}-{digest}", clean(&redact_line(word))),
+        InstanceNames::Verbatim => format!("{}-{digest}", clean(word)),
+    }
 }
 
 /// Extracts the timeouts from tags such as `<action name="start" timeout="20s" ...>`. The actions
@@ -409,7 +434,16 @@ mod tests {
     }
 
     #[test]
+    fn instance_names_hide_passwords_unless_they_are_verbatim() {
+        let [redacted, verbatim] = [InstanceNames::Redacted, InstanceNames::Verbatim]
+            .map(|names| instance("g", "ocf:x:db::password=hunter2", names));
+        assert!(!redacted.contains("hunter2"), "{redacted}");
+        assert!(verbatim.starts_with("ocf_x_db__password_hunter2-"));
+    }
+
+    #[test]
     fn instances_are_file_names_and_differ_where_the_words_differ() {
+        let instance = |group, word| instance(group, word, InstanceNames::Redacted);
         let one = instance("g", "ocf:heartbeat:Filesystem::device=/dev/sdb1");
         assert!(
             one.starts_with("ocf_heartbeat_Filesystem__device__dev_sdb1-"),

@@ -25,7 +25,7 @@ impl GroupRunner {
         {
             self.log(
                 LogLevel::Warn,
-                format!("{} may still start at boot: {error}", agent.resource),
+                format!("{} may still start at boot: {error}", agent.label),
             );
         }
     }

@@ -51,11 +51,11 @@ impl GroupMember {
         }
     }
 
-    /// Returns the member as written in haresources.
+    /// Returns the member as written in haresources, with its passwords hidden.
     pub fn name(&self) -> String {
         match self {
             GroupMember::Addresses { name: words, .. } => words.join(" "),
-            GroupMember::Agent(agent) => agent.resource.clone(),
+            GroupMember::Agent(agent) => agent.label.clone(),
             GroupMember::Mail(_) => "MailTo".to_owned(),
             GroupMember::Broken { word, .. } => word.clone(),
         }
@@ -94,6 +94,7 @@ pub fn of_group(
                     agent.attach_replica(replica, options.run_dir.as_deref());
                 }
                 agent.attach_volume_policy(resource, group);
+                agent.name_instance(&group.key, options.instance_names);
                 let agent = agent.configured(defaults, retries, options.limits);
                 GroupMember::Agent(Box::new(agent))
             }

@@ -206,7 +206,8 @@ fn provided_by(absent: &[GroupMember]) -> AbsentDependencies {
             GroupMember::Addresses { specs, .. } => missing
                 .names
                 .extend(specs.iter().map(|spec| spec.ip.to_string())),
-            member => missing.add(&member.name()),
+            GroupMember::Agent(agent) => missing.add(&agent.resource),
+            GroupMember::Mail(_) | GroupMember::Broken { .. } => {}
         }
     }
     missing

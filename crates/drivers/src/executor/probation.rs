@@ -238,7 +238,7 @@ impl GroupRunner {
 
         for (index, agent) in services {
             if agent.has_crashed_since(begun) || self.has_stopped_since_poll(index, agent).await {
-                let why = format!("{}: it exited soon after its start", agent.resource);
+                let why = format!("{}: it exited soon after its start", agent.label);
                 return Some((index, ServiceOutage::Failed(why)));
             }
         }

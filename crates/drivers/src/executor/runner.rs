@@ -286,7 +286,7 @@ impl GroupRunner {
         }
         let stop = ServiceInterruption {
             key: self.key.clone(),
-            service: agent.resource.to_string(),
+            service: agent.label.clone(),
             length,
             kind,
         };

@@ -219,7 +219,7 @@ impl GroupRunner {
             // The status is unclear, so start the service anyway: a start is idempotent, and
             // reports the cause of a real fault.
             AgentStatus::Unknown(why) | AgentStatus::Partial(why) => {
-                self.log(LogLevel::Warn, format!("{}: {why}", agent.resource))
+                self.log(LogLevel::Warn, format!("{}: {why}", agent.label))
             }
             // Do not start a service twice just because its status is inconclusive.
             AgentStatus::Inconclusive if self.memory().up.contains(&index) => return Ok(false),
@@ -239,7 +239,7 @@ impl GroupRunner {
                 LogLevel::Warn,
                 format!(
                     "{}: {}. Starting it once more",
-                    agent.resource,
+                    agent.label,
                     MemberStartError::Exited
                 ),
             );
@@ -255,7 +255,7 @@ impl GroupRunner {
         }
         self.reached(DecisionStage::worked(
             StageKind::Started,
-            agent.resource.clone(),
+            agent.label.clone(),
             begun_ns,
         ));
         self.log_output(agent, AgentAction::Start, &started.output);
@@ -283,7 +283,7 @@ impl GroupRunner {
                 LogLevel::Warn,
                 format!(
                     "{}: {failure}. The start was killed by another process, so Systole is trying again",
-                    agent.resource
+                    agent.label
                 ),
             );
             started = agent.start(&self.process_lock).await;
@@ -296,7 +296,7 @@ impl GroupRunner {
                     LogLevel::Warn,
                     format!(
                         "{}: {failure}. The service is running nevertheless, so the error is ignored",
-                        agent.resource
+                        agent.label
                     ),
                 );
                 Ok(ActionOutput::default())
@@ -333,7 +333,7 @@ impl GroupRunner {
                 AgentStatus::Running | AgentStatus::Degraded(_) => {
                     // If `status` is the only health check, this is its first success.
                     if agent.interval().await.is_some() {
-                        self.reached(DecisionStage::answered(agent.resource.clone()));
+                        self.reached(DecisionStage::answered(agent.label.clone()));
                     }
                     continue;
                 }
@@ -344,7 +344,7 @@ impl GroupRunner {
             };
             let unverified = UnverifiedStart {
                 at: index,
-                member: agent.resource.clone(),
+                member: agent.label.clone(),
                 error,
             };
             if agent.status_is_exact() {

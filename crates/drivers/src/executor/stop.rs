@@ -204,7 +204,7 @@ impl GroupRunner {
         if stays {
             self.log(
                 LogLevel::Info,
-                format!("{} {why} {}", agent.resource, other.key),
+                format!("{} {why} {}", agent.label, other.key),
             );
             let mut memory = self.memory();
             memory.ready &= !agent.is_warm();
@@ -226,7 +226,7 @@ impl GroupRunner {
                 let text = format!(
                     "{}: {why}. The service may still be running, but is treated as stopped (stop-fail ignore). \
                      Check it now, and stop it by hand if necessary",
-                    agent.resource
+                    agent.label
                 );
                 self.log(LogLevel::Crit, text);
                 Ok(())
@@ -281,7 +281,7 @@ impl GroupRunner {
             }
             self.log(
                 LogLevel::Warn,
-                format!("{}: {why}; trying again to stop it", agent.resource),
+                format!("{}: {why}; trying again to stop it", agent.label),
             );
             before = Some(why);
             tokio::time::sleep(pause).await;
@@ -331,7 +331,7 @@ impl GroupRunner {
             (Err(failure), _) => return Err(MemberStopError::Action(failure)),
         };
 
-        self.log(LogLevel::Warn, format!("{}: {warning}", agent.resource));
+        self.log(LogLevel::Warn, format!("{}: {warning}", agent.label));
         Ok(())
     }
 
@@ -359,7 +359,7 @@ impl GroupRunner {
             LogLevel::Error,
             format!(
                 "{}: {why}. The service did not stop, so Systole is killing its processes",
-                agent.resource
+                agent.label
             ),
         );
         let gone = || poll_until(SIGNAL_TIMEOUT, POLL_INTERVAL, || !left.is_alive());
@@ -400,7 +400,7 @@ impl GroupRunner {
             };
             self.log(
                 level,
-                format!("{} {} output: {output}", agent.resource, action.as_str()),
+                format!("{} {} output: {output}", agent.label, action.as_str()),
             );
         }
     }

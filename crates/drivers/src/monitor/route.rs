@@ -23,7 +23,7 @@ pub(super) async fn restore(runner: &GroupRunner, at: usize, agent: &ServiceAgen
         if matches!(result, Ok(true)) {
             runner.log(
                 LogLevel::Warn,
-                format!("{} was missing, and has been restored", agent.resource),
+                format!("{} was missing, and has been restored", agent.label),
             );
         }
         let problem = result

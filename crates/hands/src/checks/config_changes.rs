@@ -8,6 +8,7 @@ use systole_drivers::tick;
 use systole_drivers::work::TaskReport;
 use systole_host::config_files;
 use systole_host::paths::Paths;
+use systole_host::redact;
 use systole_host::state::accepted;
 use systole_protocol::bridge::StartupMessage;
 use systole_protocol::{Finding, FindingKind};
@@ -110,7 +111,7 @@ fn find_problem(paths: &Paths) -> Option<String> {
         Ok(config_files::LoadedConfig {
             fallback_reason: instead,
             ..
-        }) => instead,
+        }) => instead.as_deref().map(redact::resources_in),
         Err(why) => Some(format!(
             "the daemon on this node would fail to restart: {why}"
         )),

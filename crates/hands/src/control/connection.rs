@@ -199,7 +199,7 @@ pub async fn serve(stream: UnixStream, context: ConnectionContext) -> io::Result
 }
 
 /// Returns whether the client may make changes. The socket's mode also admits read-only users.
-fn may_act(peer: &UCred) -> bool {
+pub(super) fn may_act(peer: &UCred) -> bool {
     peer.uid() == 0 || peer.uid() == rustix::process::geteuid().as_raw()
 }
 

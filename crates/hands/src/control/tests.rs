@@ -240,6 +240,29 @@ async fn excess_connection_is_refused_until_a_slot_is_free() {
 }
 
 #[tokio::test]
+async fn read_only_users_cannot_use_up_the_connections_of_root() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let mut server = server().await;
+    for path in server.path.ancestors().take(2) {
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o777)).unwrap();
+    }
+    let path = server.path.clone();
+    let reader = std::thread::spawn(move || {
+        rustix::thread::set_thread_uid(rustix::process::Uid::from_raw(65534)).unwrap();
+        [(); CONNECTIONS].map(|()| std::os::unix::net::UnixStream::connect(&path).unwrap())
+    });
+    let _open = reader.join().unwrap();
+
+    let mut root = connect(&server.path).await;
+    root.write_all(STATUS.as_bytes()).await.unwrap();
+    tokio::select! {
+        request = server.requests.recv() => assert!(request.is_some()),
+        reply = answer(&mut root) => panic!("{reply:?}"),
+    }
+}
+
+#[tokio::test]
 async fn a_client_that_does_not_read_is_dropped() {
     let (client, service) = UnixStream::pair().unwrap();
     let (sender, mut requests) = mpsc::channel(64);

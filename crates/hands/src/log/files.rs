@@ -2,9 +2,9 @@
 
 use super::line::LogLine;
 use super::queue::LogSink;
-use std::fs::{File, OpenOptions};
+use std::fs::{File, OpenOptions, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use systole_protocol::bridge::LogLevel;
 
@@ -13,15 +13,18 @@ use systole_protocol::bridge::LogLevel;
 pub struct LogFile {
     path: PathBuf,
     least: LogLevel,
+    /// False if not everybody may read the configuration, which the log quotes.
+    is_public: bool,
     open: Option<File>,
 }
 
 impl LogFile {
     /// Creates the target. The file is opened for the first line.
-    pub fn new(path: &Path, least: LogLevel) -> LogFile {
+    pub fn new(path: &Path, least: LogLevel, is_public: bool) -> LogFile {
         LogFile {
             path: path.to_owned(),
             least,
+            is_public,
             open: None,
         }
     }
@@ -42,9 +45,16 @@ impl LogFile {
             let options = OpenOptions::new()
                 .append(true)
                 .create(true)
+                .mode(if self.is_public { 0o644 } else { 0o600 })
                 .custom_flags(nonblock)
                 .open(&self.path);
-            self.open = Some(options.map_err(|error| self.explain(error))?);
+            let file = options.map_err(|error| self.explain(error))?;
+            if !self.is_public {
+                // Some file systems have no modes, and an append-only file keeps its own. The log
+                // is needed there too.
+                let _ = exclude_others(&file);
+            }
+            self.open = Some(file);
         }
         self.open
             .as_mut()
@@ -63,6 +73,16 @@ impl LogFile {
             _ => error,
         }
     }
+}
+
+/// Closes a log that a script, logrotate or an earlier version has created world-readable. Its group
+/// is the administrator's choice, and stays.
+fn exclude_others(file: &File) -> io::Result<()> {
+    let metadata = file.metadata()?;
+    if !metadata.is_file() || metadata.mode() & 0o007 == 0 {
+        return Ok(());
+    }
+    file.set_permissions(Permissions::from_mode(metadata.mode() & 0o770))
 }
 
 impl LogSink for LogFile {

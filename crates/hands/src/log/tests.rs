@@ -208,7 +208,7 @@ fn a_full_disk_is_a_warning() {
 fn a_rotated_logfile_is_followed() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("ha-log");
-    let mut file = super::files::LogFile::new(&path, LogLevel::Info);
+    let mut file = super::files::LogFile::new(&path, LogLevel::Info, true);
     super::queue::LogSink::write(&mut file, &line("old")).unwrap();
     std::fs::rename(&path, dir.path().join("ha-log.1")).unwrap();
     super::queue::LogSink::write(&mut file, &line("new")).unwrap();
@@ -222,6 +222,21 @@ fn a_rotated_logfile_is_followed() {
             .unwrap()
             .ends_with("info: old\n")
     );
+}
+
+#[test]
+fn an_existing_logfile_is_as_private_as_the_configuration() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("ha-log");
+    std::fs::write(&path, "").unwrap();
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
+    for (is_public, mode) in [(true, 0o644), (false, 0o640)] {
+        let mut file = super::files::LogFile::new(&path, LogLevel::Info, is_public);
+        super::queue::LogSink::write(&mut file, &line("text")).unwrap();
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, mode);
+    }
 }
 
 fn received(socket: &UnixDatagram) -> String {

@@ -104,8 +104,7 @@ impl IncidentMonitor {
             settle_ms: ms(SETTLE.get() + failback),
             head_start_ms: ms(HEAD_START.get()),
         };
-        let (file, log, open) =
-            IncidentFile::open(&startup.state_dir, wall_ms(), channels.reports.clone());
+        let (file, log, open) = IncidentFile::open(startup, wall_ms(), channels.reports.clone());
         let formatter = EventFormatter::new(&startup.configuration);
         IncidentMonitor {
             me: core.me.clone(),

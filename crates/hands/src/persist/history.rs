@@ -3,6 +3,7 @@
 
 mod entries;
 
+use super::private;
 use super::writer::StateFileWriter;
 use crate::events::{EventFormatter, ReportedEvent};
 use entries::{GROUP, HistoryEntries};
@@ -10,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use systole_drivers::peer_messages::{PeerMessage, PeerSender};
 use systole_drivers::work::TaskReport;
-use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess};
+use systole_host::state::FileContent;
 use systole_protocol::HistoryExcerpt;
 use systole_protocol::bridge::{StartupMessage, ToHeart};
 use systole_sys::wait::wall_ms;
@@ -49,9 +50,13 @@ impl EventHistory {
         to_heart: UnboundedSender<ToHeart>,
         notes: UnboundedSender<TaskReport>,
     ) -> Arc<EventHistory> {
-        let store = StateStore::new(DiskDirectory::new(&startup.state_dir), WriterProcess::Hands);
+        let store = private::store(&startup.state_dir, FILE, &notes);
         let entries = match store.read(FILE) {
-            FileContent::Bytes(bytes) => HistoryEntries::read(&bytes),
+            FileContent::Bytes(bytes) => {
+                let text = String::from_utf8_lossy(&bytes).into_owned();
+                let text = private::without_passwords(&startup.configuration, text);
+                HistoryEntries::read(text.as_bytes())
+            }
             FileContent::Absent | FileContent::Unreadable(_) => HistoryEntries::default(),
         };
         let newest = watch::Sender::new(entries.newest());

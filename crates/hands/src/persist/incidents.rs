@@ -1,13 +1,13 @@
 //! The state file `incidents`: the log for the status page, and the incidents that are still open.
 
+use super::private;
 use super::writer::StateFileWriter;
 use crate::incidents::incident::Incident;
 use serde::{Deserialize, Serialize};
-use std::path::Path;
 use std::time::Duration;
 use systole_drivers::work::TaskReport;
-use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
-use systole_protocol::bridge::LogLevel;
+use systole_host::state::{FileContent, grants};
+use systole_protocol::bridge::{LogLevel, StartupMessage};
 use systole_protocol::incident::IncidentLog;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -20,6 +20,12 @@ struct StoredIncidents {
     open: Vec<serde_json::Value>,
 }
 
+fn parse(bytes: &[u8], startup: &StartupMessage) -> Option<StoredIncidents> {
+    let stored: serde_json::Value = grants::parse(bytes)?;
+    let json = private::without_passwords(&startup.configuration, stored.to_string());
+    serde_json::from_str(&json).ok()
+}
+
 /// The file's background writer.
 #[derive(Debug)]
 pub struct IncidentFile(StateFileWriter);
@@ -27,11 +33,11 @@ pub struct IncidentFile(StateFileWriter);
 impl IncidentFile {
     /// Reads the file. Without a readable one, the log begins at `now_ms`.
     pub fn open(
-        state_dir: &Path,
+        startup: &StartupMessage,
         now_ms: u64,
         reports: UnboundedSender<TaskReport>,
     ) -> (IncidentFile, IncidentLog, Vec<Incident>) {
-        let store = StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Hands);
+        let store = private::store(&startup.state_dir, FILE, &reports);
         let empty = || StoredIncidents {
             log: IncidentLog {
                 since_ms: now_ms,
@@ -41,7 +47,7 @@ impl IncidentFile {
         };
         let stored = match store.read(FILE) {
             FileContent::Absent => Some(empty()),
-            FileContent::Bytes(bytes) => grants::parse(&bytes),
+            FileContent::Bytes(bytes) => parse(&bytes, startup),
             FileContent::Unreadable(_) => None,
         };
         let stored = stored.unwrap_or_else(|| {
