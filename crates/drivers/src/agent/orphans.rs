@@ -3,6 +3,7 @@
 //! affected.
 
 use rustix::process::{Pid, Signal};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use systole_host::machine::processes;
@@ -24,7 +25,7 @@ pub fn kill_previous(run_dir: &Path) {
     }
     let directory = run_dir.join(DIRECTORY);
     // If the directory cannot be created, agents still run but their pids are not recorded.
-    let _ = std::fs::create_dir(&directory);
+    let _ = std::fs::DirBuilder::new().mode(0o700).create(&directory);
     kill_recorded(&directory);
     let _ = RUNNING.set(directory);
 }

@@ -21,6 +21,7 @@ mod pair;
 mod postgresql;
 mod readiness;
 mod resources;
+mod rights;
 mod routes;
 mod site;
 mod support;
