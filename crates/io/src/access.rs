@@ -92,19 +92,6 @@ impl Readers {
     }
 }
 
-/// Returns whether the mode of a directory above the file is known to keep other users out.
-pub fn is_in_private_directory(path: &Path) -> bool {
-    let Ok(real) = path.canonicalize() else {
-        return false;
-    };
-    let is_closed = |above: &Path| {
-        above
-            .metadata()
-            .is_ok_and(|found| found.mode() & 0o001 == 0)
-    };
-    real.ancestors().skip(1).any(is_closed)
-}
-
 pub(crate) fn has_acl(path: &Path) -> bool {
     rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0]).is_ok()
 }
@@ -223,7 +210,6 @@ mod tests {
             chmod(&directory, above);
             chmod(&file, own);
             assert_eq!(Readers::of(&link).unwrap(), expected, "{above:o} {own:o}");
-            assert_eq!(is_in_private_directory(&link), above & 1 == 0, "{above:o}");
         }
     }
 

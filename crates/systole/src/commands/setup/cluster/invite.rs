@@ -28,14 +28,7 @@ fn invite(paths: &Paths) -> Result<ChangeOutcome> {
         "this machine is in no cluster; to create one, run: systole init"
     );
     let (sources, facts) = host_facts::gather(paths);
-    let mut files = ClusterFiles::from_sources(&sources)?;
-    // The directory on the other machine may be public.
-    for (name, file) in [
-        ("ha.cf", &mut files.ha_cf),
-        ("haresources", &mut files.haresources),
-    ] {
-        file.private |= systole_io::access::is_in_private_directory(&paths.config().join(name));
-    }
+    let files = ClusterFiles::from_sources(&sources)?;
     let configuration = systole_config::read(&sources, &facts).configuration;
     let configuration =
         configuration.context("the configuration has errors; to see them, run: systole check")?;
