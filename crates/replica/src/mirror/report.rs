@@ -10,12 +10,15 @@ use super::state::{Fact, Mirror, since};
 use super::tree::marker;
 use super::{preflight, programs, role};
 use crate::command::ExternalProgram;
+use crate::error::SystemError;
 use crate::protocol::{
     self, DriverReport, DriverSeverity, DriverSyncState, Problem, VerbEnvironment,
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use systole_io::executable;
 
 /// From this lag in milliseconds on, the standby is not complete.
 const MAX_LAG: u64 = 60_000;
@@ -254,26 +257,33 @@ fn run_hook(follower: &Follower) {
         let is_due =
             follower.mirror.has(Fact::Changed) || follower.observed().hook_failure.is_some();
         if is_due && follower.mirror.clear(&[Fact::Changed]).is_ok() {
-            // Unlike our own timeout, this one sends the user's program SIGTERM first.
-            // `--foreground` keeps the command in the process group that the daemon kills.
-            let limited = ExternalProgram::privileged("timeout").args([
-                "--foreground",
-                "--verbose",
-                "--kill-after=5",
-                "50",
-            ]);
-            let failure = limited
-                .arg(&command)
-                .each_line(|_| {})
-                .err()
-                .map(|error| match error {
-                    crate::error::SystemError::Failed { output, .. } => output,
-                    other => other.to_string(),
-                });
-            follower.observed().hook_failure = failure.map(MirrorError::Hook);
+            let failure = call_hook(Path::new(&command)).err();
+            follower.observed().hook_failure = failure;
             std::thread::sleep(HOOK_INTERVAL);
         } else {
             std::thread::sleep(REPORT_INTERVAL);
         }
+    }
+}
+
+fn call_hook(program: &Path) -> Result<()> {
+    // It runs as root, and the mirror itself may have replaced it.
+    if let Err(error) = executable::trusted(program) {
+        let cause = format!("{} was not run: {error}", program.display());
+        return Err(MirrorError::Hook(cause));
+    }
+
+    // Unlike our own timeout, this one sends the user's program SIGTERM first.
+    // `--foreground` keeps the command in the process group that the daemon kills.
+    let limited = ExternalProgram::privileged("timeout").args([
+        "--foreground",
+        "--verbose",
+        "--kill-after=5",
+        "50",
+    ]);
+    match limited.arg(program).each_line(|_| {}) {
+        Ok(_) => Ok(()),
+        Err(SystemError::Failed { output, .. }) => Err(MirrorError::Hook(output)),
+        Err(other) => Err(MirrorError::Hook(other.to_string())),
     }
 }

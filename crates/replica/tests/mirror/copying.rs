@@ -83,6 +83,13 @@ fn the_changed_program_runs_after_a_change_until_it_succeeds() {
     beta.until("grep renewed /tmp/cert");
     beta.is_fine();
 
+    beta.sh("chown www-data /etc/changed");
+    alpha.sh("echo replaced >/etc/letsencrypt/cert");
+    beta.says("writable by users other than root");
+    beta.sh("grep renewed /tmp/cert; chown root /etc/changed");
+    beta.until("grep replaced /tmp/cert");
+    beta.is_fine();
+
     beta.kill();
     beta.sh("m run | grep -m1 ^complete");
     alpha.until("! grep -a 'mirror-[s]erve' /proc/*/cmdline | grep -q .");
