@@ -282,7 +282,7 @@ fn call_hook(program: &Path) -> Result<()> {
         "50",
     ]);
     match limited.arg(program).each_line(|_| {}) {
-        Ok(_) => Ok(()),
+        Ok(()) => Ok(()),
         Err(SystemError::Failed { output, .. }) => Err(MirrorError::Hook(output)),
         Err(other) => Err(MirrorError::Hook(other.to_string())),
     }
