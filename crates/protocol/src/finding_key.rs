@@ -112,6 +112,9 @@ finding_kinds! {
 }
 
 impl FindingKind {
+    /// The kinds that make a node unready, although a group can start and serve there.
+    pub const RISKS: [FindingKind; 2] = [FindingKind::DefaultRoute, FindingKind::DiskSpace];
+
     /// Returns the key for one subject of this kind, such as a node name, an address or a path.
     pub fn of(self, subject: impl fmt::Display) -> FindingKey {
         FindingKey {

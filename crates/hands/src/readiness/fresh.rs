@@ -6,8 +6,8 @@ use std::time::Duration;
 use systole_drivers::executor::GroupRunner;
 use systole_drivers::native::compose::ProjectRole;
 use systole_host::timer::FixedTimer;
-use systole_protocol::Finding;
 use systole_protocol::finding_key::with_key;
+use systole_protocol::{Finding, FindingKind};
 use tokio::time::{Instant, sleep};
 
 /// The longest time that a switchover waits for its target to finish booting.
@@ -19,6 +19,15 @@ const BOOT_POLL: Duration = Duration::from_millis(500);
 #[error("{0}")]
 pub struct TargetNotReady(String);
 
+/// Returns false for a mere risk, which an operator's move takes. Automatic moves are not proposed to
+/// a node with such a finding.
+fn predicts_failure(finding: &Finding) -> bool {
+    let kind = finding.about.kind;
+    let is_risk = FindingKind::RISKS.contains(&kind)
+        || finding.inconclusive && kind != FindingKind::Containers;
+    !is_risk
+}
+
 impl Readiness {
     /// Checks that this node could run the group, and updates its findings. A single failure
     /// counts.
@@ -27,7 +36,7 @@ impl Readiness {
         runner: &GroupRunner,
         progress: impl Fn(String),
     ) -> Result<(), TargetNotReady> {
-        self.wait_for_boot(progress).await?;
+        self.wait_for_boot(progress).await;
 
         // The last round may have seen the group before it reached the source of this move.
         for project in runner.projects() {
@@ -48,7 +57,7 @@ impl Readiness {
                 .standby()
                 .record_confirmed(of_group, Some(&runner.key)),
         );
-        self.refusal(findings)
+        self.refusal(findings.into_iter().filter(predicts_failure))
     }
 
     /// Checks on the source that the group's clients could follow the move.
@@ -63,7 +72,7 @@ impl Readiness {
         }))
     }
 
-    async fn wait_for_boot(&self, progress: impl Fn(String)) -> Result<(), TargetNotReady> {
+    async fn wait_for_boot(&self, progress: impl Fn(String)) {
         let deadline = Instant::now() + BOOT_WAIT.get();
         let mut result = self.refusal(self.node.boot().await);
         if result.is_err() {
@@ -73,7 +82,6 @@ impl Readiness {
             sleep(BOOT_POLL).await;
             result = self.refusal(self.node.boot().await);
         }
-        result
     }
 
     /// Fails with the first finding that makes this node unready, and that the operator has not

@@ -6,8 +6,11 @@ use clap::Args;
 use std::process::ExitCode;
 use systole_config::find_node;
 use systole_host::paths::Paths;
+use systole_protocol::FindingKind;
+use systole_protocol::finding_key::with_key;
 use systole_protocol::health::joined;
 use systole_protocol::text::clean;
+use systole_types::readiness::node::{GroupReadiness, NodeReadiness};
 use systole_types::{ClusterRequest, ClusterStatus, GroupSelection, NodeName};
 
 /// Arguments of `systole drain` and `systole undrain`.
@@ -58,6 +61,7 @@ fn drain_and_move(arguments: &DrainArgs, paths: &Paths) -> Result<String, Client
     let before = ControlClient::of(paths).request(StatusQuery)?.status;
     let node = arguments.node(&before)?;
     let was_drained = before.nodes.iter().any(|it| it.name == node && it.drained);
+    refuse_risks(&before, &node)?;
     let confirmation = set_drained(&node, true, paths)?;
 
     let moved = move_groups(&node, paths);
@@ -69,6 +73,33 @@ fn drain_and_move(arguments: &DrainArgs, paths: &Paths) -> Result<String, Client
         }
     }
     moved.map(|()| confirmation)
+}
+
+/// The preparation of a move lets risks pass, but a drain leaves the groups on their new node for long.
+fn refuse_risks(status: &ClusterStatus, node: &NodeName) -> Result<(), ClientError> {
+    let risk = |target: &NodeReadiness| match &target.readiness {
+        Some(GroupReadiness::NotReady(reason))
+            if FindingKind::RISKS
+                .iter()
+                .any(|kind| kind.has_key(&reason.key)) =>
+        {
+            let text = with_key(&reason.text, &reason.key);
+            Some(format!("{} is not ready: {text}", target.node))
+        }
+        _ => None,
+    };
+
+    for group in &status.groups {
+        if !group.active_nodes.contains(node) || group.follows.is_some() {
+            continue;
+        }
+        let targets = group.readiness.iter().filter(|it| it.node != *node);
+        let risks: Option<Vec<String>> = targets.map(risk).collect();
+        if let Some(risks) = risks.filter(|risks| !risks.is_empty()) {
+            return Err(ClientError::Refused(clean(&risks.join("; "), 2000)));
+        }
+    }
+    Ok(())
 }
 
 fn move_groups(node: &NodeName, paths: &Paths) -> Result<(), ClientError> {

@@ -79,8 +79,17 @@ fn standby_without_the_default_route_is_not_ready_until_that_is_accepted() {
         let drill = pair.alpha.systole(&["drill", "--dry-run"]);
         Ok(drill.code() == Some(0) && drill.err.contains("[default-route:IPv4]"))
     });
-    let refused = pair.alpha.systole(&["standby"]);
-    assert!(refused.err.contains("[default-route:IPv4]"), "{refused:?}");
+    let refused = pair.alpha.systole(&["drain"]);
+    assert!(
+        refused.code() == Some(1) && refused.err.contains("[default-route:IPv4]"),
+        "{refused:?}"
+    );
+    let moved = pair.alpha.systole(&["standby"]);
+    assert!(
+        moved.code() == Some(0) && moved.err.contains("has no IPv4 default route"),
+        "{moved:?}"
+    );
+    pair.alpha.sh("systole takeover");
 
     pair.beta.stop();
     pair.beta
