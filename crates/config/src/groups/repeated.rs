@@ -21,6 +21,7 @@ pub(super) struct GivenOptions<'a> {
 }
 
 impl<'a> GivenOptions<'a> {
+    /// Begins with the settings of the group itself.
     pub fn of(entry: &GroupEntry) -> GivenOptions<'a> {
         GivenOptions {
             values: BTreeMap::new(),
