@@ -28,7 +28,7 @@ END
 install -D /dev/stdin /etc/ha.d/resource.d/shop <<'END'
 #!/bin/sh
 case $2 in
-start) until grep -q 'command line of shop' /run/disk/rights/processes; do sleep 0.1; done; touch /run/vault/shop ;;
+start) until grep -q 'command line of sho[p]' /run/disk/rights/processes; do sleep 0.1; done; touch /run/vault/shop ;;
 stop) rm -f /run/vault/shop ;;
 status) if [ -e /run/vault/shop ]; then echo running; else echo stopped; exit 3; fi ;;
 esac

@@ -164,10 +164,12 @@ def watch():
 
 
 def inspect_process(pid, note_once):
-    program = read(f"/proc/{pid}/comm").strip()
     for user in USERS:
         with acting_as(user):
             texts = {"command line": read(f"/proc/{pid}/cmdline"), "environment": read(f"/proc/{pid}/environ")}
+        # The kernel's name for the process lags behind its command line during an exec.
+        words = texts["command line"].removeprefix("/bin/sh\0").split("\0")
+        program = os.path.basename(words[0])
         for kind, text in texts.items():
             note_once("processes", (user, f"the {kind} of {program}", text))
 
