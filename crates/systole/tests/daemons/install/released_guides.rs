@@ -107,7 +107,8 @@ fn loose_examples() -> Vec<Vec<String>> {
             let page = manual
                 .page(&name)
                 .replace("nico.test.local", "alpha")
-                .replace("dracofeu", "beta");
+                .replace("dracofeu", "beta")
+                .replace("/24/eth0:0", "/24");
             for block in blocks(&page) {
                 if block.kind != "sh" || !block.on.is_empty() {
                     continue;
