@@ -1,6 +1,8 @@
 //! Finds in /proc what the engine cannot tell.
 
 use super::container::is_generated_id;
+use super::engine::SOCKET;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use systole_io::files;
 use tokio::task::spawn_blocking;
@@ -51,11 +53,44 @@ pub async fn runs_compose_in(directory: &Path) -> bool {
     any_process(is_changing).await == Some(true)
 }
 
+/// Returns whether the user in a process's `status` file may use the engine's socket. Anybody else
+/// could name a process like Compose, and so delay every repair.
+fn may_use_engine(status: &str, socket_group: Option<u32>) -> bool {
+    let ids = |field| {
+        let line = status.lines().find_map(|line| line.strip_prefix(field));
+        let words = line.unwrap_or_default().split_whitespace();
+        words.filter_map(|id| id.parse::<u32>().ok())
+    };
+    // The first ID of a line is the real one, which a set-user-ID program does not change.
+    if ids("Uid:").next() == Some(0) {
+        return true;
+    }
+    let mut groups = ids("Gid:").take(1).chain(ids("Groups:"));
+    groups.any(|group| Some(group) == socket_group)
+}
+
 /// Returns the working directory and the command line, if the process is Compose.
 fn compose_command(process: &Path) -> Option<(PathBuf, String)> {
     read(process, "comm").filter(|name| name.trim() == "docker-compose")?;
+    let socket_group = std::fs::metadata(SOCKET).ok().map(|socket| socket.gid());
+    read(process, "status").filter(|status| may_use_engine(status, socket_group))?;
     Some((
         process.join("cwd").read_link().ok()?,
         read(process, "cmdline")?,
     ))
+}
+
+#[cfg(test)]
+#[test]
+fn only_users_of_the_engine_can_run_compose() {
+    const DOCKER: Option<u32> = Some(998);
+    let status = |user: &str, group: &str, others: &str| {
+        format!("Name:\tdocker-compose\nUid:\t{user}\nGid:\t{group}\nGroups:\t{others}\n")
+    };
+
+    assert!(may_use_engine(&status("0 0 0 0", "0 0 0 0", ""), None));
+    assert!(may_use_engine(&status("1000", "1000", "27 998"), DOCKER));
+    assert!(!may_use_engine(&status("33", "33", "33"), DOCKER));
+    assert!(!may_use_engine(&status("33 0 0 0", "33 998", ""), DOCKER));
+    assert!(!may_use_engine("", DOCKER));
 }
