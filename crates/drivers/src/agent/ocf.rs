@@ -676,7 +676,7 @@ mod tests {
                 .await
                 .unwrap();
             let seen = std::fs::read_to_string(&seen).unwrap();
-            let instance = instance("g", "ocf:heartbeat:Look");
+            let instance = instance("g", "ocf:heartbeat:Look", InstanceNames::Redacted);
             let wanted = format!(
                 "OCF_RA_VERSION_MAJOR=1\nOCF_RA_VERSION_MINOR=0\nOCF_RESKEY_CRM_meta_interval=0\n\
                  OCF_RESKEY_CRM_meta_timeout=600000\nOCF_RESKEY_a=1\n\
