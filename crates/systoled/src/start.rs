@@ -1,5 +1,7 @@
 //! `systoled`: parses the options, loads the configuration, and runs as a node or as a witness.
 
+mod logged;
+
 use crate::options::PathOptions;
 use crate::witness;
 use clap::{Args, CommandFactory, Parser, ValueEnum};
@@ -78,7 +80,7 @@ pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
         .iter()
         .filter(|d| d.severity >= Severity::Warning)
     {
-        eprintln!("{}", crate::diagnostics::render_for_log(diagnostic));
+        eprintln!("{}", logged::render_for_log(diagnostic));
     }
     let LoadedConfig {
         configuration,
