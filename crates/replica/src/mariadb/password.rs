@@ -28,7 +28,7 @@ pub fn derive(secret: &str) -> String {
         .collect()
 }
 
-/// Returns the password of the local account. It cannot be computed from that of [`derive`].
+/// Returns the password of the local account. It cannot be computed from that of [`derive()`].
 pub fn derive_local(secret: &str) -> String {
     let digest = Sha256::digest(format!("systole local account\0{secret}"));
     let digits: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
