@@ -82,6 +82,22 @@ pub enum MirrorError {
     )]
     PublicParent(PathBuf),
     #[error(
+        "{directory} is private on the active node. It stays open to every user on the standby, because {user} is not in the group {group} there. Run on the standby: usermod -a -G {group} {user}"
+    )]
+    ParentLeftOpen {
+        directory: PathBuf,
+        user: String,
+        group: String,
+    },
+    #[error(
+        "{user} can enter {directory} on the active node, but is not in the group {group} on the standby. Run on the standby: usermod -a -G {group} {user}"
+    )]
+    ParentLocksOut {
+        directory: PathBuf,
+        user: String,
+        group: String,
+    },
+    #[error(
         "{0} belongs to a database whose mirrored copy can be corrupt. Use a replica or DRBD for it, or add its directory to exclude=."
     )]
     OtherDatabase(String),

@@ -156,6 +156,10 @@ impl Follower {
                 since(ended) > interval.max(took * share)
                     && (lacks_owners || !self.was_awaited_within(SWITCHOVER_EXPECTED))
             });
+            // A new login gets the peer's installed program, and begins with a full pass too.
+            if is_full && last_full.is_some() && !lacks_owners && session.has_older_source() {
+                return Ok(());
+            }
             let (began, mut compared) = (now(), None);
             let result = session.pass(
                 &peer,

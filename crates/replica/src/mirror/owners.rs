@@ -27,9 +27,9 @@ struct Orphans {
     paths: BTreeSet<TreePath>,
 }
 
-/// Finds the name and the ID for either of them. `getent` also knows accounts from a directory
-/// service.
-pub fn look_up(kind: OwnerKind, name_or_id: &str) -> io::Result<Option<(String, u32)>> {
+/// Returns an account's entry, or an empty text if there is no such account. `getent` also knows
+/// accounts from a directory service.
+fn entry(kind: OwnerKind, name_or_id: &str) -> io::Result<String> {
     let database = match kind {
         OwnerKind::User => "passwd",
         OwnerKind::Group => "group",
@@ -43,12 +43,31 @@ pub fn look_up(kind: OwnerKind, name_or_id: &str) -> io::Result<Option<(String, 
             output.status
         )));
     }
-    let line = String::from_utf8_lossy(&output.stdout);
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Finds the name and the ID for either of them.
+pub fn look_up(kind: OwnerKind, name_or_id: &str) -> io::Result<Option<(String, u32)>> {
+    let line = entry(kind, name_or_id)?;
     let mut fields = line.split(':');
     Ok(fields
         .next()
         .map(str::to_owned)
         .zip(fields.nth(1).and_then(|id| id.parse().ok())))
+}
+
+/// Returns the users that a group's entry lists. Those who have it as their primary group may be
+/// missing.
+pub fn members(group: u32) -> io::Result<Vec<String>> {
+    let line = entry(OwnerKind::Group, &group.to_string())?;
+    let list = line.trim_end().split(':').nth(3).unwrap_or_default();
+    Ok(list.split_terminator(',').map(str::to_owned).collect())
+}
+
+/// Returns the ID of a user's primary group, or `None` if there is no such user.
+pub fn primary_group(user: &str) -> io::Result<Option<u32>> {
+    let line = entry(OwnerKind::User, user)?;
+    Ok(line.split(':').nth(3).and_then(|id| id.parse().ok()))
 }
 
 /// The local IDs for those of the source.

@@ -12,6 +12,7 @@ use super::error::{MirrorError, Result};
 use super::links::ExternalLinks;
 use super::options::{Exclusions, MirrorOptions};
 use super::owners::OwnerMap;
+use super::parents::ParentFinding;
 use super::ssh::{client::SshConnection, pairing};
 use super::state::{Fact, Mirror, Share};
 use super::tree::{directory::OpenDirectory, ledger::VersionLedger, marker, watch::TreeWatcher};
@@ -47,7 +48,7 @@ struct PulledTree {
     owners: OwnerMap,
     links: ExternalLinks,
     /// The finding of the last full pass about the directories above.
-    public_parent: Option<PathBuf>,
+    parent_finding: Option<ParentFinding>,
 }
 
 impl PulledTree {
@@ -134,7 +135,7 @@ impl PullSession {
             findings: EntryFindings::default(),
             owners: OwnerMap::default(),
             links: ExternalLinks::default(),
-            public_parent: None,
+            parent_finding: None,
         };
         let trees = mirror.shares.iter().map(tree).collect();
         Ok(PullSession {
@@ -167,6 +168,11 @@ impl PullSession {
         }
     }
 
+    /// Whether the peer's end of this session is an earlier release. It outlives an upgrade.
+    pub fn has_older_source(&self) -> bool {
+        self.version < wire::VERSION
+    }
+
     /// Returns each account whose ID differs: its name, the peer's ID and this node's.
     pub fn renumbered_owners(&self) -> std::collections::BTreeSet<&(String, u32, u32)> {
         self.trees
@@ -193,7 +199,7 @@ impl PullSession {
                 tree.findings
                     .report(&tree.share.path)
                     .chain(tree.links.finding(&tree.share.path))
-                    .chain(tree.public_parent.clone().map(MirrorError::PublicParent))
+                    .chain(tree.parent_finding.clone().map(MirrorError::from))
             })
             .collect()
     }
@@ -284,7 +290,7 @@ impl PullSession {
                 ..
             }) = plan
             {
-                tree.public_parent = parents::follow(&tree.share, source)?;
+                tree.parent_finding = parents::follow(&tree.share, source)?;
             }
         }
         // A problem in one directory does not hold up the others.

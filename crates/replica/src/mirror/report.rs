@@ -194,7 +194,9 @@ fn add_observed(report: &mut DriverReport, observed: &Observed) {
     for risk in risks.chain(&observed.hook_failure) {
         if matches!(
             risk,
-            MirrorError::DelayedCommits(_) | MirrorError::PublicParent(_)
+            MirrorError::DelayedCommits(_)
+                | MirrorError::PublicParent(_)
+                | MirrorError::ParentLeftOpen { .. }
         ) {
             report
                 .problems

@@ -321,6 +321,8 @@ pub struct Parents {
     pub attributes: Vec<Attributes>,
     /// The names of their users and groups, except root.
     pub names: Vec<(OwnerKind, u32, String)>,
+    /// The members of each group that a private one admits.
+    pub members: Vec<(u32, Vec<String>)>,
 }
 
 /// The public keys and the ports of a node.

@@ -99,3 +99,30 @@ fn a_private_parent_is_private_on_the_standby_or_reported() {
     beta.change("");
     beta.until(&has("root:www-data:751"));
 }
+
+#[test]
+fn a_private_parent_locks_no_service_out_unreported() {
+    let (_permit, alpha, beta) = running(
+        "echo /var/shop/files >/etc/directories; echo shop:x:4000: >>/etc/group
+        DRIVER=\"${DRIVER%% *} mirror $(</etc/directories)\"
+        if [ $HOSTNAME = alpha ]; then
+            mkdir -p /var/shop/files; echo page >/var/shop/files/index
+            sed -i '/^shop:/s/$/www-data,only-on-alpha/' /etc/group
+            chgrp shop /var/shop; chmod 750 /var/shop
+        fi",
+    );
+    let advice = "usermod -a -G shop www-data";
+    beta.says("note: /var/shop is private on the active node. It stays open");
+    beta.says(advice);
+    assert_eq!(beta.sh("stat -c %a /var/shop"), "755");
+
+    beta.change("sed -i '/^shop:/s/$/www-data/' /etc/group");
+    beta.until("[ $(stat -c %G:%a /var/shop) = shop:750 ]");
+    beta.is_fine();
+
+    beta.change("sed -i '/^shop:/s/www-data//' /etc/group");
+    beta.says("risk: www-data can enter /var/shop on the active node");
+    beta.says(advice);
+    alpha.sh("echo new >/var/shop/files/index");
+    beta.matches(&alpha);
+}
