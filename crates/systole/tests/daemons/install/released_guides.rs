@@ -150,6 +150,8 @@ fn loose_examples_of_all_released_manuals_work() {
         for line in lines {
             // The examples are typed at a terminal, where a drill asks for confirmation.
             let answer = if line.starts_with("systole drill") {
+                // A drill is refused for some seconds after a move, also by version 0.4.
+                fixture.run_until(0, "systole drill --dry-run", Some(""));
                 "echo y"
             } else {
                 ":"
