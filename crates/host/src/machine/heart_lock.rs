@@ -1,4 +1,4 @@
-//! The lock that the heart process holds in the run directory. Whoever can open a file can lock it,
+//! The lock that the heart process holds in the run directory. Any reader of a file can lock it,
 //! so only the daemon's user may open this one.
 
 use super::processes;

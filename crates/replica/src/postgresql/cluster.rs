@@ -97,7 +97,7 @@ impl PgCluster {
         })
     }
 
-    /// Switches this thread to the account that owns the cluster. Whoever controls the configuration
+    /// Switches this thread to the account that owns the cluster. The user who controls the settings
     /// can name any directory there, so its owner counts only if it is that same user.
     pub fn assume_owner(&self) -> Result<()> {
         let data = self.data.path();

@@ -182,7 +182,7 @@ pub fn connect(cluster: &PgCluster, host: &str) -> Result<SqlSession> {
 }
 
 fn connect_by_psql(cluster: &PgCluster, host: &str, version: u32) -> Result<SqlSession> {
-    // Whoever listens can provoke this fallback, and at the first contact nothing else protects it.
+    // Any listener can provoke this fallback, and at the first contact nothing else protects it.
     let is_first_contact = !cluster.is_set_up()
         && safeguard(cluster).is_none()
         && admission::login_methods(cluster) == LoginMethods::Scram

@@ -160,7 +160,7 @@ fn visit(cluster: &PgCluster, request: &VerbEnvironment, host: &str) -> Result<P
         admission::record(cluster, &addresses)?;
         update_files(cluster, request)?;
     }
-    // The WAL receiver logs in to whoever has the port while the primary is down.
+    // The WAL receiver logs in to any process that has the port while the primary is down.
     if let Some(safeguard) = peer::safeguard(cluster)
         && let Some(ServerRole::Replica { conninfo }) = ServerRole::read(cluster)
         && !conninfo.contains(safeguard)

@@ -79,7 +79,7 @@ impl Drop for SerialLock {
     }
 }
 
-/// Writes and flocks the lock file under a temporary name. Whoever can read it could flock it once
+/// Writes and flocks the lock file under a temporary name. Any reader could flock it once
 /// it is stale, so it is only as readable as the port.
 fn draft(line: &Path, directory: &Path, name: &str) -> io::Result<(PathBuf, File)> {
     let path = directory.join(format!("{name}.{}", std::process::id()));

@@ -1,4 +1,4 @@
-//! Finds out whether anybody but root can change the definition of a project. Whoever can, gets root
+//! Finds out whether anybody but root can change the definition of a project. Such a user gets root
 //! on each node that creates its containers.
 
 use super::cli;

@@ -1,5 +1,5 @@
 //! Refuses every way to log in except SCRAM, like libpq's `require_auth`. Any other either sends
-//! the password to whoever listens, or lets a server that does not know it pass as the peer.
+//! the password to any listener, or lets a server that does not know it pass as the peer.
 
 use std::io;
 use std::pin::Pin;

@@ -36,7 +36,7 @@ pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
             Ok(None) => {}
             Ok(Some(WritableFile { path, writer })) => {
                 let message = format!(
-                    "whoever can change the Compose project {directory} gets root on all nodes, and {} {writer}",
+                    "anyone who can change the Compose project {directory} gets root on all nodes, and {} {writer}",
                     path.display()
                 );
                 warnings.push(warning(message).note(clean(&advice(&writer), 1000)));

@@ -1,4 +1,4 @@
-//! Takes a pair through its life, and records what its unprivileged users could do meanwhile.
+//! Sets up, operates and stops a pair, and records what its unprivileged users could do meanwhile.
 
 use super::access::{Access, Action};
 use super::secrets::{
