@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use systole_types::{
     ArpProbeMode, ClusterSettings, Failback, FormerReading, GroupId, GroupSettings, NodeName,
-    Timing,
+    Rules, Timing,
 };
 
 /// The maximum number of nodes.
@@ -450,8 +450,7 @@ fn assemble(head: CheckedHaCf, mut groups: BuiltGroups, path: &Path) -> Option<C
         pings: pings.iter().map(|p| p.name.clone()).collect(),
         outside: file.outside,
         host_probe: true,
-        continuity: true,
-        no_harm: true,
+        rules: Rules::CURRENT,
         deadping,
         quorum: third,
         fenced,

@@ -11,7 +11,7 @@ use systole_types::settings::ClusterSettings;
 use systole_types::time::Moment;
 
 /// The version of the recording format.
-pub const FORMAT: u32 = 3;
+pub const FORMAT: u32 = 4;
 /// Maximum number of outputs for one input. More would mean an endless loop.
 const OUTPUTS_MAX: usize = 10_000;
 

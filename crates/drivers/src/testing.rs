@@ -19,7 +19,7 @@ use systole_config::{
 use systole_protocol::{FindingDetail, NodeFindings};
 use systole_types::{
     ClusterSettings, Failback, GroupId, GroupSettings, Input, Job, JobId, JobKind, JobOutcome,
-    NodeName, Timing,
+    NodeName, Rules, Timing,
 };
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
@@ -315,8 +315,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
             pings: vec![],
             outside: false,
             host_probe: false,
-            continuity: true,
-            no_harm: true,
+            rules: Rules::CURRENT,
             deadping: std::time::Duration::from_secs(10),
             digest: 0,
             former: None,

@@ -5,7 +5,7 @@ use super::*;
 use systole_types::GroupCondition;
 use systole_types::message::beat::{Beat, Claim, Fitness, PeerAck};
 use systole_types::message::{LegacyGroupSet, NodeState};
-use systole_types::{GroupSettings, LinkName, Timing};
+use systole_types::{GroupSettings, LinkName, Rules, Timing};
 
 const KEY: &str = "IPaddr2::192.0.2.36/24/eth0";
 const GENERATION: u64 = 7;
@@ -50,8 +50,7 @@ fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
         pings: vec![],
         outside: false,
         host_probe: false,
-        continuity: true,
-        no_harm: true,
+        rules: Rules::CURRENT,
         deadping: ms(10_000),
         digest: 7,
         former: None,

@@ -16,7 +16,7 @@ use systole_protocol::samples::status;
 use systole_types::{
     ArpProbeResult, ClusterRequest, ClusterResponse, ClusterSettings, Failback, Generation,
     GroupCondition, GroupId, Input, Job, JobId, JobKind, JobOutcome, NetworkResponse, NodeName,
-    RequestId, Sequence, Timing, Uuid,
+    RequestId, Rules, Sequence, Timing, Uuid,
 };
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -50,8 +50,7 @@ pub fn startup_message(dir: &Path) -> StartupMessage {
         pings: vec![],
         outside: false,
         host_probe: false,
-        continuity: true,
-        no_harm: true,
+        rules: Rules::CURRENT,
         deadping: std::time::Duration::from_secs(10),
         digest: 0,
         former: None,

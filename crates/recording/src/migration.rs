@@ -6,6 +6,7 @@
 
 pub(super) mod format1;
 mod format2;
+mod format3;
 
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
@@ -17,7 +18,7 @@ use systole_types::{ClusterResponse, Output};
 /// `serde_json::Value`.
 pub(super) type RawFields = BTreeMap<String, Box<RawValue>>;
 
-/// Converts a header of format 1 or 2 to the current format.
+/// Converts a header of an earlier format to the current format.
 ///
 /// # Errors
 /// Fails if `header` is not valid in that format.
@@ -26,13 +27,19 @@ pub(super) fn header(
     format: u32,
 ) -> Result<RecordingEntry, serde_json::Error> {
     let mut origin: RawFields = serde_json::from_str(text(&header, "origin"))?;
+    if let Some(start) = origin.get_mut("start") {
+        *start = format3::migrate_settings_in(start)?;
+    }
     if let Some(middle) = origin.get_mut("middle") {
         let mut fields: RawFields = serde_json::from_str(middle.get())?;
         if let Some(snapshot) = fields.get_mut("cluster") {
             if format == 1 {
                 *snapshot = format1::migrate_snapshot(snapshot)?;
             }
-            *snapshot = format2::migrate_snapshot(snapshot)?;
+            if format <= 2 {
+                *snapshot = format2::migrate_snapshot(snapshot)?;
+            }
+            *snapshot = format3::migrate_settings_in(snapshot)?;
         }
         *middle = to_raw_value(&fields)?;
     }

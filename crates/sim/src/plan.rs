@@ -10,7 +10,7 @@ use systole_types::grant::ReplicaSettings;
 use systole_types::level::LevelLimit;
 use systole_types::{
     ArpProbeMode, ClusterSettings, Failback, GroupId, GroupSettings, LinkName, NodeName,
-    QuorumSettings, RetryLimit, ThirdVoter, Timing,
+    QuorumSettings, RetryLimit, Rules, ThirdVoter, Timing,
 };
 
 pub use files::InvalidPlanFiles;
@@ -86,8 +86,7 @@ impl ClusterPlan {
             pings: vec![],
             outside: true,
             host_probe: true,
-            continuity: true,
-            no_harm: true,
+            rules: Rules::CURRENT,
             deadping: timing.deadtime(),
             quorum: (names.len() == 3).then_some(QuorumSettings {
                 voter: ThirdVoter::Node,

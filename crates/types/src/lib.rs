@@ -49,6 +49,7 @@ pub use message::beat::{
 pub use message::{Message, MessageBody, NodeState};
 pub use names::{Generation, GroupId, LinkName, NameError, NodeName, Sequence, Uuid};
 pub use probe_schedule::{HostProbeChange, HostProbeProtocol, HostProbeSchedule};
+pub use settings::rules::Rules;
 pub use settings::timing::{Timing, TimingError};
 pub use settings::{ClusterSettings, Failback, FormerReading, GroupSettings, RetryLimit};
 pub use status::{

@@ -1,10 +1,12 @@
 //! The part of the configuration that the core needs. See systole-config for parsing.
 
+pub mod rules;
 pub mod timing;
 
 use crate::api::network::ArpProbeMode;
 use crate::grant::ReplicaSettings;
 use crate::names::{GroupId, LinkName, NodeName};
+use crate::settings::rules::Rules;
 use crate::settings::timing::Timing;
 use crate::vote::QuorumSettings;
 use serde::{Deserialize, Serialize};
@@ -33,14 +35,7 @@ pub struct ClusterSettings {
     #[serde(default)]
     #[serde(rename = "pulse")]
     pub host_probe: bool,
-    /// Whether to apply the rules that keep a group on the node that has been serving it (decision
-    /// 45). False when replaying recordings from versions without them.
-    #[serde(default)]
-    pub continuity: bool,
-    /// Whether to share readiness, to prepare and verify moves, and to stop a group only if that
-    /// helps (decision 48). False when replaying recordings from versions without these rules.
-    #[serde(default)]
-    pub no_harm: bool,
+    pub rules: Rules,
     /// The time without a reply after which a ping node is dead.
     pub deadping: Duration,
     /// The witness or third node that provides the third vote. `None` for a pair without a witness,

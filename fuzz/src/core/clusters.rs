@@ -10,7 +10,7 @@ use systole_types::grant::ReplicaSettings;
 use systole_types::vote::{QuorumRecord, QuorumSettings, ThirdVoter};
 use systole_types::{
     ArpProbeMode, ClusterSettings, Failback, Generation, GroupCondition, GroupId, GroupSettings,
-    Input, LinkName, Moment, NodeName, Output, RetryLimit, Sequence, Timing, Uuid,
+    Input, LinkName, Moment, NodeName, Output, RetryLimit, Rules, Sequence, Timing, Uuid,
 };
 
 /// When the node starts, by its own clock.
@@ -191,8 +191,7 @@ fn settings(
         pings: PINGS.iter().take(pings).map(|ping| name(ping)).collect(),
         outside: true,
         host_probe: true,
-        continuity: true,
-        no_harm: true,
+        rules: Rules::CURRENT,
         deadping: deadtime,
         quorum: None,
         fenced: Vec::new(),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use systole_types::message::beat::Fitness;
 use systole_types::names::NodeName;
 use systole_types::settings::ClusterSettings;
+use systole_types::settings::rules::Rules;
 
 impl Cluster {
     pub(super) fn watch_carrier(&mut self, index: usize, fitness: Fitness) {
@@ -94,7 +95,7 @@ impl LocalNetwork {
 /// has set with `#@ fastdead` in ha.cf, capped so that the group can stop before the peer's
 /// deadtime expires.
 fn carrier_tolerance(settings: &ClusterSettings) -> Duration {
-    if !settings.continuity {
+    if !settings.rules.include(Rules::Continuity) {
         return Duration::ZERO;
     }
     settings

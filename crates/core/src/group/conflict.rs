@@ -16,6 +16,7 @@ use systole_types::api::job::JobKind;
 use systole_types::api::output::Event;
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::NodeName;
+use systole_types::settings::rules::Rules;
 use systole_types::settings::{ClusterSettings, Failback};
 
 /// In a split brain, the time that the peer gets to acknowledge our heartbeats. Without them it
@@ -206,7 +207,10 @@ impl ManagedGroup {
     /// disk or a replica, or if the application itself elects the node on which the group runs.
     pub(super) fn is_contestable(&self, settings: &ClusterSettings) -> bool {
         let has_data = self.settings.has_data || self.replica.is_some();
-        settings.continuity && settings.is_pair() && !has_data && !self.settings.follows
+        settings.rules.include(Rules::Continuity)
+            && settings.is_pair()
+            && !has_data
+            && !self.settings.follows
     }
 
     /// Returns whether this node should keep a group that both nodes have: its service is running,

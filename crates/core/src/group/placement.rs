@@ -11,6 +11,7 @@ use std::time::Duration;
 use systole_types::api::cause::StartCause;
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::NodeName;
+use systole_types::settings::rules::Rules;
 use systole_types::settings::{Failback, GroupSettings};
 use systole_types::status::TimeoutReason;
 
@@ -142,7 +143,8 @@ pub(crate) fn is_next(group: &ManagedGroup, gone: &Peer, cluster: &Cluster) -> b
         **node != gone.name && cluster.peers.get(*node).is_none_or(|peer| peer.is_fit(id))
     };
     // The other survivor passes over a node on which the group has failed, and so must that node.
-    let is_passed_over = cluster.settings.no_harm && group.failures.failed.is_some();
+    let is_passed_over =
+        cluster.settings.rules.include(Rules::NoHarm) && group.failures.failed.is_some();
     cluster.settings.is_pair() || !is_passed_over && best_node(group, cluster, takes) == Some(me)
 }
 
@@ -709,10 +711,9 @@ fn is_held_down(node: &NodeName, group: &ManagedGroup, cluster: &Cluster) -> boo
 /// Such a peer is recognised by asking for the group (`Want`) with an unchanged start counter. A
 /// peer of an older version ignores this rule, and gets the group if it has priority.
 fn last_active<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeName> {
-    let peer = cluster
-        .context()
-        .partner()
-        .filter(|peer| cluster.settings.continuity && !peer.incarnation.config_differs)?;
+    let peer = cluster.context().partner().filter(|peer| {
+        cluster.settings.rules.include(Rules::Continuity) && !peer.incarnation.config_differs
+    })?;
     let id = group.settings.id;
     let epoch = group.epochs.known;
     if group.replica.is_some() {

@@ -25,6 +25,7 @@ use crate::peer::Peers;
 use state::{AutomaticRetry, MoveSide, Switchover};
 use systole_types::api::output::Output;
 use systole_types::names::{GroupId, NodeName};
+use systole_types::settings::rules::Rules;
 use systole_types::switchover::{
     MoveId, MoveReport, MoveStage, MoveStatus, MoveStep, MoveTask, StepReport,
 };
@@ -90,7 +91,7 @@ impl ManagedGroup {
 impl Cluster {
     /// Advances the group's move from the state of both nodes. Starts and stops nothing.
     pub(super) fn advance_move(&mut self, index: usize) {
-        if !self.settings.no_harm || self.clock.stalls.draining {
+        if !self.settings.rules.include(Rules::NoHarm) || self.clock.stalls.draining {
             return;
         }
 

@@ -11,6 +11,7 @@ use crate::node::neighbours::service_links;
 use crate::peer::Peer;
 use std::time::Duration;
 use systole_types::api::network::ExternalHost;
+use systole_types::settings::rules::Rules;
 use systole_types::time::Moment;
 
 /// The longest wait for a blocked port; classic spanning tree needs up to 50 s. After that, assume
@@ -57,7 +58,9 @@ impl LocalNetwork {
     /// Returns whether the peer has been silent since this node regained its carrier, or took over
     /// on a timeout alone.
     fn is_connectivity_doubtful(&self, cx: RuleContext<'_>) -> bool {
-        let can_check = cx.settings.continuity && cx.settings.outside && cx.incarnation.hands.up;
+        let can_check = cx.settings.rules.include(Rules::Continuity)
+            && cx.settings.outside
+            && cx.incarnation.hands.up;
         if !can_check {
             return false;
         }

@@ -13,6 +13,7 @@ use systole_types::api::network::{ExternalHost, NetworkRequest};
 use systole_types::api::output::Output;
 use systole_types::message::beat::{NeighbourReport, NeighbourResult};
 use systole_types::names::LinkName;
+use systole_types::settings::rules::Rules;
 use systole_types::status::LinkPartition;
 
 impl Cluster {
@@ -105,7 +106,7 @@ impl LocalNetwork {
     /// Returns whether the running probes are for a comparison with the peer's results.
     fn compares_with_peer(&self, cx: RuleContext<'_>) -> bool {
         !self.is_checking_connectivity()
-            && (!cx.settings.no_harm || !self.doubtful_networks(cx).is_empty())
+            && (!cx.settings.rules.include(Rules::NoHarm) || !self.doubtful_networks(cx).is_empty())
     }
 
     /// Returns the results of the neighbour probes for our heartbeat.

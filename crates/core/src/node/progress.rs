@@ -15,6 +15,7 @@ use systole_types::api::network::{ArpProbeProgress, ArpProbeResult};
 use systole_types::api::output::Output;
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::NodeName;
+use systole_types::settings::rules::Rules;
 use systole_types::switchover::MoveStage;
 use systole_types::time::Moment;
 
@@ -116,7 +117,7 @@ fn progress(cluster: &Cluster, request: &PendingMove) -> MoveProgress {
 
 /// Returns whether a group that was to leave this node has been started here again.
 fn was_undone(cluster: &Cluster, request: &PendingMove) -> bool {
-    cluster.settings.no_harm
+    cluster.settings.rules.include(Rules::NoHarm)
         && request.direction == MoveDirection::Away
         && request
             .groups

@@ -21,6 +21,7 @@ use systole_types::api::output::{Event, Output};
 use systole_types::fastdead::PROBE_PAUSE;
 use systole_types::message::MessageBody;
 use systole_types::names::NodeName;
+use systole_types::settings::rules::Rules;
 use systole_types::settings::timing::Timing;
 use systole_types::status::TimeoutReason;
 use systole_types::time::{Moment, ms};
@@ -282,7 +283,7 @@ impl Peer {
             !cluster.clock.due(self.contact.silence.reaches(limit))
         };
         self.restart.is_some_and(is_early)
-            && cluster.settings.no_harm
+            && cluster.settings.rules.include(Rules::NoHarm)
             && cluster.settings.is_pair()
             && cluster.settings.quorum.is_none()
             && !cluster.groups.iter().any(holds_data)

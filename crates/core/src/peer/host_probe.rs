@@ -16,6 +16,7 @@ use systole_types::message::beat::Fitness;
 use systole_types::message::{Message, MessageBody};
 use systole_types::names::{LinkName, NodeName, is_serial};
 use systole_types::probe_schedule::{HostProbeChange, HostProbeProtocol};
+use systole_types::settings::rules::Rules;
 use systole_types::status::HostProbeStatus;
 use systole_types::time::ms;
 
@@ -119,7 +120,7 @@ impl Cluster {
             return;
         };
         let gap = outage.silence.lasting(outage.ended_at.unwrap_or(now));
-        if gap >= deadtime || reports_serving_nothing(message, self.settings.continuity) {
+        if gap >= deadtime || reports_serving_nothing(message, self.settings.rules) {
             return;
         }
 
@@ -271,7 +272,7 @@ impl ManagedGroup {
 }
 
 /// Returns whether the message is a heartbeat of a node that has released or suspended every group.
-fn reports_serving_nothing(message: &Message, continuity: bool) -> bool {
+fn reports_serving_nothing(message: &Message, rules: Rules) -> bool {
     let MessageBody::Status {
         beat: Some(beat), ..
     } = &message.body
@@ -280,7 +281,7 @@ fn reports_serving_nothing(message: &Message, continuity: bool) -> bool {
     };
 
     beat.claims.iter().all(|claim| {
-        let is_suspended = continuity && claim.fitness != Fitness::Fit;
+        let is_suspended = rules.include(Rules::Continuity) && claim.fitness != Fitness::Fit;
         !claim.state.is_held() || is_suspended
     })
 }

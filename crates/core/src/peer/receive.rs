@@ -15,6 +15,7 @@ use systole_types::fastdead::ObservedGaps;
 use systole_types::message::beat::{Beat, Claim, ClaimState, PeerAck};
 use systole_types::message::{Message, MessageBody, NodeState};
 use systole_types::names::{Generation, LinkName, NodeName, Sequence};
+use systole_types::settings::rules::Rules;
 use systole_types::time::ms;
 use systole_types::vote::ThirdVoter;
 
@@ -146,7 +147,8 @@ impl Cluster {
         }
         // A peer with a different configuration may have a longer keepalive, so do not record its
         // gaps.
-        let same_interval = !(self.settings.continuity && peer.incarnation.config_differs);
+        let same_interval =
+            !(self.settings.rules.include(Rules::Continuity) && peer.incarnation.config_differs);
         if goes_on && peer.is_alive() && !planned && same_interval {
             let lost = number.0.saturating_sub(before.0).saturating_sub(1);
             peer.gaps

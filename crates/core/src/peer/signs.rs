@@ -21,6 +21,7 @@ use systole_types::fastdead::{HOST_CHECK_TIME, LEARNING_PERIOD_S, PROBE_PAUSE};
 use systole_types::names::{LinkName, is_serial};
 use systole_types::probe_schedule::HostProbeProtocol;
 use systole_types::settings::ClusterSettings;
+use systole_types::settings::rules::Rules;
 use systole_types::status::TimeoutReason;
 use systole_types::time::Moment;
 use systole_types::vote::QuorumRule;
@@ -97,7 +98,9 @@ impl FailureSign {
     /// follow.
     pub(super) fn probe_time(self, settings: &ClusterSettings) -> Duration {
         match self {
-            FailureSign::Carrier if settings.continuity => HOST_CHECK_TIME - IN_FLIGHT_TIME,
+            FailureSign::Carrier if settings.rules.include(Rules::Continuity) => {
+                HOST_CHECK_TIME - IN_FLIGHT_TIME
+            }
             _ => HOST_CHECK_TIME,
         }
     }
@@ -284,7 +287,9 @@ fn carrier_loss(cx: RuleContext<'_>, peer: &Peer) -> Option<SignEvaluation> {
     // A live peer reports its own carrier loss immediately, so probe it shortly after that
     // heartbeat (detection.rs).
     let asked = match peer.contact.last {
-        Some(heard) if cx.settings.continuity => carrier_loss.at.max(heard + PROBE_PAUSE),
+        Some(heard) if cx.settings.rules.include(Rules::Continuity) => {
+            carrier_loss.at.max(heard + PROBE_PAUSE)
+        }
         _ => carrier_loss.at,
     };
     let begin = asked + (HOST_CHECK_TIME - FailureSign::Carrier.probe_time(cx.settings));

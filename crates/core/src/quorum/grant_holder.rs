@@ -8,12 +8,15 @@ use super::lease::is_exempt_from_lease;
 use crate::cluster::{OutputQueue, RuleContext};
 use crate::group::ManagedGroup;
 use systole_types::api::output::Event;
+use systole_types::settings::rules::Rules;
 
 impl QuorumState {
     /// Whether the write grant replaces the group's lease. It does not once the witness is known to
     /// vote for the peer, where an operator may have run `takeover --accept-loss`.
     pub(super) fn is_kept_by_grant(&self, cx: RuleContext<'_>, group: &ManagedGroup) -> bool {
-        cx.settings.no_harm && group.is_reserved_by_grant(cx) && !self.is_excluded(cx)
+        cx.settings.rules.include(Rules::NoHarm)
+            && group.is_reserved_by_grant(cx)
+            && !self.is_excluded(cx)
     }
 
     /// Whether the addresses may be renewed beyond the lease. They share one lifetime, so all

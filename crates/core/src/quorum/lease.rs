@@ -16,6 +16,7 @@ use systole_types::api::network::ArpProbeMode;
 use systole_types::api::output::Event;
 use systole_types::message::beat::ClaimState;
 use systole_types::settings::ClusterSettings;
+use systole_types::settings::rules::Rules;
 use systole_types::time::{Moment, ms32};
 use systole_types::vote::{NodeIndex, QuorumRule, ThirdVoter};
 
@@ -146,7 +147,7 @@ impl QuorumState {
     /// never be answered.
     pub(crate) fn lose_hands(&mut self, cx: RuleContext<'_>) {
         // A peer that has shut down is not probed, so no probe is lost.
-        let is_alone = cx.settings.no_harm
+        let is_alone = cx.settings.rules.include(Rules::NoHarm)
             && cx
                 .peers
                 .values()

@@ -13,6 +13,7 @@ use crate::peer::{Peer, PeerPresence};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use systole_types::api::network::ExternalHost;
+use systole_types::settings::rules::Rules;
 use systole_types::time::Moment;
 use systole_types::vote::QuorumRule;
 
@@ -136,7 +137,9 @@ impl QuorumState {
     }
 
     fn could_yield_to(&self, cx: RuleContext<'_>, peer: &Peer) -> bool {
-        let is_supported = cx.settings.no_harm && cx.settings.outside && peer.reports_readiness();
+        let is_supported = cx.settings.rules.include(Rules::NoHarm)
+            && cx.settings.outside
+            && peer.reports_readiness();
         let stays = peer.presence != PeerPresence::Left && !peer.is_leaving();
         is_supported && stays && self.rule(cx.settings) == QuorumRule::Majority && !self.overridden
     }

@@ -7,6 +7,7 @@ use crate::peer::{Peer, PeerPresence};
 use crate::quorum::exclusion::misses_too;
 use systole_types::names::NodeName;
 use systole_types::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
+use systole_types::settings::rules::Rules;
 use systole_types::status::{QuorumStatus, VoterStatus};
 use systole_types::time::{Moment, ms};
 use systole_types::vote::{ExclusionCause, NodeIndex, QuorumRule, ThirdVoter};
@@ -354,7 +355,7 @@ impl QuorumState {
 /// Returns a peer that has declared the other peer dead, and that other peer, while this node hears
 /// both. Their quorum then depends on this node alone.
 fn partitioned_peers(cx: RuleContext<'_>) -> Option<(&NodeName, &NodeName)> {
-    if !cx.settings.no_harm {
+    if !cx.settings.rules.include(Rules::NoHarm) {
         return None;
     }
 

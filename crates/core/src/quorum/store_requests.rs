@@ -9,6 +9,7 @@ use crate::quorum::transitions::awake_since;
 use std::time::Duration;
 use systole_types::api::network::{EntryOrigin, NetworkRequest, NewStoreEntry};
 use systole_types::api::output::{Event, Output};
+use systole_types::settings::rules::Rules;
 use systole_types::time::{Moment, ms};
 use systole_types::vote::{ExclusionCause, QuorumRule, StoreHead, ThirdVoter};
 
@@ -249,7 +250,8 @@ impl QuorumState {
             self.challenges.discard_results();
         }
         if rolled_back.is_some() {
-            self.store.rollback_unreported = cx.settings.no_harm && self.challenges.has_fault();
+            self.store.rollback_unreported =
+                cx.settings.rules.include(Rules::NoHarm) && self.challenges.has_fault();
         }
         if let Some(to) = rolled_back
             && !self.challenges.has_fault()

@@ -8,6 +8,7 @@ use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::NodeName;
 use systole_types::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
 use systole_types::replication::{DetailKind, ReplicaDetail};
+use systole_types::settings::rules::Rules;
 use systole_types::status::{NodeDetail, ReplicationStatus};
 use systole_types::time::ms;
 
@@ -29,7 +30,7 @@ impl ManagedGroup {
             .facts
             .as_ref()
             .is_some_and(|facts| facts.has_only_backlog());
-        is_backlog && cx.settings.no_harm && peer.reports_readiness()
+        is_backlog && cx.settings.rules.include(Rules::NoHarm) && peer.reports_readiness()
     }
 
     /// The reason why the local replica could not promptly take over a group that runs well on the

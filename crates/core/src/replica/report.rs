@@ -12,6 +12,7 @@ use systole_types::api::command::SuggestedCommand::{AcceptLoss, ShowStatus, Take
 use systole_types::api::output::{Event, ReplicationChange};
 use systole_types::grant::{GrantArbiter, GrantRequest, SyncState};
 use systole_types::message::beat::Fitness;
+use systole_types::settings::rules::Rules;
 use systole_types::status::ReplicationStatus;
 
 impl ManagedGroup {
@@ -76,7 +77,7 @@ impl ManagedGroup {
                 "the replica on this node is stale: it lacks the writes that {other} committed without it"
             ),
         };
-        if cx.settings.no_harm && !peer.is_alive() {
+        if cx.settings.rules.include(Rules::NoHarm) && !peer.is_alive() {
             // The holder of the grant keeps running without quorum.
             return Some(format!(
                 "{loses}. Bring {other} back, or make sure that it is off and accept the data loss with: {AcceptLoss}"

@@ -18,6 +18,7 @@ use systole_types::grant::{
 };
 use systole_types::message::beat::ClaimState;
 use systole_types::names::GroupId;
+use systole_types::settings::rules::Rules;
 use systole_types::switchover::MoveStage;
 use systole_types::time::Moment;
 
@@ -385,7 +386,7 @@ impl LocalReplica {
                     && self.sync_state() == Some(SyncState::InSync)
                     && !self.should_go_standalone(cluster, index, peer)
                     // Without a lease, only the grant keeps the group running.
-                    && (!cluster.settings.no_harm || cluster.quorum.has_lease(cluster.context()))
+                    && (!cluster.settings.rules.include(Rules::NoHarm) || cluster.quorum.has_lease(cluster.context()))
             }
             _ => false,
         };

@@ -130,6 +130,7 @@ mod tests {
     #[test]
     fn core_reads_every_field_of_the_latest_released_snapshot() {
         let migrated = migrate_snapshot(&snapshot_of(RELEASED[1])).unwrap();
+        let migrated = super::super::format3::migrate_settings_in(&migrated).unwrap();
         let cluster: Cluster = serde_json::from_slice(migrated.get().as_bytes()).unwrap();
         let rewritten = serde_json::to_string(&cluster).unwrap();
         let [given, read] = [migrated.get(), &rewritten]

@@ -6,7 +6,7 @@ use crate::plan::ClusterPlan;
 use crate::random::SeededRandom;
 use crate::script::{LastingFault, ScriptEnding, SimAction, SimAgentFault, SimScript, TimedAction};
 use systole_config::service_options::node_check::NodeCheckKind;
-use systole_types::{ClusterRequest, Failback, GroupSelection, MoveRequest};
+use systole_types::{ClusterRequest, Failback, GroupSelection, MoveRequest, Rules};
 
 const STEP_FAULTS: [SimAgentFault; 8] = [
     SimAgentFault::PreflightFails,
@@ -147,7 +147,7 @@ pub(crate) fn generate_move(seed: u64) -> MoveCase {
         expected = MoveExpectation::Served;
     }
     if random.chance(100) {
-        setup.plan.settings[random.index(2)].no_harm = false;
+        setup.plan.settings[random.index(2)].rules = Rules::Continuity;
         if fault.is_some() {
             expected = MoveExpectation::Served;
         }

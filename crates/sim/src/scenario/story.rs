@@ -5,7 +5,7 @@ use super::details::TOPICS;
 use crate::plan::ClusterPlan;
 use crate::script::{ScriptEnding, ScriptError, ScriptLineError, TimedAction, read as read_acts};
 use crate::world::SimWorld;
-use systole_types::{Failback, GroupCondition};
+use systole_types::{Failback, GroupCondition, Rules};
 
 /// A parsed story.txt.
 #[derive(Debug, Clone)]
@@ -173,8 +173,7 @@ impl ScenarioStory {
             ["arp-suppression"] => plan.arp_suppression = true,
             ["released", node] => {
                 let node = node_index(node, plan)?;
-                plan.settings[node].continuity = false;
-                plan.settings[node].no_harm = false;
+                plan.settings[node].rules = Rules::Original;
             }
             ["witness-apart"] => plan.witness_apart = true,
             ["direct"] => plan.direct = true,

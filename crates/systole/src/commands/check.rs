@@ -29,6 +29,7 @@ use systole_config::{
 use systole_host::config_files;
 use systole_host::machine::host_facts;
 use systole_host::paths::Paths;
+use systole_types::Rules;
 use systoled::diagnostics::render_with;
 
 /// The options of `systole check`.
@@ -195,7 +196,7 @@ impl CheckReport {
             "fixed": done,
             "assumed": assumptions,
             "fix_failed": self.failed,
-            "configuration": self.parsed.configuration.as_ref().map(Configuration::without_secrets),
+            "configuration": self.parsed.configuration.as_ref().map(configuration_json),
             "level": level,
             "cables": self.parsed.configuration.as_ref().map(cables::inspect_serial_ports),
             "wake_on_lan": self.parsed.configuration.as_ref().map(|c| cables::wake_on_lan_interfaces(c, &facts.interfaces)),
@@ -203,6 +204,15 @@ impl CheckReport {
         text.push_str(&format!("{summary}\n"));
         text
     }
+}
+
+fn configuration_json(configuration: &Configuration) -> serde_json::Value {
+    let mut json = json!(configuration.without_secrets());
+    // Released versions print these two keys.
+    let rules = configuration.core.rules;
+    json["core"]["continuity"] = rules.include(Rules::Continuity).into();
+    json["core"]["no_harm"] = rules.include(Rules::NoHarm).into();
+    json
 }
 
 /// Describes what `--fix` would change. Empty if it would change nothing.

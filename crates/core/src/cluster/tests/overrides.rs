@@ -3,6 +3,7 @@
 use super::world::{KEY, TestCluster, millis, name, secs};
 use systole_types::{
     ClusterRequest, ClusterResponse, Event, Failback, Fitness, GroupId, GroupSelection, Input,
+    Rules,
 };
 
 const STANDBY: ClusterRequest = ClusterRequest::Standby {
@@ -172,7 +173,7 @@ fn returning_node_learns_the_changes_that_it_missed() {
 fn older_peer_lifts_the_overrides_and_prevents_new_ones() {
     let mut world = with_drained_home(&["a", "b"]);
     done(&mut world, "a", stop());
-    world.no_harm = false;
+    world.rules = Rules::Continuity;
     world.node("b").overrides = Default::default();
     reboot(&mut world, &["b"]);
 

@@ -12,7 +12,8 @@ use systole_types::switchover::MoveTask;
 use systole_types::{
     ArpProbeMode, ArpProbeResult, ClusterRequest, ClusterResponse, ClusterSettings, Event,
     Failback, Generation, GroupCondition, GroupId, GroupSettings, HostCheckResult, Input, Job,
-    LinkName, Message, MessageBody, Moment, NodeName, Output, RequestId, Sequence, Timing, Uuid,
+    LinkName, Message, MessageBody, Moment, NodeName, Output, RequestId, Rules, Sequence, Timing,
+    Uuid,
 };
 
 pub const LINKS: [&str; 2] = ["eth0", "/dev/ttyS0"];
@@ -165,7 +166,7 @@ pub struct TestCluster {
     pub wrong_key: BTreeSet<NodeName>,
     pub placed: bool,
     /// Without this, moves are not prepared, as in version 0.4.
-    pub no_harm: bool,
+    pub rules: Rules,
     /// The nodes that emulate a version without planned restarts.
     pub earlier: BTreeSet<NodeName>,
     /// The nodes on which the group has a different key. If there are any, ARP probes reflect where
@@ -221,7 +222,7 @@ impl TestCluster {
             unseen: BTreeSet::new(),
             wrong_key: BTreeSet::new(),
             placed: true,
-            no_harm: true,
+            rules: Rules::CURRENT,
             earlier: BTreeSet::new(),
             renamed: BTreeSet::new(),
             pings: 0,
@@ -312,8 +313,7 @@ impl TestCluster {
             pings: (0..self.pings).map(ping).collect(),
             outside: self.outside,
             host_probe: false,
-            continuity: true,
-            no_harm: self.no_harm,
+            rules: self.rules,
             deadping: std::time::Duration::from_secs(10),
             digest,
             former: None,

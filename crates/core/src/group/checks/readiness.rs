@@ -12,6 +12,7 @@ use systole_types::names::{GroupId, NodeName};
 use systole_types::readiness::node::{
     FAILED_VERIFICATION, GroupReadiness, NodeReadiness, ReadinessReason, ReadinessReport,
 };
+use systole_types::settings::rules::Rules;
 
 impl ManagedGroup {
     /// Returns this node's readiness. A failed verification counts for more than checks that pass.
@@ -31,7 +32,7 @@ impl ManagedGroup {
 
     /// Returns the readiness of all live nodes that may run the group.
     pub(crate) fn readiness_status(&self, cluster: &Cluster) -> Vec<NodeReadiness> {
-        if !cluster.settings.no_harm {
+        if !cluster.settings.rules.include(Rules::NoHarm) {
             return Vec::new();
         }
 
@@ -69,13 +70,14 @@ impl Peer {
 impl Cluster {
     /// Returns whether moves between this node and the peer are transactions.
     pub(crate) fn prepares_moves_with(&self, peer: &Peer) -> bool {
-        self.settings.no_harm && peer.reports_readiness()
+        self.settings.rules.include(Rules::NoHarm) && peer.reports_readiness()
     }
 
     /// Returns whether the peer reports that it is ready for the group, or is too old to report
     /// anything.
     pub(crate) fn may_be_ready(&self, peer: &Peer, group: GroupId) -> bool {
-        !self.settings.no_harm || peer.readiness(group).is_none_or(GroupReadiness::is_ready)
+        !self.settings.rules.include(Rules::NoHarm)
+            || peer.readiness(group).is_none_or(GroupReadiness::is_ready)
     }
 
     /// Records this node's readiness for a group. A new wording can wait for the next regular
@@ -85,7 +87,7 @@ impl Cluster {
             return;
         };
         let current = &mut self.groups[index].checks.readiness;
-        if self.settings.no_harm
+        if self.settings.rules.include(Rules::NoHarm)
             && std::mem::discriminant(current) != std::mem::discriminant(&readiness)
         {
             self.sender.send_now();
@@ -95,7 +97,7 @@ impl Cluster {
 
     /// Builds the report for the next heartbeat.
     pub(crate) fn readiness_report(&self, budget: &mut TextBudget) -> Option<ReadinessReport> {
-        if !self.settings.no_harm {
+        if !self.settings.rules.include(Rules::NoHarm) {
             return None;
         }
 

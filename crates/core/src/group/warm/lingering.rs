@@ -9,6 +9,7 @@ use crate::cluster::Cluster;
 use crate::group::StopReason;
 use crate::peer::Peer;
 use systole_types::message::beat::ClaimState;
+use systole_types::settings::rules::Rules;
 
 /// The explanation of lingering services, for the log and `status`.
 pub(crate) const LINGERING: &str =
@@ -18,7 +19,7 @@ impl Cluster {
     /// Decides whether the release that follows leaves the group's services running.
     pub(crate) fn decide_lingering(&mut self, index: usize, reason: &StopReason) {
         let group = &self.groups[index];
-        let is_harmless = self.settings.no_harm && group.settings.stateless;
+        let is_harmless = self.settings.rules.include(Rules::NoHarm) && group.settings.stateless;
         let has_started = group.claim_state() == ClaimState::Running || group.lingers;
 
         self.groups[index].lingers = is_harmless

@@ -21,6 +21,7 @@ use systole_types::message::beat::{
     ClaimState, MAINTENANCE_GROUPS_MAX, MAINTENANCE_REASON_MAX, MaintenanceRecord,
 };
 use systole_types::names::{GroupId, NodeName};
+use systole_types::settings::rules::Rules;
 use systole_types::time::ms32;
 
 /// The default duration of a maintenance.
@@ -375,12 +376,13 @@ fn group_blocker(cluster: &Cluster, index: usize) -> Option<String> {
     let id = group.settings.id;
     let label = group.settings.label();
     // The inspection that ends one maintenance changes nothing, so the next may follow at once.
-    let is_harmless = |kind| cluster.settings.no_harm && kind == JobKind::Inspect;
+    let is_harmless =
+        |kind| cluster.settings.rules.include(Rules::NoHarm) && kind == JobKind::Inspect;
     let is_busy_here =
         is_moving_here(cluster, index) || group.job.is_some_and(|(_, kind)| !is_harmless(kind));
 
     // A peer that misses our heartbeats requests the group for as long as that fault lasts.
-    if cluster.settings.no_harm
+    if cluster.settings.rules.include(Rules::NoHarm)
         && let Some(Peer { name, .. }) = cluster
             .peers
             .values()

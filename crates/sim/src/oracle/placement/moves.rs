@@ -8,7 +8,7 @@ use crate::run::{apply_script, check_served, nanos};
 use crate::world::SimWorld;
 use std::collections::BTreeSet;
 use systole_types::switchover::PREPARE_TIMEOUT;
-use systole_types::{ClusterResponse, GroupId, RequestId, StopCause};
+use systole_types::{ClusterResponse, GroupId, RequestId, Rules, StopCause};
 
 /// The observations of a simulation's only move.
 #[derive(Debug, Clone)]
@@ -111,7 +111,11 @@ pub(crate) fn check_move(world: &mut SimWorld, case: &MoveCase) -> Result<(), In
     check_served(world, Invariant::L2)?;
     let source = case.source;
     let is_undisturbed = case.expected != MoveExpectation::Served;
-    if world.nodes.iter().all(|node| node.settings.no_harm) {
+    if world
+        .nodes
+        .iter()
+        .all(|node| node.settings.rules.include(Rules::NoHarm))
+    {
         world.oracle.single_move = Some(SingleMove {
             source,
             is_undisturbed,

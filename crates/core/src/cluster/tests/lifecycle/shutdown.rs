@@ -2,7 +2,7 @@
 
 use crate::cluster::tests::overtaken::forged;
 use crate::cluster::tests::world::{LINKS, TestCluster, millis, name, secs};
-use systole_types::{ClaimState, ClusterRequest, Event, Input};
+use systole_types::{ClaimState, ClusterRequest, Event, Input, Rules};
 
 /// The peer's shutdown notice arrives over the LAN, before its final heartbeat on the slower serial
 /// link. That order must not delay the takeover until deadtime.
@@ -235,9 +235,9 @@ fn addresses_are_announced_when_a_stalled_peer_resumes_and_shuts_down() {
 /// The home node's shutdown notice is queued behind the heartbeat that would trigger the failback.
 #[test]
 fn failback_waits_for_messages_queued_during_a_stall() {
-    for no_harm in [true, false] {
+    for rules in [Rules::NoHarm, Rules::Continuity] {
         let mut world = TestCluster::new(&["a", "b"]);
-        world.no_harm = no_harm;
+        world.rules = rules;
         world.settle(secs(30));
         home_leaves_during_a_stall(world);
     }

@@ -5,7 +5,7 @@ use crate::cluster::{Cluster, NodeIdentity};
 use std::time::Duration;
 use systole_types::{
     ClusterResponse, ClusterSettings, Event, Failback, Generation, GroupCondition, Input, Job,
-    LinkName, Message, MessageBody, Moment, NodeState, Output, Sequence, Timing, Uuid,
+    LinkName, Message, MessageBody, Moment, NodeState, Output, Rules, Sequence, Timing, Uuid,
 };
 
 pub const LINKS: [&str; 2] = ["eth0", "/dev/ttyS0"];
@@ -39,8 +39,7 @@ pub fn settings() -> ClusterSettings {
         pings: vec![],
         outside: false,
         host_probe: false,
-        continuity: true,
-        no_harm: true,
+        rules: Rules::CURRENT,
         deadping: std::time::Duration::from_secs(10),
         digest: 7,
         former: None,

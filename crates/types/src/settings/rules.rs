@@ -1,0 +1,29 @@
+//! The versions of the core's rules.
+
+use serde::{Deserialize, Serialize};
+
+/// The version of the rules by which a core decides. Each includes those before it.
+///
+/// A daemon always has [`Rules::CURRENT`]. The earlier ones replay the recordings of released
+/// versions, and stand in for such peers in simulations. A change that would alter those replays
+/// adds a variant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Rules {
+    /// The rules of version 0.3 and earlier.
+    Original,
+    /// Version 0.4 keeps a group on the node that has been serving it (decision 45).
+    Continuity,
+    /// Version 0.5 shares readiness, prepares and verifies moves, and stops a group only if that
+    /// helps (decision 48).
+    NoHarm,
+}
+
+impl Rules {
+    pub const CURRENT: Rules = Rules::NoHarm;
+
+    /// Returns whether these rules have all that `version` introduced.
+    pub fn include(self, version: Rules) -> bool {
+        self >= version
+    }
+}
