@@ -19,7 +19,7 @@ use crate::node::overrides::OverrideState;
 use crate::node::requests::OperatorRequests;
 use crate::node::{
     self, HeartbeatSender, LifecycleStage, LocalIncarnation, LocalNetwork, MaintenanceState,
-    NodeIdentity, PingNodes, before_first,
+    PingNodes, before_first,
 };
 use crate::peer::{Peer, PeerProtocol, Peers};
 use crate::quorum::QuorumState;
@@ -27,6 +27,7 @@ use crate::replica::{GrantPersistence, LocalReplica};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use systole_guard::Guard;
+use systole_types::NodeIdentity;
 use systole_types::api::input::Input;
 use systole_types::api::network::NetworkResponse;
 use systole_types::api::output::{Event, Output};

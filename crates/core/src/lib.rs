@@ -13,7 +13,6 @@
 //! | `group` | resource groups: states, placement, and the safety check before a start |
 //! | [`quorum`] | votes, the lease, and the logic of the witness daemon |
 //! | [`replica`] | write grants and the roles of replicas |
-//! | [`route`] | when to read, claim and verify a `route=`; run by the hands process |
 //! | `legacy` | the resource protocol of Linux-HA Heartbeat |
 //! | [`observer`] | status data that no decision depends on |
 //! | [`record`] | the entries of a recording |
@@ -29,9 +28,7 @@ pub mod peer;
 pub mod quorum;
 pub mod record;
 pub mod replica;
-pub mod route;
 mod small_map;
 
 pub use cluster::Cluster;
-pub use node::NodeIdentity;
 pub use quorum::witness::WitnessVoter;

@@ -23,7 +23,6 @@ mod stalls;
 pub(crate) mod text_budget;
 
 pub(crate) use connectivity::ALL_PROBED_AFTER;
-pub use incarnation::NodeIdentity;
 pub(crate) use incarnation::initial_sequence::before_first;
 pub(crate) use incarnation::{LifecycleStage, LocalIncarnation};
 pub(crate) use links::LocalNetwork;

@@ -11,7 +11,6 @@ use crate::cluster::Cluster;
 use crate::group::{self, GroupState};
 use crate::legacy;
 use crate::peer::{self, Peer, PeerPresence};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use systole_types::api::network::{ArpProbeProgress, ArpProbeResult};
@@ -19,45 +18,16 @@ use systole_types::api::output::Event;
 use systole_types::message::Message;
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::{Generation, GroupId, NodeName};
+use systole_types::remarks::{ObserverRemarks, PERIODS_MAX, SavedPeriods};
 use systole_types::status::{ClusterStatus, KeyUse, PartitionStatus, StartDelay, UptimePeriod};
 use systole_types::time::{Moment, ms};
 use uptime::{RunEnd, UptimeTracker};
 
-/// Maximum number of uptime periods per heartbeat, which must fit on a serial link. Further groups
-/// are sent in rotation.
-pub const PERIODS_MAX: usize = 8;
 /// How often each group's uptime is sent to a peer that may lack it, because heartbeats can be
 /// lost.
 const REPEATS: usize = 3;
 /// The interval at which the groups' uptimes are sent to the peers when nothing has changed.
 const ROUND: Duration = Duration::from_secs(10);
-
-/// Extra data that some heartbeats carry for the peer's status output. No decision depends on it.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ObserverRemarks {
-    /// The sender's software version.
-    pub version: String,
-    pub keys: Option<KeyUse>,
-    /// The uptime of the groups that the sender runs, and the downtime of those that are down.
-    pub periods: Vec<(GroupId, UptimePeriod)>,
-}
-
-/// A snapshot of all uptime periods, saved for the next daemon on this host. A reboot invalidates
-/// it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedPeriods {
-    at: Moment,
-    groups: Vec<(GroupId, UptimePeriod)>,
-}
-
-impl SavedPeriods {
-    /// Drops the periods of other groups, and returns whether there were any.
-    pub fn restrict_to(&mut self, configured: &[GroupId]) -> bool {
-        let count = self.groups.len();
-        self.groups.retain(|(group, _)| configured.contains(group));
-        self.groups.len() < count
-    }
-}
 
 /// Follows a cluster, and adds uptimes, peer versions and safeguard checks to its status.
 #[derive(Debug)]

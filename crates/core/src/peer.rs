@@ -34,7 +34,6 @@ pub(crate) use silence::{
 };
 pub(crate) use window::{ACK_EVERY, ReceiveWindow, SequencePosition};
 
-use crate::node::NodeIdentity;
 use crate::small_map::SmallMap;
 use failed_stops::FailedStops;
 use fence_state::PeerFencing;
@@ -42,6 +41,7 @@ use gaps::GapTracker;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use systole_types::NodeIdentity;
 use systole_types::api::decision::SilenceTimeline;
 use systole_types::message::NodeState;
 use systole_types::message::beat::{Beat, Claim, ClaimState, Fitness};

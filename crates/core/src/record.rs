@@ -2,8 +2,8 @@
 //! the replay.
 
 use crate::cluster::Cluster;
-use crate::node::NodeIdentity;
 use serde::{Deserialize, Serialize};
+use systole_types::NodeIdentity;
 use systole_types::api::input::Input;
 use systole_types::api::output::Output;
 use systole_types::names::GroupId;

@@ -1,4 +1,4 @@
-//! The drivers of `route=`. Each can read, claim and verify; `systole_core::route` decides when.
+//! The drivers of `route=`. Each can read, claim and verify; `systole_supervisor::route` decides when.
 
 mod api;
 mod balancer;

@@ -1,6 +1,6 @@
 //! Keeps each `route=` pointing to its group's active node, and reports when that would fail.
 //!
-//! `worker` runs the rules of `systole_core::route`, and `probe` connects as a client would.
+//! `worker` runs the rules of `systole_supervisor::route`, and `probe` connects as a client would.
 
 mod forwarding;
 mod location;

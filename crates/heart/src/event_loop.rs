@@ -29,8 +29,8 @@ use anyhow::Context;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use systole_config::Configuration;
+use systole_core::Cluster;
 use systole_core::observer::Observer;
-use systole_core::{Cluster, NodeIdentity};
 use systole_host::config_files::keys::NodeKeys;
 use systole_host::links::background::{BackgroundWork, WakeEvent};
 use systole_host::links::resolve::ResolverFallback;
@@ -41,7 +41,7 @@ use systole_sys::netlink::NetlinkWatch;
 use systole_sys::notify::{SystemdMessage, SystemdNotifier};
 use systole_sys::signals::SignalPipe;
 use systole_sys::wait::{self, TimerFd};
-use systole_types::{ClusterResponse, Input, Moment, Output, RequestId, Uuid};
+use systole_types::{ClusterResponse, Input, Moment, NodeIdentity, Output, RequestId, Uuid};
 use systole_wire::WireSession;
 use waiting::EventSource;
 

@@ -3,10 +3,10 @@
 
 use std::io;
 use std::path::Path;
-use systole_core::NodeIdentity;
 use systole_host::machine::random;
 use systole_host::state::{self, DiskDirectory, StateStore, WriterProcess};
 use systole_sys::wait;
+use systole_types::NodeIdentity;
 use systole_types::Uuid;
 
 /// Loads or creates the identity, increments the generation, and loads the peers' state. Also

@@ -2,13 +2,13 @@
 //! one copy and one JSON line per input. See hands/src/persist/record.rs for the files.
 
 use crate::hands::HandsProcess;
+use systole_core::Cluster;
 use systole_core::record::{
     FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin,
 };
-use systole_core::{Cluster, NodeIdentity};
 use systole_protocol::{Finding, FindingKind};
 use systole_sys::wait;
-use systole_types::{ClusterSettings, Input, Moment, Output};
+use systole_types::{ClusterSettings, Input, Moment, NodeIdentity, Output};
 
 /// The size limit of one file. The next file begins with a snapshot of the core.
 const SEGMENT_MAX: usize = 16 << 20;

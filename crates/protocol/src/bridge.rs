@@ -6,10 +6,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use systole_config::{Configuration, KeySummary, LogTarget};
-use systole_core::observer::SavedPeriods;
-use systole_core::record::RecordingEntry;
 use systole_types::grant::{GrantRecord, ReplicaInstruction};
 use systole_types::overrides::OverrideSet;
+use systole_types::remarks::SavedPeriods;
 use systole_types::switchover::MoveTask;
 use systole_types::{
     ChallengeStep, ClusterResponse, Event, Generation, GroupCondition, GroupDecision, GroupId,
@@ -250,7 +249,7 @@ const RECORD: &[u8] = b"{\"record\":";
 ///
 /// # Errors
 /// Fails if the result exceeds [`LINE_MAX`].
-pub fn record_line(entry: &RecordingEntry) -> std::io::Result<Vec<u8>> {
+pub fn record_line(entry: &impl Serialize) -> std::io::Result<Vec<u8>> {
     let mut line = RECORD.to_vec();
     serde_json::to_writer(&mut line, entry)?;
     line.extend_from_slice(b"}\n");

@@ -12,10 +12,9 @@ use numbers::ModelSequences;
 use resources::ModelResources;
 use std::collections::VecDeque;
 use std::time::Duration;
-use systole_core::NodeIdentity;
 use systole_types::{
     ClusterRequest, ClusterResponse, ClusterSettings, Event, Failback, Input, Message, MessageBody,
-    Moment, NodeName, NodeState, Output,
+    Moment, NodeIdentity, NodeName, NodeState, Output,
 };
 
 /// The interval at which Heartbeat checks its timers.

@@ -41,10 +41,10 @@ use idle::IdleTracker;
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use systole_core::NodeIdentity;
 use systole_types::node_check::CheckFailures;
 use systole_types::{
-    ClusterRequest, Generation, Input, LinkName, Message, Moment, QuorumRecord, RequestId, Uuid,
+    ClusterRequest, Generation, Input, LinkName, Message, Moment, NodeIdentity, QuorumRecord,
+    RequestId, Uuid,
 };
 use systole_wire::{Frame, KeyRing, TextStream, encode_text};
 

@@ -2,16 +2,17 @@
 //! outputs of the core.
 //!
 //! - [`names`], [`time`], [`settings`]: identifiers, the monotonic clock and the configuration.
-//! - [`api`]: what the core consumes and produces.
+//! - [`api`], [`identity`]: what the core consumes and produces.
 //! - [`message`], [`vote`], [`grant`], [`replication`], [`switchover`]: what the nodes and the
 //!   witness exchange.
 //! - [`fastdead`], [`probe_schedule`]: the timing of failure detection.
-//! - [`status`], [`readiness`], [`level`]: what is reported to the operator.
+//! - [`status`], [`readiness`], [`level`], [`remarks`]: what is reported to the operator.
 #![forbid(unsafe_code)]
 
 pub mod api;
 pub mod fastdead;
 pub mod grant;
+pub mod identity;
 pub mod level;
 pub mod message;
 pub mod names;
@@ -19,6 +20,7 @@ pub mod node_check;
 pub mod overrides;
 pub mod probe_schedule;
 pub mod readiness;
+pub mod remarks;
 pub mod replication;
 pub mod settings;
 pub mod status;
@@ -42,6 +44,7 @@ pub use api::network::{ArpTest, ChallengeResult, ChallengeStep, StoreFault};
 pub use api::output::{Assertion, Event, Output};
 pub use api::signals::{LeaderState, PowerSignal};
 pub use fastdead::{FastDead, ObservedGaps};
+pub use identity::NodeIdentity;
 pub use message::beat::{
     Beat, Claim, ClaimState, Fitness, MaintenanceRecord, NeighbourReport, NeighbourResult, PeerAck,
     RestartWait,

@@ -14,7 +14,7 @@ use crate::beat::{eight_digits, free_text, hex, push_free_text};
 use crate::frame::{FieldValue, Frame};
 use crate::verified::Verified;
 use std::fmt::Write as _;
-use systole_core::observer::{ObserverRemarks, PERIODS_MAX};
+use systole_types::remarks::{ObserverRemarks, PERIODS_MAX};
 use systole_types::status::{KeyId, KeyUse, UptimePeriod};
 use systole_types::{GroupId, NodeName};
 

@@ -29,7 +29,7 @@ use crate::{remarks, text};
 use receive::PeerSessions;
 use send::{BeatTemplate, SentNumbers};
 use steady::PlaintextTraffic;
-use systole_core::observer::ObserverRemarks;
+use systole_types::remarks::ObserverRemarks;
 use systole_types::{Message, NodeName};
 
 /// The limit of a session's regular frame numbers. At a thousand frames a second it is reached

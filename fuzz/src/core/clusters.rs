@@ -5,12 +5,13 @@ use super::replicas::record;
 use arbitrary::{Result, Unstructured};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use systole_core::{Cluster, NodeIdentity};
+use systole_core::Cluster;
 use systole_types::grant::ReplicaSettings;
 use systole_types::vote::{QuorumRecord, QuorumSettings, ThirdVoter};
 use systole_types::{
     ArpProbeMode, ClusterSettings, Failback, Generation, GroupCondition, GroupId, GroupSettings,
-    Input, LinkName, Moment, NodeName, Output, RetryLimit, Rules, Sequence, Timing, Uuid,
+    Input, LinkName, Moment, NodeIdentity, NodeName, Output, RetryLimit, Rules, Sequence, Timing,
+    Uuid,
 };
 
 /// When the node starts, by its own clock.

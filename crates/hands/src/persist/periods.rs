@@ -4,8 +4,8 @@
 use super::writer::StateFileWriter;
 use std::path::Path;
 use systole_config::ResourceGroup;
-use systole_core::observer::SavedPeriods;
 use systole_host::state::{self, DiskDirectory, StateStore, WriterProcess};
+use systole_types::remarks::SavedPeriods;
 
 const FILE: &str = "periods";
 

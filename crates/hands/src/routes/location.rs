@@ -2,8 +2,8 @@
 //! while the provider's API is down.
 
 use std::time::Duration;
-use systole_core::route::{RouteOutcome, RouteStep, WATCH_PERIOD};
 use systole_protocol::{RouteLocation, RouteReport};
+use systole_supervisor::route::{RouteOutcome, RouteStep, WATCH_PERIOD};
 use systole_types::NodeName;
 use tokio::time::Instant;
 

@@ -5,9 +5,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 use systole_config::client_route::{ClientRoute, RouteProvider};
 use systole_config::{Configuration, ResourceGroup};
-use systole_core::route::{
-    ClaimFrom, PlannedStep, RouteFault, RouteOutcome, RoutePolicy, RouteReconciler, RouteStep,
-};
 use systole_drivers::client_route::{
     ClientRouteDriver, ClientRouteError, OwnerPolls, service_addresses,
 };
@@ -17,6 +14,9 @@ use systole_host::timer::FixedTimer;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::health::notes::{ClusterNotes, RouteNote, UnverifiedKind};
 use systole_protocol::{Finding, FindingKind, RouteLocation, RouteReport};
+use systole_supervisor::route::{
+    ClaimFrom, PlannedStep, RouteFault, RouteOutcome, RoutePolicy, RouteReconciler, RouteStep,
+};
 use systole_types::{ClusterStatus, GroupId, Moment, NodeName, NodeState};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Notify, watch};

@@ -2,9 +2,9 @@
 
 use super::state::GroupRoute;
 use std::sync::Arc;
-use systole_core::route::{RouteOutcome, RouteStep};
 use systole_drivers::client_route::ClientRouteDriver;
 use systole_drivers::requests::{HeartRequest, fetch_status};
+use systole_supervisor::route::{RouteOutcome, RouteStep};
 use tokio::sync::mpsc::Sender;
 use tokio::time::sleep;
 

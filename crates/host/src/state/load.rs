@@ -7,8 +7,7 @@ use super::{
     UUID, grants, peers, rule,
 };
 use std::path::Path;
-use systole_core::NodeIdentity;
-use systole_types::{Generation, QuorumRecord, Uuid};
+use systole_types::{Generation, NodeIdentity, QuorumRecord, Uuid};
 
 /// Two random UUIDs differ in about 64 bits. A difference this small means that one is a damaged
 /// copy of the other.

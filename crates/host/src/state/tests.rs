@@ -15,8 +15,7 @@ use super::{
 };
 use std::collections::BTreeSet;
 use std::path::Path;
-use systole_core::NodeIdentity;
-use systole_types::{Generation, GroupId, NodeName, Sequence, Uuid};
+use systole_types::{Generation, GroupId, NodeIdentity, NodeName, Sequence, Uuid};
 
 const OLD: Uuid = Uuid(*b"identity of here");
 const NEW: Uuid = Uuid(*b"0123456789abcdef");

@@ -3,9 +3,10 @@
 use crate::legacy_peer::HeartbeatModel;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use systole_core::{Cluster, NodeIdentity};
+use systole_core::Cluster;
 use systole_types::{
-    ClusterSettings, Generation, GroupId, Input, Message, Moment, Output, QuorumRule, Sequence,
+    ClusterSettings, Generation, GroupId, Input, Message, Moment, NodeIdentity, Output, QuorumRule,
+    Sequence,
 };
 
 /// The decision logic of a simulated node.

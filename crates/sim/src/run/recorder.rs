@@ -6,11 +6,10 @@ use crate::node::logic::NodeLogic;
 use crate::run::play_recorded;
 use std::path::Path;
 use std::process::ExitCode;
-use systole_core::NodeIdentity;
 use systole_core::record::{
     FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin,
 };
-use systole_types::{ClusterSettings, Input, Moment, Output};
+use systole_types::{ClusterSettings, Input, Moment, NodeIdentity, Output};
 
 /// The recorded inputs and outputs of one node.
 #[derive(Debug, Clone)]

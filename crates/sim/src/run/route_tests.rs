@@ -7,7 +7,7 @@ use crate::random::SeededRandom;
 use crate::script::{LastingFault, SimAction, SimWitnessFault};
 use crate::world::SimWorld;
 use std::time::Duration;
-use systole_core::route::{ClaimFrom, RouteOutcome, RoutePolicy, RouteReconciler, RouteStep};
+use systole_supervisor::route::{ClaimFrom, RouteOutcome, RoutePolicy, RouteReconciler, RouteStep};
 use systole_types::{ArpProbeMode, Moment};
 
 const TICK: u64 = 200 * MS;

@@ -9,22 +9,22 @@ const WHY: &str = "one-way dependencies keep each crate small and testable";
 
 /// Each crate's directory, and the workspace crates that it may depend on, without the prefix
 /// `systole-`. An unlisted crate is a violation.
-const ALLOWED: [(&str, &[&str]); 23] = [
+const ALLOWED: [(&str, &[&str]); 24] = [
     ("crates/types", &[]),
     ("crates/guard", &["types"]),
     ("crates/core", &["types", "guard"]),
-    ("crates/wire", &["types", "core"]),
+    ("crates/supervisor", &["types"]),
+    ("crates/wire", &["types"]),
     ("crates/config", &["types"]),
     ("crates/sys", &[]),
     ("crates/io", &[]),
     ("crates/replication", &[]),
     ("crates/keepalived", &["io"]),
-    ("crates/protocol", &["types", "core", "config", "sys"]),
+    ("crates/protocol", &["types", "config", "sys"]),
     (
         "crates/host",
         &[
             "types",
-            "core",
             "wire",
             "config",
             "sys",
@@ -56,7 +56,15 @@ const ALLOWED: [(&str, &[&str]); 23] = [
     (
         "crates/hands",
         &[
-            "types", "core", "wire", "config", "sys", "io", "protocol", "host", "drivers",
+            "types",
+            "supervisor",
+            "wire",
+            "config",
+            "sys",
+            "io",
+            "protocol",
+            "host",
+            "drivers",
         ],
     ),
     (
@@ -120,8 +128,11 @@ const ALLOWED: [(&str, &[&str]); 23] = [
 ];
 
 /// Further dependencies that only a crate's tests may have.
-const ALLOWED_IN_TESTS: [(&str, &str); 3] = [
+const ALLOWED_IN_TESTS: [(&str, &str); 6] = [
     ("crates/replica", "lab"),
+    ("crates/sim", "supervisor"),
+    ("crates/systole", "supervisor"),
+    ("crates/host", "core"),
     ("crates/host", "drivers"),
     ("crates/systole", "manual"),
 ];

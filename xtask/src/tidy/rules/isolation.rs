@@ -5,8 +5,10 @@ use crate::tidy::finding::TidyViolation;
 use crate::tidy::tree::{SourceTree, TextFile};
 use std::collections::{BTreeSet, VecDeque};
 
+const REBUILDS: &str = "each edit of a rule would compile this large crate again";
+
 /// A package, the packages that it must not link, and the reason.
-const FORBIDDEN: [(&str, &[&str], &str); 3] = [
+const FORBIDDEN: [(&str, &[&str], &str); 5] = [
     (
         "systoled",
         &["systole-sim", "systole-lab"],
@@ -22,6 +24,8 @@ const FORBIDDEN: [(&str, &[&str], &str); 3] = [
         &["tokio", "clap"],
         "the heart process links this crate",
     ),
+    ("systole-drivers", &["systole-core"], REBUILDS),
+    ("systole-hands", &["systole-core"], REBUILDS),
 ];
 
 /// Reports packages that depend, even indirectly, on a package that `FORBIDDEN` lists for them.

@@ -1,12 +1,13 @@
-//! Rejects clocks, IO, randomness and hash ordering in types, guard, core, wire and config. Tests
-//! are exempt.
+//! Rejects clocks, IO, randomness and hash ordering in the crates that decide or parse. Tests are
+//! exempt.
 
 use crate::tidy::finding::TidyViolation;
 use crate::tidy::source::has_word;
 use crate::tidy::tree::{SourceTree, TextFile};
 
-const PURE: [&str; 6] = [
+const PURE: [&str; 7] = [
     "crates/types/src/",
+    "crates/supervisor/src/",
     "crates/guard/src/",
     "crates/core/src/",
     "crates/wire/src/",

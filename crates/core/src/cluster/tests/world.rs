@@ -4,7 +4,7 @@ mod network;
 mod outputs;
 mod time;
 
-use crate::cluster::{Cluster, NodeIdentity};
+use crate::cluster::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use systole_types::readiness::node::GroupReadiness;
@@ -12,8 +12,8 @@ use systole_types::switchover::MoveTask;
 use systole_types::{
     ArpProbeMode, ArpProbeResult, ClusterRequest, ClusterResponse, ClusterSettings, Event,
     Failback, Generation, GroupCondition, GroupId, GroupSettings, HostCheckResult, Input, Job,
-    LinkName, Message, MessageBody, Moment, NodeName, Output, RequestId, Rules, Sequence, Timing,
-    Uuid,
+    LinkName, Message, MessageBody, Moment, NodeIdentity, NodeName, Output, RequestId, Rules,
+    Sequence, Timing, Uuid,
 };
 
 pub const LINKS: [&str; 2] = ["eth0", "/dev/ttyS0"];

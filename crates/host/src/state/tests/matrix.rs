@@ -6,8 +6,8 @@ use super::{
 };
 use crate::state::{DiskDirectory, StateStore, WriterProcess, load};
 use std::path::Path;
-use systole_core::NodeIdentity;
 use systole_types::Generation;
+use systole_types::NodeIdentity;
 
 /// Returns damaged variants of a file, each with a label for assertion messages.
 fn damages(good: &[u8]) -> Vec<(String, Vec<u8>)> {

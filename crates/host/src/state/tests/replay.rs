@@ -3,9 +3,10 @@
 
 use super::{CaseCount, DiskModel, every_point, node, peers_at, run, starts_above, used_disk};
 use std::collections::BTreeSet;
-use systole_core::{Cluster, NodeIdentity};
+use systole_core::Cluster;
 use systole_types::{
-    Generation, Input, LinkName, Message, MessageBody, Moment, NodeState, Output, Sequence,
+    Generation, Input, LinkName, Message, MessageBody, Moment, NodeIdentity, NodeState, Output,
+    Sequence,
 };
 
 /// Returns true if a node with this identity accepts beta's frame as new.

@@ -4,7 +4,7 @@ use super::hetzner::rented;
 use super::stand_in::{ALPHA, ApiFault, BETA, StandIn};
 use super::*;
 use std::time::Instant;
-use systole_core::route::WATCH_PERIOD;
+use systole_supervisor::route::WATCH_PERIOD;
 
 const TEN_MINUTES: Duration = Duration::from_secs(600);
 

@@ -1,11 +1,12 @@
 //! A test fixture: one core and a scripted legacy peer. It records the outputs of the core.
 
+use crate::cluster::Cluster;
 use crate::cluster::tests::world::{name, secs};
-use crate::cluster::{Cluster, NodeIdentity};
 use std::time::Duration;
 use systole_types::{
     ClusterResponse, ClusterSettings, Event, Failback, Generation, GroupCondition, Input, Job,
-    LinkName, Message, MessageBody, Moment, NodeState, Output, Rules, Sequence, Timing, Uuid,
+    LinkName, Message, MessageBody, Moment, NodeIdentity, NodeState, Output, Rules, Sequence,
+    Timing, Uuid,
 };
 
 pub const LINKS: [&str; 2] = ["eth0", "/dev/ttyS0"];

@@ -3,10 +3,10 @@
 
 use super::fixture::{LegacyFixture, OURS, status};
 use crate::cluster::tests::world::{TestCluster, millis, name, secs};
-use crate::node::NodeIdentity;
 use crate::node::before_first;
 use systole_types::{
-    Event, Generation, Input, LinkName, Message, MessageBody, NodeState, Sequence, Uuid,
+    Event, Generation, Input, LinkName, Message, MessageBody, NodeIdentity, NodeState, Sequence,
+    Uuid,
 };
 
 fn known(generation: u64, number: u64) -> LegacyFixture {

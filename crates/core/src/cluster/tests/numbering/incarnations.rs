@@ -2,9 +2,9 @@
 
 use super::fixture::{LegacyFixture, OURS, status};
 use crate::cluster::tests::world::{TestCluster, millis, name, secs};
-use crate::node::NodeIdentity;
 use systole_types::{
-    Beat, Event, Generation, Input, LinkName, Message, MessageBody, NodeState, PeerAck, Sequence,
+    Beat, Event, Generation, Input, LinkName, Message, MessageBody, NodeIdentity, NodeState,
+    PeerAck, Sequence,
 };
 
 fn active() -> MessageBody {

@@ -4,10 +4,9 @@
 
 use super::fixture::{LegacyFixture, OURS, settings, status};
 use crate::cluster::tests::world::{KEY, millis, name, secs};
-use crate::node::NodeIdentity;
 use systole_types::{
     ArpProbeMode, Beat, Claim, ClaimState, Event, Fitness, Generation, GroupId, GroupSettings,
-    JobKind, Message, MessageBody, NodeState, PeerAck, RetryLimit, Sequence,
+    JobKind, Message, MessageBody, NodeIdentity, NodeState, PeerAck, RetryLimit, Sequence,
 };
 
 fn identity(seed: u32) -> NodeIdentity {
