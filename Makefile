@@ -272,10 +272,10 @@ sim-mutants: ## check that the simulator detects each deliberate bug in the core
 # Prerequisites of the targets above.
 .PHONY: help programs released-programs cargo-deny
 
-# The upgrade tests build these themselves if they are missing.
+# The two newest releases. make test-full builds them itself if they are missing.
 XTASK = cargo xtask
 released-programs:
-	set -e; for commit in $(RELEASED); do $(XTASK) earlier $$commit systole; done
+	set -e; for commit in $$(printf '%s\n' $(RELEASED) | tail -n 2); do $(XTASK) earlier $$commit systole; done
 
 setup-test:
 	scripts/setup-test.sh

@@ -13,6 +13,7 @@ use std::process::{Command, ExitCode};
 
 const USAGE: &str = "usage: cargo xtask tidy       check the project rules that rustfmt and clippy do not cover
        cargo xtask test       run the tests of a make target; further arguments (such as sudo) prefix each test program
+       cargo xtask timed      run a command, and print the processor time of all that it starts
        cargo xtask mutants    inject bugs into the core, and report which test detects each
        cargo xtask same       replay recordings from another commit, and compare the core's decisions
        cargo xtask earlier    build an executable from another commit
@@ -27,6 +28,7 @@ fn main() -> Result<ExitCode> {
         "same" => same::main(root()?, &arguments.collect::<Vec<_>>()),
         "mutants" => mutants::main(root()?, &arguments.collect::<Vec<_>>()),
         "test" => testing::main(root()?, &arguments.collect::<Vec<_>>()),
+        "timed" => testing::timed::main(&arguments.collect::<Vec<_>>()),
         "tidy" => tidy::main(root()?),
         _ => bail!("unknown task {task:?}\n{USAGE}"),
     }

@@ -1,22 +1,31 @@
-//! `cargo xtask test TARGET`: runs the tests of one make target, each exactly once.
+//! `cargo xtask test TARGET`: runs the tests of one make target, each exactly once, and records
+//! their times.
 //!
 //! Test programs run side by side, most of them as soon as they are built, because tests with real
 //! daemons mostly wait and `cargo test` would run one program after the other.
 
 mod build;
+mod launcher;
 mod outcome;
 mod program;
 mod tiers;
+pub mod timed;
+mod times;
 
 use crate::earlier;
 use anyhow::{Context, Result, bail, ensure};
+use launcher::Launcher;
 use outcome::TestResults;
-use program::{Launcher, TestProgram};
+use program::TestProgram;
 use std::path::Path;
 use std::process::ExitCode;
+use std::thread::ScopedJoinHandle;
 use tiers::Tier;
 
-/// The make target whose tests need the programs of the released versions.
+/// The make target that tests with the newest releases, and how many of them it builds.
+const FULL: &str = "test-full";
+const NEWEST_RELEASES: usize = 2;
+/// The make target that repeats those tests with all releases, and adds its own.
 const UPGRADE: &str = "upgrade";
 
 /// Runs the tests of the make target in `arguments[0]`. The remaining arguments, such as `sudo`,
@@ -29,21 +38,21 @@ pub fn main(root: &Path, arguments: &[String]) -> Result<ExitCode> {
     let Some((target, prefix)) = arguments.split_first() else {
         bail!("name a make target, such as test or test-full")
     };
-    let launcher = Launcher {
-        prefix: prefix.to_vec(),
-        environment: Vec::new(),
-    };
+    let launcher = Launcher::new(prefix)?;
     let outcome = match target.as_str() {
-        "test" => run_tier(root, &launcher, Tier::Quick)?.0,
-        "test-full" => run_full_tier(root, launcher)?,
-        UPGRADE => run_ignored(
-            &build::all(root)?,
-            &launcher.with(released_programs(root)?),
-            &[UPGRADE],
-        )?,
+        "test" => run_tier(root, &launcher, Tier::Quick)?,
+        FULL => run_full_tier(root, &launcher.with(("EVERY_SEED", "1".to_owned())))?,
+        UPGRADE => run_with_releases(root, launcher, &released()?, &[FULL, UPGRADE])?,
         _ => run_long_tests(&build::all(root)?, &launcher, target)?,
     };
     ensure!(!outcome.is_empty(), "no test belongs to `make {target}`");
+
+    let table = root.join(format!("target/test-times/{target}.tsv"));
+    std::fs::create_dir_all(root.join("target/test-times"))?;
+    std::fs::write(&table, times::table(&outcome.times))?;
+    print!("{}", times::slowest(&outcome.times));
+    println!("The times of all tests are in {}.", table.display());
+
     print!("{}", outcome.summary(target));
     Ok(if outcome.failed.is_empty() {
         ExitCode::SUCCESS
@@ -52,86 +61,75 @@ pub fn main(root: &Path, arguments: &[String]) -> Result<ExitCode> {
     })
 }
 
-/// Builds all test programs and runs the tests of `tier` in each. Returns the programs too.
-fn run_tier(
-    root: &Path,
-    launcher: &Launcher,
-    tier: Tier,
-) -> Result<(TestResults, Vec<TestProgram>)> {
-    let run = |program: &TestProgram| -> Result<TestResults> {
+/// Builds all test programs and runs the tests of `tier` in each.
+fn run_tier(root: &Path, launcher: &Launcher, tier: Tier) -> Result<TestResults> {
+    let run = |program: TestProgram| -> Result<TestResults> {
         let names = tier.select(&program.name, program.list()?.ordinary)?;
-        launcher.run_together(program, &names)
+        launcher.run_together(&program, &names)
     };
-    let finished = std::thread::scope(|scope| {
+    std::thread::scope(|scope| {
         let mut running = Vec::new();
-        let built = build::each(root, tier, |program| {
-            running.push((program.clone(), scope.spawn(move || run(&program))))
-        });
-        let finished: Vec<_> = running
-            .into_iter()
-            .map(|(program, thread)| (program, thread.join()))
-            .collect();
-        built.map(|()| finished)
-    })?;
-    let mut outcome = TestResults::default();
-    let mut programs = Vec::new();
-    for (program, result) in finished {
-        outcome.add(
-            result
-                .unwrap_or_else(|_| bail!("the test thread panicked"))
-                .with_context(|| program.name.clone())?,
-        );
-        programs.push(program);
-    }
-    tiers::check_programs(
-        &programs
-            .iter()
-            .map(|program| program.name.as_str())
-            .collect::<Vec<_>>(),
-    )?;
-    Ok((outcome, programs))
+        build::each(root, tier, |program| {
+            running.push((program.name.clone(), scope.spawn(move || run(program))));
+        })?;
+        let programs: Vec<&str> = running.iter().map(|(name, _)| name.as_str()).collect();
+        tiers::check_programs(&programs)?;
+
+        let mut outcome = TestResults::default();
+        for (name, thread) in running {
+            outcome.add(join(thread).context(name)?);
+        }
+        Ok(outcome)
+    })
 }
 
-/// Runs `make test-full`. Released versions are built while the other tests run, and then tested
-/// against the current version.
-fn run_full_tier(root: &Path, launcher: Launcher) -> Result<TestResults> {
-    let launcher = launcher.with(("EVERY_SEED", "1".to_owned()));
-    let (tested, released) = std::thread::scope(|scope| {
-        let released = scope.spawn(|| released_programs(root));
-        (run_tier(root, &launcher, Tier::Full), released.join())
-    });
-    let (mut outcome, programs) = tested?;
-    match released.unwrap_or_else(|_| bail!("the build thread panicked")) {
-        Ok(released) => outcome.add(run_ignored(
-            &programs,
-            &launcher.with(released),
-            &["test-full", UPGRADE],
-        )?),
-        Err(error) => outcome.fail("the released versions".to_owned(), format!("{error:#}")),
-    }
-    Ok(outcome)
+/// Runs `make test-full`. The tests with released versions join the others as soon as those
+/// versions are built.
+fn run_full_tier(root: &Path, launcher: &Launcher) -> Result<TestResults> {
+    let all = released()?;
+    let newest = &all[all.len().saturating_sub(NEWEST_RELEASES)..];
+    std::thread::scope(|scope| {
+        let mixed = scope.spawn(|| run_with_releases(root, launcher.clone(), newest, &[FULL]));
+        let mut outcome = run_tier(root, launcher, Tier::Full)?;
+        match join(mixed) {
+            Ok(results) => outcome.add(results),
+            Err(error) => outcome.fail("the released versions".to_owned(), format!("{error:#}")),
+        }
+        Ok(outcome)
+    })
 }
 
-/// Builds the commits in `RELEASED`, and returns the variable by which tests find their programs.
-fn released_programs(root: &Path) -> Result<(&'static str, String)> {
+fn join(thread: ScopedJoinHandle<'_, Result<TestResults>>) -> Result<TestResults> {
+    thread
+        .join()
+        .unwrap_or_else(|_| bail!("a thread that ran tests panicked"))
+}
+
+/// Returns the released commits, oldest first.
+fn released() -> Result<Vec<String>> {
     let commits =
         std::env::var("RELEASED").context("RELEASED is not set; run this through make")?;
-    let programs = commits
-        .split_whitespace()
-        .map(|commit| earlier::program(root, commit, "systole"));
-    let programs = std::env::join_paths(programs.collect::<Result<Vec<_>>>()?)?;
-    Ok(("SYSTOLE_RELEASED", programs.to_string_lossy().into_owned()))
+    Ok(commits.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Runs the tests that are marked `#[ignore = "make TARGET"]` for one of `targets`, side by side.
-fn run_ignored(
-    programs: &[TestProgram],
-    launcher: &Launcher,
+/// Builds these commits, and runs the tests that are marked `#[ignore = "make TARGET"]` for one of
+/// `targets`, side by side.
+fn run_with_releases(
+    root: &Path,
+    launcher: Launcher,
+    commits: &[String],
     targets: &[&str],
 ) -> Result<TestResults> {
+    let mut programs = Vec::new();
+    for commit in commits {
+        programs.push(earlier::program(root, commit, "systole")?);
+    }
+    let programs = std::env::join_paths(programs)?;
+    let launcher = launcher.with(("SYSTOLE_RELEASED", programs.to_string_lossy().into_owned()));
+
     let mut outcome = TestResults::default();
-    for program in programs {
-        outcome.add(launcher.run_together(program, &program.ignored_for(targets)?)?);
+    for program in build::all(root)? {
+        outcome.add(launcher.run_together(&program, &program.ignored_for(targets)?)?);
     }
     Ok(outcome)
 }

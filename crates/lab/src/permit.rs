@@ -1,9 +1,13 @@
 //! Limits how many lab tests run at once. They mostly wait, so more are admitted as long as the
 //! CPUs have capacity.
+//!
+//! Tests run in many processes, so a permit consists of file locks, which end with their process.
 
 use std::cell::Cell;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::fs::{File, TryLockError};
+use std::io;
+use std::path::Path;
+use std::time::{Duration, Instant};
 
 /// How long CPU load is sampled before admitting a test. By then the previous test's load is
 /// visible.
@@ -16,7 +20,9 @@ const TESTS_PER_CPU: usize = 6;
 
 /// A permit to run lab machines, released on drop. Empty if the thread already held one.
 #[derive(Debug)]
-pub struct TestPermit(Option<PermitKind>);
+pub struct TestPermit {
+    _locks: Vec<File>,
+}
 
 /// Whether a test can run alongside others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,21 +33,6 @@ enum PermitKind {
     Alone,
 }
 
-/// The numbers of running and waiting tests, indexed by kind.
-#[derive(Debug, Default)]
-struct PermitCounts {
-    running: [usize; 2],
-    waiting: [usize; 2],
-}
-
-static COUNTS: Mutex<PermitCounts> = Mutex::new(PermitCounts {
-    running: [0; 2],
-    waiting: [0; 2],
-});
-static CHANGED: Condvar = Condvar::new();
-/// Serialises load sampling. Tests that sampled at the same time would all see the same idle CPUs.
-static SAMPLING: Mutex<()> = Mutex::new(());
-
 thread_local! {
     /// The number of permits that this thread holds. Nested requests do not wait.
     static HELD_BY_THREAD: Cell<usize> = const { Cell::new(0) };
@@ -51,70 +42,93 @@ impl TestPermit {
     /// Waits until the CPUs have capacity for another test. One test per CPU is always admitted,
     /// regardless of load.
     pub fn take() -> TestPermit {
-        TestPermit::of(PermitKind::Shared)
+        TestPermit::beside_program(PermitKind::Shared)
     }
 
-    /// Waits until no other test runs, and returns an exclusive permit. For tests that measure time
-    /// or load the machine.
+    /// Waits until no other test runs or waits, and returns an exclusive permit. For tests that
+    /// measure time or load the machine.
     pub fn alone() -> TestPermit {
-        TestPermit::of(PermitKind::Alone)
+        TestPermit::beside_program(PermitKind::Alone)
     }
 
-    fn of(kind: PermitKind) -> TestPermit {
+    /// All test programs of a build lie in one directory, so that is where the locks are.
+    #[expect(clippy::expect_used, reason = "only tests take permits")]
+    fn beside_program(kind: PermitKind) -> TestPermit {
+        let program = std::env::current_exe().expect("the test program has no path");
+        TestPermit::of(kind, &program.with_file_name("")).expect("cannot lock a test permit")
+    }
+
+    fn of(kind: PermitKind, directory: &Path) -> io::Result<TestPermit> {
         if HELD_BY_THREAD.replace(HELD_BY_THREAD.get() + 1) > 0 {
-            return TestPermit(None);
+            return Ok(TestPermit { _locks: Vec::new() });
         }
-        let mut counts = lock_counts();
-        counts.waiting[kind as usize] += 1;
-        while !counts.admits(kind) {
-            counts = CHANGED.wait(counts).unwrap_or_else(PoisonError::into_inner);
-        }
-        drop(counts);
-        // Hold the lock until this test is counted as running.
-        let _sampling = (kind == PermitKind::Shared).then(wait_for_processors);
-        let mut counts = self::lock_counts();
-        counts.waiting[kind as usize] -= 1;
-        counts.running[kind as usize] += 1;
-        TestPermit(Some(kind))
-    }
-}
 
-impl PermitCounts {
-    fn admits(&self, kind: PermitKind) -> bool {
-        let shared =
-            self.running[PermitKind::Shared as usize] + self.waiting[PermitKind::Shared as usize];
-        self.running[PermitKind::Alone as usize] == 0 && (kind == PermitKind::Shared || shared == 0)
+        let asked = Instant::now();
+        let machine = lock_file(directory, "machine")?;
+        let mut locks = Vec::new();
+        match kind {
+            PermitKind::Alone => machine.lock()?,
+            PermitKind::Shared => {
+                machine.lock_shared()?;
+                locks.push(wait_for_slot(directory)?);
+            }
+        }
+        locks.push(machine);
+
+        // `cargo xtask test` subtracts this from the test's time.
+        eprintln!(
+            "waited for a test permit, in ms: {}",
+            asked.elapsed().as_millis()
+        );
+        Ok(TestPermit { _locks: locks })
     }
 }
 
 impl Drop for TestPermit {
     fn drop(&mut self) {
         HELD_BY_THREAD.set(HELD_BY_THREAD.get().saturating_sub(1));
-        if let Some(kind) = self.0 {
-            lock_counts().running[kind as usize] -= 1;
-            CHANGED.notify_all();
-        }
     }
 }
 
-fn lock_counts() -> MutexGuard<'static, PermitCounts> {
-    COUNTS.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock_file(directory: &Path, name: &str) -> io::Result<File> {
+    let path = directory.join(format!("permit-{name}.lock"));
+    // A file that root has created can be locked without the right to write it.
+    File::open(&path).or_else(|_| File::create(&path))
 }
 
-fn processors() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
-}
+/// Returns a locked slot. Each running test holds one.
+fn wait_for_slot(directory: &Path) -> io::Result<File> {
+    // Tests that sampled the load at the same time would all see the same idle CPUs.
+    let turn = lock_file(directory, "turn")?;
+    turn.lock()?;
 
-fn wait_for_processors() -> MutexGuard<'static, ()> {
-    let sampling = SAMPLING.lock().unwrap_or_else(PoisonError::into_inner);
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    let slots = processors * TESTS_PER_CPU;
+    let mut has_capacity = false;
     loop {
-        let running = lock_counts().running[PermitKind::Shared as usize];
-        if running < processors()
-            || busy_during(SAMPLE_TIME) < BUSY_PERCENT && running < processors() * TESTS_PER_CPU
+        let mut free = free_slots(directory, slots)?;
+        let running = slots - free.len();
+        if let Some(slot) = free.pop()
+            && (running < processors || has_capacity)
         {
-            return sampling;
+            return Ok(slot);
+        }
+        has_capacity = busy_during(SAMPLE_TIME) < BUSY_PERCENT;
+    }
+}
+
+/// Locks and returns the slots that no test holds.
+fn free_slots(directory: &Path, slots: usize) -> io::Result<Vec<File>> {
+    let mut free = Vec::new();
+    for number in 0..slots {
+        let slot = lock_file(directory, &number.to_string())?;
+        match slot.try_lock() {
+            Ok(()) => free.push(slot),
+            Err(TryLockError::WouldBlock) => {}
+            Err(TryLockError::Error(error)) => return Err(error),
         }
     }
+    Ok(free)
 }
 
 /// Samples CPU usage in per cent. Niced processes do not count, because they yield to tests.
@@ -163,7 +177,9 @@ mod tests {
     }
 
     #[test]
-    fn an_exclusive_permit_overlaps_no_other_and_no_test_starves() {
+    fn an_exclusive_permit_overlaps_no_other_and_no_test_starves() -> anyhow::Result<()> {
+        let scratch = tempfile::tempdir()?;
+        let directory = scratch.path();
         static INSIDE: [AtomicUsize; 2] = [const { AtomicUsize::new(0) }; 2];
         let beside = || {
             [PermitKind::Shared, PermitKind::Alone]
@@ -173,10 +189,11 @@ mod tests {
             for number in 0..16 {
                 scope.spawn(move || {
                     let kind = [PermitKind::Shared, PermitKind::Alone][number % 2];
-                    let _permit = TestPermit::of(kind);
+                    let permit = TestPermit::of(kind, directory);
                     // A test that holds a permit gets a second one, even while another test waits
                     // to run alone.
-                    let _second = TestPermit::take();
+                    let second = TestPermit::of(PermitKind::Shared, directory);
+                    assert!(permit.is_ok() && second.is_ok());
                     INSIDE[kind as usize].fetch_add(1, Ordering::SeqCst);
                     for _ in 0..5 {
                         let [shared, alone] = beside();
@@ -190,5 +207,6 @@ mod tests {
                 });
             }
         });
+        Ok(())
     }
 }
