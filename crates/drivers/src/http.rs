@@ -5,6 +5,7 @@ pub mod budget;
 pub(crate) mod certificate;
 mod curl;
 mod error;
+mod login;
 pub(crate) mod probe;
 #[cfg(test)]
 mod tests;
@@ -14,7 +15,7 @@ pub use error::HttpError;
 pub use reqwest::Method;
 pub use tls::ClientIdentity;
 
-use http_auth::{PasswordClient, PasswordParams};
+use login::LoginRequest;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, NoProxy, Proxy, Response, StatusCode, Url};
@@ -334,38 +335,31 @@ impl HttpRequest {
     fn answer_challenge(&self, response: &Response) -> Option<String> {
         let Login { user, password } = self.login.as_ref()?;
 
-        let mut builder = PasswordClient::builder();
-        let mut offers_basic = false;
-        for challenge in response.headers().get_all(header::WWW_AUTHENTICATE) {
-            // The parser accepts only ASCII, and Basic only with a realm, which Basic does not use.
-            let challenge = String::from_utf8_lossy(challenge.as_bytes());
-            offers_basic |= challenge.to_ascii_lowercase().starts_with("basic");
-            builder = builder.challenges(&challenge);
-        }
-        let Ok(mut client) = builder.build() else {
-            return offers_basic.then(|| http_auth::basic::encode_credentials(user, password));
-        };
-
         let url = response.url();
         let target = match url.query() {
             Some(query) => format!("{}?{query}", url.path()),
             None => url.path().to_owned(),
         };
-        let mut parameters = PasswordParams {
-            username: user,
+        let request = LoginRequest {
+            user,
             password,
-            uri: &target,
             method: self.method.as_str(),
-            body: None,
+            target: &target,
+            body: self.body.as_deref().unwrap_or_default().as_bytes(),
+            client_nonce: &hex(&systole_host::machine::random::<16>().ok()?),
         };
-        if let Ok(answer) = client.respond(&parameters) {
-            return Some(answer);
-        }
 
-        // Many devices offer `auth-int` without implementing it, so it is the last resort.
-        parameters.body = Some(self.body.as_deref().unwrap_or_default().as_bytes());
-        client.respond(&parameters).ok()
+        let mut challenges = Vec::new();
+        for header in response.headers().get_all(header::WWW_AUTHENTICATE) {
+            challenges.push(String::from_utf8_lossy(header.as_bytes()).into_owned());
+        }
+        login::authorization(&challenges, &request)
     }
+}
+
+/// Returns bytes as lower-case hexadecimal digits.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn header_value(text: &str) -> Result<HeaderValue, HttpError> {
