@@ -12,7 +12,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// The minimum interval between two polls of a condition.
 const POLL_MIN: Duration = Duration::from_millis(5);
-const POLL_MAX: Duration = Duration::from_millis(100);
+const POLL_MAX: Duration = Duration::from_millis(500);
+/// The pause between cheap polls grows with the wait up to this, which still shows brief states.
+const CHEAP_POLL_MAX: Duration = Duration::from_millis(50);
 
 /// The error of a wait that was cancelled by SIGINT, SIGTERM or SIGHUP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,14 +132,16 @@ impl StopSignal {
         limit: Duration,
         mut condition: impl FnMut() -> Result<Option<T>>,
     ) -> Result<Option<T>> {
-        let end = Instant::now() + limit;
+        let started = Instant::now();
+        let end = started + limit;
         loop {
             let begun = Instant::now();
             if let Some(value) = condition()? {
                 return Ok(Some(value));
             }
             let now = Instant::now();
-            let pause = ((now - begun) * 4).clamp(POLL_MIN, POLL_MAX);
+            let least = ((now - started) / 20).clamp(POLL_MIN, CHEAP_POLL_MAX);
+            let pause = ((now - begun) * 4).clamp(least, POLL_MAX);
             if now >= end {
                 return Ok(None);
             }

@@ -6,11 +6,15 @@ mod data;
 mod joining;
 mod mariadb;
 mod node;
+mod package;
 mod pages;
 mod released_guides;
 mod routine;
 
-use std::path::{Path, PathBuf};
+pub use package::{PACKAGE, package, package_of};
+
+use package::shared_package;
+use std::path::Path;
 use std::process::{Command, Output};
 use systole_lab::throwaway::{Throwaway, soon};
 use systole_lab::{Lab, LabClient, StopSignal};
@@ -18,8 +22,6 @@ use systole_lab::{Lab, LabClient, StopSignal};
 pub const NAMES: [&str; 2] = ["alpha", "beta"];
 /// The manual's tag for commands that run on a client.
 const ELSEWHERE: &str = "elsewhere";
-/// The package's file name in the manual.
-pub const PACKAGE: &str = "systole.deb";
 /// The manual's only remote command. It is emulated, because these machines have no SSH.
 const COPY: &str = "scp -pr /etc/ha.d root@beta:/etc";
 
@@ -58,59 +60,6 @@ pub fn blocks(page: &str) -> Vec<CodeBlock> {
         }
     }
     found
-}
-
-/// Builds a Debian package of the program under test, with the units and scripts of the released
-/// package.
-pub fn package(directory: &Path, version: &str) -> PathBuf {
-    let systole = Path::new(env!("CARGO_BIN_EXE_systole"));
-    package_of(
-        [
-            systole,
-            &crate::support::systoled(),
-            &crate::postgresql::driver(),
-        ],
-        directory,
-        version,
-    )
-}
-
-/// Like [`package`], for the programs of any build.
-pub fn package_of(
-    [systole, systoled, driver]: [&Path; 3],
-    directory: &Path,
-    version: &str,
-) -> PathBuf {
-    let root = directory.join("root");
-    let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging");
-    let script = r#"set -eu
-        mkdir -p "$1/DEBIAN" "$1/usr/bin" "$1/usr/sbin" "$1/lib/systemd/system"
-        strip -o "$1/usr/bin/systole" "$2"
-        strip -o "$1/usr/sbin/systoled" "$7"
-        cp "$3"/*.service "$1/lib/systemd/system/"
-        install -D -m 755 -t "$1/usr/lib/systole/resource.d" "$3"/resource.d/*
-        strip -o "$1/usr/lib/systole/systole-replica" "$6"
-        install -m 755 "$3"/hooks/* "$1/DEBIAN/"
-        printf 'Package: systole\nVersion: %s\nArchitecture: amd64\nMaintainer: test <test@localhost>\nDescription: test\n' "$5" \
-            >"$1/DEBIAN/control"
-        dpkg-deb -Znone --root-owner-group --build "$1" "$4""#;
-    let package = directory.join(PACKAGE);
-    let mut command = Command::new("sh");
-    command
-        .args(["-c", script, "sh"])
-        .arg(&root)
-        .arg(systole)
-        .arg(packaging)
-        .arg(&package)
-        .arg(version)
-        .arg(driver)
-        .arg(systoled);
-    let made = command.output().unwrap();
-    assert!(
-        made.status.success(),
-        "strip and dpkg-deb are needed: {made:?}"
-    );
-    package
 }
 
 /// The journal's units, which test machines lack by default. The manual's commands read the
@@ -253,7 +202,7 @@ impl ManualLab {
             .into_iter()
             .for_each(systole_lab::require_program);
         let directory = tempfile::tempdir().unwrap();
-        let package = package(directory.path(), "0.1.0-1");
+        let package = shared_package("0.1.0-1");
         let nas = directory.path().join("nas");
         std::fs::create_dir(&nas).unwrap();
         let machines = NAMES.map(|name| machine(name, &package, &nas));
@@ -269,7 +218,7 @@ impl ManualLab {
 
     /// Replaces the package file on both machines with one of a higher version.
     fn offer_later_package(&self) {
-        let later = package(&self.directory.path().join("later"), "0.1.0-2");
+        let later = shared_package("0.1.0-2");
         let path = format!("/srv/{PACKAGE}");
         for machine in &self.machines {
             assert!(machine.run(&["umount", &path]).status.success());

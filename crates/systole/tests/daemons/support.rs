@@ -3,6 +3,7 @@
 pub(crate) mod browser;
 pub(crate) mod control_socket;
 pub(crate) mod http;
+pub(crate) mod once;
 
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,6 @@
 //! Rolling upgrades: each released version paired with the current one in both roles, and the
-//! upgrade itself under client load. `make test-full` and `make upgrade` build the released
-//! versions.
+//! upgrade itself under client load. `make test-full` builds the two newest releases. `make
+//! upgrade` repeats its tests with all, and adds those that need an older one.
 
 mod files;
 pub mod manual;
@@ -15,8 +15,8 @@ use systole_lab::PairSide;
 /// The environment variable that lists the executables of the released versions, oldest first and
 /// separated by colons.
 const RELEASED: &str = "SYSTOLE_RELEASED";
-/// The number of early releases that support neither witnesses nor encrypted heartbeats.
-const WITHOUT_WITNESS: usize = 2;
+/// The early releases that support neither witnesses nor encrypted heartbeats.
+const WITHOUT_WITNESS: [&str; 2] = ["02177fe", "9753fecf"];
 const TODAY: &str = env!("CARGO_BIN_EXE_systole");
 const STATE: &str = "/var/lib/heartbeat";
 
@@ -78,7 +78,7 @@ fn upgrade(member: &mut TestNode, program: &str) {
 #[ignore = "make upgrade"]
 fn the_history_names_a_peer_whose_version_keeps_none() {
     let mut pair = pair("off", HARESOURCES);
-    install(&pair.beta, &released()[0]);
+    install(&pair.beta, &release("02177fe"));
     pair.up();
     let report = pair.alpha.systole(&["history"]);
     let missing = "the events of beta are missing: beta runs an earlier version";
@@ -93,7 +93,7 @@ fn the_history_names_a_peer_whose_version_keeps_none() {
 }
 
 #[test]
-#[ignore = "make upgrade"]
+#[ignore = "make test-full"]
 fn rolling_upgrade_loses_no_request() {
     released()
         .iter()
@@ -101,7 +101,7 @@ fn rolling_upgrade_loses_no_request() {
 }
 
 #[test]
-#[ignore = "make upgrade"]
+#[ignore = "make test-full"]
 fn a_profile_with_its_own_deadtime_is_the_same_configuration_in_every_version() {
     for released in released() {
         let mut pair = crate::pair::pair_with(
@@ -178,7 +178,7 @@ fn exercise_mixed_pair(alpha: &str, beta: &str) {
 }
 
 #[test]
-#[ignore = "make upgrade"]
+#[ignore = "make test-full"]
 fn released_active_node_works_with_a_current_standby() {
     released()
         .iter()
@@ -186,7 +186,7 @@ fn released_active_node_works_with_a_current_standby() {
 }
 
 #[test]
-#[ignore = "make upgrade"]
+#[ignore = "make test-full"]
 fn current_active_node_works_with_a_released_standby() {
     released()
         .iter()
@@ -198,7 +198,7 @@ fn current_active_node_works_with_a_released_standby() {
 #[test]
 #[ignore = "make upgrade"]
 fn witness_is_ignored_if_the_peer_does_not_support_it() {
-    for released in &released()[..WITHOUT_WITNESS] {
+    for released in &WITHOUT_WITNESS.map(release) {
         let mut pair = pair("off", HARESOURCES).with_times(5, 10);
         install(&pair.alpha, released);
         pair.beta
@@ -235,9 +235,10 @@ fn share_a_witness(released: &str, old: PairSide) {
 }
 
 #[test]
-#[ignore = "make upgrade"]
+#[ignore = "make test-full"]
 fn a_released_version_and_todays_share_a_witness_and_an_encrypted_key() {
-    let versions = released().split_off(WITHOUT_WITNESS);
+    let mut versions = released();
+    versions.retain(|path| !WITHOUT_WITNESS.iter().any(|commit| path.contains(commit)));
     assert!(
         !versions.is_empty(),
         "{RELEASED} names no version that knows witnesses"
@@ -264,7 +265,7 @@ fn config_digest(member: &TestNode, program: &str) -> Option<u64> {
 /// If this build rejected an old configuration, a node would stay down after its upgrade. If it
 /// computed another digest, a half-upgraded pair would report that its files differ.
 #[test]
-#[ignore = "make upgrade"]
+#[ignore = "make test-full"]
 fn files_that_a_released_version_accepts_are_accepted_and_mean_the_same() {
     let pair = pair("on", HARESOURCES);
     for script in files::SCRIPTS {

@@ -8,6 +8,7 @@ mod switchover;
 
 use super::eventually;
 use super::node::{DatabaseNode, DatabaseVersion};
+use crate::support::once::Template;
 use std::path::Path;
 
 /// One test machine with its PostgreSQL instance, which Debian names `VERSION/main`.
@@ -42,11 +43,26 @@ impl PostgresNode<'_> {
     fn create_cluster(self) {
         self.sh(r#"for path in /etc /var/lib /var/log; do
                 mkdir -p $path/postgresql; mount -t tmpfs -o mode=755,size=4g tmpfs $path/postgresql; chown postgres: $path/postgresql
-            done
-            pg_createcluster $V main -o unix_socket_directories=/var/run/postgresql -- --no-sync
-            echo 'host all postgres 192.168.1.0/24 trust' >>$ETC/pg_hba.conf
+            done"#);
+
+        const INITIALISE: &str =
+            "pg_createcluster $V main -o unix_socket_directories=/var/run/postgresql -- --no-sync";
+        let version = self.sh("$BIN/postgres --version");
+        let template = Template {
+            // Clusters that were created apart have different system identifiers.
+            name: &format!("postgresql-{}-{}", self.version, self.number),
+            inputs: &format!("{INITIALISE}\n{version}"),
+            directories: &["etc/postgresql", "var/lib/postgresql", "var/log/postgresql"],
+        };
+        template.fill(&self.machines[self.number].path("/"), || {
+            drop(self.sh(INITIALISE))
+        });
+
+        self.sh(
+            r#"echo 'host all postgres 192.168.1.0/24 trust' >>$ETC/pg_hba.conf
             systemctl start $UNIT
-            sql "CREATE TABLE orders AS SELECT '$NODE' AS name""#);
+            sql "CREATE TABLE orders AS SELECT '$NODE' AS name""#,
+        );
     }
 
     /// Puts this version of conda-forge's PostgreSQL where Debian would have it.

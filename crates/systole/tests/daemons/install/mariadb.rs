@@ -18,6 +18,7 @@ mod switchover;
 use super::node::{DatabaseNode, DatabaseVersion};
 use super::{ALONE, ManualLab};
 use crate::postgresql::disk::{LoopDisk, SHUT_DOWN};
+use crate::support::once::Template;
 
 #[derive(Clone, Copy)]
 struct DebianMariaDb;
@@ -68,9 +69,10 @@ fn with_servers_on(
             r"dpkg -i systole.deb; : >/etc/resolv.conf; rm -f ~/.my.cnf; rmdir $DATA/lost+found
             mkdir -p /etc/systemd/system/mariadb.service.d; echo '{ALONE}' >/etc/systemd/system/mariadb.service.d/test.conf
             printf '[mariadbd]\ninnodb_log_file_size=8M\n' >$ETC/70-test.cnf
-            install -d -o mysql -g mysql $DATA /run/mysqld; mariadb-install-db --user=mysql --skip-test-db --cross-bootstrap
-            systemctl daemon-reload; systemctl start systemd-journald mariadb"
+            install -d -o mysql -g mysql $DATA /run/mysqld"
         ));
+        node.create_data_directory();
+        node.sh("systemctl daemon-reload; systemctl start systemd-journald mariadb");
     }
     alpha.sh("mariadb -e \"CREATE DATABASE shop; GRANT ALL ON shop.* TO app@localhost IDENTIFIED BY 'secret'\"
         app 'CREATE TABLE orders (id INT PRIMARY KEY, note LONGBLOB)'; sync -f $DATA");
@@ -91,11 +93,22 @@ fn with_pair(scenario: impl FnOnce(MariaNode<'_>, MariaNode<'_>)) {
 }
 
 impl MariaNode<'_> {
+    fn create_data_directory(self) {
+        const INITIALISE: &str = "mariadb-install-db --user=mysql --skip-test-db --cross-bootstrap";
+        let machine = &self.machines[self.number];
+        let settings = self.sh("mariadbd --version; mariadbd --print-defaults");
+        let template = Template {
+            name: "mariadb",
+            inputs: &format!("{INITIALISE}\n{settings}"),
+            directories: &["var/lib/mysql"],
+        };
+        template.fill(&machine.path("/"), || drop(self.sh(INITIALISE)));
+    }
+
     /// Replaces the driver by that of a released commit, and keeps it as the file `current`.
     fn install_release(self, fixture: &ManualLab, commit: &str) {
-        let programs = crate::upgrade::released();
-        let program = programs.iter().find(|path| path.contains(commit)).unwrap();
-        let released = std::path::Path::new(program).with_file_name("systole-replica");
+        let program = crate::upgrade::release(commit);
+        let released = std::path::Path::new(&program).with_file_name("systole-replica");
 
         let target = fixture.machines[self.number].path("/srv/released");
         std::fs::copy(released, target).unwrap();

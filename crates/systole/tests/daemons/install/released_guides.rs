@@ -77,13 +77,13 @@ fn guides_of_0_3_work() {
 }
 
 #[test]
-#[ignore = "make upgrade"]
+#[ignore = "make test-full"]
 fn guides_of_0_4_work() {
     follow_manual("8a692433", &["monitoring.md", "operate.md"]);
 }
 
 #[test]
-#[ignore = "make upgrade"]
+#[ignore = "make test-full"]
 fn guides_of_0_5_work() {
     follow_manual("4cc5a136", &["monitoring.md", "changes.md", "operate.md"]);
 }
@@ -129,7 +129,7 @@ fn loose_examples() -> Vec<Vec<String>> {
 }
 
 #[test]
-#[ignore = "make upgrade"]
+#[ignore = "make test-full"]
 fn loose_examples_of_all_released_manuals_work() {
     let examples = loose_examples();
     assert!(examples.len() >= 10, "{examples:?}");

@@ -1,10 +1,9 @@
 //! The manuals of the released versions, read from Git, and whether today's program understands
 //! their commands. `install/released_guides.rs` and `site/upgrade.rs` type them on real pairs.
 
-use super::{TODAY, release, released};
+use super::{TODAY, released};
 use crate::commands::documents::{blocks, parses};
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::process::Command;
 
 /// The options whose placeholders in a synopsis need a value of a certain form. Any word will do
@@ -29,24 +28,26 @@ const PLACEHOLDERS: [(&str, &str); 14] = [
 /// The user manual of one released version.
 pub struct ReleasedManual {
     pub commit: String,
-    program: String,
 }
 
 impl ReleasedManual {
     /// Returns the manuals of all released versions, oldest first.
     pub fn all() -> Vec<ReleasedManual> {
-        released().into_iter().map(ReleasedManual::beside).collect()
+        let commits = std::env::var("RELEASED").expect("run this through make");
+        commits.split_whitespace().map(ReleasedManual::of).collect()
     }
 
     pub fn of(commit: &str) -> ReleasedManual {
-        ReleasedManual::beside(release(commit))
+        ReleasedManual {
+            commit: commit.to_owned(),
+        }
     }
 
-    /// A released program lies in a directory that is named after its commit.
-    fn beside(program: String) -> ReleasedManual {
-        let directory = Path::new(&program).parent().unwrap();
-        let commit = directory.file_name().unwrap().to_str().unwrap().to_owned();
-        ReleasedManual { commit, program }
+    /// Returns the release's `systole`, if this run has built it.
+    fn program(&self) -> Option<String> {
+        released()
+            .into_iter()
+            .find(|path| path.contains(&self.commit))
     }
 
     /// Returns the text of a page, such as `docs/install.md`.
@@ -160,7 +161,7 @@ fn accepts(program: &str, words: &[String]) -> bool {
 }
 
 #[test]
-#[ignore = "make upgrade"]
+#[ignore = "make test-full"]
 fn every_command_of_a_released_manual_is_understood() {
     let mut refused = Vec::new();
     let mut tried = BTreeSet::new();
@@ -180,7 +181,10 @@ fn every_command_of_a_released_manual_is_understood() {
             for words in inline_examples(&page) {
                 examples += 1;
                 // Running text also has fragments, which the release itself does not accept.
-                if !accepts(TODAY, &words) && accepts(&manual.program, &words) {
+                if let Some(program) = manual.program()
+                    && !accepts(TODAY, &words)
+                    && accepts(&program, &words)
+                {
                     refused.push(format!("{} {name}: {words:?}", manual.commit));
                 }
             }

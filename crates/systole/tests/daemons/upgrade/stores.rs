@@ -1,7 +1,7 @@
 //! A witness directory that an older release has set up over SSH keeps working while both nodes are
 //! upgraded.
 
-use super::{TODAY, WITHOUT_WITNESS, install, released, upgrade};
+use super::{TODAY, install, release, upgrade};
 use crate::pair::TestPair;
 use crate::witness::directories::nas;
 use crate::witness::readiness::wait_until_verified;
@@ -24,7 +24,7 @@ fn upgrade_both(first: PairSide) {
         pair_and_third_host(STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     let _sshd = nas(&pair, &pi);
     for member in pair.both() {
-        install(member, &released()[WITHOUT_WITNESS]);
+        install(member, &release("2f61f0ea"));
         member.sh("systole witness setup");
     }
     pair.up();
