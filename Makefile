@@ -7,6 +7,9 @@ SUDO = sudo --preserve-env
 AS_ROOT = --config 'target."cfg(unix)".runner = ["sudo", "--preserve-env"]'
 endif
 
+# Incremental compilation slows a first build. Between small edits it pays: make test CARGO_INCREMENTAL=1
+export CARGO_INCREMENTAL ?= 0
+
 # Runs the tests of the target whose recipe it is in: its tier (xtask/tiers.txt), and those marked #[ignore = "make TARGET"].
 RUN_TESTS = scripts/rust.sh xtask test $@ $(SUDO)
 
@@ -47,7 +50,7 @@ export CHAOS_SERIAL = 1
 # The number of seeds in make sim. Of the exhaustive cases, it runs one in every SIM_STRIDE.
 SIM_SEEDS = 20000
 SIM_STRIDE = 50
-SIMULATOR = cargo run --locked --profile sim --package systole-sim --
+SIMULATOR = cargo run --locked --profile sim --package systole-seeds --
 
 # How long make fuzz runs each target, and which: make fuzz FUZZ_SECONDS=600 FUZZ_TARGETS="core serial"
 FUZZ_SECONDS = 60

@@ -118,8 +118,12 @@ pub fn build(tree: &Path, target: &Path, packages: &[&str]) -> Result<PathBuf> {
         .args(["-n", "19"])
         .arg(cargo)
         .args(["build", "--locked"])
-        .args(packages.iter().map(|name| format!("--package={name}")))
         .current_dir(tree);
+    for name in packages {
+        // The simulator's program has a crate of its own, except in early commits.
+        let is_apart = *name == "systole-sim" && tree.join("crates/seeds").exists();
+        command.args(["--package", if is_apart { "systole-seeds" } else { name }]);
+    }
     // With the same settings, all commits share the builds of their dependencies.
     for setting in ["debug=false", "lto='off'", "codegen-units=16"] {
         command.arg(format!("--config=profile.dev.{setting}"));

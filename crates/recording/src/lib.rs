@@ -76,13 +76,14 @@ pub struct ReplayDifference {
     pub program: String,
 }
 
-/// Writes a recording, one JSON object per line.
+/// Writes a recording, one JSON object per line. If this were generic, each caller would compile the
+/// serialisation of the whole core again.
 ///
 /// # Errors
 /// Fails if the writer does.
-pub fn write(entries: &[RecordingEntry], mut to: impl Write) -> std::io::Result<()> {
+pub fn write(entries: &[RecordingEntry], to: &mut dyn Write) -> std::io::Result<()> {
     for entry in entries {
-        serde_json::to_writer(&mut to, entry)?;
+        serde_json::to_writer(&mut *to, entry)?;
         to.write_all(b"\n")?;
     }
     to.flush()

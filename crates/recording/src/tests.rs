@@ -1,4 +1,4 @@
-//! Tests with recordings of released versions. See sim/src/run/recorder.rs in systole-sim for
+//! Tests with recordings of released versions. See seeds/src/record.rs in systole-seeds for
 //! recordings of simulated nodes.
 #![allow(clippy::panic)]
 

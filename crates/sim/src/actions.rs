@@ -28,7 +28,7 @@ pub(crate) use revert::RecordedResponses;
 
 impl SimWorld {
     /// Applies an action at the current time.
-    pub(crate) fn act(&mut self, action: &SimAction) {
+    pub fn act(&mut self, action: &SimAction) {
         if let Some(fault) = action.fault() {
             self.injected.count(fault);
             self.oracle
@@ -295,7 +295,7 @@ impl SimWorld {
     }
 
     /// Repairs all faults. Nodes that are down boot within a second.
-    pub(crate) fn repair_all(&mut self) {
+    pub fn repair_all(&mut self) {
         self.trace(|_| "all faults are repaired".into());
         self.repair_count += 1;
         self.end_periodic_faults();

@@ -78,7 +78,7 @@ impl NetworkConditions {
 /// What happens to a message on its way to one node, such as a delay. The same happens on all
 /// links.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum FrameFate {
+pub enum FrameFate {
     #[default]
     Arrives,
     Lost,

@@ -13,10 +13,10 @@ mod jobs;
 mod links;
 mod numbers;
 mod observations;
-pub(crate) mod outage;
-pub(crate) mod placement;
+pub mod outage;
+pub mod placement;
 mod quorum;
-pub(crate) mod ready;
+pub mod ready;
 mod reported_health;
 mod shutdown;
 mod split_brain;
@@ -105,10 +105,10 @@ pub struct InvariantOracle {
     /// The number of replay attacks for which the core's decisions were compared with and without
     /// the replay.
     compared: u32,
-    pub(crate) applied: InvariantCounts,
+    pub applied: InvariantCounts,
     /// The node that runs all groups and must keep them, because faults are injected only
     /// elsewhere.
-    pub(crate) spared: Option<usize>,
+    pub spared: Option<usize>,
     /// The single move that a simulation makes, if nothing else can move a group.
     single_move: Option<placement::moves::SingleMove>,
     found: Option<InvariantViolation>,
@@ -155,7 +155,7 @@ impl InvariantOracle {
     }
 
     /// Notes a broken rule; only the first one counts.
-    pub(crate) fn violate(&mut self, invariant: Invariant, at: u64, what: String) {
+    pub fn violate(&mut self, invariant: Invariant, at: u64, what: String) {
         self.found.get_or_insert(InvariantViolation {
             invariant,
             at,

@@ -274,7 +274,7 @@ impl ClusterPlan {
         self
     }
 
-    pub(crate) fn add_replica(&mut self, group: usize, risk: bool) {
+    pub fn add_replica(&mut self, group: usize, risk: bool) {
         for group in self
             .settings
             .iter_mut()
@@ -294,7 +294,7 @@ impl ClusterPlan {
 
     /// Gives the group a PostgreSQL-like replica, whose script uses version 2 of the replica script
     /// protocol.
-    pub(crate) fn add_database(&mut self, group: usize) {
+    pub fn add_database(&mut self, group: usize) {
         self.add_replica(group, false);
         for settings in &mut self.settings {
             let Some(group) = settings.groups.get_mut(group) else {
@@ -307,7 +307,7 @@ impl ClusterPlan {
         }
     }
 
-    pub(crate) fn add_fences(&mut self, share_power: bool) {
+    pub fn add_fences(&mut self, share_power: bool) {
         self.settings
             .iter_mut()
             .for_each(|settings| settings.fenced.clone_from(&settings.nodes));
@@ -336,7 +336,7 @@ impl ClusterPlan {
     }
 
     /// Configures `count` ping nodes.
-    pub(crate) fn pinging(&mut self, count: usize) {
+    pub fn pinging(&mut self, count: usize) {
         let hosts = (0..count).filter_map(|n| NodeName::new(&format!("192.0.2.{}", 250 + n)).ok());
         let hosts: Vec<NodeName> = hosts.collect();
         self.settings
@@ -369,14 +369,14 @@ impl ClusterPlan {
 }
 
 /// Keepalive, warntime, deadtime and initdead in milliseconds, consistent with each other.
-pub(crate) fn timing_of([keepalive, warntime, deadtime, initdead]: [u64; 4]) -> Timing {
+pub fn timing_of([keepalive, warntime, deadtime, initdead]: [u64; 4]) -> Timing {
     let ms = Duration::from_millis;
     let timing = Timing::new(ms(keepalive), ms(warntime), ms(deadtime), ms(initdead));
     timing.unwrap_or_else(|e| unreachable!("the times are consistent: {e}"))
 }
 
 /// `count` groups with one address each. Their homes rotate through the nodes.
-pub(crate) fn groups_of(names: &[NodeName], count: usize) -> Vec<GroupSettings> {
+pub fn groups_of(names: &[NodeName], count: usize) -> Vec<GroupSettings> {
     let group = |number: usize| {
         let mut nodes = names.to_vec();
         nodes.rotate_left(number % names.len());

@@ -1,21 +1,11 @@
 //! Runs one script: applies its actions at their times, then makes the final checks.
 
 pub mod recorder;
-#[cfg(test)]
-mod route_tests;
-pub mod speed;
 pub mod totals;
 
 use crate::clock::{MS, SECOND};
 use crate::fault::{InjectedCounts, SimFaultKind};
-use crate::generate::moves::generate_move;
-use crate::generate::no_harm::{ACTIVE, generate_bystander_faults};
-use crate::generate::{
-    generate_data, generate_half_broken, generate_harmless, generate_host_probe,
-    generate_interruption, generate_script,
-};
-use crate::oracle::placement::moves::check_move;
-use crate::oracle::{Invariant, InvariantViolation, final_checks, outage, ready};
+use crate::oracle::{Invariant, InvariantViolation, final_checks};
 use crate::run::recorder::NodeRecorder;
 use crate::run::totals::RunTotals;
 use crate::script::{ScriptEnding, SimScript};
@@ -25,7 +15,7 @@ use systole_core::record::RecordingEntry;
 use systole_types::{ClusterRequest, GroupCondition};
 
 /// The longest time for which an agent or a retry delay outlasts the repair of all faults.
-const LEFTOVERS: u64 = 25 * SECOND;
+pub const LEFTOVERS: u64 = 25 * SECOND;
 /// A clock that is wrong by more than this, in parts per billion, is a fault.
 const CLOCK_ERROR: i64 = 100_000;
 
@@ -48,158 +38,6 @@ pub struct RunReport {
     pub trace: Vec<TraceLine>,
 }
 
-/// Runs the random simulation generated from `seed`. `traced` enables the trace.
-pub fn run(seed: u64, traced: bool) -> RunReport {
-    RunReport {
-        seed,
-        ..play(&generate_script(seed), traced)
-    }
-}
-
-/// Runs a random simulation with only harmless faults, which must not move any group.
-pub fn run_harmless(seed: u64, traced: bool) -> RunReport {
-    let (boot, rest) = generate_harmless(seed);
-    let story = |world: &mut SimWorld| {
-        apply_script(world, &boot)?;
-        check_served(world, Invariant::L2)?;
-        let before = (world.starts, world.stops);
-        apply_script(world, &rest)?;
-        world.oracle.applied.count(Invariant::L8);
-        if before != (world.starts, world.stops) {
-            let what = format!(
-                "(starts, stops) rose from {before:?} to {:?} under harmless faults",
-                (world.starts, world.stops)
-            );
-            world.oracle.violate(Invariant::L8, world.now, what);
-        }
-        world.check_invariants()
-    };
-    RunReport {
-        seed,
-        ..play_in(SimWorld::new(boot.plan.clone(), boot.seed, traced), story).0
-    }
-}
-
-/// Runs a random simulation with faults of the standby alone or of the witness alone, which must
-/// stop no group.
-pub fn run_bystander(seed: u64, traced: bool) -> RunReport {
-    let (boot, faults) = generate_bystander_faults(seed);
-    let story = |world: &mut SimWorld| {
-        apply_script(world, &boot)?;
-        world.oracle.spared = Some(ACTIVE);
-        apply_script(world, &faults)
-    };
-    RunReport {
-        seed,
-        ..play_in(SimWorld::new(boot.plan.clone(), boot.seed, traced), story).0
-    }
-}
-
-/// Runs one random voluntary move, which must end with the group served.
-pub fn run_move(seed: u64, traced: bool) -> RunReport {
-    let case = generate_move(seed);
-    let world = SimWorld::new(case.setup.plan.clone(), case.setup.seed, traced);
-    RunReport {
-        seed,
-        ..play_in(world, |world| check_move(world, &case)).0
-    }
-}
-
-/// Runs a random simulation with partly broken components, such as the witness. After each fault, a
-/// cluster that reports no problem must survive the loss of a node.
-pub fn run_ready(seed: u64, traced: bool) -> RunReport {
-    let (boot, phases) = generate_half_broken(seed);
-    let story = |world: &mut SimWorld| {
-        apply_script(world, &boot)?;
-        phases.iter().try_for_each(|phase| {
-            apply_script(world, phase)?;
-            ready::demand_readiness(world)
-        })
-    };
-    RunReport {
-        seed,
-        ..play_in(SimWorld::new(boot.plan.clone(), boot.seed, traced), story).0
-    }
-}
-
-/// Runs a random simulation in which unanswered pings of a peer's machine must not cause a failover
-/// from a node that clients can reach.
-pub fn run_host_probe(seed: u64, traced: bool) -> RunReport {
-    let script = generate_host_probe(seed);
-    let story = |world: &mut SimWorld| {
-        apply_script(world, &script)?;
-        if world.totals.probe_failovers_reachable > 0 {
-            let what =
-                "the host probe caused a failover from a node that clients reached".to_owned();
-            world.oracle.violate(Invariant::S5, world.now, what);
-        }
-        world.check_invariants()
-    };
-    RunReport {
-        seed,
-        ..play_in(
-            SimWorld::new(script.plan.clone(), script.seed, traced),
-            story,
-        )
-        .0
-    }
-}
-
-/// Simulates one random interruption, such as a freeze, with and without fast failure detection,
-/// and compares the outages.
-pub fn run_interruption(seed: u64, traced: bool) -> RunReport {
-    let script = generate_interruption(seed);
-    let story = |world: &mut SimWorld| outage::compare_with_deadtime(world, &script);
-    RunReport {
-        seed,
-        ..play_in(
-            SimWorld::new(script.plan.clone(), script.seed, traced),
-            story,
-        )
-        .0
-    }
-}
-
-/// Runs a random simulation of a pair with replicas or fence devices. Once all faults are repaired,
-/// every group must run and every replica be in sync, and the pair must survive the loss of a node.
-pub fn run_data(seed: u64, traced: bool) -> RunReport {
-    let script = generate_data(seed);
-    let story = |world: &mut SimWorld| {
-        apply_script(world, &script)?;
-        world.repair_all();
-        world.run(LEFTOVERS + 40 * SECOND)?;
-        await_end_of_maintenance(world)?;
-        // The node that was allowed to write alone may have lost its record of that, so its group
-        // may stay down.
-        if world
-            .data
-            .iter()
-            .any(|data| data.excused || data.forgot != [false; 2])
-        {
-            world.run(3 * nanos(world.plan.timing().deadtime()) + 30 * SECOND)?;
-            if world
-                .replicated_groups()
-                .into_iter()
-                .any(|group| world.nodes.iter().all(|node| !node.resources[group].holds))
-            {
-                world.submit(0, ClusterRequest::AcceptLoss);
-            }
-        }
-        converge(world)?;
-        world.run(5 * SECOND)?;
-        world.demand_in_sync()?;
-        check_loss_of_nodes(world)
-    };
-    RunReport {
-        seed,
-        ..play_in(
-            SimWorld::new(script.plan.clone(), script.seed, traced),
-            story,
-        )
-        .0
-    }
-}
-
 /// Runs a script. `traced` enables the trace.
 pub fn play(script: &SimScript, traced: bool) -> RunReport {
     play_in(
@@ -220,7 +58,8 @@ pub fn play_recorded(script: &SimScript, node: usize) -> (RunReport, Vec<Vec<Rec
     )
 }
 
-fn play_in(
+/// Runs `story` in a world, and reports the result.
+pub fn play_in(
     mut world: SimWorld,
     story: impl FnOnce(&mut SimWorld) -> Result<(), InvariantViolation>,
 ) -> (RunReport, Option<NodeRecorder>) {
@@ -258,10 +97,7 @@ fn trace_statuses(world: &mut SimWorld) {
 }
 
 /// Applies the script's actions at their times, then finishes the run as `script.ending` specifies.
-pub(crate) fn apply_script(
-    world: &mut SimWorld,
-    script: &SimScript,
-) -> Result<(), InvariantViolation> {
+pub fn apply_script(world: &mut SimWorld, script: &SimScript) -> Result<(), InvariantViolation> {
     if script
         .plan
         .clock_errors
@@ -305,7 +141,7 @@ pub(crate) fn apply_script(
 }
 
 /// Checks that a repaired cluster survives a clean shutdown, and then the permanent loss of nodes.
-fn check_loss_of_nodes(world: &mut SimWorld) -> Result<(), InvariantViolation> {
+pub fn check_loss_of_nodes(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     final_checks::hand_over(world)?;
     at_rest(world)?;
     // If the wall clock was set back, a restart revives an old maintenance for a few seconds.
@@ -324,7 +160,7 @@ fn check_loss_of_nodes(world: &mut SimWorld) -> Result<(), InvariantViolation> {
 }
 
 /// Waits for any maintenance to end, which it must do by itself whatever has happened.
-fn await_end_of_maintenance(world: &mut SimWorld) -> Result<(), InvariantViolation> {
+pub fn await_end_of_maintenance(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     while world.maintenance_left_ns() > 0 {
         world.run(world.maintenance_left_ns())?;
     }
@@ -333,7 +169,7 @@ fn await_end_of_maintenance(world: &mut SimWorld) -> Result<(), InvariantViolati
 
 /// Checks L2 and L8: after `systole cleanup`, every group runs on exactly one node, and then
 /// nothing moves.
-pub(crate) fn converge(world: &mut SimWorld) -> Result<(), InvariantViolation> {
+pub fn converge(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     for node in 0..world.nodes.len() {
         world.submit(node, ClusterRequest::Cleanup { group: None });
     }
@@ -386,10 +222,7 @@ fn at_rest(world: &mut SimWorld) -> Result<(), InvariantViolation> {
 }
 
 /// Checks that every group is held by exactly one node, and runs completely there.
-pub(crate) fn check_served(
-    world: &mut SimWorld,
-    invariant: Invariant,
-) -> Result<(), InvariantViolation> {
+pub fn check_served(world: &mut SimWorld, invariant: Invariant) -> Result<(), InvariantViolation> {
     world.oracle.applied.count(invariant);
     for group in 0..world.plan.groups().len() {
         let of = |n: &crate::node::SimNode| n.resources.get(group).is_some_and(|r| r.holds);
@@ -415,9 +248,6 @@ pub(crate) fn check_served(
     world.check_invariants()
 }
 
-pub(crate) fn nanos(span: Duration) -> u64 {
+pub fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
-
-#[cfg(test)]
-mod tests;

@@ -188,11 +188,11 @@ impl SimAction {
 impl SimAction {
     /// Returns the action's duration, if it has one that can be shortened to minimise a failing
     /// script.
-    pub(crate) fn length_ms(&self) -> Option<u64> {
+    pub fn length_ms(&self) -> Option<u64> {
         self.clone().length_mut().copied()
     }
 
-    pub(crate) fn length_mut(&mut self) -> Option<&mut u64> {
+    pub fn length_mut(&mut self) -> Option<&mut u64> {
         match self {
             SimAction::Pause { ms, .. }
             | SimAction::PauseAll { ms }

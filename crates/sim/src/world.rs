@@ -105,7 +105,7 @@ pub struct SimWorld {
     pub starts: u64,
     /// The number of stop jobs so far.
     pub stops: u64,
-    pub(crate) totals: RunTotals,
+    pub totals: RunTotals,
     pub(crate) tallies: Vec<GroupTally>,
     /// The main random generator.
     pub random: SeededRandom,
@@ -119,7 +119,7 @@ pub struct SimWorld {
     pub(crate) fixed_first_sequence: bool,
     /// In an exhaustive search (scope.rs), dictates whether each of the next frames is delivered,
     /// lost, late or duplicated.
-    pub(crate) fates: VecDeque<FrameFate>,
+    pub fates: VecDeque<FrameFate>,
     pub(crate) keys: Arc<KeyRing>,
     pub(crate) wrong_keys: Arc<KeyRing>,
     pub(crate) reader: DecodeCache,
@@ -285,7 +285,7 @@ impl SimWorld {
     }
 
     /// Adds a line to the trace, if that is enabled.
-    pub(crate) fn trace(&mut self, text: impl FnOnce(&SimWorld) -> String) {
+    pub fn trace(&mut self, text: impl FnOnce(&SimWorld) -> String) {
         self.trace_line(false, text);
     }
 

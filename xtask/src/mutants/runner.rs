@@ -63,7 +63,6 @@ impl MutantRunner {
             path.map(PathBuf::from)
                 .context("cannot find the test executable in cargo's output")
         };
-        // This builds the simulator too.
         let scenarios = program(cargo(
             "test --no-run --package systole-sim --test scenarios",
         )?)?;
@@ -76,9 +75,10 @@ impl MutantRunner {
                 ))?)?,
             ));
         }
-        if optimised {
-            cargo("build --profile sim --package systole-sim")?;
-        }
+        let profile = if optimised { "sim" } else { "dev" };
+        cargo(&format!(
+            "build --profile {profile} --package systole-seeds"
+        ))?;
         let simulator = target
             .join(if optimised { "sim" } else { "debug" })
             .join("systole-sim");

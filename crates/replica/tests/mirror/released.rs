@@ -4,13 +4,13 @@ use crate::machines::machines_with;
 use systole_lab::TestPermit;
 
 #[test]
-#[ignore = "make upgrade"]
+#[ignore = "make test-full"]
 fn mixed_pair_with_0_4_mirrors_in_both_directions() {
     mirror_in_both_directions("8a692433");
 }
 
 #[test]
-#[ignore = "make upgrade"]
+#[ignore = "make test-full"]
 fn mixed_pair_with_0_5_mirrors_in_both_directions() {
     mirror_in_both_directions("4cc5a136");
 }

@@ -96,7 +96,14 @@ fn rejoin_discards_extra_commits(overridden: bool) -> bool {
 }
 
 impl SimWorld {
-    pub(crate) fn replicated_groups(&self) -> Vec<usize> {
+    /// Returns whether a node that was allowed to write alone may have lost its record of that.
+    pub fn may_have_lost_a_grant(&self) -> bool {
+        self.data
+            .iter()
+            .any(|data| data.excused || data.forgot != [false; 2])
+    }
+
+    pub fn replicated_groups(&self) -> Vec<usize> {
         (0..self.plan.groups().len())
             .filter(|group| self.plan.groups()[*group].replica.is_some())
             .collect()
@@ -128,7 +135,7 @@ impl SimWorld {
 
     /// Checks invariant L2 (recovery after faults) for replicas: each must be in sync. Allows time
     /// for a failback in progress.
-    pub(crate) fn demand_in_sync(&mut self) -> Result<(), InvariantViolation> {
+    pub fn demand_in_sync(&mut self) -> Result<(), InvariantViolation> {
         for group in self.replicated_groups() {
             if !self.is_in_sync(group) {
                 self.run(5 * SECOND)?;

@@ -129,7 +129,7 @@ impl Default for InvariantCounts {
 }
 
 impl InvariantCounts {
-    pub(crate) fn count(&mut self, invariant: Invariant) {
+    pub fn count(&mut self, invariant: Invariant) {
         self.count_if(invariant, true);
     }
 

@@ -14,7 +14,7 @@ const TOLERANCE: u64 = 500 * MS;
 
 /// Plays the script in this world, and in a second one with `#@ fastdead off`, and compares the
 /// outage of each group.
-pub(crate) fn compare_with_deadtime(
+pub fn compare_with_deadtime(
     world: &mut SimWorld,
     script: &SimScript,
 ) -> Result<(), InvariantViolation> {

@@ -7,7 +7,7 @@ mod handover;
 mod leader;
 mod maintenance;
 pub(crate) mod manual;
-pub(crate) mod moves;
+pub mod moves;
 mod ping_nodes;
 mod spared;
 mod starts;

@@ -13,7 +13,7 @@ const STEP: u64 = SECOND / 4;
 
 /// Checks, on a copy of the simulation, that a cluster which reports no problem survives the loss
 /// of a node. After a violation the copy replaces `world`, so that its trace is shown.
-pub(crate) fn demand_readiness(world: &mut SimWorld) -> Result<(), InvariantViolation> {
+pub fn demand_readiness(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     let mut trial = world.clone();
     let verdict = lose_node_if_fine(&mut trial);
     world.oracle.applied = trial.oracle.applied;

@@ -18,7 +18,7 @@ const STATUS_INTERVAL_NS: u64 = SECOND;
 
 impl SimWorld {
     /// Returns a node's status. A clone of the core is asked, so that nothing changes.
-    pub(crate) fn status_of(&self, index: usize) -> Option<ClusterStatus> {
+    pub fn status_of(&self, index: usize) -> Option<ClusterStatus> {
         let node = &self.nodes[index];
         if node.legacy {
             return None;

@@ -2,17 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::generate::generate_script;
 use crate::random::SeededRandom;
-
-#[test]
-fn generated_scripts_round_trip_through_text() {
-    for seed in 0..200 {
-        let script = generate_script(seed);
-        let text = format_actions(&script.actions, &script.plan);
-        assert_eq!(read(&text, &script.plan).unwrap(), script.actions, "{text}");
-    }
-}
 
 #[test]
 fn times_may_be_relative_and_comments_are_passed_over() {

@@ -77,7 +77,7 @@ impl SimWorld {
     ///
     /// # Errors
     /// An invariant was violated.
-    pub(crate) fn one_event(&mut self) -> Result<(), InvariantViolation> {
+    pub fn one_event(&mut self) -> Result<(), InvariantViolation> {
         if let Some(next) = self.next_moment() {
             self.count_time(next - self.now);
             self.now = next;
@@ -101,7 +101,7 @@ impl SimWorld {
     }
 
     /// Checks the invariants against the actual state.
-    pub(crate) fn check_invariants(&mut self) -> Result<(), InvariantViolation> {
+    pub fn check_invariants(&mut self) -> Result<(), InvariantViolation> {
         self.resume_host_probes();
         self.log_placement();
         if !self.checks_invariants {

@@ -7,7 +7,6 @@
 
 mod jump;
 mod pending;
-mod snapshot;
 
 use crate::clock::{MS, SECOND};
 use crate::network::SimLinkKind;

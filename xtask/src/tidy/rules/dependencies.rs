@@ -9,7 +9,7 @@ const WHY: &str = "one-way dependencies keep each crate small and testable";
 
 /// Each crate's directory, and the workspace crates that it may depend on, without the prefix
 /// `systole-`. An unlisted crate is a violation.
-const ALLOWED: [(&str, &[&str]); 24] = [
+const ALLOWED: [(&str, &[&str]); 26] = [
     ("crates/types", &[]),
     ("crates/guard", &["types"]),
     ("crates/core", &["types", "guard"]),
@@ -83,10 +83,15 @@ const ALLOWED: [(&str, &[&str]); 24] = [
             "wire",
             "config",
             "protocol",
-            "recording",
+            "snapshot",
             "replication",
         ],
     ),
+    (
+        "crates/seeds",
+        &["types", "core", "config", "recording", "sim"],
+    ),
+    ("crates/snapshot", &["types", "core"]),
     ("crates/lab", &["sys"]),
     (
         "crates/systole",
@@ -130,7 +135,7 @@ const ALLOWED: [(&str, &[&str]); 24] = [
 /// Further dependencies that only a crate's tests may have.
 const ALLOWED_IN_TESTS: [(&str, &str); 6] = [
     ("crates/replica", "lab"),
-    ("crates/sim", "supervisor"),
+    ("crates/seeds", "supervisor"),
     ("crates/systole", "supervisor"),
     ("crates/host", "core"),
     ("crates/host", "drivers"),

@@ -64,7 +64,7 @@ fn pair_with(failback: Failback, pings: Vec<systole_types::NodeName>) -> LegacyF
     };
     LegacyFixture::of(
         settings,
-        crate::NodeIdentity {
+        systole_types::NodeIdentity {
             uuid: OURS,
             generation: Generation(1004),
             sequence_seed: 0,

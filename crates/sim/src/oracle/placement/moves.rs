@@ -2,13 +2,33 @@
 //! nothing (H3).
 
 use crate::clock::SECOND;
-use crate::generate::moves::{MoveCase, MoveExpectation};
 use crate::oracle::{Invariant, InvariantViolation};
 use crate::run::{apply_script, check_served, nanos};
+use crate::script::SimScript;
 use crate::world::SimWorld;
 use std::collections::BTreeSet;
 use systole_types::switchover::PREPARE_TIMEOUT;
 use systole_types::{ClusterResponse, GroupId, RequestId, Rules, StopCause};
+
+/// The required end of the first group's move.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MoveExpectation {
+    Moved,
+    Refused,
+    Undone,
+    /// Either node may run the group.
+    Served,
+}
+
+/// One move in a healthy pair. A fault of a step affects the first group.
+#[derive(Debug)]
+pub struct MoveCase {
+    /// The script that leaves all groups on `source`.
+    pub setup: SimScript,
+    pub script: SimScript,
+    pub source: usize,
+    pub expected: MoveExpectation,
+}
 
 /// The observations of a simulation's only move.
 #[derive(Debug, Clone)]
@@ -106,7 +126,7 @@ impl SimWorld {
 }
 
 /// Makes one move, and checks its end while the fault of its step still lasts.
-pub(crate) fn check_move(world: &mut SimWorld, case: &MoveCase) -> Result<(), InvariantViolation> {
+pub fn check_move(world: &mut SimWorld, case: &MoveCase) -> Result<(), InvariantViolation> {
     apply_script(world, &case.setup)?;
     check_served(world, Invariant::L2)?;
     let source = case.source;

@@ -1,6 +1,5 @@
 //! Tests the checks of H1 to H3 and V4, and that replicas and forced takeovers switch no check off.
 use super::*;
-use crate::generate::moves::{MoveExpectation, generate_move};
 use crate::script::SimAgentFault;
 use systole_types::ThirdVoter;
 
@@ -25,27 +24,6 @@ fn stop_on_a_spared_node_is_found() {
     let mut world = quiet(2);
     world.oracle.spared = Some(0);
     assert_eq!(move_away(&mut world).unwrap_err().invariant, Invariant::H1);
-}
-
-#[test]
-fn move_that_ends_otherwise_than_required_is_found() {
-    for (expected, invariant) in [
-        (MoveExpectation::Undone, Invariant::H2),
-        (MoveExpectation::Refused, Invariant::H3),
-    ] {
-        let mut case = (0..100)
-            .map(generate_move)
-            .find(|case| case.expected == MoveExpectation::Moved)
-            .unwrap();
-        case.expected = expected;
-        let mut world = SimWorld::new(case.setup.plan.clone(), 1, false);
-        assert_eq!(
-            placement::moves::check_move(&mut world, &case)
-                .unwrap_err()
-                .invariant,
-            invariant
-        );
-    }
 }
 
 #[test]

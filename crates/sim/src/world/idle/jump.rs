@@ -1,11 +1,11 @@
 //! Skips idle time: moves each node's core forward without simulating the heartbeats in between.
 
-use super::snapshot::{CoreSnapshot, Number};
 use crate::node::SimNode;
 use crate::node::logic::NodeLogic;
 use crate::world::SimWorld;
 use std::sync::Arc;
 use systole_core::Cluster;
+use systole_snapshot::{CoreSnapshot, Number};
 use systole_types::{Input, Message, MessageBody, Output};
 
 /// How far a sequence number in a core's state may lag behind the newest heartbeat at the start of
@@ -268,4 +268,30 @@ fn furthest(longest: u64, mut succeeds: impl FnMut(u64) -> bool) -> u64 {
         }
     }
     good
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+
+    use super::*;
+    use crate::plan::ClusterPlan;
+
+    #[test]
+    fn every_growing_list_exists_in_the_core() {
+        let plan = ClusterPlan::from_files(
+            "bcast eth0\nnode ada bob\n#@ witness pi\n",
+            "ada 192.0.2.80/24/eth0\n",
+        )
+        .unwrap();
+        let mut world = SimWorld::new(plan, 1, false);
+        world.boot(0);
+        let Some(NodeLogic::Systole(core)) = &world.nodes[0].core else {
+            panic!("the node did not boot")
+        };
+        assert!(
+            CoreSnapshot::of(core).unwrap().has_all_growing_lists(),
+            "GROWING_LISTS must have the serialised names of the core"
+        );
+    }
 }

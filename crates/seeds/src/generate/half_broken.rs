@@ -2,9 +2,9 @@
 //! See oracle/ready.rs for what they must survive.
 
 use super::witness::{self, lasting, plain_pair};
-use crate::plan::ClusterPlan;
-use crate::random::SeededRandom;
-use crate::script::{
+use systole_sim::plan::ClusterPlan;
+use systole_sim::random::SeededRandom;
+use systole_sim::script::{
     LastingFault, ScriptEnding, SimAction, SimAgentFault, SimFenceFault, SimScript,
     SimWitnessFault, TimedAction,
 };

@@ -1,13 +1,13 @@
 //! The situations for the exhaustive search, in which the first few messages are critical: a join,
 //! a failback, a switchover, the end of a partition and others.
 
-use crate::clock::{MS, SECOND};
-use crate::network::SimLinkKind;
-use crate::oracle::InvariantViolation;
-use crate::plan::{ClusterPlan, groups_of, timing_of};
-use crate::run::nanos;
-use crate::script::{LastingFault, SimAction, SimAgentFault};
-use crate::world::SimWorld;
+use systole_sim::clock::{MS, SECOND};
+use systole_sim::network::SimLinkKind;
+use systole_sim::oracle::InvariantViolation;
+use systole_sim::plan::{ClusterPlan, groups_of, timing_of};
+use systole_sim::run::nanos;
+use systole_sim::script::{LastingFault, SimAction, SimAgentFault};
+use systole_sim::world::SimWorld;
 use systole_types::{ClusterRequest, Failback, GroupSelection, LinkName, NodeName};
 
 /// A transition, and the cluster in which it happens.

@@ -3,9 +3,9 @@
 
 use super::*;
 use crate::generate::generate_script;
-use crate::run::apply_script;
-use crate::script::read;
-use crate::world::SimWorld;
+use systole_sim::run::apply_script;
+use systole_sim::script::read;
+use systole_sim::world::SimWorld;
 
 /// Runs a script with agents that report a successful stop without stopping anything. No script
 /// action can inject that fault.
@@ -68,7 +68,7 @@ fn the_files_of_a_shrunk_script_are_those_of_its_cluster() {
         let (_, rest) = text.split_once("--- ha.cf\n").unwrap();
         let (ha_cf, rest) = rest.split_once("--- haresources\n").unwrap();
         let (haresources, story) = rest.split_once("--- story.txt\n").unwrap();
-        let mut plan = crate::ClusterPlan::from_files(ha_cf, haresources)
+        let mut plan = systole_sim::ClusterPlan::from_files(ha_cf, haresources)
             .unwrap_or_else(|why| panic!("{why}\n{ha_cf}"));
         assert_eq!(
             (plan.links.clone(), plan.timing()),
@@ -77,14 +77,18 @@ fn the_files_of_a_shrunk_script_are_those_of_its_cluster() {
         );
         assert_eq!(plan.groups().len(), script.plan.groups().len());
         assert_eq!(plan.hosts(), script.plan.hosts());
-        let story = crate::scenario::ScenarioStory::read(story, &mut plan)
+        let story = systole_sim::scenario::ScenarioStory::read(story, &mut plan)
             .unwrap_or_else(|why| panic!("{why}\n{story}"));
         assert_eq!(story.seed, script.seed);
         assert_eq!(story.actions.len(), script.actions.len());
         // Printing and parsing the actions must round-trip with the group keys from the generated
         // haresources.
         assert_eq!(
-            read(&crate::script::format_actions(&story.actions, &plan), &plan).unwrap(),
+            read(
+                &systole_sim::script::format_actions(&story.actions, &plan),
+                &plan
+            )
+            .unwrap(),
             story.actions
         );
     }

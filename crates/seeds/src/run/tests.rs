@@ -2,8 +2,13 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::{run, run_bystander, run_data, run_interruption, run_move, run_ready};
-use crate::fault::{InjectedCounts, SimFaultKind};
-use crate::oracle::{Invariant, InvariantCounts};
+use crate::generate::generate_script;
+use crate::generate::moves::generate_move;
+use systole_sim::fault::{InjectedCounts, SimFaultKind};
+use systole_sim::oracle::placement::moves::{MoveExpectation, check_move};
+use systole_sim::oracle::{Invariant, InvariantCounts};
+use systole_sim::script::{format_actions, read};
+use systole_sim::world::SimWorld;
 
 /// The number of random simulations that `cargo test` runs; `make sim` runs many more.
 const SEEDS: u64 = 24;
@@ -83,5 +88,33 @@ fn the_invariants_for_moves_bystanders_and_data_apply_and_hold() {
                 .all(|invariant| applied.times(*invariant) > 0),
             "{invariants:?}: {applied}"
         );
+    }
+}
+
+#[test]
+fn move_that_ends_otherwise_than_required_is_found() {
+    for (expected, invariant) in [
+        (MoveExpectation::Undone, Invariant::H2),
+        (MoveExpectation::Refused, Invariant::H3),
+    ] {
+        let mut case = (0..100)
+            .map(generate_move)
+            .find(|case| case.expected == MoveExpectation::Moved)
+            .unwrap();
+        case.expected = expected;
+        let mut world = SimWorld::new(case.setup.plan.clone(), 1, false);
+        assert_eq!(
+            check_move(&mut world, &case).unwrap_err().invariant,
+            invariant
+        );
+    }
+}
+
+#[test]
+fn generated_scripts_round_trip_through_text() {
+    for seed in 0..200 {
+        let script = generate_script(seed);
+        let text = format_actions(&script.actions, &script.plan);
+        assert_eq!(read(&text, &script.plan).unwrap(), script.actions, "{text}");
     }
 }

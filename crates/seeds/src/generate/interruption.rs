@@ -3,9 +3,9 @@
 //! cost.
 
 use super::witness::{self, plain_pair};
-use crate::plan::ClusterPlan;
-use crate::random::SeededRandom;
-use crate::script::{LastingFault, ScriptEnding, SimAction, SimScript, TimedAction};
+use systole_sim::plan::ClusterPlan;
+use systole_sim::random::SeededRandom;
+use systole_sim::script::{LastingFault, ScriptEnding, SimAction, SimScript, TimedAction};
 use systole_types::{ArpProbeMode, Failback};
 
 /// The time after boot by which the pair has started its services and the witness's vote is in use.

@@ -1,10 +1,10 @@
 //! Prints a shrunk script as the files of a scenario.
 
 use super::ShrunkScript;
-use crate::network::SimLinkKind;
-use crate::plan::ClusterPlan;
-use crate::script::{ScriptEnding, format_actions};
 use std::fmt::Write as _;
+use systole_sim::network::SimLinkKind;
+use systole_sim::plan::ClusterPlan;
+use systole_sim::script::{ScriptEnding, format_actions};
 use systole_types::{Failback, ThirdVoter};
 
 /// Renders `ha.cf`, `haresources` and `story.txt`. Scenarios have no service manager, so the story

@@ -3,9 +3,9 @@
 
 mod files;
 
-use crate::oracle::{Invariant, InvariantViolation};
-use crate::run::{RunReport, play};
-use crate::script::{ScriptEnding, SimAction, SimScript, TimedAction};
+use systole_sim::oracle::{Invariant, InvariantViolation};
+use systole_sim::run::{RunReport, play};
+use systole_sim::script::{ScriptEnding, SimAction, SimScript, TimedAction};
 
 pub use files::paste;
 
@@ -108,7 +108,7 @@ impl Shrinker<'_> {
 
     /// Removes the actions after the violation, and the final checks if they were not reached.
     fn cut_the_end(&mut self) {
-        let broken_ms = self.violation.at / crate::clock::MS;
+        let broken_ms = self.violation.at / systole_sim::clock::MS;
         let mut script = self.best.clone();
         script.actions.retain(|step| step.at_ms <= broken_ms);
         let last = script.actions.last().map_or(0, |step| step.at_ms);
@@ -237,7 +237,10 @@ pub fn render(shrunk: &ShrunkScript) -> String {
         shrunk.actions_before,
         shrunk.plays
     );
-    text.push_str(&crate::script::format_actions(steps, &shrunk.script.plan));
+    text.push_str(&systole_sim::script::format_actions(
+        steps,
+        &shrunk.script.plan,
+    ));
     text.push_str("\nwhat happens:\n");
     essential(&report).iter().for_each(|line| {
         text.push_str(line);

@@ -4,13 +4,13 @@
 
 mod situation;
 
-use crate::clock::SECOND;
-use crate::network::FrameFate;
-use crate::oracle::{Invariant, InvariantViolation};
-use crate::run::{check_served, nanos};
-use crate::script::SimAction;
-use crate::world::SimWorld;
 use std::fmt;
+use systole_sim::clock::SECOND;
+use systole_sim::network::FrameFate;
+use systole_sim::oracle::{Invariant, InvariantViolation};
+use systole_sim::run::{check_served, nanos};
+use systole_sim::script::SimAction;
+use systole_sim::world::SimWorld;
 use systole_types::ClusterRequest;
 
 pub use situation::ScopeSituation;

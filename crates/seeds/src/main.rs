@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use systole_sim::hunt::{HuntOptions, HuntUpdate, hunt, progress_line};
-use systole_sim::scope::{FailedCase, ScopeSituation, explore};
+use systole_seeds::hunt::{HuntOptions, HuntUpdate, hunt, progress_line};
+use systole_seeds::scope::{FailedCase, ScopeSituation, explore};
 
 const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [KIND]
        systole-sim hunt [--seeds N] [--from SEED] [--jobs J] [--seconds S] [--all] [KIND]
@@ -26,13 +26,13 @@ type Run = fn(u64, bool) -> systole_sim::RunReport;
 /// The command-line options that select a special kind of random simulation, and the function that
 /// runs each.
 const KINDS: [(&str, Run); 7] = [
-    ("--moves", systole_sim::run_move),
-    ("--bystander", systole_sim::run_bystander),
-    ("--harmless", systole_sim::run_harmless),
-    ("--host-probe", systole_sim::run_host_probe),
-    ("--data", systole_sim::run_data),
-    ("--ready", systole_sim::run_ready),
-    ("--outage", systole_sim::run_interruption),
+    ("--moves", systole_seeds::run::run_move),
+    ("--bystander", systole_seeds::run::run_bystander),
+    ("--harmless", systole_seeds::run::run_harmless),
+    ("--host-probe", systole_seeds::run::run_host_probe),
+    ("--data", systole_seeds::run::run_data),
+    ("--ready", systole_seeds::run::run_ready),
+    ("--outage", systole_seeds::run::run_interruption),
 ];
 
 fn main() -> ExitCode {
@@ -47,7 +47,7 @@ fn main() -> ExitCode {
             return systole_recording::main(file.as_ref(), env!("CARGO_PKG_VERSION"));
         }
         ["record", seed, node, dir] => {
-            return systole_sim::run::recorder::main(seed, node, dir.as_ref());
+            return systole_seeds::record::main(seed, node, dir.as_ref());
         }
         _ => {}
     }
@@ -72,7 +72,7 @@ fn main() -> ExitCode {
     let run = KINDS
         .iter()
         .find(|(flag, _)| flagged(flag))
-        .map_or(systole_sim::run as Run, |(_, run)| *run);
+        .map_or(systole_seeds::run::run as Run, |(_, run)| *run);
     let options: Vec<&str> = options
         .iter()
         .map(String::as_str)
@@ -137,7 +137,7 @@ fn numbers<'a>(
 /// Prints the simulator's speed. It is measured in CPU time, so that other load matters little.
 fn figure() -> ExitCode {
     for (what, serial) in [("two LANs", false), ("a LAN and a serial line", true)] {
-        match systole_sim::run::speed::quiet(serial) {
+        match systole_seeds::speed::quiet(serial) {
             Ok(times) => println!(
                 "two quiet nodes, keepalive 200 ms, {what}: {times:.0} times real time on one core"
             ),
@@ -172,7 +172,8 @@ fn scopes(stride: usize, jobs: usize) -> ExitCode {
                     eprintln!("{situation:?}: {count} cases");
                     if let Some(FailedCase { case, violation }) = broken {
                         failed.store(true, Ordering::Relaxed);
-                        let story = systole_sim::scope::trace(*situation, case).unwrap_or_default();
+                        let story =
+                            systole_seeds::scope::trace(*situation, case).unwrap_or_default();
                         println!("{}\n{situation:?}, {case}: {violation}", story.join("\n"));
                     }
                 }
@@ -223,13 +224,15 @@ fn print_report(report: &systole_sim::RunReport, verbose: bool) -> ExitCode {
 }
 
 fn shorten(seed: u64) -> ExitCode {
-    let Some(shrunk) = systole_sim::shrink::shrink(&systole_sim::generate_script(seed)) else {
+    let Some(shrunk) =
+        systole_seeds::shrink::shrink(&systole_seeds::generate::generate_script(seed))
+    else {
         println!("seed {seed} breaks no invariant");
         return ExitCode::SUCCESS;
     };
     println!(
         "{}\nseed {seed}: {}",
-        systole_sim::shrink::render(&shrunk),
+        systole_seeds::shrink::render(&shrunk),
         shrunk.violation
     );
     ExitCode::FAILURE

@@ -2,9 +2,9 @@
 //! witness alone.
 
 use super::witness::{lasting, plain_pair, random_witness};
-use crate::plan::ClusterPlan;
-use crate::random::SeededRandom;
-use crate::script::{
+use systole_sim::plan::ClusterPlan;
+use systole_sim::random::SeededRandom;
+use systole_sim::script::{
     LastingFault, ScriptEnding, SimAction, SimAgentFault, SimScript, SimWitnessFault, TimedAction,
 };
 use systole_types::{ArpProbeMode, ClusterRequest};

@@ -1,12 +1,12 @@
 //! Runs the rules of `route=` on simulated pairs, against a provider whose claims fail or arrive late.
 #![allow(clippy::unwrap_used)]
 
-use crate::clock::{MS, SECOND};
 use crate::generate::witness::{plain_pair, random_witness};
-use crate::random::SeededRandom;
-use crate::script::{LastingFault, SimAction, SimWitnessFault};
-use crate::world::SimWorld;
 use std::time::Duration;
+use systole_sim::clock::{MS, SECOND};
+use systole_sim::random::SeededRandom;
+use systole_sim::script::{LastingFault, SimAction, SimWitnessFault};
+use systole_sim::world::SimWorld;
 use systole_supervisor::route::{ClaimFrom, RouteOutcome, RoutePolicy, RouteReconciler, RouteStep};
 use systole_types::{ArpProbeMode, Moment};
 

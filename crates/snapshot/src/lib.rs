@@ -1,6 +1,10 @@
 //! Captures a core's state as a flat list of typed numbers, using only its serde implementation.
 //! Comparing two snapshots shows which numbers change with every heartbeat, so that idle time can
 //! be skipped by advancing them.
+//!
+//! This is apart from the simulator, because serde generates much code for it, which is then
+//! neither optimised in a debug build nor compiled again for the simulator's tests.
+#![forbid(unsafe_code)]
 
 mod reader;
 mod writer;
@@ -21,7 +25,7 @@ enum Exception {
 
 /// An integer in a core's state, with the type that the core declares for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Number {
+pub enum Number {
     Moment(Moment),
     Sequence(Sequence),
     /// A counter, duration or ID. Skipping idle time never changes it.
@@ -40,18 +44,18 @@ impl Number {
 
 /// Serialized values, with the integers apart from everything else.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct SnapshotStream {
+pub struct SnapshotStream {
     /// Variants, flags, lengths and strings.
-    pub(super) shape: Vec<u8>,
-    pub(super) numbers: Vec<Number>,
+    pub shape: Vec<u8>,
+    pub numbers: Vec<Number>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct CoreSnapshot {
-    pub(super) state: SnapshotStream,
+pub struct CoreSnapshot {
+    pub state: SnapshotStream,
     /// The records of recent heartbeats. They are kept apart because they grow while nothing
     /// happens.
-    pub(super) log: SnapshotStream,
+    pub log: SnapshotStream,
     /// The fields that were skipped or written to `log`, each with its position among all
     /// serialised fields.
     exceptions: Vec<(usize, Exception)>,
@@ -61,10 +65,10 @@ pub(super) struct CoreSnapshot {
 /// then simulated in full.
 #[derive(Debug, Error)]
 #[error("the state of the core does not fit a snapshot")]
-pub(super) struct UnsupportedState;
+pub struct UnsupportedState;
 
 impl CoreSnapshot {
-    pub(super) fn of(core: &Cluster) -> Result<CoreSnapshot, UnsupportedState> {
+    pub fn of(core: &Cluster) -> Result<CoreSnapshot, UnsupportedState> {
         let state = SnapshotStream {
             shape: Vec::with_capacity(2048),
             numbers: Vec::with_capacity(256),
@@ -82,11 +86,21 @@ impl CoreSnapshot {
 
     /// Returns whether two snapshots have the same structure, and so differ only in their integers
     /// and heartbeat logs.
-    pub(super) fn has_shape_of(&self, other: &CoreSnapshot) -> bool {
+    pub fn has_shape_of(&self, other: &CoreSnapshot) -> bool {
         self.state.shape == other.state.shape && self.exceptions == other.exceptions
     }
 
-    pub(super) fn restore(&self) -> Result<Cluster, UnsupportedState> {
+    /// Returns whether every list that is expected to grow with each heartbeat was found in the
+    /// core.
+    pub fn has_all_growing_lists(&self) -> bool {
+        let found = self
+            .exceptions
+            .iter()
+            .filter(|(_, exception)| *exception == Exception::InLog);
+        found.count() == writer::GROWING_LISTS.len()
+    }
+
+    pub fn restore(&self) -> Result<Cluster, UnsupportedState> {
         Cluster::deserialize(&mut reader::SnapshotReader::new(self))
     }
 }

@@ -1,11 +1,11 @@
 //! Generates witnesses and their faults.
 
-use crate::plan::ClusterPlan;
-use crate::random::SeededRandom;
-use crate::script::{
+use std::time::Duration;
+use systole_sim::plan::ClusterPlan;
+use systole_sim::random::SeededRandom;
+use systole_sim::script::{
     LastingFault, ScriptEnding, SimAction, SimScript, SimWitnessFault, TimedAction,
 };
-use std::time::Duration;
 use systole_types::{NodeName, ThirdVoter};
 
 /// Adds a witness, and random witness faults, to 40% of the two-node clusters.

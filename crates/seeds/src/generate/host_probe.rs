@@ -3,8 +3,8 @@
 //! cannot tell from a power failure.
 
 use super::witness::{lasting, plain_pair};
-use crate::random::SeededRandom;
-use crate::script::{LastingFault, ScriptEnding, SimAction, SimScript, TimedAction};
+use systole_sim::random::SeededRandom;
+use systole_sim::script::{LastingFault, ScriptEnding, SimAction, SimScript, TimedAction};
 
 /// Generates a script of about one minute for a pair.
 pub fn generate_host_probe(seed: u64) -> SimScript {

@@ -1,11 +1,11 @@
 //! Measures the simulator's speed on an idle pair with a heartbeat every 200 ms.
 
-use crate::clock::MS;
-use crate::network::SimLinkKind;
-use crate::oracle::InvariantViolation;
-use crate::plan::{ClusterPlan, groups_of, timing_of};
-use crate::run::play;
-use crate::script::{ScriptEnding, SimAction, SimScript, TimedAction};
+use systole_sim::clock::MS;
+use systole_sim::network::SimLinkKind;
+use systole_sim::oracle::InvariantViolation;
+use systole_sim::plan::{ClusterPlan, groups_of, timing_of};
+use systole_sim::run::play;
+use systole_sim::script::{ScriptEnding, SimAction, SimScript, TimedAction};
 use systole_types::{Failback, LinkName, NodeName};
 
 /// The simulated duration of one measurement.

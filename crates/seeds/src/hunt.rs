@@ -1,15 +1,15 @@
 //! Runs many random simulations, one per seed, on several threads until one fails or all have
 //! passed.
 
-use crate::clock::SECOND;
-use crate::fault::{InjectedCounts, SimFaultKind};
-use crate::oracle::InvariantViolation;
-use crate::run::RunReport;
-use crate::run::totals::RunTotals;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
+use systole_sim::clock::SECOND;
+use systole_sim::fault::{InjectedCounts, SimFaultKind};
+use systole_sim::oracle::InvariantViolation;
+use systole_sim::run::RunReport;
+use systole_sim::run::totals::RunTotals;
 
 /// The accumulated results of a search for seeds whose simulation fails.
 #[derive(Debug, Default)]

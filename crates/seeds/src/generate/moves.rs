@@ -2,10 +2,13 @@
 
 use super::no_harm::{ACTIVE, BOOTED_MS, STANDBY, boot_pair};
 use super::witness::lasting;
-use crate::plan::ClusterPlan;
-use crate::random::SeededRandom;
-use crate::script::{LastingFault, ScriptEnding, SimAction, SimAgentFault, SimScript, TimedAction};
 use systole_config::service_options::node_check::NodeCheckKind;
+use systole_sim::oracle::placement::moves::{MoveCase, MoveExpectation};
+use systole_sim::plan::ClusterPlan;
+use systole_sim::random::SeededRandom;
+use systole_sim::script::{
+    LastingFault, ScriptEnding, SimAction, SimAgentFault, SimScript, TimedAction,
+};
 use systole_types::{ClusterRequest, Failback, GroupSelection, MoveRequest, Rules};
 
 const STEP_FAULTS: [SimAgentFault; 8] = [
@@ -18,26 +21,6 @@ const STEP_FAULTS: [SimAgentFault; 8] = [
     SimAgentFault::PortRefuses,
     SimAgentFault::VerifyHangs,
 ];
-
-/// One move in a healthy pair. A fault of a step affects the first group.
-#[derive(Debug)]
-pub(crate) struct MoveCase {
-    /// The script that leaves all groups on `source`.
-    pub(crate) setup: SimScript,
-    pub(crate) script: SimScript,
-    pub(crate) source: usize,
-    pub(crate) expected: MoveExpectation,
-}
-
-/// The required end of the first group's move.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MoveExpectation {
-    Moved,
-    Refused,
-    Undone,
-    /// Either node may run the group.
-    Served,
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Occasion {

@@ -2,8 +2,8 @@
 //! `generate_script`.
 
 use super::generate_script;
-use crate::random::SeededRandom;
-use crate::script::{LastingFault, ScriptEnding, SimAction, SimScript};
+use systole_sim::random::SeededRandom;
+use systole_sim::script::{LastingFault, ScriptEnding, SimAction, SimScript};
 
 /// Generates a pair with a replicated first group, fence devices, or both. Three seeds in four
 /// leave the state directories intact, because damage to them can make a lost write acceptable.

@@ -14,7 +14,7 @@ pub(super) struct SnapshotWriter {
 
 /// The lists of the core that grow with every heartbeat.
 #[derive(Clone, Copy)]
-enum GrowingList {
+pub(super) enum GrowingList {
     /// The list is written as empty. It is needed only to retransmit to a Linux-HA Heartbeat peer,
     /// which rehearsals never have.
     Dropped,
@@ -24,7 +24,7 @@ enum GrowingList {
 
 /// Each growing list, by the serialised names of its struct and its field. A test checks that the
 /// core has them all.
-const GROWING_LISTS: [(&str, &str, GrowingList); 3] = [
+pub(super) const GROWING_LISTS: [(&str, &str, GrowingList); 3] = [
     ("RetransmitBuffer", "messages", GrowingList::Dropped),
     ("SentDigests", "kept", GrowingList::Dropped),
     ("QuorumState", "sent", GrowingList::Kept),
@@ -317,12 +317,9 @@ fields!(SerializeStructVariant);
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic)]
+    #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::node::logic::NodeLogic;
-    use crate::plan::ClusterPlan;
-    use crate::world::SimWorld;
 
     #[test]
     fn numbers_are_classified_by_type_whatever_their_size() {
@@ -343,31 +340,6 @@ mod tests {
                 Number::Sequence(Sequence(large)),
                 Number::Other(large)
             ]
-        );
-    }
-
-    #[test]
-    fn every_growing_list_exists_in_the_core() {
-        let plan = ClusterPlan::from_files(
-            "bcast eth0\nnode ada bob\n#@ witness pi\n",
-            "ada 192.0.2.80/24/eth0\n",
-        )
-        .unwrap();
-        let mut world = SimWorld::new(plan, 1, false);
-        world.boot(0);
-        let Some(NodeLogic::Systole(core)) = &world.nodes[0].core else {
-            panic!("the node did not boot")
-        };
-        let snapshot = CoreSnapshot::of(core).unwrap();
-        let found = snapshot
-            .exceptions
-            .iter()
-            .filter(|(_, exception)| *exception == Exception::InLog)
-            .count();
-        assert_eq!(
-            found,
-            GROWING_LISTS.len(),
-            "GROWING_LISTS must have the serialised names of the core"
         );
     }
 }

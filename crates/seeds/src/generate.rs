@@ -18,11 +18,11 @@ pub use host_probe::generate_host_probe;
 pub use interruption::generate_interruption;
 pub use witness::generate_harmless;
 
-use crate::fault::SimFaultKind;
-use crate::network::SimLinkKind;
-use crate::plan::ClusterPlan;
-use crate::random::SeededRandom;
-use crate::script::{
+use systole_sim::fault::SimFaultKind;
+use systole_sim::network::SimLinkKind;
+use systole_sim::plan::ClusterPlan;
+use systole_sim::random::SeededRandom;
+use systole_sim::script::{
     LastingFault, ScriptEnding, SimAction, SimAgentFault, SimScript, StateDamage, TimedAction,
 };
 use systole_types::{ClusterRequest, GroupSelection};

@@ -1,0 +1,170 @@
+//! The kinds of random simulation, and what each must show.
+
+#[cfg(test)]
+mod route_tests;
+#[cfg(test)]
+mod tests;
+
+use crate::generate::moves::generate_move;
+use crate::generate::no_harm::{ACTIVE, generate_bystander_faults};
+use crate::generate::{
+    generate_data, generate_half_broken, generate_harmless, generate_host_probe,
+    generate_interruption, generate_script,
+};
+use systole_sim::clock::SECOND;
+use systole_sim::oracle::placement::moves::check_move;
+use systole_sim::oracle::{Invariant, outage, ready};
+use systole_sim::run::{
+    LEFTOVERS, RunReport, apply_script, await_end_of_maintenance, check_loss_of_nodes,
+    check_served, converge, nanos, play, play_in,
+};
+use systole_sim::world::SimWorld;
+use systole_types::ClusterRequest;
+
+/// Runs the random simulation generated from `seed`. `traced` enables the trace.
+pub fn run(seed: u64, traced: bool) -> RunReport {
+    RunReport {
+        seed,
+        ..play(&generate_script(seed), traced)
+    }
+}
+
+/// Runs a random simulation with only harmless faults, which must not move any group.
+pub fn run_harmless(seed: u64, traced: bool) -> RunReport {
+    let (boot, rest) = generate_harmless(seed);
+    let story = |world: &mut SimWorld| {
+        apply_script(world, &boot)?;
+        check_served(world, Invariant::L2)?;
+        let before = (world.starts, world.stops);
+        apply_script(world, &rest)?;
+        world.oracle.applied.count(Invariant::L8);
+        if before != (world.starts, world.stops) {
+            let what = format!(
+                "(starts, stops) rose from {before:?} to {:?} under harmless faults",
+                (world.starts, world.stops)
+            );
+            world.oracle.violate(Invariant::L8, world.now, what);
+        }
+        world.check_invariants()
+    };
+    RunReport {
+        seed,
+        ..play_in(SimWorld::new(boot.plan.clone(), boot.seed, traced), story).0
+    }
+}
+
+/// Runs a random simulation with faults of the standby alone or of the witness alone, which must
+/// stop no group.
+pub fn run_bystander(seed: u64, traced: bool) -> RunReport {
+    let (boot, faults) = generate_bystander_faults(seed);
+    let story = |world: &mut SimWorld| {
+        apply_script(world, &boot)?;
+        world.oracle.spared = Some(ACTIVE);
+        apply_script(world, &faults)
+    };
+    RunReport {
+        seed,
+        ..play_in(SimWorld::new(boot.plan.clone(), boot.seed, traced), story).0
+    }
+}
+
+/// Runs one random voluntary move, which must end with the group served.
+pub fn run_move(seed: u64, traced: bool) -> RunReport {
+    let case = generate_move(seed);
+    let world = SimWorld::new(case.setup.plan.clone(), case.setup.seed, traced);
+    RunReport {
+        seed,
+        ..play_in(world, |world| check_move(world, &case)).0
+    }
+}
+
+/// Runs a random simulation with partly broken components, such as the witness. After each fault, a
+/// cluster that reports no problem must survive the loss of a node.
+pub fn run_ready(seed: u64, traced: bool) -> RunReport {
+    let (boot, phases) = generate_half_broken(seed);
+    let story = |world: &mut SimWorld| {
+        apply_script(world, &boot)?;
+        phases.iter().try_for_each(|phase| {
+            apply_script(world, phase)?;
+            ready::demand_readiness(world)
+        })
+    };
+    RunReport {
+        seed,
+        ..play_in(SimWorld::new(boot.plan.clone(), boot.seed, traced), story).0
+    }
+}
+
+/// Runs a random simulation in which unanswered pings of a peer's machine must not cause a failover
+/// from a node that clients can reach.
+pub fn run_host_probe(seed: u64, traced: bool) -> RunReport {
+    let script = generate_host_probe(seed);
+    let story = |world: &mut SimWorld| {
+        apply_script(world, &script)?;
+        if world.totals.probe_failovers_reachable > 0 {
+            let what =
+                "the host probe caused a failover from a node that clients reached".to_owned();
+            world.oracle.violate(Invariant::S5, world.now, what);
+        }
+        world.check_invariants()
+    };
+    RunReport {
+        seed,
+        ..play_in(
+            SimWorld::new(script.plan.clone(), script.seed, traced),
+            story,
+        )
+        .0
+    }
+}
+
+/// Simulates one random interruption, such as a freeze, with and without fast failure detection,
+/// and compares the outages.
+pub fn run_interruption(seed: u64, traced: bool) -> RunReport {
+    let script = generate_interruption(seed);
+    let story = |world: &mut SimWorld| outage::compare_with_deadtime(world, &script);
+    RunReport {
+        seed,
+        ..play_in(
+            SimWorld::new(script.plan.clone(), script.seed, traced),
+            story,
+        )
+        .0
+    }
+}
+
+/// Runs a random simulation of a pair with replicas or fence devices. Once all faults are repaired,
+/// every group must run and every replica be in sync, and the pair must survive the loss of a node.
+pub fn run_data(seed: u64, traced: bool) -> RunReport {
+    let script = generate_data(seed);
+    let story = |world: &mut SimWorld| {
+        apply_script(world, &script)?;
+        world.repair_all();
+        world.run(LEFTOVERS + 40 * SECOND)?;
+        await_end_of_maintenance(world)?;
+        // The node that was allowed to write alone may have lost its record of that, so its group
+        // may stay down.
+        if world.may_have_lost_a_grant() {
+            world.run(3 * nanos(world.plan.timing().deadtime()) + 30 * SECOND)?;
+            if world
+                .replicated_groups()
+                .into_iter()
+                .any(|group| world.nodes.iter().all(|node| !node.resources[group].holds))
+            {
+                world.submit(0, ClusterRequest::AcceptLoss);
+            }
+        }
+        converge(world)?;
+        world.run(5 * SECOND)?;
+        world.demand_in_sync()?;
+        check_loss_of_nodes(world)
+    };
+    RunReport {
+        seed,
+        ..play_in(
+            SimWorld::new(script.plan.clone(), script.seed, traced),
+            story,
+        )
+        .0
+    }
+}
