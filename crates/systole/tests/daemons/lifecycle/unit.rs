@@ -299,9 +299,10 @@ fn stop_and_reboot_do_not_deadlock_on_a_script_that_calls_systemctl() {
 }
 
 /// A systemd unit that runs the peer node's daemon, with its own network namespace, host name and
-/// directories.
+/// directories. It must not see this machine's D-Bus, or it would prepare for the shutdown too.
 const OTHER: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nStandardOutput=append:/run/other\nKillMode=process\n\
-    ExecStart=/usr/bin/unshare --net --uts /bin/sh -c 'hostname other; until ip link show eth0; do sleep 0.05; done; \
+    ExecStart=/usr/bin/unshare --net --uts --mount /bin/sh -c 'hostname other; mount -t tmpfs none /run/dbus; \
+    until ip link show eth0; do sleep 0.05; done; \
     ip link set lo up; ip addr add 192.168.1.2/24 brd + dev eth0; ip link set eth0 up; \
     chmod 600 /etc/other/authkeys; \
     exec systoled --config-dir /etc/other --state-dir /var/lib/other --run-dir /run/other.d'\n";
@@ -388,12 +389,13 @@ fn a_shutdown_of_the_machine_waits_until_the_other_node_has_the_group() {
         at("Nothing of resource group") < at("Heartbeat shutdown in progress"),
         "{text}"
     );
-    assert!(!text.contains("(this node is shutting down"), "{text}");
+    assert!(!text.contains("(this node is shutting down"), "{}", both());
     assert!(
         throwaway::soon(|| has("/run/other", "Acquiring resource group")),
         "{}",
         both()
     );
+    assert!(!has("/run/other", "Request from logind"), "{}", both());
 }
 
 /// Reads the named pipe that replaces the watchdog device, and logs what is written to it.
