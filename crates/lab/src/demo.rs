@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 mod files;
+mod outage;
 mod output;
 mod pair;
 mod report;
@@ -135,6 +136,7 @@ pub fn demo(options: &DemoOptions, stop: &StopSignal) -> Result<bool> {
     report.print(
         "They run in namespaces, joined by a switch and a serial link. A client requests a web page every 10 ms.",
     );
+    report.print("The limits apply to Systole's share of an outage: all but the time that Apache needs to stop and start.");
     report.print("Five more clusters run the slow steps in parallel.");
     let mut pair =
         LabPair::of_tutorial(stop, &options.program).context("cannot set up the demo cluster")?;

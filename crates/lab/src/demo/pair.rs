@@ -1,6 +1,7 @@
 //! Helpers shared by the demo steps, mostly waits that show their progress. Alpha is the home node,
 //! and beta the standby.
 
+use super::outage::Outage;
 use super::report::DemoReport;
 use super::{DEADTIME, WAIT_TIMEOUT};
 use crate::measure::prober::PERIOD;
@@ -8,6 +9,7 @@ use crate::{
     ADDRESS, DaemonNode, LabPair, LabProcessInfo, PairOptions, StatusJson, StopSignal, last_lines,
 };
 use anyhow::{Context, Result};
+use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -68,6 +70,22 @@ impl LabPair {
         self.prober
             .query(|timeline| timeline.moved(from, who))
             .with_context(|| format!("{who} never answered"))
+    }
+
+    /// Returns the longest outage since `from`. `apache` are the times in which Apache was stopping
+    /// or starting.
+    pub(super) fn outage_since(&self, from: Instant, apache: Vec<Range<Instant>>) -> Outage {
+        let gap = self
+            .prober
+            .query(|timeline| timeline.longest_gap(from, Instant::now()));
+        let start = gap.end.checked_sub(gap.length).unwrap_or(from);
+        Outage::of(&(start..gap.end), apache)
+    }
+
+    /// Returns the times in which Apache was stopping or starting on either node. Both daemons must
+    /// run.
+    pub(super) fn apache_spans(&self) -> Result<Vec<Range<Instant>>> {
+        Ok([self.alpha.apache_spans()?, self.beta.apache_spans()?].concat())
     }
 
     /// Starts the daemon wherever a machine or its daemon is down.

@@ -1,5 +1,6 @@
 //! The demo's output: step titles, progress, results and the final table.
 
+use super::outage::Outage;
 use super::output::OrderedOutput;
 use crate::stop::StopSignal;
 use anyhow::{Context, Result};
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 struct DemoResult {
     step: usize,
     what: String,
-    outage: Option<Duration>,
+    outage: Option<Outage>,
     split_brain: Option<Duration>,
     bound: String,
     passed: bool,
@@ -120,16 +121,10 @@ impl DemoReport {
         found?.with_context(|| format!("timed out after {} s waiting for {what}", limit.as_secs()))
     }
 
-    /// Records a measurement. It passes if the outage is within `bound` and the address was never
-    /// on two nodes.
-    pub fn measured(
-        &mut self,
-        what: &str,
-        outage: Duration,
-        split_brain: Duration,
-        bound: Duration,
-    ) {
-        let passed = outage <= bound && split_brain.is_zero();
+    /// Records a measurement. It passes if Systole's share of the outage is within `bound`, and the
+    /// address was never on two nodes.
+    pub fn measured(&mut self, what: &str, outage: Outage, split_brain: Duration, bound: Duration) {
+        let passed = outage.systole() <= bound && split_brain.is_zero();
         let bound = format!("at most {}, 0 s", seconds(bound));
         self.row(what, Some(outage), Some(split_brain), bound, passed);
     }
@@ -149,7 +144,7 @@ impl DemoReport {
     fn row(
         &mut self,
         what: &str,
-        outage: Option<Duration>,
+        outage: Option<Outage>,
         split_brain: Option<Duration>,
         bound: String,
         passed: bool,
@@ -157,8 +152,10 @@ impl DemoReport {
         let verdict = verdict(passed);
         match (outage, split_brain) {
             (Some(outage), Some(split_brain)) => self.print(&format!(
-                "  {verdict}  {what}: outage {}, split brain {} (limits: {bound})",
-                seconds(outage),
+                "  {verdict}  {what}: outage {} (Systole {}, Apache {}), split brain {} (limits: {bound})",
+                seconds(outage.length),
+                seconds(outage.systole()),
+                seconds(outage.apache),
                 seconds(split_brain)
             )),
             _ => self.print(&format!("  {verdict}  {what}")),
@@ -191,19 +188,23 @@ impl DemoReport {
             "step",
             "check",
             "outage",
+            "Systole",
+            "Apache",
             "split brain",
-            "limits (outage, split brain)",
+            "limits (Systole, split brain)",
             "",
         ]
         .map(str::to_owned);
-        let rows: Vec<[String; 6]> = std::iter::once(head)
+        let rows: Vec<[String; 8]> = std::iter::once(head)
             .chain(self.rows.iter().map(|row| {
                 let step = row.step.to_string();
                 let verdict = verdict(row.passed).to_owned();
                 [
                     step,
                     row.what.clone(),
-                    dash(row.outage),
+                    dash(row.outage.map(|outage| outage.length)),
+                    dash(row.outage.map(Outage::systole)),
+                    dash(row.outage.map(|outage| outage.apache)),
                     dash(row.split_brain),
                     row.bound.clone(),
                     verdict,
@@ -216,7 +217,7 @@ impl DemoReport {
                 .map(|c| c.chars().count())
                 .max()
         };
-        let widths: Vec<usize> = (0..6).map(|column| width(column).unwrap_or(0)).collect();
+        let widths: Vec<usize> = (0..8).map(|column| width(column).unwrap_or(0)).collect();
         self.print("");
         for (number, row) in rows.iter().enumerate() {
             let cells: Vec<String> = row

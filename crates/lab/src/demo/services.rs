@@ -78,10 +78,7 @@ fn report_restart(
     {
         bail!("unexpected failover to {standby}");
     }
-    let outage = pair
-        .prober
-        .query(|seen| seen.longest_gap(from, Instant::now()))
-        .length;
+    let outage = pair.outage_since(from, pair.alpha.apache_spans()?);
     report.measured(what, outage, pair.split_brain_since(from)?, bound);
     Ok(())
 }

@@ -29,6 +29,7 @@ pub fn stopped(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         pair,
         report,
         from,
+        Vec::new(),
         "daemon frozen (deadtime 10 s)",
         DEADTIME_LIMIT,
     )?;
@@ -85,10 +86,7 @@ pub fn filtered(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         Ok((standby && fresh(pair.alpha.last_beat(pair.beta.name())?)).then_some(()))
     })?;
     pair.wait_until_home_serves(report)?;
-    let gap = pair
-        .prober
-        .query(|seen| seen.longest_gap(from, Instant::now()))
-        .length;
+    let gap = pair.outage_since(from, Vec::new());
     report.measured(
         "all heartbeats blocked, both nodes up",
         gap,

@@ -16,6 +16,7 @@ pub struct RequestResult {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResponseGap {
     pub length: Duration,
+    pub end: Instant,
     /// The node that served the last response before the gap, if any.
     pub before: Option<String>,
     /// The node that served the first response after the gap, or `None` if no response has arrived
@@ -61,6 +62,7 @@ impl ResponseTimeline {
     ) -> ResponseGap {
         let mut longest = ResponseGap {
             length: Duration::ZERO,
+            end: until,
             before: None,
             after: None,
         };
@@ -73,6 +75,7 @@ impl ResponseTimeline {
             if length > longest.length {
                 longest = ResponseGap {
                     length,
+                    end: at,
                     before: last.1.map(str::to_owned),
                     after: who.map(str::to_owned),
                 };
@@ -180,6 +183,7 @@ mod tests {
             gap,
             ResponseGap {
                 length: Duration::from_millis(100),
+                end: ms(120),
                 before: Some("a".into()),
                 after: Some("b".into())
             }
@@ -194,6 +198,7 @@ mod tests {
             seen.longest_gap(ms(0), ms(80)),
             ResponseGap {
                 length: Duration::from_millis(60),
+                end: ms(80),
                 before: Some("a".into()),
                 after: None
             }

@@ -5,10 +5,6 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// The one check of the demo that may fail on a busy machine, because the demo's client times out
-/// after 250 ms. The demo still aborts unless 200 consecutive requests eventually succeed.
-const NO_SLOW_ANSWER: &str = "200 requests in a row";
-
 fn command(tmp: &Path) -> Command {
     ["apache2", "nft"]
         .into_iter()
@@ -49,8 +45,9 @@ fn left(tmp: &Path) -> Vec<String> {
     found
 }
 
-/// Parses the final table: step, description, outage, split-brain time, limit and verdict.
-fn table(out: &str) -> Vec<[&str; 6]> {
+/// Parses the final table: step, description, outage, Systole's and Apache's shares of it,
+/// split-brain time, limit and verdict.
+fn table(out: &str) -> Vec<[&str; 8]> {
     let rows = out
         .lines()
         .skip_while(|line| !line.starts_with("----  "))
@@ -82,12 +79,16 @@ fn every_step_of_the_tutorial_works() {
         .collect();
     steps.dedup();
     assert_eq!(steps, Vec::from_iter(1..=14), "{out}");
-    for &[_, what, outage, split_brain, _, verdict] in &rows {
+    for &[_, what, outage, _, apache, split_brain, _, verdict] in &rows {
         let holds = match outage {
-            "-" => verdict == "PASS" || what.starts_with(NO_SLOW_ANSWER),
+            "-" => verdict == "PASS",
             _ => split_brain == "0 s",
         };
         assert!(holds, "{what}\n{out}");
+        assert!(
+            apache != "0 s" || !what.starts_with("failback"),
+            "{what}\n{out}"
+        );
     }
     let any_failed = rows.iter().any(|[.., verdict]| *verdict != "PASS");
     assert_eq!(done.status.code(), Some(i32::from(any_failed)), "{out}");
