@@ -25,6 +25,9 @@ LONG_CHECKS = advisories fuzz-replay arm test-deb upgrade test-manual test-ansib
 	chaos chaos-data chaos-site chaos-compose stalls interop test-keepalived soak sim mutants fuzz \
 	$(if $(wildcard /sys/fs/cgroup/cpu/cpu.rt_runtime_us),test-cgroup-v1)
 
+# The targets whose tests make coverage counts.
+COVERAGE_TESTS = test test-full
+
 # Limits a long-running target to the tests with this in their name: make stalls ONLY=starved
 export ONLY =
 
@@ -105,9 +108,9 @@ uninstall: ## stop the daemon and undo make install; the configuration is kept
 	packaging/install.sh uninstall
 
 ## Development
-.PHONY: test-full test-long bless pictures release
+.PHONY: test-full test-rented test-long coverage bless pictures release
 
-test-full: setup-test-full ## run all other tests with real daemons, and pairs with each released version
+test-full: setup-test-full ## run all other tests with real daemons, and pairs with the two newest releases
 	$(RUN_TESTS)
 
 test-rented: setup-test-full ## type the guide "Two rented servers" on routed nodes
@@ -115,6 +118,9 @@ test-rented: setup-test-full ## type the guide "Two rented servers" on routed no
 
 test-long: ## run every check that .ci/run leaves out (hours; fewer: LONG_CHECKS="test-deb test-drbd")
 	scripts/test/targets.sh $(LONG_CHECKS)
+
+coverage: ## report which lines no test runs, in target/coverage (quicker: COVERAGE_TESTS=test)
+	scripts/test/coverage.sh $(COVERAGE_TESTS)
 
 bless: ## update the expected output of the scenarios; review the diff afterwards
 	SCENARIOS=bless cargo test --locked --package systole-sim --test scenarios
@@ -177,7 +183,7 @@ test-deb: deb ## install, run and remove the Debian package under a temporary sy
 test-release: setup-release setup-test-release ## install, upgrade and remove each package of target/dist in a temporary root
 	$(SUDO) scripts/test/release.sh
 
-upgrade: setup-test setup-deb ## test mixed pairs and the package upgrade for each released version
+upgrade: setup-test-full setup-deb ## test mixed pairs and the package upgrade for each released version
 	$(RUN_TESTS)
 	set -e; for commit in $(RELEASED); do scripts/released-deb.sh $$commit $$(cargo xtask earlier $$commit systole); done
 	SYSTOLE_PROGRAM=$${CARGO_TARGET_DIR:-target}/debug/systole scripts/build-deb.sh $${CARGO_TARGET_DIR:-target}/upgrade

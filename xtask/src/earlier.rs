@@ -137,7 +137,9 @@ pub fn build(tree: &Path, target: &Path, packages: &[&str]) -> Result<PathBuf> {
 
     run(command
         .env("CARGO_TARGET_DIR", target)
-        .env("CARGO_INCREMENTAL", "0"))?;
+        .env("CARGO_INCREMENTAL", "0")
+        // The programs of `make coverage` must not enter the cache.
+        .env_remove("RUSTC_WORKSPACE_WRAPPER"))?;
     Ok(target.join("debug"))
 }
 

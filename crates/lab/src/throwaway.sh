@@ -36,6 +36,11 @@ if [ -b "$1/disk" ]; then
     mkdir $root/run/disk
     mount --bind /mnt $root/run/disk
 fi
+# While make coverage runs, the programs count their lines there.
+if [ -d /run/systole-coverage ]; then
+    mkdir $root/run/systole-coverage
+    mount --bind /run/systole-coverage $root/run/systole-coverage
+fi
 # A boot empties /tmp before it starts the bus. With a build in this machine's /tmp, that would take longer than a test waits.
 mkdir -p $root/tmp
 mount -t tmpfs tmpfs $root/tmp

@@ -59,6 +59,12 @@ if [ -n "$program" ]; then
     done
 fi
 
+# While make coverage runs, the programs count their lines there.
+if [ -d /run/systole-coverage ]; then
+    mkdir "$root/run/systole-coverage"
+    mount --bind /run/systole-coverage "$root/run/systole-coverage"
+fi
+
 mount -t proc -o nosuid,nodev,noexec lab "$root/proc"
 mount -t sysfs -o ro,nosuid,nodev,noexec lab "$root/sys"
 
