@@ -2,8 +2,8 @@
 //! Comparing two snapshots shows which numbers change with every heartbeat, so that idle time can
 //! be skipped by advancing them.
 //!
-//! This is apart from the simulator, because serde generates much code for it, which is then
-//! neither optimised in a debug build nor compiled again for the simulator's tests.
+//! This is apart from the simulator, because serde generates much code for it, which the
+//! simulator's own tests would compile again.
 #![forbid(unsafe_code)]
 
 mod reader;

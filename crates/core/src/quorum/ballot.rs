@@ -20,7 +20,7 @@ pub(super) struct VoterView {
 
 /// Which node the witness or third node excludes from the quorum. With one field, it can never
 /// exclude both.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Ballot {
     pub(super) excluded: Option<NodeIndex>,
 }

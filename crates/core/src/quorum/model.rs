@@ -8,8 +8,10 @@
 mod daemon;
 mod store;
 
+use rustc_hash::FxHashSet;
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
+use std::hash::Hash;
 use systole_types::vote::QuorumRule;
 
 /// The model's parameters, in ticks. The lease counts from sending an acknowledged heartbeat, the
@@ -56,7 +58,7 @@ const WITH_PROMISES: ModelParameters = ModelParameters {
     ..CORRECT
 };
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct QuorumModelNode {
     holds: bool,
     /// This node's counter of quorum mode changes. `lead` is how far ahead the peer's was in its
@@ -317,17 +319,15 @@ impl QuorumModelNode {
 }
 
 /// Returns every reachable state. `steps` appends the successors of a state.
-fn explore<S: Ord + Copy>(
+fn explore<S: Eq + Hash + Copy>(
     start: S,
     steps: impl Fn(S, &mut Vec<S>) -> Result<(), BothActive>,
-) -> Result<BTreeSet<S>, BothActive> {
-    let mut seen = BTreeSet::from([start]);
+) -> Result<FxHashSet<S>, BothActive> {
+    let mut seen = FxHashSet::from_iter([start]);
     let mut open = VecDeque::from([start]);
     let mut next = Vec::new();
     while let Some(state) = open.pop_front() {
         steps(state, &mut next)?;
-        next.sort_unstable();
-        next.dedup();
         open.extend(next.drain(..).filter(|state| seen.insert(*state)));
     }
     Ok(seen)

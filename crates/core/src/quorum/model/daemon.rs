@@ -5,11 +5,11 @@ use super::{
     mistaken, was_taken,
 };
 use crate::quorum::ballot::{Ballot, VoterView};
-use std::collections::BTreeSet;
+use rustc_hash::FxHashSet;
 use std::time::Duration;
 use systole_types::vote::{ExclusionCause, ExclusionRequest, NodeIndex, Vote};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct WitnessModelState {
     nodes: [QuorumModelNode; 2],
     /// For each node, whether the witness's latest reply excludes its peer.
@@ -140,7 +140,7 @@ impl WitnessModelState {
     }
 }
 
-fn play(parameters: ModelParameters) -> Result<BTreeSet<WitnessModelState>, BothActive> {
+fn play(parameters: ModelParameters) -> Result<FxHashSet<WitnessModelState>, BothActive> {
     let start = WitnessModelState {
         nodes: QuorumModelNode::pair(parameters),
         seconded: [false; 2],

@@ -5,7 +5,7 @@ use super::{
     mistaken, was_taken,
 };
 use crate::quorum::store_view::{StoreIntent, StoreView};
-use std::collections::BTreeSet;
+use rustc_hash::FxHashSet;
 use std::time::Duration;
 use systole_types::api::network::EntryOrigin;
 use systole_types::time::Moment;
@@ -15,7 +15,7 @@ use systole_types::vote::{QuorumRule, StoreHead};
 const NEWEST: u64 = 10;
 const NOW: Moment = Moment(100_000_000_000);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct StoreModelState {
     nodes: [QuorumModelNode; 2],
     views: [CompactStoreView; 2],
@@ -23,7 +23,7 @@ struct StoreModelState {
 
 /// A compact `StoreView`: how many entries a node is behind, and how many ticks ago it last found a
 /// new one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct CompactStoreView {
     behind: u8,
     moved: u8,
@@ -157,7 +157,7 @@ impl StoreModelState {
     }
 }
 
-fn play(parameters: ModelParameters) -> Result<BTreeSet<StoreModelState>, BothActive> {
+fn play(parameters: ModelParameters) -> Result<FxHashSet<StoreModelState>, BothActive> {
     let start = StoreModelState {
         nodes: QuorumModelNode::pair(parameters),
         views: [CompactStoreView {
