@@ -4,6 +4,7 @@
 
 mod files;
 pub mod manual;
+mod stored;
 mod stores;
 
 use crate::pair::{HARESOURCES, TIMEOUT, TestNode, pair, relaxed_pair, write};
@@ -48,6 +49,13 @@ fn link_command(member: &TestNode, name: &str, target: &str) {
     ));
 }
 
+/// Returns all released commits, oldest first.
+fn released_commits() -> Vec<String> {
+    let commits = std::env::var("RELEASED").expect("run this through make");
+    commits.split_whitespace().map(str::to_owned).collect()
+}
+
+/// Returns the `systole` of each release that this run has built.
 pub fn released() -> Vec<String> {
     let named = std::env::var(RELEASED)
         .unwrap_or_else(|_| panic!("{RELEASED} names no program: run make upgrade"));

@@ -1,7 +1,7 @@
 //! The manuals of the released versions, read from Git, and whether today's program understands
 //! their commands. `install/released_guides.rs` and `site/upgrade.rs` type them on real pairs.
 
-use super::{TODAY, released};
+use super::{TODAY, released, released_commits};
 use crate::commands::documents::{blocks, parses};
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -33,8 +33,10 @@ pub struct ReleasedManual {
 impl ReleasedManual {
     /// Returns the manuals of all released versions, oldest first.
     pub fn all() -> Vec<ReleasedManual> {
-        let commits = std::env::var("RELEASED").expect("run this through make");
-        commits.split_whitespace().map(ReleasedManual::of).collect()
+        released_commits()
+            .iter()
+            .map(|commit| ReleasedManual::of(commit))
+            .collect()
     }
 
     pub fn of(commit: &str) -> ReleasedManual {
