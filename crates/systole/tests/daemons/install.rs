@@ -80,8 +80,23 @@ pub fn journal_units() -> [(String, String); 3] {
     })
 }
 
+/// Leaves the installation of the package to the test.
+const PURGE_HEARTBEAT: &str =
+    "dpkg --purge heartbeat; rm -rf /etc/ha.d /etc/heartbeat /var/lib/heartbeat";
+/// Installs the package's files and runs its hook. dpkg would take a third of a database test's
+/// processor time, mostly to read its own database.
+const UNPACK: &str = "set -e; rm -rf /etc/ha.d /etc/heartbeat /var/lib/heartbeat; cd /srv
+    dpkg-deb --fsys-tarfile systole.deb | tar --extract --keep-directory-symlink --no-overwrite-dir -C /
+    dpkg-deb --control systole.deb hooks; hooks/postinst configure";
+
 /// Boots a fresh Debian machine with a non-interactive apt, the package in /srv, and a mounted NAS.
-fn machine(name: &str, package: &Path, nas: &Path) -> Throwaway {
+fn machine(name: &str, nas: &Path) -> Throwaway {
+    machine_after(PURGE_HEARTBEAT, name, nas)
+}
+
+/// Boots such a machine, and runs the script `preparation` on it.
+fn machine_after(preparation: &str, name: &str, nas: &Path) -> Throwaway {
+    let package = &shared_package("0.1.0-1");
     let files = [
         ("/etc/systemd/system/network-online.target", ALONE),
         ("/etc/systemd/system/systoled.service.d/test.conf", ALONE),
@@ -105,8 +120,8 @@ fn machine(name: &str, package: &Path, nas: &Path) -> Throwaway {
     // Without those files, apt indexes neither man pages nor package lists, which is slow.
     let new = format!(
         "rm -rf /var/lib/man-db/auto-update /var/lib/apt/lists/*; hostname {name}; echo {name} >/etc/hostname
-         printf '127.0.0.1 localhost\n127.0.1.1 {name}\n' >/etc/hosts; dpkg --purge heartbeat
-         rm -rf /etc/ha.d /etc/heartbeat /var/lib/heartbeat /var/www/html/index.html; ip link set lo up"
+         printf '127.0.0.1 localhost\n127.0.1.1 {name}\n' >/etc/hosts
+         rm -f /var/www/html/index.html; ip link set lo up && {preparation}"
     );
     let done = booted.run(&["sh", "-c", &new]);
     assert!(done.status.success(), "{done:?}");
@@ -195,17 +210,26 @@ struct ManualLab {
 }
 
 impl ManualLab {
+    /// Creates machines on which the package is yet to be installed.
     fn new() -> ManualLab {
+        ManualLab::after(PURGE_HEARTBEAT)
+    }
+
+    /// Creates machines that have the programs, for tests that are not about packages.
+    fn with_programs() -> ManualLab {
+        ManualLab::after(UNPACK)
+    }
+
+    fn after(preparation: &str) -> ManualLab {
         // These programs must already be installed, because apt on the test machines cannot reach a
         // mirror.
         ["strip", "dpkg-deb", "apache2", "curl"]
             .into_iter()
             .for_each(systole_lab::require_program);
         let directory = tempfile::tempdir().unwrap();
-        let package = shared_package("0.1.0-1");
         let nas = directory.path().join("nas");
         std::fs::create_dir(&nas).unwrap();
-        let machines = NAMES.map(|name| machine(name, &package, &nas));
+        let machines = NAMES.map(|name| machine_after(preparation, name, &nas));
         let lab = Lab::new(&StopSignal::new().unwrap()).unwrap();
         plug(&lab, &machines);
         ManualLab {

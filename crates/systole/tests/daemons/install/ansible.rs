@@ -1,6 +1,6 @@
 //! Follows docs/ansible.md with real Ansible, over SSH. The witness is also the control machine.
 
-use super::{ManualLab, PACKAGE, Throwaway, blocks, machine, package, plug_one, run_as_root};
+use super::{ManualLab, Throwaway, blocks, machine, package, plug_one, run_as_root};
 use std::path::Path;
 use std::process::Command;
 
@@ -65,7 +65,7 @@ fn role_sets_up_and_upgrades_a_pair_and_then_changes_nothing() {
     let lab = ManualLab::new();
     let nas = lab.directory.path().join("nas");
     let [alpha, beta] = &lab.machines;
-    let gamma = &machine("gamma", &lab.directory.path().join(PACKAGE), &nas);
+    let gamma = &machine("gamma", &nas);
     plug_one(&lab.network, 2, gamma);
     let all = [alpha, beta, gamma];
     for machine in all {

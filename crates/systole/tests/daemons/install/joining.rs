@@ -3,9 +3,7 @@
 
 mod live_site;
 
-use super::{
-    ManualLab, PACKAGE, Throwaway, eventually, machine, machine_state, plug_one, run_as_root,
-};
+use super::{ManualLab, Throwaway, eventually, machine, machine_state, plug_one, run_as_root};
 
 const JOIN: &str = "systole join </mnt/nas/line";
 const INVITE: &str = "systole invite >/mnt/nas/line";
@@ -60,11 +58,7 @@ fn installed_pair() -> ManualLab {
 }
 
 fn third_machine(lab: &ManualLab) -> Throwaway {
-    let gamma = machine(
-        "gamma",
-        &lab.directory.path().join(PACKAGE),
-        &lab.directory.path().join("nas"),
-    );
+    let gamma = machine("gamma", &lab.directory.path().join("nas"));
     plug_one(&lab.network, 2, &gamma);
     install(&gamma);
     gamma

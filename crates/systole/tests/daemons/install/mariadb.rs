@@ -60,13 +60,13 @@ fn with_servers_on(
 ) {
     systole_lab::require_program("mariadbd");
     LoopDisk::require();
-    let fixture = ManualLab::new();
+    let fixture = ManualLab::with_programs();
     let disks = [(); 2].map(|()| disk("/var/lib/mysql"));
     let [alpha, beta] = MariaNode::both(&fixture.machines, DebianMariaDb);
     for (node, disk) in [alpha, beta].into_iter().zip(&disks) {
         node.sh(&disk.mount_command());
         node.sh(&format!(
-            r"dpkg -i systole.deb; : >/etc/resolv.conf; rm -f ~/.my.cnf; rmdir $DATA/lost+found
+            r": >/etc/resolv.conf; rm -f ~/.my.cnf; rmdir $DATA/lost+found
             mkdir -p /etc/systemd/system/mariadb.service.d; echo '{ALONE}' >/etc/systemd/system/mariadb.service.d/test.conf
             printf '[mariadbd]\ninnodb_log_file_size=8M\n' >$ETC/70-test.cnf
             install -d -o mysql -g mysql $DATA /run/mysqld"

@@ -6,7 +6,7 @@ use super::recipes::{installed, set_up};
 use super::{PostgresNode, debian_version};
 
 pub(super) fn with_daemons(scenario: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
-    let fixture = ManualLab::new();
+    let fixture = ManualLab::with_programs();
     let [alpha, beta] = installed(&fixture, debian_version());
     set_up(&fixture, [alpha, beta], false);
     scenario(alpha, beta);

@@ -18,7 +18,7 @@ const SLOW_SYNCS: &str = r#"echo 'int usleep(int); int fsync(int f) { usleep(300
 /// Runs a test on two plain servers. Alpha's disk can be frozen.
 fn with_disk(scenario: impl FnOnce(&ManualLab, PostgresNode<'_>, PostgresNode<'_>)) {
     LoopDisk::require();
-    let fixture = ManualLab::new();
+    let fixture = ManualLab::with_programs();
     let disk = LoopDisk::new("/mnt/disk");
     let [alpha, beta] = installed(&fixture, debian_version());
     alpha.sh(&disk.mount_command());

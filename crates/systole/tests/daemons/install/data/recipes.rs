@@ -38,11 +38,8 @@ pub(super) fn recipe(heading: &str, version: u32) -> Vec<CodeBlock> {
 
 pub(super) fn installed(fixture: &ManualLab, version: u32) -> [PostgresNode<'_>; 2] {
     let nodes = PostgresNode::both(&fixture.machines, version);
-    for node in nodes {
-        node.sh("dpkg -i systole.deb");
-        if version != debian_version() {
-            node.install_from_conda();
-        }
+    if version != debian_version() {
+        nodes.into_iter().for_each(PostgresNode::install_from_conda);
     }
     create_clusters(nodes);
     nodes
@@ -114,7 +111,7 @@ impl PostgresNode<'_> {
 }
 
 fn basic_story(version: u32) {
-    let fixture = ManualLab::new();
+    let fixture = ManualLab::with_programs();
     let [alpha, beta] = installed(&fixture, version);
     set_up(&fixture, [alpha, beta], true);
     alpha.switches_over("two", "alpha one two");
@@ -145,7 +142,7 @@ fn the_newest_version_passes_the_basic_story() {
 #[test]
 fn the_recipes_for_administration_work() {
     let version = debian_version();
-    let fixture = ManualLab::new();
+    let fixture = ManualLab::with_programs();
     let [alpha, beta] = installed(&fixture, version);
     set_up(&fixture, [alpha, beta], false);
     let follow = |heading| fixture.run_blocks(&recipe(heading, version));
@@ -227,7 +224,7 @@ fn the_recipes_for_administration_work() {
 #[test]
 fn the_recipe_for_a_restore_works() {
     let version = debian_version();
-    let fixture = ManualLab::new();
+    let fixture = ManualLab::with_programs();
     let [alpha, beta] = installed(&fixture, version);
     set_up(&fixture, [alpha, beta], false);
     fixture.run_blocks(&recipe("Back up", version));
@@ -256,7 +253,7 @@ fn the_recipe_for_a_restore_works() {
 #[ignore = "make test-postgresql"]
 fn the_recipe_for_a_major_upgrade_works() {
     let version = debian_version();
-    let fixture = ManualLab::new();
+    let fixture = ManualLab::with_programs();
     set_up(&fixture, installed(&fixture, version), false);
     let [alpha, beta] = PostgresNode::both(&fixture.machines, 18);
     for node in [alpha, beta] {
@@ -274,11 +271,18 @@ fn the_recipe_for_a_major_upgrade_works() {
 #[test]
 #[ignore = "make upgrade"]
 fn a_pair_that_the_shell_script_set_up_is_upgraded_node_by_node() {
-    let programs = std::env::var("SYSTOLE_RELEASED").expect("run make upgrade");
-    let program = programs
-        .split(':')
-        .find(|path| path.contains(SCRIPT_RELEASE))
-        .unwrap();
+    upgrade_from_shell_script(Some(&crate::upgrade::release(SCRIPT_RELEASE)));
+}
+
+/// The script made the clusters, so this shows without the old daemon that their data are kept.
+#[test]
+fn clusters_that_the_shell_script_set_up_are_kept() {
+    upgrade_from_shell_script(None);
+}
+
+/// Sets up a pair with the shell driver, under `old_program` or the current daemon, and upgrades it
+/// node by node.
+fn upgrade_from_shell_script(old_program: Option<&str>) {
     let object = format!("{SCRIPT_RELEASE}:packaging/resource.d/postgresql-replica");
     let script = Command::new("git")
         .args(["-C", env!("CARGO_MANIFEST_DIR"), "show", &object])
@@ -286,17 +290,19 @@ fn a_pair_that_the_shell_script_set_up_is_upgraded_node_by_node() {
         .unwrap();
     assert!(script.status.success(), "{script:?}");
     let version = debian_version();
-    let fixture = ManualLab::new();
+    let fixture = ManualLab::with_programs();
     let [alpha, beta] = installed(&fixture, version);
     for machine in &fixture.machines {
-        std::fs::copy(program, machine.path("/usr/bin/systole")).unwrap();
-        // In the old release under test, `systoled` is a link to `systole`.
-        assert!(
-            machine
-                .run(&["ln", "-sf", "../bin/systole", "/usr/sbin/systoled"])
-                .status
-                .success()
-        );
+        if let Some(program) = old_program {
+            std::fs::copy(program, machine.path("/usr/bin/systole")).unwrap();
+            // In the old release under test, `systoled` is a link to `systole`.
+            assert!(
+                machine
+                    .run(&["ln", "-sf", "../bin/systole", "/usr/sbin/systoled"])
+                    .status
+                    .success()
+            );
+        }
         std::fs::write(
             machine.path("/usr/lib/systole/resource.d/postgresql-replica"),
             &script.stdout,

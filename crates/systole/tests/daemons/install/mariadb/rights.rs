@@ -134,7 +134,7 @@ fn an_upgrade_repairs_a_pair_of_version_0_5_without_a_restart() {
 
         // The original data stay writable, also when no daemon runs.
         alpha.sh(&format!(
-            "cp current {DRIVER}.new; mv {DRIVER}.new {DRIVER}; /var/lib/dpkg/info/systole.postinst configure 0.5.0
+            "cp current {DRIVER}.new; mv {DRIVER}.new {DRIVER}; hooks/postinst configure 0.5.0
             ! grep -e /.systole/ -e systole-mariadb/ $ETC/zz-systole.cnf || exit 1; systemctl restart mariadb"
         ));
         alpha.order(1);
