@@ -47,8 +47,13 @@ jobs:
         with:
           path: ~/.cache/systole
           # The Makefile lists the releases. An older cache still has most of them.
-          key: released-${{ hashFiles('Makefile') }}
+          key: released-${{ hashFiles('Makefile') }}-${{ github.event_name == 'schedule' && 'all' || 'newest' }}
           restore-keys: released-
+      - name: Cache the compiled dependencies
+        uses: Swatinem/rust-cache@v2
+        with:
+          # Only the main branch saves, so that pull requests do not displace its cache.
+          save-if: ${{ github.ref == 'refs/heads/main' && github.event_name == 'push' }}
       - name: Install the test dependencies
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"

@@ -165,9 +165,11 @@ mod tests {
         fails(&noise, lines + 1, "invalid entry");
         let second = whole.iter().position(|b| *b == b'\n').unwrap() + 1;
         fails(&whole[second..], 1, "head");
-        let newer = String::from_utf8(whole)
-            .unwrap()
-            .replacen("\"format\":3", "\"format\":4", 1);
+        let newer = String::from_utf8(whole).unwrap().replacen(
+            &format!("\"format\":{FORMAT}"),
+            &format!("\"format\":{}", FORMAT + 1),
+            1,
+        );
         fails(newer.as_bytes(), 1, "use the version that wrote it");
     }
 }

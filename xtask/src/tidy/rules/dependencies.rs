@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn a_dependency_that_is_listed_passes() {
         let manifest =
-            format!("{LINTS}[dependencies]\nsystole-core.workspace = true\nserde = \"1\"\n");
+            format!("{LINTS}[dependencies]\nsystole-types.workspace = true\nserde = \"1\"\n");
         assert_eq!(
             places(&check(&tree(&[("crates/wire/Cargo.toml", &manifest)]))),
             [""; 0]
