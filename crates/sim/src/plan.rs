@@ -274,6 +274,7 @@ impl ClusterPlan {
         self
     }
 
+    /// Gives a group a replica. With `risk`, a write grant is also given after a timeout.
     pub fn add_replica(&mut self, group: usize, risk: bool) {
         for group in self
             .settings
@@ -307,6 +308,7 @@ impl ClusterPlan {
         }
     }
 
+    /// Gives each node a fence device. With `share_power`, a device loses power with its node.
     pub fn add_fences(&mut self, share_power: bool) {
         self.settings
             .iter_mut()

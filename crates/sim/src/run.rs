@@ -248,6 +248,7 @@ pub fn check_served(world: &mut SimWorld, invariant: Invariant) -> Result<(), In
     world.check_invariants()
 }
 
+/// Converts a duration to world time, saturating.
 pub fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }

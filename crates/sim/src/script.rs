@@ -192,6 +192,7 @@ impl SimAction {
         self.clone().length_mut().copied()
     }
 
+    /// Returns the length in milliseconds of an action that lasts, so that it can be shortened.
     pub fn length_mut(&mut self) -> Option<&mut u64> {
         match self {
             SimAction::Pause { ms, .. }

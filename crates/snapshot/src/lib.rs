@@ -50,6 +50,7 @@ pub struct SnapshotStream {
     pub numbers: Vec<Number>,
 }
 
+/// A core's state at one moment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CoreSnapshot {
     pub state: SnapshotStream,
@@ -68,6 +69,10 @@ pub struct CoreSnapshot {
 pub struct UnsupportedState;
 
 impl CoreSnapshot {
+    /// Takes a snapshot.
+    ///
+    /// # Errors
+    /// The state has a kind of value that snapshots lack.
     pub fn of(core: &Cluster) -> Result<CoreSnapshot, UnsupportedState> {
         let state = SnapshotStream {
             shape: Vec::with_capacity(2048),
@@ -100,6 +105,10 @@ impl CoreSnapshot {
         found.count() == writer::GROWING_LISTS.len()
     }
 
+    /// Builds a core with this state.
+    ///
+    /// # Errors
+    /// A number no longer fits its type.
     pub fn restore(&self) -> Result<Cluster, UnsupportedState> {
         Cluster::deserialize(&mut reader::SnapshotReader::new(self))
     }

@@ -40,6 +40,7 @@ impl Outage {
         outage
     }
 
+    /// Returns the part that is not Apache's.
     pub fn systole(self) -> Duration {
         self.length.saturating_sub(self.apache)
     }

@@ -103,6 +103,7 @@ impl SimWorld {
             .any(|data| data.excused || data.forgot != [false; 2])
     }
 
+    /// Returns the indexes of the groups that have a replica.
     pub fn replicated_groups(&self) -> Vec<usize> {
         (0..self.plan.groups().len())
             .filter(|group| self.plan.groups()[*group].replica.is_some())

@@ -129,6 +129,7 @@ impl Default for InvariantCounts {
 }
 
 impl InvariantCounts {
+    /// Records that an invariant applied once more.
     pub fn count(&mut self, invariant: Invariant) {
         self.count_if(invariant, true);
     }

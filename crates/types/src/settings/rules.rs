@@ -20,6 +20,7 @@ pub enum Rules {
 }
 
 impl Rules {
+    /// The rules of this version.
     pub const CURRENT: Rules = Rules::NoHarm;
 
     /// Returns whether these rules have all that `version` introduced.
