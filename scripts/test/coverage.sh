@@ -22,8 +22,9 @@ trap 'as_root rm -r "$counts"' EXIT
 as_root setfacl --modify other::rwx,default:user::rw,default:group::rw,default:other::rw "$counts"
 
 # The test machines pass on no environment, so the file's name is linked into each program.
-echo "const char __llvm_profile_filename[] = \"$counts/%c%m.profraw\";" | cc -x c -c -o "$target/coverage.o" -
+echo "const char coverage_file[] = \"$counts/%c%m.profraw\";" | cc -x c -c -o "$target/coverage.o" -
 export COVERAGE_OBJECT=$target/coverage.o RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/test/coverage-rustc.sh
+scripts/rust.sh test --locked --workspace --no-run
 make --keep-going "$@" || echo "coverage: some tests failed, so lines that they would run may be reported"
 
 objects=()
