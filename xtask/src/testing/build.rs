@@ -71,12 +71,12 @@ fn build(root: &Path, targets: &[&str], mut ready: impl FnMut(TestProgram)) -> R
         }
     }
     let mut cargo = command.spawn().context("cannot start cargo")?;
-    // Hold back test programs that start other executables until the build ends, because cargo may
-    // still be linking those.
+    // Cargo does not make a test wait for the executables that it starts, and may still be linking
+    // them. So such tests are held back until the build ends.
     let mut with_processes = Vec::new();
     for line in BufReader::new(cargo.stdout.take().context("no output")?).lines() {
         match test_program(root, &line?) {
-            Some(program) if program.starts_processes() => with_processes.push(program),
+            Some(program) if program.needs_executables() => with_processes.push(program),
             Some(program) => ready(program),
             None => {}
         }
@@ -139,6 +139,12 @@ mod tests {
             artifact("test", true, "\"/w/t/c-2e\"").map(|program| program.name),
             Some("crates/core c".into())
         );
+    }
+
+    #[test]
+    fn an_integration_test_of_any_crate_waits_for_the_executables() {
+        let waits = |kind| artifact(kind, true, "\"/w/t/c\"").map(|it| it.needs_executables());
+        assert_eq!((waits("test"), waits("lib")), (Some(true), Some(false)));
     }
 
     #[test]

@@ -80,6 +80,10 @@ impl TestResults {
             }
         }
         text.push('\n');
+        // A viewer that shows only the end of a long log must still show where each test failed.
+        for (name, output) in &self.failed {
+            let _ = writeln!(text, "failed: {name}: {}", headline(output));
+        }
         for (name, reason) in &self.skipped {
             let _ = writeln!(text, "SKIPPED {name}: {reason}");
         }
@@ -113,6 +117,14 @@ fn excerpt(output: &str) -> Vec<&str> {
         lines.splice(SUMMARY_HEAD..lines.len() - SUMMARY_TAIL, ["[...]"]);
     }
     lines
+}
+
+/// Returns the place of a test's first panic, and the first line of its message.
+fn headline(output: &str) -> String {
+    let lines = excerpt(output);
+    let start = lines[..lines.len().min(2)].join(" ");
+    let (_, rest) = start.split_once(" panicked at ").unwrap_or(("", &start));
+    rest.chars().take(SUMMARY_WIDTH).collect()
 }
 
 /// The number in the closing line `test result: ok. 12 passed; ...`.
@@ -159,7 +171,8 @@ mod tests {
         );
         assert!(
             summary.ends_with(
-                "\nSKIPPED c: etcd is not installed\ntest: 0 passed, 1 failed, 1 skipped\n"
+                "\nfailed: d: d.rs:1:1: wrong\nSKIPPED c: etcd is not installed\n\
+                 test: 0 passed, 1 failed, 1 skipped\n"
             ),
             "{summary}"
         );

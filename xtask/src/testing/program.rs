@@ -44,6 +44,13 @@ impl TestProgram {
             .any(|directory| self.name.starts_with(directory))
     }
 
+    /// Returns whether the tests may start an executable of the workspace. Cargo builds those of a
+    /// crate for each of its integration tests.
+    pub fn needs_executables(&self) -> bool {
+        let is_unit_test = self.name.ends_with(" lib") || self.name.ends_with(" bin");
+        self.starts_processes() || !is_unit_test
+    }
+
     /// Lists the program's tests.
     ///
     /// # Errors
