@@ -91,6 +91,15 @@ pub fn process_snapshot() -> BTreeSet<(i32, u64)> {
         .collect()
 }
 
+/// Returns the unit on whose behalf systemd has started a process, given its /proc/PID/cgroup. Until
+/// systemd has moved a new process to its service, that is systemd's own `init.scope`.
+fn managing_unit(cgroup: &str) -> Option<&str> {
+    cgroup
+        .lines()
+        .filter_map(|line| line.rsplit('/').next())
+        .find(|name| name.ends_with(".service") || *name == "init.scope")
+}
+
 /// The processes that a start script may have left running. A daemon detaches from its script, so
 /// this includes every new process that was reparented to init, unless it belongs to another
 /// systemd unit.
@@ -122,11 +131,7 @@ impl OrphanProcesses {
         let counts = |stat: &&ProcessStat| {
             let group =
                 std::fs::read_to_string(format!("/proc/{}/cgroup", stat.pid)).unwrap_or_default();
-            let unit = group
-                .lines()
-                .filter_map(|line| line.rsplit('/').next())
-                .find(|name| name.ends_with(".service"));
-            group == own || unit.is_none_or(&may_be)
+            group == own || managing_unit(&group).is_none_or(&may_be)
         };
         let living: Vec<ProcessStat> = new
             .values()
@@ -156,4 +161,16 @@ impl OrphanProcesses {
             .collect();
         !self.living.is_empty()
     }
+}
+
+#[cfg(test)]
+#[test]
+fn a_process_that_systemd_has_just_forked_is_not_a_daemon_of_a_script() {
+    assert_eq!(managing_unit("0::/init.scope\n"), Some("init.scope"));
+    assert_eq!(
+        managing_unit("2:cpu:/\n1:name=systemd:/system.slice/mariadb.service\n"),
+        Some("mariadb.service")
+    );
+    // A script that uses `su` leaves its daemon in a session.
+    assert_eq!(managing_unit("0::/user.slice/session-3.scope\n"), None);
 }
