@@ -58,7 +58,16 @@ fn with_crc(mut pair: TestPair) -> TestPair {
     pair
 }
 
-fn nothing_was_lost(pair: &TestPair, quiet_period: &QuietPeriod) {
+/// Returns how many heartbeats of its peer each node has missed. The count includes start-up, when
+/// a heartbeat on a link that has just opened can overtake an earlier one on the serial link.
+fn lost_heartbeats(pair: &TestPair) -> [u64; 2] {
+    [(&pair.alpha, 1), (&pair.beta, 0)].map(|(member, peer)| {
+        let status = member.cli_status();
+        status["nodes"][peer]["silence"]["lost"].as_u64().unwrap()
+    })
+}
+
+fn nothing_was_lost(pair: &TestPair, quiet_period: &QuietPeriod, lost_before: [u64; 2]) {
     quiet_period.holds(pair, "alpha", "changes of the key");
     assert!(
         !quiet_period
@@ -68,14 +77,7 @@ fn nothing_was_lost(pair: &TestPair, quiet_period: &QuietPeriod) {
         "{}",
         pair.logs()
     );
-    for (member, other) in pair.both().into_iter().zip([1, 0]) {
-        assert_eq!(
-            member.cli_status()["nodes"][other]["silence"]["lost"],
-            0,
-            "{}",
-            pair.logs()
-        );
-    }
+    assert_eq!(lost_heartbeats(pair), lost_before, "{}", pair.logs());
 }
 
 #[test]
@@ -88,6 +90,7 @@ fn a_pair_goes_from_crc_to_sealed_keys_and_back_and_loses_no_beat() {
             .contains("heartbeats are not encrypted")
     );
     let quiet_period = QuietPeriod::from_now(&pair);
+    let lost_before = lost_heartbeats(&pair);
     for (options, method) in [
         ("", "sealed"),
         ("", "sealed"),
@@ -100,7 +103,7 @@ fn a_pair_goes_from_crc_to_sealed_keys_and_back_and_loses_no_beat() {
             method
         );
     }
-    nothing_was_lost(&pair, &quiet_period);
+    nothing_was_lost(&pair, &quiet_period, lost_before);
     assert_eq!(pair.alpha.sh("stat -c %a /etc/ha.d/authkeys").trim(), "600");
 }
 
@@ -218,8 +221,9 @@ fn a_thousand_changes_of_the_key_lose_no_beat() {
     let files = "keepalive 20ms\nwarntime 1\ndeadtime 2\ninitdead 4\nbcast eth0\nauto_failback off\nnode alpha beta\n";
     let pair = with_crc(pair_with(files));
     let quiet_period = QuietPeriod::from_now(&pair);
+    let lost_before = lost_heartbeats(&pair);
     (0..1000).for_each(|_| rotate(&pair, ""));
-    nothing_was_lost(&pair, &quiet_period);
+    nothing_was_lost(&pair, &quiet_period, lost_before);
     quiet_period.no_heartbeat_was_late(&pair);
     let failed = pair
         .prober
