@@ -301,7 +301,15 @@ impl LabNode {
     /// The machine is off, or the program cannot be started or times out. A non-zero exit status is
     /// not an error.
     pub fn run(&self, args: &[&str]) -> Result<LabOutput> {
-        self.running()?.namespace.run(args, Duration::from_secs(60))
+        self.run_within(args, Duration::from_secs(60))
+    }
+
+    /// Like [`LabNode::run`], for a program that may take longer than a minute.
+    ///
+    /// # Errors
+    /// As [`LabNode::run`].
+    pub fn run_within(&self, args: &[&str], limit: Duration) -> Result<LabOutput> {
+        self.running()?.namespace.run(args, limit)
     }
 
     /// Runs a bash command line on the machine.

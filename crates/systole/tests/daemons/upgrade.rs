@@ -261,9 +261,11 @@ fn a_released_version_and_todays_share_a_witness_and_an_encrypted_key() {
 /// Returns the configuration digest that `program` computes, or `None` if it rejects the
 /// configuration.
 fn config_digest(member: &TestNode, program: &str) -> Option<u64> {
+    // The first release simulates the cluster in `check`, which takes long with short timers.
+    let limit = std::time::Duration::from_secs(600);
     let output = member
         .node
-        .run(&[program, "check", "--format", "json"])
+        .run_within(&[program, "check", "--format", "json"], limit)
         .unwrap()
         .out;
     let summary: serde_json::Value = serde_json::from_str(output.lines().last().unwrap()).unwrap();
