@@ -1,6 +1,7 @@
 //! Computes which resources to stop and start when a group's definition changes. Unchanged
 //! resources keep running.
 
+use crate::AddressSpec;
 use crate::{Resource, ResourceGroup, ResourceKind};
 
 /// The difference between two versions of a group.
@@ -150,15 +151,24 @@ fn is_service(resource: &Resource) -> bool {
 
 fn is_same(before: &Resource, after: &Resource) -> bool {
     if let (Some(before), Some(after)) = (before.address(), after.address()) {
-        // An omitted interface or prefix matches any value.
-        let position = before.interface.is_none()
-            || after.interface.is_none()
-            || before.interface == after.interface;
-        let prefix =
-            before.prefix.is_none() || after.prefix.is_none() || before.prefix == after.prefix;
-        return before.ip == after.ip && position && prefix;
+        return before.ip == after.ip
+            && agree(&before.interface, &after.interface)
+            && agree(&before.prefix, &after.prefix)
+            && agree(&before.broadcast, &after.broadcast)
+            && alias(&before) == alias(&after);
     }
     (&before.kind, &before.arguments) == (&after.kind, &after.arguments)
+}
+
+/// An omitted value is taken from the interface's subnet, so it matches any value.
+fn agree<T: PartialEq>(before: &Option<T>, after: &Option<T>) -> bool {
+    before.is_none() || after.is_none() || before == after
+}
+
+/// Returns the part of an address's label after the interface. The kernel cannot change it in place.
+fn alias(address: &AddressSpec) -> Option<&str> {
+    let label = address.label.as_ref().filter(|_| address.ip.is_ipv4())?;
+    Some(label.split_once(':')?.1)
 }
 
 #[cfg(test)]
@@ -207,6 +217,24 @@ mod tests {
     }
 
     #[test]
+    fn address_is_replaced_if_its_label_or_broadcast_address_changes() {
+        for (before, after, is_replaced) in [
+            ("10.0.0.1/24", "10.0.0.1/24/eth0:1", true),
+            ("10.0.0.1/24/eth0:1", "10.0.0.1/24/eth0:2", true),
+            ("10.0.0.1/24/eth0:1", "10.0.0.1/24/eth0", true),
+            (
+                "10.0.0.1/24/eth0/10.0.0.255",
+                "10.0.0.1/24/eth0/10.0.0.0",
+                true,
+            ),
+            ("10.0.0.1", "10.0.0.1/24/eth0/10.0.0.255", false),
+        ] {
+            let changes = between(before, after);
+            assert_eq!(!changes.is_empty(), is_replaced, "{before} {after}");
+        }
+    }
+
+    #[test]
     fn group_keeps_serving_unless_it_depends_on_the_change() {
         let before = line("10.0.0.1/24 shop job");
         for (after, expected) in [
@@ -245,7 +273,7 @@ mod tests {
                 "10.0.0.100 shop",
                 "-10.0.0.101",
             ),
-            ("10.0.0.100 shop", "10.0.0.100/24/eth0:0 shop", ""),
+            ("10.0.0.100 shop", "10.0.0.100/24/eth0 shop", ""),
             (
                 "10.0.0.100/24/eth0 shop",
                 "10.0.0.100/24/eth1 shop",
