@@ -12,7 +12,7 @@ use systole_drivers::network::kernel::source_address;
 use systole_drivers::requests::{HeartRequest, fetch_status};
 use systole_host::timer::FixedTimer;
 use systole_protocol::FindingKind;
-use systole_types::{ClusterStatus, NodeName};
+use systole_types::{ClusterStatus, GroupId, NodeName};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::Sender;
 use tokio::time::{sleep, timeout};
@@ -33,6 +33,42 @@ enum PublicProbeError {
     Connect { at: SocketAddr, error: io::Error },
 }
 
+/// The node that clients should reach.
+#[derive(Debug, PartialEq, Eq)]
+enum ProbeTarget {
+    Peer {
+        node: NodeName,
+        uptime: Duration,
+    },
+    /// Only a standby probes, so its finding ends when it takes over.
+    ThisNode,
+    /// A probe would prove nothing, so the last result stands.
+    Unknown,
+}
+
+impl ProbeTarget {
+    fn of(group: GroupId, status: Option<&ClusterStatus>) -> ProbeTarget {
+        let Some(status) = status else {
+            return ProbeTarget::Unknown;
+        };
+        let Some(group) = status.groups.iter().find(|known| known.group == group) else {
+            return ProbeTarget::Unknown;
+        };
+        let Some(period) = &group.period else {
+            return ProbeTarget::Unknown;
+        };
+
+        match &period.on {
+            Some(node) if *node == status.node => ProbeTarget::ThisNode,
+            Some(node) if !status.is_in_maintenance(&group.key) => ProbeTarget::Peer {
+                node: node.clone(),
+                uptime: Duration::from_millis(period.for_ms),
+            },
+            _ => ProbeTarget::Unknown,
+        }
+    }
+}
+
 /// Probes until dropped.
 pub(super) async fn run(
     route: Arc<GroupRoute>,
@@ -45,9 +81,10 @@ pub(super) async fn run(
     loop {
         sleep(INTERVAL.get()).await;
         let status = fetch_status(&heart, "the routes").await;
-        let result = match status.and_then(|status| serving_peer(&route, &status)) {
-            Some((peer, uptime)) => probe(&route, &peer, uptime).await,
-            None => Ok(false),
+        let result = match ProbeTarget::of(route.group, status.as_deref()) {
+            ProbeTarget::Peer { node, uptime } => probe(&route, &node, uptime).await,
+            ProbeTarget::ThisNode => Ok(false),
+            ProbeTarget::Unknown => continue,
         };
 
         match result {
@@ -73,20 +110,6 @@ pub(super) async fn run(
             }
         }
     }
-}
-
-/// Returns the peer that serves the group, and for how long it has.
-fn serving_peer(route: &GroupRoute, status: &ClusterStatus) -> Option<(NodeName, Duration)> {
-    let group = status
-        .groups
-        .iter()
-        .find(|group| group.group == route.group)?;
-    let period = group.period.as_ref()?;
-    let peer = period
-        .on
-        .clone()
-        .filter(|node| *node != status.node && status.maintenance.is_none())?;
-    Some((peer, Duration::from_millis(period.for_ms)))
 }
 
 /// Returns whether there was anything to probe.
@@ -151,4 +174,36 @@ async fn connect(ip: IpAddr, port: u16) -> Result<(), PublicProbeError> {
     result
         .map(drop)
         .map_err(|error| PublicProbeError::Connect { at, error })
+}
+
+#[cfg(test)]
+#[test]
+fn only_maintenance_of_its_own_group_or_a_missing_status_pauses_the_probe() -> anyhow::Result<()> {
+    use systole_types::status::{MaintenanceStatus, UptimePeriod};
+    let peer = NodeName::new("peer")?;
+    let mut status = systole_protocol::samples::status();
+    let (id, key) = (status.groups[0].group, status.groups[0].key.clone());
+    status.groups[0].period = Some(UptimePeriod {
+        on: Some(peer.clone()),
+        for_ms: 0,
+        exact: true,
+    });
+    let mut target_with_maintenance_of = |group: String| {
+        status.maintenance = Some(MaintenanceStatus {
+            left_ms: 1000,
+            groups: vec![group],
+            why: String::new(),
+            unaware: Vec::new(),
+        });
+        ProbeTarget::of(id, Some(&status))
+    };
+
+    let expected = ProbeTarget::Peer {
+        node: peer,
+        uptime: Duration::ZERO,
+    };
+    assert_eq!(target_with_maintenance_of("other".to_owned()), expected);
+    assert_eq!(target_with_maintenance_of(key), ProbeTarget::Unknown);
+    assert_eq!(ProbeTarget::of(id, None), ProbeTarget::Unknown);
+    Ok(())
 }
