@@ -49,6 +49,9 @@ pub struct ServiceOptions {
     /// The volumes of a Compose project that a failover may leave behind.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disposable: Option<Vec<String>>,
+    /// Whether a container of a Compose project is restarted when its own health check fails.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restart_unhealthy: Option<bool>,
 }
 
 impl ServiceOptions {
@@ -74,6 +77,7 @@ impl ServiceOptions {
                 .disposable
                 .clone()
                 .or_else(|| defaults.disposable.clone()),
+            restart_unhealthy: self.restart_unhealthy.or(defaults.restart_unhealthy),
         }
     }
 

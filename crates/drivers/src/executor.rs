@@ -45,6 +45,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use systole_config::{Configuration, ResourceGroup};
 use systole_protocol::bridge::{GroupRequest, LogLevel};
+use systole_supervisor::maintenance::Maintenance;
 use systole_types::{
     GroupCondition, GroupId, Input, Job, JobId, JobKind, JobOutcome, NetworkResponse,
 };
@@ -199,7 +200,8 @@ impl RunnerFactory<'_> {
     }
 
     fn runner(&self, group: &ResourceGroup) -> GroupRunner {
-        let group = &self.shared.shared_services.with_common_drivers(group);
+        let group = member::on_this_node(group, &self.configuration.core.me);
+        let group = &self.shared.shared_services.with_common_drivers(&group);
         let members = member::of_group(
             group,
             self.configuration,
@@ -249,6 +251,7 @@ impl Executor {
             shared_services,
             groups_file,
             started: Instant::now(),
+            maintenance: crate::task::Locked::default(),
             adoption_deadline: crate::task::Locked::default(),
         });
         if let Some(error) = unreadable {
@@ -477,6 +480,11 @@ impl Executor {
             .collect()
     }
 
+    /// Returns a handle that reports the progress of the last configuration change.
+    pub fn changes(&self) -> reload::ChangeTracker {
+        reload::ChangeTracker(Arc::clone(&self.shared))
+    }
+
     /// Probes a group's addresses in the background, and reports the result.
     pub fn probe(&mut self, group: GroupId, span: Duration) {
         let Some(runner) = self.groups.get(&group).cloned() else {
@@ -548,6 +556,9 @@ impl GroupExecutor for Executor {
                 since_ns,
                 lifetime_s,
             } => self.leave(&groups, since_ns, lifetime_s),
+            GroupRequest::SetMaintenance(record) => {
+                *self.shared.maintenance.lock() = Maintenance::new(&record, crate::task::now());
+            }
             GroupRequest::DisableAddresses { groups } => self.disable_addresses(&groups),
             GroupRequest::Steer { group, steer } => {
                 if let Some(replicas) = self.replicas.get(&group) {

@@ -1,6 +1,7 @@
 //! Monitors running services by exit events, health checks and periodic `status` calls. Each group
 //! has one task, which ends at the first failure. The core decides how to recover.
 
+mod compose;
 mod health_check;
 mod packages;
 pub mod ports;
@@ -138,31 +139,13 @@ async fn first_failure(runner: &GroupRunner, at: usize, agent: &ServiceAgent) ->
     };
     let why = tokio::select! {
         why = agent.wait_for_exit(&on_state) => why,
-        why = watch_containers(runner, at, agent) => why,
+        why = compose::watch(runner, at, agent) => why,
         why = poll_status(runner, at, agent) => why,
         why = poll_health_check(runner, at, agent) => why,
         never = route::restore(runner, at, agent) => match never {},
         never = record_first_response(runner, at, agent) => match never {},
     };
     format!("{}: {why}", agent.label)
-}
-
-async fn watch_containers(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
-    let Some(project) = agent.project() else {
-        return std::future::pending().await;
-    };
-    let log = |text| runner.log(LogLevel::Warn, format!("{}: {text}", agent.label));
-    let on_problem =
-        |why: Option<String>| runner.report_state(at, agent, why.map(ServiceActivity::Degraded));
-    project
-        .monitor(
-            &runner.process_lock,
-            agent.start_limit().await,
-            &log,
-            on_problem,
-            |kind, length| runner.report_interruption(agent, kind, length),
-        )
-        .await
 }
 
 /// Polls a started service to record the time of its first good response. Failures have no effect.
@@ -354,6 +337,7 @@ async fn poll_health_check(runner: &GroupRunner, at: usize, agent: &ServiceAgent
         shown: None,
     };
     let mut has_passed = false;
+    let mut excused = None;
     let mut pause = FIRST.min(period);
     let web_server = default_web_server(agent);
 
@@ -381,6 +365,10 @@ async fn poll_health_check(runner: &GroupRunner, at: usize, agent: &ServiceAgent
         let Some(why) = fault else {
             runner.record_passed(at, agent, &check);
             note.clear();
+            excused = None;
+            if let Some(project) = agent.project() {
+                project.check_passed();
+            }
             has_passed = true;
             continue;
         };
@@ -422,10 +410,14 @@ async fn poll_health_check(runner: &GroupRunner, at: usize, agent: &ServiceAgent
         }
 
         if let Some(project) = agent.project()
-            && project
-                .is_changed_by_user(agent.start_limit().await, settling)
-                .await
+            && project.excuses_check(runner.may_act()).await
         {
+            if excused.is_none() {
+                let text = format!(
+                    "{why}. Nothing is restarted while you work on the containers, or one is in its start period"
+                );
+                excused = Some(runner.under_way(at, agent, ServiceActivity::Degraded(text)));
+            }
             continue;
         }
 

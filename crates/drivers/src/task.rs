@@ -4,6 +4,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
+/// Returns the monotonic time, in the form that the supervisor's rules take.
+pub fn now() -> systole_types::Moment {
+    systole_types::Moment(systole_sys::wait::monotonic_ns())
+}
+
 /// A background task that is aborted when this handle is dropped.
 #[derive(Debug)]
 #[must_use]

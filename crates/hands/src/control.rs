@@ -27,6 +27,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use systole_drivers::executor::reload::ChangeTracker;
 use systole_drivers::fence::FenceHealth;
 use systole_drivers::requests::{CachedStatus, HeartRequest};
 use systole_drivers::work::TaskReport;
@@ -60,6 +61,8 @@ pub struct ControlContext {
     pub peer_exchange: Option<Arc<PeerExchange>>,
     /// For `systole apply`.
     pub apply: Option<Arc<apply::ApplyRelay>>,
+    /// For `systole apply` and `systole reload`.
+    pub changes: Option<ChangeTracker>,
     /// For `systole drill`.
     pub recipients: Option<Recipients>,
     pub incidents: Option<watch::Receiver<IncidentLog>>,
@@ -88,6 +91,7 @@ impl ControlContext {
             mirror_lags: MirrorLags::default(),
             readiness: None,
             apply: None,
+            changes: None,
             peer_exchange: None,
             recipients: None,
             incidents: None,

@@ -17,6 +17,7 @@ use crate::hooks::group::GroupHooks;
 use crate::log::DaemonLog;
 use crate::notify::Notifications;
 use crate::persist::history::EventHistory;
+use crate::persist::kept::KeptFile;
 use crate::persist::maintenance::MaintenanceFile;
 use crate::persist::overrides::OverridesFile;
 use crate::persist::peers::IdentityPersister;
@@ -73,6 +74,7 @@ pub struct Inbox {
     pub identities: IdentityPersister,
     pub gap_statistics: GapStatistics,
     pub maintenance: MaintenanceFile,
+    pub kept: KeptFile,
     pub periods: StateFileWriter,
     pub readiness: Readiness,
     pub move_steps: MoveSteps,
@@ -223,7 +225,7 @@ impl Inbox {
                 self.send_to_store(witness_store::StoreRequest::Grant { group: copy, number })
             }
             ToHands::Fence { node, power_off: shoot } => self.fences.request(node, shoot),
-ToHands::PersistOverrides(overrides) => self.overrides.save(overrides),
+            ToHands::PersistOverrides(overrides) => self.overrides.save(overrides),
             ToHands::PersistRule(agreed) => self.quorum_files.save_rule(agreed),
             ToHands::PersistGrants(records) => self.quorum_files.save_grants(records),
             ToHands::ProbeNeighbours { interfaces, nodes } => self.neighbours.report_reachability(interfaces, nodes),
@@ -256,7 +258,10 @@ ToHands::PersistOverrides(overrides) => self.overrides.save(overrides),
             ToHands::PersistPeer { node, generation: session, sequence: number, unstopped } => {
                 self.identities.remember_peer(node, StoredPeer { generation: session, sequence: number, unstopped });
             }
-            ToHands::PersistMaintenance { maintenance: pause } => self.maintenance.save(&pause),
+            ToHands::PersistMaintenance { maintenance } => {
+                self.maintenance.save(&maintenance);
+                return Some(InboxEvent::GroupRequest(GroupRequest::SetMaintenance(maintenance)));
+            }
             ToHands::PersistPeriods(all) => self.periods.save(move || serde_json::to_string(&all).unwrap_or_default()),
             ToHands::PersistGaps { node, observed } => self.observed_gaps(node, observed),
             ToHands::Begin(_) => self.log.line(
@@ -321,7 +326,12 @@ ToHands::PersistOverrides(overrides) => self.overrides.save(overrides),
 
     fn handle_report(&mut self, report: TaskReport) {
         match report {
-            TaskReport::Input(input) => self.send_to_heart(ToHeart::Input(input)),
+            TaskReport::Input(input) => {
+                if let systole_types::Input::JobDone { group, .. } = &input {
+                    self.kept.job_done(*group);
+                }
+                self.send_to_heart(ToHeart::Input(input));
+            }
             TaskReport::Placed {
                 group,
                 interfaces,

@@ -68,7 +68,7 @@ use systole_drivers::peer_messages;
 use systole_drivers::requests;
 use systole_drivers::witness_store;
 use systole_drivers::work::{GroupExecutor, TaskReport};
-use systole_protocol::bridge::{LogLevel, StartupMessage, ToHands, ToHeart};
+use systole_protocol::bridge::{GroupRequest, LogLevel, StartupMessage, ToHands, ToHeart};
 use systole_sys::spawn::bridge_from_stdin;
 use systole_types::Input;
 use tokio::io::BufReader;
@@ -136,8 +136,13 @@ fn executor(
 }
 
 /// Collects the state that the control socket needs.
-fn control_context(startup: &Arc<StartupMessage>, inbox: &Inbox) -> control::ControlContext {
+fn control_context(
+    startup: &Arc<StartupMessage>,
+    inbox: &Inbox,
+    changes: Option<executor::reload::ChangeTracker>,
+) -> control::ControlContext {
     control::ControlContext {
+        changes,
         key_reloader: Some(Arc::clone(&inbox.key_reloader)),
         found: inbox.found.subscribe(),
         fences: inbox.fences.tested(),
@@ -223,7 +228,7 @@ async fn run<W: GroupExecutor + readiness::RunnerSource>(
                 request_sender,
                 cached_status,
                 reporter,
-                control_context(&startup, &inbox),
+                control_context(&startup, &inbox, group_executor.change_tracker()),
             ));
             let exit_event = inspect_and_serve(&mut inbox, &mut group_executor).await;
             drop(probing);
@@ -233,7 +238,11 @@ async fn run<W: GroupExecutor + readiness::RunnerSource>(
             control.abort();
             shutdown.abort();
             let _ = std::fs::remove_file(control::path(&startup.run_dir));
-            if matches!(exit_event, InboxEvent::End) && group_executor.spares_for().is_some() {
+            let leaves_groups =
+                matches!(exit_event, InboxEvent::End) && group_executor.spares_for().is_some();
+            if leaves_groups && shutdown::is_under_way().await {
+                stop_for_shutdown(&mut inbox, &mut group_executor).await;
+            } else if leaves_groups {
                 // Flush first: once the heart process exits, a new one may start and read the
                 // state.
                 inbox.flush_state().await;
@@ -312,12 +321,14 @@ async fn inspect_and_serve<W: GroupExecutor>(
             &stored_maintenance.groups,
             Duration::from_millis(stored_maintenance.left_ms.into()),
         );
+        group_executor.carry_out(GroupRequest::SetMaintenance(stored_maintenance.clone()));
     }
     match inbox.dispatch_during(group_executor.inspect_all()).await {
         Ok(found) => {
             // Tell the heart process each group's interfaces before sending `Ready`, or it could
             // start a group that has no interface yet.
             inbox.drain_reports();
+            inbox.kept.inspected(&found);
             inbox
                 .gap_statistics
                 .all()
@@ -338,7 +349,10 @@ async fn inspect_and_serve<W: GroupExecutor>(
             None => inbox.next().await,
         };
         match next {
-            InboxEvent::GroupRequest(operation) => group_executor.carry_out(operation),
+            InboxEvent::GroupRequest(operation) => {
+                inbox.kept.handle(&operation);
+                group_executor.carry_out(operation);
+            }
             InboxEvent::End | InboxEvent::HeartDied => return next,
         }
     }
@@ -361,6 +375,7 @@ async fn stop_after_heart_crash<W: GroupExecutor>(
         LogLevel::Crit,
         "The daemon's main process exited unexpectedly; stopping all resources on this node.",
     );
+    inbox.kept.clear();
     // Nothing can interrupt this stop: the socket to the heart process is closed, and signals are
     // only logged.
     let released = inbox
@@ -389,6 +404,24 @@ async fn stop_after_heart_crash<W: GroupExecutor>(
                 ),
             ),
         }
+    }
+}
+
+/// Stops the groups that maintenance would keep running, because no daemon returns to a machine that
+/// shuts down. systemd waits for the heart process, so the services can still stop in order.
+async fn stop_for_shutdown<W: GroupExecutor>(inbox: &mut Inbox, group_executor: &mut W) {
+    inbox.log.line(
+        LogLevel::Notice,
+        "The machine is shutting down, so its services are stopped despite the maintenance.",
+    );
+    inbox.kept.clear();
+    group_executor.spare(&[], Duration::ZERO);
+    // If the heart process stops waiting first, the shutdown itself ends what is left.
+    let released = inbox
+        .dispatch_during(group_executor.release_everything())
+        .await;
+    if released.is_ok_and(|all| all) {
+        inbox.group_hooks.call_stop();
     }
 }
 
@@ -568,6 +601,7 @@ fn build_inbox(
         identities: peers::IdentityPersister::new(startup, reporter.clone()),
         gap_statistics: silences::GapStatistics::new(startup, reporter.clone()),
         maintenance: maintenance::MaintenanceFile::new(startup, reporter.clone()),
+        kept: persist::kept::KeptFile::new(&startup.run_dir),
         periods: periods::start_writer(&startup.run_dir),
         quorum_files: rule::QuorumFiles::new(startup, reporter),
         overrides: persist::overrides::OverridesFile::new(&startup.state_dir, reporter.clone()),

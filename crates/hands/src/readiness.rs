@@ -10,7 +10,7 @@
 //! failed check becomes a finding, from which `report` derives the readiness that the peers see.
 
 mod address;
-mod boot;
+pub mod boot;
 mod compose;
 mod facts;
 mod fresh;
@@ -39,6 +39,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use store::PortsFile;
 use systole_config::{Configuration, Resource};
+use systole_drivers::executor::reload::ChangeTracker;
 use systole_drivers::executor::{Executor, GroupRunner};
 use systole_drivers::peer_messages::{PeerMessage, PeerSender};
 use systole_drivers::requests::HeartRequest;
@@ -60,11 +61,16 @@ use tokio::time::Instant;
 /// The source of the groups to check.
 pub trait RunnerSource {
     fn runners(&self) -> Vec<Arc<GroupRunner>>;
+    fn change_tracker(&self) -> Option<ChangeTracker>;
 }
 
 impl RunnerSource for Executor {
     fn runners(&self) -> Vec<Arc<GroupRunner>> {
         self.groups.values().cloned().collect()
+    }
+
+    fn change_tracker(&self) -> Option<ChangeTracker> {
+        Some(self.changes())
     }
 }
 

@@ -5,6 +5,7 @@
 //! calls `systemctl stop` would wait for the daemon while the daemon waits for the script
 //! (decisions/0026).
 
+use crate::readiness::boot::{self, BootState};
 use rustix::io::FdFlags;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -18,6 +19,14 @@ use zbus::{Connection, OwnedFd, Proxy};
 
 /// The reconnect interval. D-Bus and logind may start later than the daemon, or be restarted.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// A busy systemd must not use up the time that the peers wait for a restarting daemon.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns whether systemd is known to be shutting the machine down.
+pub async fn is_under_way() -> bool {
+    let state = tokio::time::timeout(QUERY_TIMEOUT, boot::state()).await;
+    matches!(state, Ok(Ok(BootState::ShuttingDown)))
+}
 
 /// Moves this node's groups to the peer whenever logind announces a shutdown. Without logind,
 /// systemd stops the daemon and the services at the same time.

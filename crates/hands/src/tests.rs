@@ -135,6 +135,10 @@ impl Scripted {
 }
 
 impl crate::readiness::RunnerSource for Scripted {
+    fn change_tracker(&self) -> Option<systole_drivers::executor::reload::ChangeTracker> {
+        None
+    }
+
     fn runners(&self) -> Vec<Arc<systole_drivers::executor::GroupRunner>> {
         Vec::new()
     }
@@ -165,7 +169,7 @@ impl GroupExecutor for Scripted {
             } => self.note(format!("leave {groups:?} for {lifetime_s} s")),
             GroupRequest::Steer { steer, .. } => self.note(format!("steer {steer:?}")),
             GroupRequest::RenewAddresses { groups, .. } => self.note(format!("keep {groups:?}")),
-            GroupRequest::DisableAddresses { .. } => {}
+            GroupRequest::DisableAddresses { .. } | GroupRequest::SetMaintenance(_) => {}
             GroupRequest::Probe { group, span_ms } => {
                 self.note(format!("probe within {span_ms} ms"));
                 self.report(Input::Reply(NetworkResponse::Probed {

@@ -59,6 +59,15 @@ pub fn listen_addresses(run_dir: &Path) -> io::Result<Vec<SocketAddr>> {
     text.lines().map(address).collect()
 }
 
+/// Writes a file into the run directory so that the unprivileged status page can read it.
+pub(crate) fn write_for_readers(run_dir: &Path, name: &str, text: &[u8]) -> io::Result<()> {
+    let mut directory = DiskDirectory::until_boot(run_dir);
+    if let Some(readers) = group_id(READERS) {
+        directory = directory.owned_by(rustix::process::geteuid().as_raw(), readers, 0o640);
+    }
+    StateStore::new(directory, WriterProcess::Hands).replace(name, text)
+}
+
 /// Returns true if other hosts can reach any of these addresses.
 pub fn is_open(addresses: &[SocketAddr]) -> bool {
     addresses.iter().any(|address| !address.ip().is_loopback())
@@ -165,11 +174,7 @@ impl StatusPageUnit {
         if std::fs::read(self.run_dir.join(name)).is_ok_and(|known| known == text) {
             return Ok(false);
         }
-        let mut directory = DiskDirectory::until_boot(&self.run_dir);
-        if let Some(readers) = group_id(READERS) {
-            directory = directory.owned_by(rustix::process::geteuid().as_raw(), readers, 0o640);
-        }
-        StateStore::new(directory, WriterProcess::Hands).replace(name, text)?;
+        write_for_readers(&self.run_dir, name, text)?;
         Ok(true)
     }
 

@@ -94,6 +94,19 @@ pub fn load(paths: &Paths) -> LoadOutcome {
     }
 }
 
+/// Loads ha.cf and haresources as the previous daemon ran them, with the current keys. Returns `None`
+/// if it has saved no valid copy.
+pub fn load_unchanged(paths: &Paths) -> Option<LoadOutcome> {
+    let current = host_facts::sources(paths);
+    let sources = ConfigSources {
+        ha_cf: as_accepted(paths, "ha.cf", current.ha_cf)?,
+        haresources: as_accepted(paths, "haresources", current.haresources)?,
+        authkeys: current.authkeys,
+    };
+    let (diagnostics, files) = parse_sources(paths, sources);
+    files.is_ok().then_some(LoadOutcome { diagnostics, files })
+}
+
 /// Parses the files as a daemon on this node would.
 pub fn read(paths: &Paths, sources: &ConfigSources, facts: &HostFacts) -> ParseResult {
     let mut parsed = systole_config::read(sources, facts);

@@ -182,6 +182,8 @@ pub enum GroupRequest {
         since_ns: u64,
         lifetime_s: u32,
     },
+    /// Maintenance has begun, changed or ended. It suspends the repairs that are not jobs.
+    SetMaintenance(MaintenanceRecord),
     /// The daemon is restarting: keep everything running, and the addresses up for `lifetime_s`
     /// from `since_ns`. `End` follows.
     Leave {

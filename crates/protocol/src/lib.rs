@@ -12,6 +12,7 @@
 
 pub mod apply;
 pub mod bridge;
+pub mod changes;
 mod counters;
 pub mod decision;
 mod delivery;
@@ -96,6 +97,8 @@ pub enum HandsRequest {
     Probes,
     /// Record that a load balancer has requested `/owner`.
     OwnerPolled,
+    /// Fetch the progress of the last configuration change.
+    Changes,
 }
 
 /// The kind of a request. The two booleans are always true, and exist because released versions
@@ -158,6 +161,8 @@ pub struct ControlResponse {
     pub probes: Option<Vec<ProbedAddress>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub apply: Option<apply::ApplyResponse>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changes: Option<changes::PendingChanges>,
     /// Present if requested. Older daemons omit it until they have simulated it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<ProtectionLevel>,
@@ -233,6 +238,7 @@ impl ControlResponse {
             notified: None,
             probes: None,
             apply: None,
+            changes: None,
             level: None,
             no_level: None,
             group_aliases: BTreeMap::new(),

@@ -1,7 +1,11 @@
 //! Decisions of the hands process. Like the core, they use no clock, IO or randomness, so the
 //! simulator can run them.
 //!
+//! - [`containers`]: when to restart the containers of a Compose project.
+//! - [`maintenance`]: whether a node may act on a group by itself.
 //! - [`route`]: when to read, claim and verify a `route=`.
 #![forbid(unsafe_code)]
 
+pub mod containers;
+pub mod maintenance;
 pub mod route;

@@ -12,6 +12,7 @@ use systole_host::config_files::{self, LoadOutcome, LoadedConfig};
 use systole_host::machine::keepalived::{self, KeepalivedProblem};
 use systole_host::machine::manager::query_systemd;
 use systole_host::paths::Paths;
+use systole_host::state::restart;
 use systole_host::{redact, state};
 use systole_sys::notify::{SystemdMessage, SystemdNotifier};
 use systole_sys::watchdog;
@@ -75,7 +76,7 @@ pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
     if let Some(code) = skip_unconfigured_boot(paths) {
         return code;
     }
-    let LoadOutcome { diagnostics, files } = config_files::load(paths);
+    let LoadOutcome { diagnostics, files } = load_configuration(paths);
     for diagnostic in diagnostics
         .iter()
         .filter(|d| d.severity >= Severity::Warning)
@@ -136,6 +137,19 @@ pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
         accepted: sources,
         fallback_reason,
     })
+}
+
+/// Loads the current files, unless `systole restart` has left an edit of them pending.
+fn load_configuration(paths: &Paths) -> LoadOutcome {
+    let is_edit_pending =
+        restart::take_keep_configuration(&paths.run_dir).unwrap_or_else(|error| {
+            eprintln!("systoled: {error}; the current configuration files are used");
+            false
+        });
+    if is_edit_pending && let Some(unchanged) = config_files::load_unchanged(paths) {
+        return unchanged;
+    }
+    config_files::load(paths)
 }
 
 /// Exits quietly if the node boots without any configuration, because the package enables the unit

@@ -218,6 +218,7 @@ fn set(
         "exclude" => options.exclude = Some(service_options::patterns(value)?),
         "shared" => options.shared = Some(service_options::volumes(value)?),
         "disposable" => options.disposable = Some(service_options::volumes(value)?),
+        "restart-unhealthy" => options.restart_unhealthy = Some(service_options::yes_or_no(value)?),
         "numeric-ids" => options.numeric_ids = Some(service_options::yes_or_no(value)?),
         "keep" => options.keep = Some(service_options::size(value)?),
         "expect" => options.expect = Some(service_options::expect(value)?),

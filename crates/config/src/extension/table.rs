@@ -366,6 +366,12 @@ pub const EXTENSIONS: &[Extension] = &[
         "a failover may leave the data of these volumes and bind mounts behind",
     ),
     free(
+        SettingScope::Resource,
+        "restart-unhealthy",
+        "#@ compose: restart-unhealthy=yes",
+        "restart a container whose own health check fails (default: only degrade the status)",
+    ),
+    free(
         SettingScope::Authkeys,
         "accept",
         "#@ accept 1",

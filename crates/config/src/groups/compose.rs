@@ -27,8 +27,11 @@ impl GroupBuilder<'_> {
 fn problem(resource: &Resource) -> Option<(&'static str, &'static str)> {
     let options = &resource.options;
     if resource.kind != ResourceKind::Compose {
-        return (options.shared.is_some() || options.disposable.is_some()).then_some((
-            "`shared=` and `disposable=` apply only to a Compose project",
+        let has_setting = options.shared.is_some()
+            || options.disposable.is_some()
+            || options.restart_unhealthy.is_some();
+        return has_setting.then_some((
+            "`shared=`, `disposable=` and `restart-unhealthy=` apply only to a Compose project",
             "write the setting after `#@ compose:`, or remove it",
         ));
     }

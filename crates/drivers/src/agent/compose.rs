@@ -14,10 +14,11 @@ impl ServiceAgent {
         }
     }
 
-    /// Tells a Compose project how its group treats volumes.
-    pub fn attach_volume_policy(&mut self, resource: &Resource, group: &ResourceGroup) {
+    /// Gives a Compose project its settings, and tells it how its group treats volumes.
+    pub fn configure_project(&mut self, resource: &Resource, group: &ResourceGroup) {
         if let AgentKind::Compose(project) = &mut self.kind {
             project.policy = VolumePolicy::of(resource, group);
+            project.restarts_unhealthy = resource.options.restart_unhealthy == Some(true);
         }
     }
 }

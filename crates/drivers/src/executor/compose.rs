@@ -65,7 +65,7 @@ impl GroupRunner {
             return Ok(());
         }
         project.remove_restart_policies().await?;
-        if project.role() != ProjectRole::Standby || self.is_held() {
+        if project.role() != ProjectRole::Standby || self.is_held() || !self.may_act() {
             return Ok(());
         }
 

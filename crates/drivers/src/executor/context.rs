@@ -12,6 +12,7 @@ use crate::work::TaskReport;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
 use systole_protocol::text::clean;
+use systole_supervisor::maintenance::Maintenance;
 use systole_types::{GroupId, Input, JobId, JobOutcome};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
@@ -28,6 +29,7 @@ pub struct ExecutorContext {
     /// The persisted group definitions, or `None` without a run directory.
     pub(super) groups_file: Option<reload::GroupsFile>,
     pub(super) started: Instant,
+    pub(super) maintenance: Locked<Maintenance>,
     pub(super) adoption_deadline: Locked<AdoptionDeadline>,
 }
 

@@ -9,6 +9,7 @@ use crate::replica::GroupReplicas;
 use std::sync::Arc;
 use systole_config::address::{AddressError, AddressSpec};
 use systole_config::{Configuration, ResourceGroup, ResourceKind};
+use systole_types::NodeName;
 
 /// A part of a group that is started and stopped in one step.
 #[derive(Debug)]
@@ -62,7 +63,16 @@ impl GroupMember {
     }
 }
 
-/// Makes the members of a group.
+/// Returns the group without the routes that `on=` keeps for other nodes.
+pub fn on_this_node(group: &ResourceGroup, me: &NodeName) -> ResourceGroup {
+    let mut group = group.clone();
+    group.resources.retain(
+        |resource| !matches!(&resource.kind, ResourceKind::Route(route) if !route.is_on(me)),
+    );
+    group
+}
+
+/// Makes a member of each resource of a group.
 pub fn of_group(
     group: &ResourceGroup,
     configuration: &Configuration,
@@ -84,16 +94,12 @@ pub fn of_group(
 
     let mut members = Vec::new();
     for resource in &group.resources {
-        if matches!(&resource.kind, ResourceKind::Route(route) if !route.is_on(&configuration.core.me))
-        {
-            continue;
-        }
         let member = match ServiceAgent::new(resource, &group.key, environment, bus) {
             Some(mut agent) => {
                 if let Some(replica) = replicas.and_then(|all| all.handle(&resource.word)) {
                     agent.attach_replica(replica, options.run_dir.as_deref());
                 }
-                agent.attach_volume_policy(resource, group);
+                agent.configure_project(resource, group);
                 agent.name_instance(&group.key, options.instance_names);
                 let agent = agent.configured(defaults, retries, options.limits);
                 GroupMember::Agent(Box::new(agent))

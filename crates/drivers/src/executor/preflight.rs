@@ -16,9 +16,7 @@ use crate::web::files;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use systole_config::{AddressSpec, Configuration, Resource, ResourceGroup};
-use systole_protocol::{FindingKey, FindingKind};
-use systole_types::readiness::SafeguardHealth;
-use systole_types::readiness::standby::StandbyFault;
+use systole_protocol::FindingKind;
 
 /// The directories that are checked for free space, because a starting service writes its pid file,
 /// log and state there.
@@ -30,17 +28,6 @@ impl GroupRunner {
     /// Returns the problems that this node has found when checking its own readiness to take over.
     pub fn standby(&self) -> &StandbyFindings {
         &self.shared.standby
-    }
-
-    /// Records the result of a preflight or standby check of this group.
-    pub fn record_standby(
-        &self,
-        fault: StandbyFault,
-        about: FindingKey,
-        problem: Option<String>,
-    ) -> SafeguardHealth {
-        self.standby()
-            .record(fault, about, Some(&self.key), problem)
     }
 
     /// Iterates over the group's services with their member indexes.

@@ -5,8 +5,8 @@
 
 mod record;
 
-pub(super) use record::write;
-pub use record::{Probation, ProbationStage, Probations, read};
+pub use record::{Probation, ProbationStage, Probations};
+pub(super) use record::{read, unproven, write};
 
 use super::member::GroupMember;
 use super::runner::GroupRunner;
@@ -134,7 +134,7 @@ impl GroupRunner {
 
     /// Stops the new services that Systole has started, if the change has failed.
     pub(super) async fn stop_rejected_services(&self) {
-        if !self.has_failed_change() || !self.is_held() {
+        if !self.has_failed_change() || !self.is_held() || !self.may_act() {
             return;
         }
         for (index, member) in self.members.iter().enumerate().rev() {

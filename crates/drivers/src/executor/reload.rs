@@ -1,6 +1,7 @@
 //! Applies changes to haresources across a daemon restart. Removed resources are stopped, new ones
 //! are started, and the rest keep running.
 
+use super::context::ExecutorContext;
 use super::error::StuckMember;
 use super::order::StopOrder;
 use super::probation::{self, Probation, Probations};
@@ -14,6 +15,7 @@ use systole_config::{AddressSpec, Resource, ResourceChanges, ResourceGroup};
 use systole_host::state;
 use systole_io::files;
 use systole_protocol::bridge::LogLevel;
+use systole_protocol::changes::PendingChanges;
 use systole_types::{GroupId, JobOutcome};
 
 /// The file with the group definitions. It is in the run directory, so a reboot clears it.
@@ -36,13 +38,32 @@ pub fn read(run_dir: &Path) -> files::Result<Option<Vec<ResourceGroup>>> {
     state::load_runtime(run_dir, FILE)
 }
 
-/// Returns the groups in which the daemon has yet to stop resources that were removed from
-/// haresources.
+/// Reads the progress of a change from the files of a released daemon, which cannot be asked for it.
 ///
 /// # Errors
-/// The file exists, but cannot be read.
-pub fn groups_with_removals(run_dir: &Path) -> files::Result<Vec<GroupId>> {
-    Ok(state::load_runtime(run_dir, STOPPING)?.unwrap_or_default())
+/// A file exists, but cannot be read.
+pub fn read_changes(run_dir: &Path) -> files::Result<PendingChanges> {
+    Ok(PendingChanges {
+        unproven: probation::unproven(&probation::read(run_dir)?),
+        removals: state::load_runtime(run_dir, STOPPING)?.unwrap_or_default(),
+    })
+}
+
+/// Reports the progress of the last change from memory, because a full `/run` takes no files.
+#[derive(Debug, Clone)]
+pub struct ChangeTracker(pub(super) Arc<ExecutorContext>);
+
+impl ChangeTracker {
+    /// Returns what has not finished.
+    pub fn pending(&self) -> PendingChanges {
+        let Some(file) = &self.0.groups_file else {
+            return PendingChanges::default();
+        };
+        PendingChanges {
+            unproven: probation::unproven(&file.probations.lock()),
+            removals: file.ending.lock().iter().map(|group| group.id).collect(),
+        }
+    }
 }
 
 /// Makes the next daemon leave these resources running, if its haresources lacks them.

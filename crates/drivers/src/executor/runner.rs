@@ -264,6 +264,14 @@ impl GroupRunner {
         }
     }
 
+    /// Returns whether a resource may be started, stopped or repaired without a job of the core.
+    pub fn may_act(&self) -> bool {
+        self.shared
+            .maintenance
+            .lock()
+            .permits_action(self.id, crate::task::now())
+    }
+
     /// Locks the group's state.
     pub fn memory(&self) -> MutexGuard<'_, RunnerState> {
         self.memory.lock()

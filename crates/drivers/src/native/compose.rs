@@ -12,6 +12,7 @@ mod engine;
 mod error;
 mod firewall;
 mod model;
+mod observation;
 mod processes;
 mod standby;
 pub mod volumes;
@@ -20,6 +21,7 @@ pub mod writers;
 
 pub use error::ComposeError;
 pub use standby::ProjectRole;
+pub(crate) use watch::ProjectOwner;
 
 use crate::agent::process::ProcessLock;
 use crate::agent::{ActionFailure, ActionOutput, ActionTimeouts, AgentAction, AgentStatus};
@@ -33,6 +35,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use systole_supervisor::containers::ProjectSupervisor;
 use volumes::VolumePolicy;
 
 /// One project on this node.
@@ -40,13 +43,13 @@ use volumes::VolumePolicy;
 pub struct ComposeProject {
     pub directory: PathBuf,
     pub policy: VolumePolicy,
+    pub restarts_unhealthy: bool,
     engine: Engine,
     /// The last valid definition, which stays in use while the files have an error.
     model: Locked<Option<Arc<ProjectModel>>>,
     published: Locked<Vec<SocketAddr>>,
     standby: Locked<StandbyState>,
-    /// When a user was last seen to change the containers, or to keep them removed.
-    changed_by_user: Locked<Option<tokio::time::Instant>>,
+    supervisor: Locked<ProjectSupervisor>,
     /// Keeps the periodic check and that of a switchover from creating containers at the same time.
     creation: tokio::sync::Mutex<()>,
 }
@@ -57,11 +60,12 @@ impl ComposeProject {
         ComposeProject {
             directory: directory.components().collect(),
             policy: VolumePolicy::default(),
+            restarts_unhealthy: false,
             engine: Engine::default(),
             model: Locked::default(),
             published: Locked::default(),
             standby: Locked::default(),
-            changed_by_user: Locked::default(),
+            supervisor: Locked::default(),
             creation: tokio::sync::Mutex::default(),
         }
     }

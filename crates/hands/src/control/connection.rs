@@ -294,6 +294,10 @@ async fn answer(
             compared: Some(control.peer_exchange.as_ref()?.fetch_configurations().await),
             ..done("compared")
         },
+        RequestKind::Want(HandsRequest::Changes) => ControlResponse {
+            changes: Some(control.changes.as_ref()?.pending()),
+            ..done("told")
+        },
         RequestKind::Want(HandsRequest::Reports) => ControlResponse {
             reports: Some(control.peer_exchange.as_ref()?.reports().await),
             ..done("collected")

@@ -370,5 +370,5 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
     Maintenance { step: Leaves, left_ms, .. }, s = left_ms.div_ceil(1000), left = span(s * 1000) =>
         log Notice "This daemon ends during maintenance: services keep running, and their addresses stay up for {s} s. \
              Start the daemon again before then."
-        notify "{me} was stopped during maintenance; its services keep running. Start its daemon again within {left}";
+        notify "{me} was stopped during maintenance; its services stay up unless it shuts down. Start its daemon again within {left}";
 }

@@ -35,6 +35,15 @@ pub enum Currency<'a> {
     Superseded,
 }
 
+/// How a daemon follows its predecessor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DaemonStart {
+    /// After a boot, a stop or a crash.
+    Cold,
+    /// After `reload`, `apply` or `restart`, during which the peer does not report for this node.
+    PlannedRestart,
+}
+
 /// The incidents of the cluster, as one node sees them.
 #[derive(Debug)]
 pub struct IncidentTracker {
@@ -58,6 +67,7 @@ impl IncidentTracker {
         now_ms: u64,
         log: IncidentLog,
         open: Vec<Incident>,
+        start: DaemonStart,
     ) -> IncidentTracker {
         let starting = Symptom::new(
             ProblemCause::NodeStarting(formatter.me.clone()),
@@ -76,9 +86,12 @@ impl IncidentTracker {
             is_shutting_down: false,
         };
         // What was never announced has become stale during a boot, and the peer has reported it.
-        tracker.open.retain(|incident| {
-            incident.notifications > 0 || now_ms.abs_diff(incident.changed_ms) < timing.settle_ms
-        });
+        if start == DaemonStart::Cold {
+            tracker.open.retain(|incident| {
+                incident.notifications > 0
+                    || now_ms.abs_diff(incident.changed_ms) < timing.settle_ms
+            });
+        }
         for incident in &tracker.open {
             tracker.outages.resume(&incident.down);
         }

@@ -6,7 +6,7 @@ use super::compose::{self, Notification, Situation};
 use crate::events::{EventFormatter, ReportedEvent};
 use crate::findings::OpenFindings;
 use crate::incidents::incident::{Incident, IncidentTiming};
-use crate::incidents::tracker::{Currency, IncidentTracker};
+use crate::incidents::tracker::{Currency, DaemonStart, IncidentTracker};
 use crate::persist::history::EventHistory;
 use crate::persist::incidents::IncidentFile;
 use crate::readiness::ProfileExchange;
@@ -23,6 +23,7 @@ use systole_drivers::task::Locked;
 use systole_drivers::work::ServiceInterruption;
 use systole_drivers::work::TaskReport;
 use systole_host::state::change::{self, ChangeState};
+use systole_host::state::restart;
 use systole_host::timer::FixedTimer;
 use systole_protocol::bridge::StartupMessage;
 use systole_protocol::health::{StatusProblem, VerdictInput, verdict};
@@ -106,13 +107,18 @@ impl IncidentMonitor {
         };
         let (file, log, open) = IncidentFile::open(startup, wall_ms(), channels.reports.clone());
         let formatter = EventFormatter::new(&startup.configuration);
+        let start = if restart::is_recent(&startup.run_dir) {
+            DaemonStart::PlannedRestart
+        } else {
+            DaemonStart::Cold
+        };
         IncidentMonitor {
             me: core.me.clone(),
             run_dir: startup.run_dir.clone(),
             channels,
             log: watch::Sender::new(log.clone()),
             state: Locked::new(MonitorState {
-                tracker: IncidentTracker::new(formatter, timing, wall_ms(), log, open)
+                tracker: IncidentTracker::new(formatter, timing, wall_ms(), log, open, start)
                     .with_new_groups(new_groups(startup)),
                 checks: ClientChecks::default(),
                 file,

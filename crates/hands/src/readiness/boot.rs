@@ -19,6 +19,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum BootState {
     Booting,
     Overdue,
+    ShuttingDown,
     /// The boot has finished, or the node has no systemd.
     Finished,
 }
@@ -61,8 +62,10 @@ pub async fn state() -> Result<BootState, BootError> {
             .find_map(|line| line.strip_prefix(name))
             .ok_or(BootError::NoState)
     };
-    if !matches!(property("SystemState=")?, "initializing" | "starting") {
-        return Ok(BootState::Finished);
+    match property("SystemState=")? {
+        "initializing" | "starting" => {}
+        "stopping" => return Ok(BootState::ShuttingDown),
+        _ => return Ok(BootState::Finished),
     }
     let began_us = property("UserspaceTimestampMonotonic=")?
         .parse()
@@ -79,7 +82,7 @@ pub async fn state() -> Result<BootState, BootError> {
 /// Returns the finding for the result of [`state`].
 pub fn finding(state: &Result<BootState, BootError>) -> Option<Finding> {
     let text = match state {
-        Ok(BootState::Finished) => return None,
+        Ok(BootState::Finished | BootState::ShuttingDown) => return None,
         Ok(BootState::Booting) => {
             "this node is still booting; to see what it waits for, run: systemctl list-jobs".into()
         }

@@ -4,8 +4,9 @@
 mod queries;
 
 pub use queries::{
-    ApplyQuery, Compare, ControlQuery, ExplainQuery, History, HistoryRevision, OwnerPolled,
-    PeerReports, Probes, ReadKeys, StatusQuery, StatusWithLevelQuery, TestNotifications,
+    ApplyQuery, Changes, Compare, ControlQuery, ExplainQuery, History, HistoryRevision,
+    OwnerPolled, PeerReports, Probes, ReadKeys, StatusQuery, StatusWithLevelQuery,
+    TestNotifications,
 };
 
 use rustix::net::sockopt::{Timeout, set_socket_timeout};

@@ -5,6 +5,7 @@ mod access;
 mod cache;
 mod metrics;
 mod node_links;
+mod owner;
 mod routes;
 mod server;
 mod snapshot;

@@ -44,6 +44,7 @@ const ALLOWED: [(&str, &[&str]); 26] = [
         "crates/drivers",
         &[
             "types",
+            "supervisor",
             "config",
             "sys",
             "io",

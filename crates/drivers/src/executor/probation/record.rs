@@ -1,5 +1,5 @@
-//! What a reload has changed in a group, and whether that has worked yet. `systole apply`,
-//! `systole reload` and the next daemon read it from the run directory.
+//! What a reload has changed in a group, and whether that has worked yet. The next daemon
+//! reads it from the run directory.
 
 use crate::monitor::ServiceHealthCheck;
 use serde::{Deserialize, Serialize};
@@ -9,6 +9,7 @@ use std::path::Path;
 use systole_config::{Resource, ResourceChanges, ResourceGroup};
 use systole_host::state;
 use systole_io::files;
+use systole_protocol::changes::UnprovenChange;
 
 const FILE: &str = "probation";
 
@@ -43,12 +44,27 @@ pub struct Probation {
 ///
 /// # Errors
 /// The file exists, but cannot be read.
-pub fn read(run_dir: &Path) -> files::Result<Probations> {
+pub(in crate::executor) fn read(run_dir: &Path) -> files::Result<Probations> {
     Ok(state::load_runtime(run_dir, FILE)?.unwrap_or_default())
 }
 
 pub(in crate::executor) fn write(run_dir: &Path, probations: &Probations) -> io::Result<()> {
     state::save_runtime(run_dir, FILE, probations)
+}
+
+/// Describes the probations for `systole reload` and `systole apply`.
+pub(in crate::executor) fn unproven(all: &Probations) -> BTreeMap<String, UnprovenChange> {
+    let mut changes = BTreeMap::new();
+    for (key, probation) in all {
+        let change = UnprovenChange {
+            is_undecided: probation.is_undecided(),
+            resource_failure: probation.resource_failure().map(str::to_owned),
+            check_failure: probation.check_failure().map(str::to_owned),
+            is_retry: probation.is_retry,
+        };
+        changes.insert(key.clone(), change);
+    }
+    changes
 }
 
 impl Probation {

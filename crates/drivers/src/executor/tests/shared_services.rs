@@ -2,6 +2,7 @@
 use super::*;
 use crate::testing::{address, veth_pair};
 use crate::work::TaskReport;
+use systole_config::route::{RouteObject, RouteSpec};
 
 /// Returns two groups, each with an address, a service of its own and the shared web server.
 fn shops(agents: &ScriptedAgents, extra: &str) -> Vec<Vec<Resource>> {
@@ -222,5 +223,31 @@ fn shared_service_survives_restart_and_removal_of_one_group() {
         assert_eq!(web(&agents, before), Vec::<String>::new());
         assert!(last.executor.release_everything().await);
         assert!(!agents.is_on("web"));
+    });
+}
+
+#[test]
+fn a_route_of_another_node_does_not_hide_a_shared_service() {
+    in_private_network(|| async {
+        veth_pair();
+        let agents = ScriptedAgents::new();
+        let route = RouteSpec {
+            object: RouteObject::Route,
+            is_ipv6: false,
+            words: vec!["10.7.0.0/16".into()],
+            selectors: Vec::new(),
+            protocol: "static".into(),
+            nodes: vec!["beta".into()],
+        };
+        let mut groups = shops(&agents, "");
+        groups[0].insert(1, resource("IProute", ResourceKind::Route(route)));
+        let mut fixture = ExecutorFixture::new(groups, &default_options());
+        fixture.executor.inspect_all().await;
+
+        for group in [0, 1] {
+            assert_eq!(fixture.work(group, JobKind::Start).await, JobOutcome::Done);
+        }
+        assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(web(&agents, 0), ["web start"]);
     });
 }

@@ -25,6 +25,9 @@ pub struct ComposeLabels {
 #[serde(rename_all = "PascalCase")]
 pub struct Container {
     pub id: String,
+    /// Its name, with a leading slash.
+    #[serde(default)]
+    pub name: String,
     /// The ID of its image.
     pub image: String,
     pub state: ContainerState,

@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use systole_io::files::{self, FileError};
 use systole_protocol::text::clean;
+use systole_supervisor::containers::ExitCause;
+use systole_sys::wait::wall_ms;
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 
@@ -23,7 +25,7 @@ const RECONNECT: Duration = Duration::from_millis(500);
 const LIST: &str = r#"containers/json?all=1&filters={"label":["com.docker.compose.project"]}"#;
 const EVENTS: &str = concat!(
     r#"events?filters={"type":["container"],"#,
-    r#""event":["create","start","die","destroy","update","health_status"]}"#
+    r#""event":["create","start","die","destroy","update","health_status","unpause"]}"#
 );
 
 /// The engine. Requests name no API version, because no version suits both old and new engines.
@@ -49,6 +51,12 @@ struct EngineObject {
 #[serde(rename_all = "PascalCase")]
 struct EngineInfo {
     docker_root_dir: PathBuf,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct EngineEvent {
+    action: String,
 }
 
 /// The driver of a volume, with its `driver_opts`.
@@ -135,6 +143,27 @@ impl Engine {
             }
         }
         Ok(containers)
+    }
+
+    /// Finds out who has ended a container. The engine remembers only its last 256 events.
+    pub async fn exit_cause(&self, container: &str) -> Result<ExitCause> {
+        let filters =
+            serde_json::json!({ "container": [container], "event": ["start", "kill", "stop"] });
+        let now_ms = wall_ms();
+        let until = format!("{}.{:03}", now_ms / 1000, now_ms % 1000);
+        let path = format!("events?since=1&until={until}&filters={filters}");
+        let request = self.request(Method::GET, &path).await?.timeout(TIMEOUT);
+        let events = accepted(request.send().await?).await?.bytes().await?;
+
+        let mut cause = ExitCause::Itself;
+        for event in serde_json::Deserializer::from_slice(&events).into_iter::<EngineEvent>() {
+            cause = match event?.action.as_str() {
+                "kill" => ExitCause::Signal,
+                "stop" => ExitCause::StopCommand,
+                _ => ExitCause::Itself,
+            };
+        }
+        Ok(cause)
     }
 
     /// Returns the ID of an image, if the engine has it.

@@ -5,7 +5,7 @@ use super::container::Container;
 use super::digest::{ProjectDigest, ServiceDigest, hash};
 use super::error::{ComposeError, Result};
 use super::model::ProjectModel;
-use super::{ComposeProject, cli, processes, watch};
+use super::{ComposeProject, cli, observation, processes};
 use crate::agent::preflight::AbsentDependencies;
 use crate::agent::process::ProcessLock;
 use crate::task::poll_until;
@@ -94,7 +94,7 @@ impl ComposeProject {
             .map(|one| (hash(one.service()), ServiceDigest::of(one)));
         Ok(ProjectDigest {
             project: self.id(),
-            is_healthy: watch::faults(&model, &containers).is_empty(),
+            is_healthy: observation::faults(&model, &containers).is_empty(),
             services: services.collect(),
         })
     }

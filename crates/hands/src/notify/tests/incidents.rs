@@ -3,6 +3,7 @@
 use super::*;
 use crate::incidents::incident::IncidentTiming;
 use crate::incidents::outage::ClientAnswer;
+use crate::incidents::tracker::DaemonStart;
 use crate::incidents::tracker::{Currency, IncidentTracker};
 use std::collections::BTreeMap;
 use systole_protocol::FindingKind;
@@ -57,6 +58,7 @@ impl Pair {
                 0,
                 IncidentLog::default(),
                 Vec::new(),
+                DaemonStart::Cold,
             ),
             status: healthy(me, ALPHA),
             found: NodeFindings::default(),
@@ -80,8 +82,12 @@ impl Pair {
             .record_event(self.now_ms, &event.into());
     }
 
-    /// Starts a new daemon from the saved state.
     fn boot(&mut self, me: usize) {
+        self.start_daemon(me, DaemonStart::Cold);
+    }
+
+    /// Starts a new daemon from the saved state.
+    fn start_daemon(&mut self, me: usize, start: DaemonStart) {
         let node = &mut self.nodes[me];
         let open = serde_json::from_value(serde_json::json!(node.tracker.open)).unwrap();
         node.tracker = IncidentTracker::new(
@@ -90,6 +96,7 @@ impl Pair {
             self.now_ms,
             node.tracker.log.clone(),
             open,
+            start,
         );
         node.is_on = true;
     }
@@ -465,4 +472,21 @@ fn server_errors_right_after_a_reload_are_reported_in_the_usual_time() {
     let finding = systole_protocol::Finding::new(about, "nginx answers with errors".to_owned());
     pair.nodes[ALPHA].found.findings.push(finding);
     assert_eq!(pair.pass(12), ["on alpha, nginx answers with errors"]);
+}
+
+#[test]
+fn reload_keeps_a_failover_that_is_not_announced_yet() {
+    let mut pair = Pair::new();
+    pair.fail_over();
+    assert_eq!(pair.pass(3), NOTHING);
+    pair.heal(BETA);
+    assert_eq!(pair.pass(3), NOTHING);
+
+    pair.now_ms += TIMING.settle_ms;
+    pair.start_daemon(BETA, DaemonStart::PlannedRestart);
+    let titles = pair.pass(200);
+    assert!(
+        matches!(titles[..], [title] if title.contains("moved to beta")),
+        "{titles:?}"
+    );
 }

@@ -4,6 +4,7 @@ use crate::commands::status::StatusReport;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use systole_protocol::apply::{ApplyRequest, ApplyResponse};
+use systole_protocol::changes::PendingChanges;
 use systole_protocol::report::NodeReport;
 use systole_protocol::text::clean;
 use systole_protocol::{
@@ -51,6 +52,7 @@ query!(StatusQuery -> StatusReport, 5 s, RequestKind::Cluster(ClusterRequest::St
 query!(StatusWithLevelQuery -> StatusReport, 5 s, RequestKind::Cluster(ClusterRequest::Status), ExplainQuery::read, level: true);
 query!(ReadKeys -> String, 12 s, RequestKind::Want(HandsRequest::Keys), ClusterRequest::read);
 query!(OwnerPolled -> String, 1 s, RequestKind::Want(HandsRequest::OwnerPolled), ClusterRequest::read);
+query!(Changes -> PendingChanges, 5 s, RequestKind::Want(HandsRequest::Changes), |response| response.changes);
 query!(Probes -> Vec<ProbedAddress>, 5 s, RequestKind::Want(HandsRequest::Probes), |response| response.probes);
 // `History` and `Compare` have long timeouts, because the peers send their data in many parts.
 query!(History -> BTreeMap<NodeName, NodeHistory>, 60 s, RequestKind::Want(HandsRequest::History), |response| response.history);

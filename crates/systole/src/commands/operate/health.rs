@@ -1,16 +1,16 @@
 //! Decides whether a reloaded configuration works. Problems that existed before the change do not
 //! count.
 
-use crate::commands::client::{ControlClient, StatusQuery};
+use crate::commands::client::{Changes, ClientError, ControlClient, StatusQuery};
 use crate::commands::plan::interrupt;
 use crate::commands::status::request_checked;
 use anyhow::{bail, ensure};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use systole_drivers::executor::probation::{self, Probation};
 use systole_drivers::executor::reload;
 use systole_host::paths::Paths;
 use systole_protocol::NodeFindings;
+use systole_protocol::changes::{PendingChanges, UnprovenChange};
 use systole_protocol::health::{GroupFailure, VerdictInput, verdict};
 use systole_sys::wait::wall_ms;
 use systole_types::readiness::SafeguardHealth;
@@ -83,12 +83,22 @@ pub struct Tolerated {
 }
 
 impl Tolerated {
-    fn failure_of(self, probation: &Probation) -> Option<String> {
-        if let Some(why) = probation.resource_failure() {
-            return Some(why.to_owned());
+    fn failure_of(self, change: &UnprovenChange) -> Option<String> {
+        if let Some(why) = &change.resource_failure {
+            return Some(why.clone());
         }
-        let why = probation.check_failure().filter(|_| !self.failing_checks)?;
+        let why = change
+            .check_failure
+            .as_ref()
+            .filter(|_| !self.failing_checks)?;
         Some(format!("a `check=` does not pass: {why}"))
+    }
+}
+
+fn pending_changes(paths: &Paths) -> anyhow::Result<PendingChanges> {
+    match ControlClient::of(paths).request(Changes) {
+        Err(ClientError::Outdated) => Ok(reload::read_changes(&paths.run_dir)?),
+        response => Ok(response?),
     }
 }
 
@@ -101,7 +111,7 @@ pub fn wait_for_probation(
     let started = Instant::now();
     let mut uptimes = BTreeMap::new();
     loop {
-        let mut probations = probation::read(&paths.run_dir)?;
+        let mut probations = pending_changes(paths)?.unproven;
         probations.retain(|_, probation| !(tolerated.retries && probation.is_retry));
         if probations.is_empty() {
             return Ok(());
@@ -134,7 +144,7 @@ pub fn wait_for_probation(
                 group.label(),
                 group.why
             );
-            if probation.is_undecided() {
+            if probation.is_undecided {
                 undecided = Some(group);
             }
         }
@@ -159,7 +169,7 @@ pub fn wait_for_removals(paths: &Paths) -> anyhow::Result<()> {
         let mut states = status.groups.iter().map(|group| group.here);
         let is_busy =
             states.any(|state| matches!(state, ClaimState::Starting | ClaimState::Stopping));
-        let mut removals = reload::groups_with_removals(&paths.run_dir)?;
+        let mut removals = pending_changes(paths)?.removals;
         for group in &status.groups {
             if status.is_in_maintenance(&group.key) {
                 removals.retain(|id| *id != group.group);

@@ -6,6 +6,7 @@ use super::switchover::report;
 use crate::commands::client::{ClientError, ControlClient, ReadKeys, StatusQuery};
 use crate::commands::directories;
 use crate::commands::output;
+use crate::commands::plan::changes::RestartChanges;
 use crate::commands::plan::placement::SoleAuthority;
 use crate::commands::plan::{self, ChangeKind, NodePlan, changes};
 use clap::Args;
@@ -20,7 +21,7 @@ use systole_host::state::{self, accepted};
 use systole_protocol::exit;
 use systole_protocol::text::clean;
 use systole_types::status::NodeStatus;
-use systole_types::{ClaimState, ClusterRequest, NodeName, NodeState};
+use systole_types::{ClaimState, ClusterRequest, ClusterStatus, NodeName, NodeState};
 use systoled::witness::configs::PairConfigs;
 
 /// The key file, which a running daemon can reload without a restart.
@@ -110,6 +111,11 @@ pub(super) enum RestartError {
     )]
     WouldRestartService,
     #[error(
+        "refused: the next daemon cannot be told to leave the edit pending ({0}), and would restart a \
+         service. Make room in the run directory, or undo the edit"
+    )]
+    EditNotDeferred(std::io::Error),
+    #[error(
         "the daemon did not restart in time, so the peer will take over; see: {}",
         .0.command("status").join(" ")
     )]
@@ -129,6 +135,7 @@ impl RestartError {
             | Self::Configuration(_)
             | Self::Plan(_)
             | Self::PeerLost
+            | Self::EditNotDeferred(_)
             | Self::Unsupervised
             | Self::ServiceFailed(_)
             | Self::UnknownFenceNode(_) => false,
@@ -198,19 +205,87 @@ pub fn restart(arguments: &RestartArgs, paths: &Paths) -> ExitCode {
     if let Err(ClientError::Witness(_)) = response {
         return restart_witness(&now, &next);
     }
-    match changes::of_restart(&next) {
-        Ok(work) => work.lines.iter().for_each(|line| println!("{line}")),
+    let work = match changes::of_restart(&next) {
+        Ok(work) => work,
         Err(why) => return output::fail(exit::REFUSED, why),
-    }
-    if let Err(why) = check_edits(ChangeKind::Restart, &next, arguments.force) {
-        return refused(&format!("{why}\nA restart would apply the edited files."));
+    };
+    let is_edited = running::uses_current_configuration(&next) == Some(false);
+    let leaves_edit = is_edited && would_interrupt(&work, &now);
+
+    if leaves_edit {
+        println!(
+            "note: the edited configuration would restart a running service, so it is not applied. To apply \
+             it, run: systole reload --restart"
+        );
+    } else {
+        work.lines.iter().for_each(|line| println!("{line}"));
+        if let Err(why) = check_edits(ChangeKind::Restart, &next, arguments.force) {
+            return refused(&format!("{why}\nA restart would apply the edited files."));
+        }
     }
     if let Ok(report) = &response
         && let Some(authority) = SoleAuthority::of(&report.status)
     {
         println!("warning: {}", restart_risk(authority));
     }
-    exit_code(restart_daemon(arguments.within, true, &now, &next))
+
+    if leaves_edit {
+        return exit_code(restart_unchanged(arguments.within, &now, &next));
+    }
+    let is_supervised = is_supervised(&now);
+    if let Err(error) = restart_daemon(arguments.within, true, &now, &next) {
+        return exit_code(Err(error));
+    }
+    match response {
+        Ok(before) if is_edited && is_supervised => {
+            let tolerated = health::Tolerated {
+                failing_checks: arguments.force,
+                retries: true,
+            };
+            exit_code(await_change(&work, &before.status, tolerated, &now))
+        }
+        _ => ExitCode::SUCCESS,
+    }
+}
+
+/// Restarts the daemon with the configuration that it runs, instead of the edited files.
+fn restart_unchanged(timeout: Option<u32>, now: &Paths, next: &Paths) -> Result<(), RestartError> {
+    state::restart::keep_configuration(&next.run_dir).map_err(RestartError::EditNotDeferred)?;
+    let result = restart_daemon(timeout, true, now, next);
+    if let Err(RestartError::Daemon(_)) = result {
+        // The daemon has refused, and its next start may be for a reload.
+        let _ = state::restart::take_keep_configuration(&next.run_dir);
+    }
+    result
+}
+
+/// Returns whether the edit restarts a service that runs on this node.
+fn would_interrupt(work: &RestartChanges, paths: &Paths) -> bool {
+    !work.interrupts.is_empty() && !is_standby_for(&work.interrupts, paths)
+}
+
+fn is_supervised(paths: &Paths) -> bool {
+    running::pid(&paths.run_dir)
+        .and_then(ServiceManager::of)
+        .is_some()
+}
+
+/// Waits until what the edit has added works on this node.
+fn await_change(
+    work: &RestartChanges,
+    before: &ClusterStatus,
+    tolerated: health::Tolerated,
+    paths: &Paths,
+) -> Result<(), RestartError> {
+    if !work.extended.is_empty() {
+        health::wait_for_starts(paths, before).map_err(RestartError::ServiceFailed)?;
+    }
+    // The daemon reports the progress of a change only to root.
+    if rustix::process::geteuid().is_root() {
+        health::wait_for_probation(paths, before, tolerated)
+            .map_err(RestartError::ServiceFailed)?;
+    }
+    Ok(())
 }
 
 /// Makes the plan for edited files. Other users than root can neither read the key nor send probes.
@@ -343,7 +418,7 @@ fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(
         return Ok(());
     }
     if !work.interrupts.is_empty() && !arguments.restart {
-        if !is_standby_for(&work.interrupts, &now) {
+        if would_interrupt(&work, &now) {
             return Err(RestartError::WouldRestartService);
         }
         println!(
@@ -352,26 +427,17 @@ fn try_reload(arguments: &ReloadArgs, paths: &Paths, caller: Caller) -> Result<(
     }
 
     let status = status?;
-    let is_supervised = running::pid(&now.run_dir)
-        .and_then(ServiceManager::of)
-        .is_some();
+    let is_supervised = is_supervised(&now);
     restart_daemon(None, !arguments.no_wait, &now, &next)?;
     if arguments.no_wait || !is_supervised || caller == Caller::Apply {
         return Ok(());
     }
 
-    if !work.extended.is_empty() {
-        health::wait_for_starts(&now, &status).map_err(RestartError::ServiceFailed)?;
-    }
     let tolerated = health::Tolerated {
         failing_checks: arguments.force,
         retries: false,
     };
-    // Only root can read the daemon's record of the change.
-    if rustix::process::geteuid().is_root() {
-        health::wait_for_probation(&now, &status, tolerated)
-            .map_err(RestartError::ServiceFailed)?;
-    }
+    await_change(&work, &status, tolerated, &now)?;
     warn_about_peers(&now);
     Ok(())
 }

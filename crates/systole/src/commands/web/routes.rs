@@ -3,7 +3,7 @@
 
 use super::access::AccessDecision;
 use super::server::WebServer;
-use super::{metrics, snapshot};
+use super::{metrics, owner, snapshot};
 use crate::commands::status::StatusReport;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use hyper::{Method, Request, Response, StatusCode, header};
@@ -12,8 +12,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use systole_protocol::resolve_group;
-use systole_types::ClaimState;
 use tokio::sync::mpsc;
 
 /// The keep-alive interval of event streams, because proxies close idle connections.
@@ -119,16 +117,7 @@ pub async fn answer<B>(server: &Arc<WebServer>, request: &Request<B>) -> HttpRes
             })
             .await
         }
-        "/owner" => {
-            with_status(server, TEXT, |status_report| {
-                let (status, message) = active_node(status_report, query);
-                if status != StatusCode::NOT_FOUND {
-                    server.report_owner_poll(status_report);
-                }
-                (status, message)
-            })
-            .await
-        }
+        "/owner" => active_node(server, query).await,
         _ => text(
             StatusCode::NOT_FOUND,
             TEXT,
@@ -152,61 +141,27 @@ async fn with_status(
     }
 }
 
-/// Returns 200 if this node runs the named group or, without a name, any group.
-fn active_node(status_report: &StatusReport, query: &str) -> (StatusCode, String) {
-    let keys: Vec<&str> = status_report
-        .status
-        .groups
-        .iter()
-        .map(|group| group.key.as_str())
-        .collect();
-    let named = query
-        .split('&')
-        .find_map(|pair| pair.strip_prefix("group="))
-        .map(unescaped);
-    let wanted = named.map(|word| resolve_group(&word, &keys, &status_report.group_aliases));
-    let mut groups = status_report
-        .status
-        .groups
-        .iter()
-        .filter(|group| wanted.as_ref().is_none_or(|name| *name == group.key));
-    let runs = |group: &systole_types::status::GroupStatus| group.here == ClaimState::Running;
-    let node = &status_report.status.node;
-    match &wanted {
-        Some(name) if groups.clone().next().is_none() => (
-            StatusCode::NOT_FOUND,
-            format!("no group is called {name:?}\n"),
-        ),
-        Some(_) if groups.all(runs) => (StatusCode::OK, format!("{node} has it\n")),
-        None if groups.any(runs) => (StatusCode::OK, format!("{node} serves\n")),
-        _ => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            format!("{node} does not have it\n"),
-        ),
+/// Answers `/owner`. A restarting daemon has no status, and its groups keep running.
+async fn active_node(server: &Arc<WebServer>, query: &str) -> HttpResponse {
+    if let Some(message) = server.owner_during_restart(query) {
+        return text(StatusCode::OK, TEXT, message);
     }
-}
-
-/// Decodes percent escapes. Invalid escapes are left unchanged.
-fn unescaped(text: &str) -> String {
-    let mut out = Vec::new();
-    let mut rest = text.as_bytes();
-    while let Some((byte, after)) = rest.split_first() {
-        let hex = after
-            .get(..2)
-            .and_then(|two| std::str::from_utf8(two).ok())
-            .and_then(|two| u8::from_str_radix(two, 16).ok());
-        match (byte, hex) {
-            (b'%', Some(meant)) => {
-                out.push(meant);
-                rest = after.get(2..).unwrap_or_default();
-            }
-            _ => {
-                out.push(*byte);
-                rest = after;
-            }
+    let response = with_status(server, TEXT, |status_report| {
+        let (status, message) = owner::by_status(status_report, query);
+        if status != StatusCode::NOT_FOUND {
+            server.report_owner_poll(status_report);
         }
+        (status, message)
+    })
+    .await;
+
+    // The restart may have begun while this request waited for the status.
+    if response.status() == StatusCode::SERVICE_UNAVAILABLE
+        && let Some(message) = server.owner_during_restart(query)
+    {
+        return text(StatusCode::OK, TEXT, message);
     }
-    String::from_utf8_lossy(&out).into_owned()
+    response
 }
 
 /// Streams the whole status whenever it changes.

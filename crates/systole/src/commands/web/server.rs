@@ -3,6 +3,7 @@
 
 use super::access::AccessPolicy;
 use super::cache::ViewCache;
+use super::owner;
 use super::routes::{self, HttpResponse};
 use super::snapshot::{self, StatusError};
 use crate::commands::client::{ControlClient, OwnerPolled};
@@ -19,7 +20,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use systole_drivers::task::Locked;
 use systole_host::paths::Paths;
+use systole_host::state::restart::KeptGroups;
+use systole_sys::notify::{SystemdMessage, SystemdNotifier};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Mutex, Semaphore, watch};
@@ -47,6 +51,8 @@ pub struct WebServer {
     listen_addresses: Vec<SocketAddr>,
     cache: Mutex<ViewCache>,
     request_permits: Semaphore,
+    /// The status of the last request for `/owner`, which names the groups during a restart.
+    owner_status: Locked<Option<StatusReport>>,
     /// The latest snapshot for event streams; empty until the first poll.
     snapshots: watch::Sender<Arc<str>>,
     pub pacer: Arc<StreamPacer>,
@@ -92,11 +98,27 @@ pub fn run(
         let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
             () = serve_on(listeners, WebServer::new(access, paths, places)) => {}
+            never = feed_watchdog() => match never {},
             _ = terminate.recv() => {}
             _ = tokio::signal::ctrl_c() => {}
         }
         Ok(())
     })
+}
+
+/// Lets systemd restart a server that hangs, because a load balancer then sends no clients here.
+async fn feed_watchdog() -> Infallible {
+    let (Ok(Some(systemd)), Some(timeout)) = (
+        SystemdNotifier::from_environment(),
+        SystemdNotifier::watchdog(),
+    ) else {
+        return std::future::pending().await;
+    };
+    loop {
+        // A message that a busy systemd does not take is made up for by the next.
+        let _ = systemd.send(&[SystemdMessage::Watchdog]);
+        tokio::time::sleep(timeout / 4).await;
+    }
 }
 
 fn listen(place: SocketAddr, anywhere: bool) -> io::Result<TcpListener> {
@@ -174,6 +196,7 @@ impl WebServer {
             listen_addresses: places.to_vec(),
             cache: Mutex::default(),
             request_permits,
+            owner_status: Locked::default(),
             snapshots,
             pacer: Arc::default(),
         }
@@ -200,8 +223,15 @@ impl WebServer {
             .unwrap_or(Err(StatusError::Timeout))
     }
 
+    /// Returns the positive answer for `/owner`, if a restarting daemon has left the group running.
+    pub fn owner_during_restart(&self, query: &str) -> Option<String> {
+        let kept = KeptGroups::read(&self.paths.run_dir).ok()?.running();
+        owner::during_restart(&kept, self.owner_status.lock().as_ref(), query)
+    }
+
     /// Tells the daemon of a request for `/owner`, which is the evidence for `route=balancer`.
     pub fn report_owner_poll(self: &Arc<Self>, status_report: &StatusReport) {
+        *self.owner_status.lock() = Some(status_report.clone());
         if status_report
             .notes
             .as_ref()

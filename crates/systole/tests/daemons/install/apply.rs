@@ -440,3 +440,31 @@ fn lost_packets_leave_no_node_reserved() {
     );
     assert_in_order(&pair.sh(BETA, "systole apply"), &["already"]);
 }
+
+#[test]
+fn a_new_label_reaches_the_running_address() {
+    let pair = SystemdPair::start("");
+    let shop = pair.sh(ALPHA, SHOP_RUN);
+    pair.sh(ALPHA, "sed -i 's|/eth0|&:1|' haresources; systole apply");
+    pair.sh(ALPHA, "ip -o address show to 192.168.1.236 | grep eth0:1");
+    assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
+}
+
+#[test]
+fn maintenance_leaves_a_deleted_route_alone() {
+    let pair = SystemdPair::start("");
+    let has_route = "ip route show 10.7.0.0/16 | grep via";
+    pair.sh(
+        ALPHA,
+        "sed -i 's|$| IProute::10.7.0.0/16,via,192.168.1.2|' haresources; systole apply",
+    );
+    pair.sh(ALPHA, "systole maintenance on; ip route del 10.7.0.0/16");
+    pair.wait(
+        ALPHA,
+        "systole status | tr -s ' \\n' ' ' | grep 'when maintenance ends'",
+    );
+    pair.sh(ALPHA, &format!("! {has_route}"));
+
+    pair.sh(ALPHA, "systole maintenance off");
+    pair.wait(ALPHA, has_route);
+}

@@ -1,6 +1,6 @@
 //! `systole web` on a real pair, with a real browser, proxies and Prometheus.
 
-use crate::pair::{HARESOURCES, TestPair, pair, pair_with_links, write};
+use crate::pair::{HARESOURCES, TIMEOUT, TestPair, pair, pair_with_links, relaxed_pair, write};
 use crate::support::browser::{Browser, TOKEN, serve};
 use serde_json::Value;
 use std::path::Path;
@@ -237,6 +237,39 @@ fn a_load_balancer_sends_visitors_to_the_node_that_serves() {
     pair.wait("alpha alone to be up", |pair| {
         Ok(up(pair) == ["by-address alpha", "by-header alpha"])
     });
+}
+
+#[test]
+fn owner_keeps_its_answer_for_as_long_as_a_restart_keeps_the_group() {
+    let mut pair = relaxed_pair("off", &format!("{HARESOURCES}#@ name=shop\n"));
+    pair.up();
+    let _page = serve(&pair, &pair.alpha);
+    let answers = |pair: &TestPair| {
+        ["", "&group=shop"].map(|group| {
+            pair.alpha.sh(&format!(
+                "curl -so /dev/null -w '%{{http_code}}' 'http://127.0.0.1:6940/owner?token={TOKEN}{group}'"
+            ))
+        })
+    };
+    let exit_for_restart = |pair: &mut TestPair, within| {
+        pair.when_ready(&pair.alpha, &["restart", "--within", within]);
+        assert!(pair.alpha.daemon().wait(TIMEOUT).unwrap().is_some());
+    };
+    pair.wait("/owner", |pair| Ok(answers(pair) == ["200"; 2]));
+
+    exit_for_restart(&mut pair, "60");
+    assert_eq!(answers(&pair), ["200"; 2]);
+    pair.alpha.start();
+    pair.wait("the next daemon to adopt the group", |pair| {
+        assert_eq!(answers(pair), ["200"; 2], "{}", pair.logs());
+        Ok(pair.alpha.node.sh("test -e /run/systole/kept")?.code() == Some(1))
+    });
+    pair.wait_until_both_active();
+
+    // No daemon returns.
+    exit_for_restart(&mut pair, "2");
+    pair.wait_until_serving("beta");
+    assert_eq!(answers(&pair), ["503"; 2]);
 }
 
 #[test]

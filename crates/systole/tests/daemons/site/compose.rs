@@ -47,6 +47,7 @@ fn compose_guide_works_and_survives_a_power_cut() {
     killed_worker_is_restarted_alone(&shop.site.servers[1]);
     update_needs_the_image_and_a_treatment(&shop);
     users_commands_are_not_undone(&shop);
+    stopped_containers_stay_stopped(&shop);
     standby_stops_its_containers(&shop.site.servers[0]);
     standby_must_be_able_to_publish_ports(&shop);
     shop.site.wait_until_fine();
@@ -154,6 +155,30 @@ fn users_commands_are_not_undone(shop: &Shop) {
     shop.site.wait_until_fine();
     assert_eq!(active.sh(STARTS), recreated);
     assert_eq!(standby.sh(STARTS), starts);
+}
+
+/// Needs the `check=` that the previous step has added, whose failures measure the time.
+fn stopped_containers_stay_stopped(shop: &Shop) {
+    let active = &shop.site.servers[1];
+
+    // A backup uses the engine directly, while the worker goes on.
+    active.sh("docker stop shop-web-1");
+    wait_for_problem(active, "a command has stopped it");
+    active.sh(": >/run/failed");
+    wait("the check to keep failing", || {
+        active.attempt("test $(wc -l </run/failed) -ge 8").0
+    });
+    assert_eq!(active.sh("docker ps -qf name=shop-web"), "");
+    active.sh("docker start shop-web-1");
+    shop.site.wait_until_fine();
+
+    // Outside maintenance, a killed container is restarted.
+    active.sh("systole maintenance on; docker kill shop-web-1");
+    wait_for_problem(active, "is not recovered during maintenance");
+    assert_eq!(active.sh("docker ps -qf name=shop-web"), "");
+    active.sh("systole maintenance off");
+    shop.wait_until_served();
+    shop.site.wait_until_fine();
 }
 
 fn standby_stops_its_containers(standby: &Server) {

@@ -221,3 +221,43 @@ fn status_is_degraded_until_a_new_service_has_started() {
         "grep 'All nodes run with the new' /run/screen; systole status",
     );
 }
+
+#[test]
+fn failing_addition_is_noticed_although_its_record_cannot_be_written() {
+    let pair = SystemdPair::start("");
+    // A mount point cannot be replaced, just as no file can when /run is full.
+    pair.sh(
+        ALPHA,
+        "mount --bind /run/systole/probation /run/systole/probation
+         sed -i 's/$/ systemd:broken.service/' haresources",
+    );
+    pair.fails(ALPHA, "systole reload", &["failed on alpha", "broken"]);
+    pair.sh(ALPHA, "! grep broken /run/systole/probation");
+}
+
+#[test]
+fn restart_leaves_an_interrupting_edit_pending_and_awaits_another() {
+    let pair = SystemdPair::start("");
+    let shop = pair.sh(ALPHA, SHOP_RUN);
+    pair.sh(
+        ALPHA,
+        "sed -i 's/ systemd/ systemd:mail.service&/' haresources",
+    );
+    pair.fails(ALPHA, "systole reload", &["would be restarted"]);
+
+    let said = pair.sh(ALPHA, "systole restart");
+    assert_in_order(&said, &["is not applied", "running again"]);
+    pair.wait(
+        ALPHA,
+        "systole status | tr -s ' \\n' ' ' | grep 'is not applied yet'",
+    );
+    pair.sh(ALPHA, "! systemctl is-active mail");
+    assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
+
+    pair.sh(ALPHA, "systole reload --restart; systemctl is-active mail");
+    pair.fails(
+        ALPHA,
+        "sed -i 's/$/ systemd:broken.service/' haresources; systole restart",
+        &["failed on alpha", "broken"],
+    );
+}
