@@ -128,7 +128,7 @@ bless: ## update the expected output of the scenarios; review the diff afterward
 pictures: setup-test-full ## take screenshots of the status page in target/pictures, and update docs/pictures
 	rm -rf target/pictures && mkdir -p target/pictures
 	SYSTOLE_PICTURES=$(CURDIR)/target/pictures $(RUN_TESTS)
-	rm -f docs/pictures/*
+	rm -f docs/pictures/*.png
 	set -e; for picture in $$(grep -oh 'pictures/[a-z0-9-]*\.png' README.md docs/*.md | sort -u); do cp target/$$picture docs/$$picture; done
 
 release: setup-release ## build all packages and an apt and dnf repository in target/dist (to sign: KEY=you@example.org)

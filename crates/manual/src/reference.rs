@@ -224,7 +224,11 @@ fn meaning(argument: &ArgumentDefinition) -> String {
     text
 }
 
+/// Puts the first letter in lower case, unless it begins an abbreviation such as JSON.
 fn lower(text: &str) -> String {
+    if text.chars().nth(1).is_some_and(char::is_uppercase) {
+        return text.to_owned();
+    }
     let mut letters = text.chars();
     letters.next().map_or(String::new(), |first| {
         first.to_lowercase().chain(letters).collect()
