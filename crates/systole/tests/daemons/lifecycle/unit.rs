@@ -298,6 +298,41 @@ fn stop_and_reboot_do_not_deadlock_on_a_script_that_calls_systemctl() {
     }
 }
 
+#[test]
+fn maintenance_keeps_services_when_the_daemon_stops_but_not_when_the_machine_does() {
+    let files = [
+        ("/etc/systemd/system/reboot.target", REBOOT),
+        (
+            "/etc/systemd/system/systoled.service.d/down.conf",
+            GOES_DOWN,
+        ),
+    ];
+    let haresources = "throwaway IPaddr2::192.168.1.50/24 systemd:haproxy.service\n";
+    let systemd = boot_with_files(HA_CF, haresources, &files);
+    run_ok(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    run_ok(&systemd, "systemctl start systoled");
+    let enter_maintenance = || {
+        let is_on = || run(&systemd, "systole maintenance on").status.success();
+        assert!(throwaway::soon(is_on), "{}", daemon_log(&systemd));
+    };
+    wait_for_property(&systemd, "haproxy", "ActiveState", "active");
+    enter_maintenance();
+
+    run_ok(&systemd, "systemctl stop systoled");
+    assert_eq!(property(&systemd, "haproxy", "ActiveState"), "active");
+    run_ok(&systemd, "systemctl start systoled");
+    enter_maintenance();
+
+    // The shutdown itself does not stop this unit. A worker process that stayed would hold it up.
+    run_ok(
+        &systemd,
+        "systemctl start --job-mode=replace-irreversibly reboot.target",
+    );
+    wait_for_property(&systemd, "haproxy", "ActiveState", "inactive");
+    let has_exited = || run(&systemd, "pgrep -x systole-hands").status.code() == Some(1);
+    assert!(throwaway::soon(has_exited), "{}", daemon_log(&systemd));
+}
+
 /// A systemd unit that runs the peer node's daemon, with its own network namespace, host name and
 /// directories. It must not see this machine's D-Bus, or it would prepare for the shutdown too.
 const OTHER: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nStandardOutput=append:/run/other\nKillMode=process\n\
@@ -502,6 +537,14 @@ fn status_page_listens_as_configured_and_runs_unprivileged() {
             .unwrap(),
         0
     );
+
+    // systemd replaces a server that hangs.
+    let hung = property(&systemd, "systole-web", "MainPID");
+    run_ok(&systemd, &format!("kill -STOP {hung}"));
+    let is_replaced =
+        || ![hung.as_str(), "0"].contains(&property(&systemd, "systole-web", "MainPID").as_str());
+    assert!(throwaway::soon(is_replaced));
+    assert!(throwaway::soon(|| page("6941", "") == "200"));
 
     // Both nodes share one ha.cf, so one of the two listening addresses always belongs to the other
     // node.
