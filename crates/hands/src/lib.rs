@@ -27,6 +27,7 @@ pub mod events;
 mod final_heartbeat;
 mod inbox;
 mod incidents;
+mod kept;
 pub mod lock;
 pub mod notify;
 mod outbox;
@@ -601,7 +602,7 @@ fn build_inbox(
         identities: peers::IdentityPersister::new(startup, reporter.clone()),
         gap_statistics: silences::GapStatistics::new(startup, reporter.clone()),
         maintenance: maintenance::MaintenanceFile::new(startup, reporter.clone()),
-        kept: persist::kept::KeptFile::new(&startup.run_dir),
+        kept: kept::KeptFile::new(&startup.run_dir),
         periods: periods::start_writer(&startup.run_dir),
         quorum_files: rule::QuorumFiles::new(startup, reporter),
         overrides: persist::overrides::OverridesFile::new(&startup.state_dir, reporter.clone()),

@@ -3,7 +3,6 @@
 pub mod history;
 pub(crate) mod incidents;
 pub(crate) mod instances;
-pub(crate) mod kept;
 pub(crate) mod maintenance;
 pub(crate) mod overrides;
 pub(crate) mod peers;
