@@ -1,8 +1,8 @@
 //! Computes which resources to stop and start when a group's definition changes. Unchanged
 //! resources keep running.
 
-use crate::AddressSpec;
 use crate::{Resource, ResourceGroup, ResourceKind};
+use std::net::Ipv4Addr;
 
 /// The difference between two versions of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -71,6 +71,16 @@ impl ResourceChanges {
             .map(|(new, _)| new.clone())
             .collect();
         ResourceChanges { ended, new }
+    }
+
+    /// Returns the addresses of `after` whose label or broadcast address has changed. The kernel
+    /// cannot change those in place, and replacing the address would interrupt its clients.
+    pub fn deferred_addresses<'a>(before: &[Resource], after: &'a [Resource]) -> Vec<&'a Resource> {
+        let has_changed = |new: &Resource| {
+            let mut earlier = before.iter().filter(|old| is_same(old, new));
+            earlier.any(|old| label_and_broadcast(old) != label_and_broadcast(new))
+        };
+        after.iter().filter(|new| has_changed(new)).collect()
     }
 
     /// Returns whether the group, which becomes `after`, can keep serving during the change, and
@@ -149,26 +159,27 @@ fn is_service(resource: &Resource) -> bool {
     )
 }
 
+/// Returns the label of an IPv4 address without its interface, and the broadcast address.
+fn label_and_broadcast(resource: &Resource) -> Option<(Option<String>, Option<Ipv4Addr>)> {
+    let address = resource.address().filter(|address| address.ip.is_ipv4())?;
+    let label = address
+        .label
+        .as_ref()
+        .and_then(|label| label.split_once(':'));
+    Some((label.map(|(_, name)| name.to_owned()), address.broadcast))
+}
+
 fn is_same(before: &Resource, after: &Resource) -> bool {
     if let (Some(before), Some(after)) = (before.address(), after.address()) {
-        return before.ip == after.ip
-            && agree(&before.interface, &after.interface)
-            && agree(&before.prefix, &after.prefix)
-            && agree(&before.broadcast, &after.broadcast)
-            && alias(&before) == alias(&after);
+        // An omitted interface or prefix matches any value.
+        let position = before.interface.is_none()
+            || after.interface.is_none()
+            || before.interface == after.interface;
+        let prefix =
+            before.prefix.is_none() || after.prefix.is_none() || before.prefix == after.prefix;
+        return before.ip == after.ip && position && prefix;
     }
     (&before.kind, &before.arguments) == (&after.kind, &after.arguments)
-}
-
-/// An omitted value is taken from the interface's subnet, so it matches any value.
-fn agree<T: PartialEq>(before: &Option<T>, after: &Option<T>) -> bool {
-    before.is_none() || after.is_none() || before == after
-}
-
-/// Returns the part of an address's label after the interface. The kernel cannot change it in place.
-fn alias(address: &AddressSpec) -> Option<&str> {
-    let label = address.label.as_ref().filter(|_| address.ip.is_ipv4())?;
-    Some(label.split_once(':')?.1)
 }
 
 #[cfg(test)]
@@ -217,20 +228,16 @@ mod tests {
     }
 
     #[test]
-    fn address_is_replaced_if_its_label_or_broadcast_address_changes() {
-        for (before, after, is_replaced) in [
-            ("10.0.0.1/24", "10.0.0.1/24/eth0:1", true),
-            ("10.0.0.1/24/eth0:1", "10.0.0.1/24/eth0:2", true),
-            ("10.0.0.1/24/eth0:1", "10.0.0.1/24/eth0", true),
-            (
-                "10.0.0.1/24/eth0/10.0.0.255",
-                "10.0.0.1/24/eth0/10.0.0.0",
-                true,
-            ),
-            ("10.0.0.1", "10.0.0.1/24/eth0/10.0.0.255", false),
+    fn new_label_or_broadcast_address_is_deferred() {
+        for (before, after, expected) in [
+            ("10.0.0.1/24", "10.0.0.1/24/eth0:1", 1),
+            ("10.0.0.1/24/eth0:1", "10.0.0.1/24/eth0", 1),
+            ("10.0.0.1/24/eth0", "10.0.0.1/24/eth0/10.0.0.0", 1),
+            ("10.0.0.1 shop", "10.0.0.1/24/eth0 shop", 0),
+            ("10.0.0.1/24/eth0:1", "10.0.0.2/24/eth0:2", 0),
         ] {
-            let changes = between(before, after);
-            assert_eq!(!changes.is_empty(), is_replaced, "{before} {after}");
+            let deferred = ResourceChanges::deferred_addresses(&line(before), &line(after)).len();
+            assert_eq!(deferred, expected, "{before} {after}");
         }
     }
 
@@ -273,7 +280,7 @@ mod tests {
                 "10.0.0.100 shop",
                 "-10.0.0.101",
             ),
-            ("10.0.0.100 shop", "10.0.0.100/24/eth0 shop", ""),
+            ("10.0.0.100 shop", "10.0.0.100/24/eth0:0 shop", ""),
             (
                 "10.0.0.100/24/eth0 shop",
                 "10.0.0.100/24/eth1 shop",

@@ -95,6 +95,12 @@ pub fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> Res
                 .iter()
                 .map(|new| format!("{key}: {} is new and will be started", new.word)),
         );
+        for address in ResourceChanges::deferred_addresses(&earlier.resources, &group.resources) {
+            lines.push(format!(
+                "{key}: {} stays up; its new label or broadcast address takes effect when the group next moves",
+                address.word
+            ));
+        }
     }
     let dropped = reload::dropped(before, after);
     lines.extend(dropped.iter().map(|old| {

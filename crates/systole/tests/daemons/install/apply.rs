@@ -442,12 +442,15 @@ fn lost_packets_leave_no_node_reserved() {
 }
 
 #[test]
-fn a_new_label_reaches_the_running_address() {
+fn a_new_label_takes_effect_with_the_next_move_and_the_plan_says_so() {
     let pair = SystemdPair::start("");
-    let shop = pair.sh(ALPHA, SHOP_RUN);
-    pair.sh(ALPHA, "sed -i 's|/eth0|&:1|' haresources; systole apply");
-    pair.sh(ALPHA, "ip -o address show to 192.168.1.236 | grep eth0:1");
-    assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
+    let has_label = "ip -o address show to 192.168.1.236 | grep eth0:1";
+    let said = pair.sh(ALPHA, "sed -i 's|/eth0|&:1|' haresources; systole apply");
+    assert_in_order(&said, &["takes effect when the group next moves"]);
+    pair.sh(ALPHA, &format!("! {has_label}"));
+
+    pair.wait(ALPHA, "systole standby");
+    pair.sh(BETA, has_label);
 }
 
 #[test]
