@@ -85,10 +85,9 @@ fn every_step_of_the_tutorial_works() {
             _ => split_brain == "0 s",
         };
         assert!(holds, "{what}\n{out}");
-        assert!(
-            apache != "0 s" || !what.starts_with("failback"),
-            "{what}\n{out}"
-        );
+        // A daemon that was only frozen may get the group back with its Apache still running.
+        let starts_apache = what.starts_with("failback") && !what.ends_with("daemon resumes");
+        assert!(apache != "0 s" || !starts_apache, "{what}\n{out}");
     }
     let any_failed = rows.iter().any(|[.., verdict]| *verdict != "PASS");
     assert_eq!(done.status.code(), Some(i32::from(any_failed)), "{out}");
