@@ -244,7 +244,7 @@ impl ProjectSupervisor {
             if !self.restart_helps(now, fault, command) {
                 continue;
             }
-            let action = self.repair_action(fault, seen.containers);
+            let action = self.repair_action(fault, seen.containers, has_stop);
             // Starting or moving the whole project would start the stopped container too.
             if has_stop && action == RepairAction::StartProject {
                 continue;
@@ -382,8 +382,14 @@ impl ProjectSupervisor {
         }
     }
 
-    fn repair_action(&self, fault: &ContainerFault, all: &[ObservedContainer]) -> RepairAction {
-        let is_down = all.iter().all(ObservedContainer::has_exited);
+    fn repair_action(
+        &self,
+        fault: &ContainerFault,
+        all: &[ObservedContainer],
+        has_stop: bool,
+    ) -> RepairAction {
+        // Beside a container that must stay stopped, the others are started one by one.
+        let is_down = !has_stop && all.iter().all(ObservedContainer::has_exited);
         if is_down || fault.container.is_none() || !self.services_that_ran.contains(&fault.service)
         {
             return RepairAction::StartProject;

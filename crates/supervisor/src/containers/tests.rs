@@ -162,15 +162,18 @@ fn a_stop_for_a_backup_lasts_even_if_the_engine_forgets_it() {
 }
 
 #[test]
-fn what_crashes_during_a_stop_does_not_end_that_stop() {
+fn what_crashes_during_a_stop_is_restarted_alone() {
     let mut shop = Shop::running();
     shop.containers[WORKER].state = STOPPED;
     shop.containers[WEB].state = CRASHED;
-    assert_eq!(shop.pass(100), NO_REPAIRS);
-    assert!(!shop.has_failed());
-
-    shop.containers[WORKER].state = Running(Healthy);
     assert_eq!(shop.pass(1), [(0, Start)]);
+    assert_eq!(shop.last.repairs[0].0.service, "web");
+
+    assert_eq!(
+        shop.pass(100),
+        [0, 1, 3, 7, 15, 31, 63].map(|at| (at, Start))
+    );
+    assert!(!shop.has_failed());
 }
 
 #[test]
