@@ -111,11 +111,6 @@ pub(super) enum RestartError {
     )]
     WouldRestartService,
     #[error(
-        "refused: the next daemon cannot be told to leave the edit pending ({0}), and would restart a \
-         service. Make room in the run directory, or undo the edit"
-    )]
-    EditNotDeferred(std::io::Error),
-    #[error(
         "the daemon did not restart in time, so the peer will take over; see: {}",
         .0.command("status").join(" ")
     )]
@@ -135,7 +130,6 @@ impl RestartError {
             | Self::Configuration(_)
             | Self::Plan(_)
             | Self::PeerLost
-            | Self::EditNotDeferred(_)
             | Self::Unsupervised
             | Self::ServiceFailed(_)
             | Self::UnknownFenceNode(_) => false,
@@ -210,7 +204,7 @@ pub fn restart(arguments: &RestartArgs, paths: &Paths) -> ExitCode {
         Err(why) => return output::fail(exit::REFUSED, why),
     };
     let is_edited = running::uses_current_configuration(&next) == Some(false);
-    let leaves_edit = is_edited && would_interrupt(&work, &now);
+    let leaves_edit = is_edited && would_interrupt(&work, &now) && defer_edit(&next);
 
     if leaves_edit {
         println!(
@@ -248,9 +242,20 @@ pub fn restart(arguments: &RestartArgs, paths: &Paths) -> ExitCode {
     }
 }
 
-/// Restarts the daemon with the configuration that it runs, instead of the edited files.
+/// Tells the next daemon to leave the edited files alone, and returns whether that has worked.
+fn defer_edit(next: &Paths) -> bool {
+    let Err(error) = state::restart::keep_configuration(&next.run_dir) else {
+        return true;
+    };
+    eprintln!(
+        "warning: cannot write to {} ({error}), so the edited configuration is applied",
+        next.run_dir.display()
+    );
+    false
+}
+
+/// Restarts the daemon after [`defer_edit`].
 fn restart_unchanged(timeout: Option<u32>, now: &Paths, next: &Paths) -> Result<(), RestartError> {
-    state::restart::keep_configuration(&next.run_dir).map_err(RestartError::EditNotDeferred)?;
     let result = restart_daemon(timeout, true, now, next);
     if let Err(RestartError::Daemon(_)) = result {
         // The daemon has refused, and its next start may be for a reload.
