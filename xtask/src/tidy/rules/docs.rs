@@ -25,7 +25,7 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
                         file,
                         index,
                         format!("broken link to {link}"),
-                        "correct the path or add the page",
+                        "correct the path or the heading, or add the page",
                     )
                 }));
             }
@@ -59,10 +59,14 @@ fn links(line: &str) -> Vec<&str> {
 }
 
 fn link_resolves(tree: &SourceTree, file: &TextFile, link: &str) -> bool {
-    let path = link.split('#').next().unwrap_or_default();
-    if path.is_empty() || link.contains("://") || link.starts_with("mailto:") {
+    if link.contains("://") || link.starts_with("mailto:") {
         return true;
     }
+    let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+    if path.is_empty() {
+        return has_heading(file, anchor);
+    }
+
     let directory = file
         .path
         .rsplit_once('/')
@@ -81,11 +85,33 @@ fn link_resolves(tree: &SourceTree, file: &TextFile, link: &str) -> bool {
         }
     }
     let target = parts.join("/");
+    if !anchor.is_empty() {
+        return tree
+            .file(&target)
+            .is_some_and(|page| has_heading(page, anchor));
+    }
     tree.has(&target)
         || tree
             .files
             .iter()
             .any(|file| file.path.starts_with(&format!("{target}/")))
+}
+
+/// Returns whether the page has a heading with this anchor, as GitHub derives it.
+fn has_heading(page: &TextFile, anchor: &str) -> bool {
+    let mut fenced = false;
+    for line in page.text.lines() {
+        fenced ^= line.trim_start().starts_with("```");
+        if fenced || !line.starts_with('#') {
+            continue;
+        }
+        let mut derived = line.trim_start_matches('#').trim().to_lowercase();
+        derived.retain(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+        if derived.replace(' ', "-") == anchor {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns the first argument of the command `name` at the start of a code block line or code span.
@@ -125,14 +151,24 @@ mod tests {
 
     #[test]
     fn a_link_to_a_missing_file_is_found() {
-        let page = "[a](other.md) [b](../README.md#x) [c](https://example.org/x) [d](#here)\n[e](missing.md)\n";
+        let page = "[a](other.md) [b](../README.md#x) [c](https://example.org/x) [d](#here)\n[e](missing.md)\n# Here\n";
         let files = [
             ("docs/page.md", page),
             ("docs/other.md", "[up](guide/) \n"),
-            ("README.md", ""),
+            ("README.md", "# X\n"),
             ("docs/guide/x.md", ""),
         ];
         assert_eq!(places(&check(&tree(&files))), ["docs/page.md:2"]);
+    }
+
+    #[test]
+    fn a_link_to_a_missing_heading_is_found() {
+        let page = "[a](b.md#2-the-check-line)\n[b](b.md#gone)\n[c](#gone)\n[d](b.md#comment)\n";
+        let other = "## 2. The `check=` line\n\n```sh\n# comment\n```\n";
+        assert_eq!(
+            places(&check(&tree(&[("a.md", page), ("b.md", other)]))),
+            ["a.md:2", "a.md:3", "a.md:4"]
+        );
     }
 
     #[test]
