@@ -108,7 +108,7 @@ uninstall: ## stop the daemon and undo make install; the configuration is kept
 	packaging/install.sh uninstall
 
 ## Development
-.PHONY: test-full test-rented test-long coverage bless pictures release
+.PHONY: test-full test-rented test-long coverage bless pictures recording release
 
 test-full: setup-test-full ## run all other tests with real daemons, and pairs with the two newest releases
 	$(RUN_TESTS)
@@ -130,6 +130,10 @@ pictures: setup-test-full ## take screenshots of the status page in target/pictu
 	SYSTOLE_PICTURES=$(CURDIR)/target/pictures $(RUN_TESTS)
 	rm -f docs/pictures/*.png
 	set -e; for picture in $$(grep -oh 'pictures/[a-z0-9-]*\.png' README.md docs/*.md | sort -u); do cp target/$$picture docs/$$picture; done
+
+recording: setup-test setup-recording ## record a real failover for the README, in docs/pictures/recording.svg
+	SYSTOLE_RECORDING=$(CURDIR)/target/recording.cast $(RUN_TESTS)
+	termtosvg render target/recording.cast docs/pictures/recording.svg --template window_frame --loop-delay 8000
 
 release: setup-release ## build all packages and an apt and dnf repository in target/dist (to sign: KEY=you@example.org)
 	scripts/release.sh

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs the Debian packages that the quick tests (no argument), the full tier (`test-full`), the demo (`demo`), fuzzing (`fuzz`),
 # the comparison with other products (`failover`, `site`) or with a single server (`twin`), a package (`deb`), a release (`release`), its
-# tests (`test-release`), the Ansible role (`ansible`), the lints for scripts (`shellcheck`) or `make coverage` need.
+# tests (`test-release`), the Ansible role (`ansible`), the lints for scripts (`shellcheck`), `make recording` or `make coverage` need.
 # Starts no service, now or at the next boot. A temporary policy-rc.d forbids starts while apt runs, and the previous one is
 # restored afterwards.
 set -eu
@@ -38,9 +38,10 @@ deb) packages="ca-certificates dbus debhelper iproute2 systemd" ;;
 release) packages="apt-utils ca-certificates createrepo-c debhelper gpg gpg-agent rpm" ;;
 test-release) packages="iproute2 mmdebstrap" ;;
 shellcheck) packages=shellcheck ;;
+recording) packages=termtosvg ;;
 coverage) packages="acl llvm-${2:?name the version of LLVM}" ;;
 install) packages= ;; # what this script, without the rights for it, found missing
-*) echo "usage: $0 [test-full | ansible | demo | drbd | failover | site | twin | fuzz | deb | release | test-release | shellcheck | coverage LLVM]" >&2; exit 2 ;;
+*) echo "usage: $0 [test-full | ansible | demo | drbd | failover | site | twin | fuzz | deb | release | test-release | shellcheck | recording | coverage LLVM]" >&2; exit 2 ;;
 esac
 
 here=$(dirname "$0")

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod earlier;
+mod limits;
 mod mutants;
 mod same;
 mod testing;
@@ -17,6 +18,7 @@ const USAGE: &str = "usage: cargo xtask tidy       check the project rules that 
        cargo xtask mutants    inject bugs into the core, and report which test detects each
        cargo xtask same       replay recordings from another commit, and compare the core's decisions
        cargo xtask earlier    build an executable from another commit
+       cargo xtask limits     generate docs/limits.md from the constants in the code
        cargo xtask manual     generate docs/reference.md, man pages and shell completions";
 
 fn main() -> Result<ExitCode> {
@@ -24,6 +26,7 @@ fn main() -> Result<ExitCode> {
     let task = arguments.next().unwrap_or_default();
     match task.as_str() {
         "earlier" => earlier::main(root()?, &arguments.collect::<Vec<_>>()),
+        "limits" => limits::main(root()?),
         "manual" => manual(&arguments.collect::<Vec<_>>()),
         "same" => same::main(root()?, &arguments.collect::<Vec<_>>()),
         "mutants" => mutants::main(root()?, &arguments.collect::<Vec<_>>()),

@@ -7,6 +7,7 @@ mod docs;
 mod headers;
 mod ignored;
 mod isolation;
+mod limits;
 mod mutants;
 mod purity;
 mod roots;
@@ -24,6 +25,7 @@ pub fn all(tree: &SourceTree) -> Vec<TidyViolation> {
         comments::check,
         docs::check,
         ignored::check,
+        limits::check,
         mutants::check,
         purity::check,
         roots::check,

@@ -387,7 +387,8 @@ fn installation_guide_works() {
 #[test]
 fn monitoring_and_operation_guides_work() {
     let fixture = ManualLab::new();
-    fixture.run_blocks(&installation_steps(&["1.", "The three files"]));
+    fixture.run_blocks(&installation_steps(&["1."]));
+    fixture.follow("by-hand.md");
     assert!(
         eventually(|| fixture.served(1) == b"alpha\n"),
         "the service goes home"

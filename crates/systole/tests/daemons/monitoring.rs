@@ -3,4 +3,5 @@
 pub(crate) mod notifications;
 mod on_call;
 mod pictures;
+mod recording;
 mod web;

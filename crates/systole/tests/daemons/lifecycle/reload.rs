@@ -5,7 +5,7 @@ use crate::pair::{HARESOURCES, TestPair, relaxed_pair, write};
 use std::time::Instant;
 use systole_lab::PairSide;
 
-/// Changes the authentication key in the three steps that docs/security.md describes, on one node
+/// Changes the authentication key in the three steps that CHANGELOG.md describes, on one node
 /// after the other.
 #[test]
 fn keys_are_changed_while_both_nodes_beat_on() {
