@@ -109,6 +109,21 @@ impl HostProbeSchedule {
         self.protocol.unwrap_or(HostProbeProtocol::Icmp).pace()
     }
 
+    /// Returns the number of unanswered probes that lasts [`HostProbeTiming::missing_after`], because
+    /// the core dates the last reply by that time.
+    fn miss_limit(self) -> u32 {
+        let pace = self.pace();
+        match self.pings {
+            PingLossPattern::Steady | PingLossPattern::RateLimited => pace.misses,
+            // No pause followed the last reply, so further probes fill that time.
+            PingLossPattern::JustBack | PingLossPattern::Intermittent => {
+                let fill = pace.period.as_millis().div_ceil(pace.timeout.as_millis());
+                pace.misses
+                    .saturating_add(u32::try_from(fill).unwrap_or(u32::MAX))
+            }
+        }
+    }
+
     /// Whether the host answered pings steadily and then stopped.
     pub fn have_pings_stopped(self) -> bool {
         self.protocol == Some(HostProbeProtocol::Icmp)
@@ -135,11 +150,11 @@ impl HostProbeSchedule {
     /// Records the result of one probe. Returns the change in the host's responsiveness to report
     /// to the core, if any.
     pub fn note(&mut self, answer: Option<HostProbeProtocol>) -> Option<HostProbeChange> {
-        let pace = self.pace();
+        let miss_limit = self.miss_limit();
         self.note_ping(answer);
         let Some(protocol) = answer else {
             self.unanswered = self.unanswered.saturating_add(1);
-            let missing = self.protocol.is_some() && self.unanswered == pace.misses;
+            let missing = self.protocol.is_some() && self.unanswered == miss_limit;
             return missing.then_some(HostProbeChange::Missing);
         };
         let before = std::mem::replace(
@@ -150,7 +165,7 @@ impl HostProbeSchedule {
                 ..*self
             },
         );
-        (before.protocol != answer || before.unanswered >= pace.misses)
+        (before.protocol != answer || before.unanswered >= miss_limit)
             .then_some(HostProbeChange::Answers(protocol))
     }
 
@@ -222,6 +237,30 @@ mod tests {
             now += waited.max(schedule.pause());
         }
         (last, schedule)
+    }
+
+    #[test]
+    fn a_host_is_missing_at_the_same_time_after_any_last_reply() {
+        let reply = Some(HostProbeProtocol::Icmp);
+        for history in 0..1_u32 << 8 {
+            let mut schedule = HostProbeSchedule::default();
+            for round in 0..8 {
+                schedule.note(reply.filter(|_| history >> round & 1 == 1));
+            }
+            schedule.note(reply);
+
+            let mut silence = Duration::ZERO;
+            loop {
+                silence += schedule.pause() + schedule.timeout();
+                if schedule.note(None) == Some(HostProbeChange::Missing) {
+                    break;
+                }
+            }
+
+            let expected = HostProbeProtocol::Icmp.pace().missing_after();
+            assert_eq!(silence, expected, "after the replies {history:08b}");
+            assert_eq!(schedule.note(reply), reply.map(HostProbeChange::Answers));
+        }
     }
 
     #[test]
