@@ -11,7 +11,7 @@ fail() {
     echo "FAIL $story: $*"
     for node in alpha beta; do
         echo "--- $node"
-        patience=30 on $node 'cat /proc/drbd; systole status' || true
+        patience=30 on $node 'cat /proc/drbd; ps -eo pid,stat,etime,time,wchan,args; systole status' || true
         tail -n 25 "$work/$node.console"
     done
     exit 1

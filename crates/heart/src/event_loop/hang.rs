@@ -12,6 +12,10 @@ const TIMEOUT_MIN_NS: u64 = 2 * SECOND_NS;
 /// The longest time before a silent hands process counts as hung. It also applies if addresses do
 /// not expire.
 const TIMEOUT_MAX_NS: u64 = 10 * SECOND_NS;
+/// A hands process that has answered for this long shows that the restart has helped.
+const RECOVERY_NS: u64 = 60 * SECOND_NS;
+/// The timeout is doubled at most this often.
+const DOUBLINGS_MAX: u32 = 5;
 /// The hands process counts as missing after this long without a message. Any successful restart
 /// takes less.
 const MISSING_TIMEOUT: FixedTimer = FixedTimer::new("hands-missing", Duration::from_secs(30));
@@ -23,6 +27,9 @@ pub struct HangDetector {
     /// The serial number of the hands process that was checked last, and the time of that check.
     last_check: Option<(u64, u64)>,
     answered: bool,
+    /// The number of hands processes that were killed without a recovery between them.
+    kills: u32,
+    last_kill_ns: u64,
     /// When the last message from the current or an earlier hands process arrived.
     last_message_ns: u64,
 }
@@ -51,6 +58,8 @@ impl HangDetector {
             timeout_ns,
             last_check: None,
             answered: true,
+            kills: 0,
+            last_kill_ns: now_ns,
             last_message_ns: now_ns,
         }
     }
@@ -64,8 +73,10 @@ impl HangDetector {
         let last_check = self.last_check.filter(|(who, _)| *who == child);
         let since_ns = last_check.map(|(_, at_ns)| now_ns.saturating_sub(at_ns));
         match since_ns {
-            Some(for_ns) if !self.answered && for_ns >= self.timeout_ns => {
+            Some(for_ns) if !self.answered && for_ns >= self.patience_ns() => {
                 self.last_check = None;
+                self.kills = self.kills.saturating_add(1);
+                self.last_kill_ns = now_ns;
                 LivenessAction::Hangs { for_ns }
             }
             Some(for_ns) if !self.answered || for_ns < self.timeout_ns / 2 => LivenessAction::Wait,
@@ -77,9 +88,20 @@ impl HangDetector {
         }
     }
 
+    /// Returns how long a check may be unanswered. If a successor hangs too, the machine may be too
+    /// slow to start one in time, and the same timeout would kill every further one.
+    fn patience_ns(&self) -> u64 {
+        self.timeout_ns << self.kills.saturating_sub(1).min(DOUBLINGS_MAX)
+    }
+
     /// Records a response to the liveness check.
     pub fn answered(&mut self) {
         self.answered = true;
+        if let Some((_, checked_ns)) = self.last_check
+            && checked_ns.saturating_sub(self.last_kill_ns) >= RECOVERY_NS
+        {
+            self.kills = 0;
+        }
     }
 
     /// Records that a message from the child has arrived.
@@ -122,6 +144,34 @@ mod tests {
                 for_ns: 4 * S + S / 2
             }
         );
+    }
+
+    /// Lets a new child stay silent until it is killed, and returns how many seconds that took.
+    fn silence(hang: &mut HangDetector, child: u64, now_ns: &mut u64) -> u64 {
+        loop {
+            if let LivenessAction::Hangs { for_ns } = hang.poll(Some(child), *now_ns) {
+                return for_ns / S;
+            }
+            *now_ns += S;
+        }
+    }
+
+    #[test]
+    fn slow_successors_get_more_time_until_one_has_recovered() {
+        let mut hang = HangDetector::new(Some(4), 0);
+        let mut now_ns = 0;
+        let waits = [1, 2, 3, 4, 5, 6, 7, 8].map(|child| silence(&mut hang, child, &mut now_ns));
+        assert_eq!(waits, [2, 2, 4, 8, 16, 32, 64, 64]);
+
+        // One answer is no recovery: the work that follows it may be what takes too long.
+        hang.poll(Some(9), now_ns);
+        hang.answered();
+        assert_eq!(silence(&mut hang, 9, &mut now_ns), 64);
+
+        now_ns += RECOVERY_NS;
+        hang.poll(Some(10), now_ns);
+        hang.answered();
+        assert_eq!(silence(&mut hang, 10, &mut now_ns), 2);
     }
 
     #[test]
