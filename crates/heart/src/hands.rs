@@ -1,5 +1,6 @@
 //! Starts and restarts the hands process and exchanges messages with it, without ever blocking.
 
+use std::ffi::OsString;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
@@ -19,6 +20,10 @@ const UNREAD_MAX: usize = 8 << 20;
 const RESTART_DELAY_NS: u64 = 1_000_000_000;
 /// The polling interval while waiting for a killed child to exit.
 const REAP_NS: u64 = 10_000_000;
+/// The allocator settings of the hands process. By default glibc keeps freed memory for each thread,
+/// so a process whose jobs take turns on a thread pool grows for hours. It reads these only from the
+/// environment, which services do not inherit.
+const MALLOC_TUNABLES: &str = "glibc.malloc.arena_max=1:glibc.malloc.tcache_count=0";
 
 /// The hands process, a child that starts and stops resources, and the buffers of the socket that
 /// leads to it.
@@ -104,6 +109,7 @@ impl HandsProcess {
             .env_remove("NOTIFY_SOCKET")
             .env_remove("WATCHDOG_USEC")
             .env_remove("WATCHDOG_PID")
+            .env("GLIBC_TUNABLES", glibc_tunables())
             .process_group(0)
             .spawn()?;
         self.child = Some(child);
@@ -309,4 +315,14 @@ impl HandsProcess {
         }
         self.child.is_none()
     }
+}
+
+/// Puts an administrator's own tunables last, where they take precedence.
+fn glibc_tunables() -> OsString {
+    let mut tunables = OsString::from(MALLOC_TUNABLES);
+    if let Some(own) = std::env::var_os("GLIBC_TUNABLES") {
+        tunables.push(":");
+        tunables.push(own);
+    }
+    tunables
 }
