@@ -271,16 +271,15 @@ fn the_lock_is_there_while_the_line_is_open() {
 
 #[test]
 fn a_user_without_access_to_the_line_cannot_lock_it() {
-    use std::os::unix::fs::{MetadataExt, OpenOptionsExt, lchown, symlink};
+    use rustix::fs::{Mode, OFlags};
+    use std::os::unix::fs::{MetadataExt, lchown, symlink};
 
     let dir = tempfile::tempdir().unwrap();
     let pty = Pty::open().unwrap();
     let file = dir.path().join(lock_name(&pty));
     let open = || SerialLink::open_locking(&pty.path, 19200, &[dir.path()]).unwrap();
-    let handle = fs::File::options()
-        .read(true)
-        .custom_flags(libc::O_PATH)
-        .open(&pty.path);
+    // With musl, the standard library drops `O_PATH` from custom flags.
+    let handle = rustix::fs::open(&pty.path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
     let mut other = std::process::Command::new("sleep")
         .arg("1000")
         .stdin(handle.unwrap())
