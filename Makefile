@@ -22,7 +22,7 @@ PROGRAM = $(or $(SYSTOLE_PROGRAM),$${CARGO_TARGET_DIR:-target}/release/systole)
 
 # The parts of make test-long.
 LONG_CHECKS = advisories fuzz-replay arm test-deb upgrade test-manual test-ansible test-postgresql test-debian-13 test-drbd test-rented release test-release test-arm \
-	chaos chaos-data chaos-site chaos-compose stalls interop test-keepalived soak sim mutants fuzz \
+	chaos chaos-data chaos-site chaos-compose stalls interop test-keepalived soak sim sim-supervisor mutants fuzz \
 	$(if $(wildcard /sys/fs/cgroup/cpu/cpu.rt_runtime_us),test-cgroup-v1)
 
 # The targets whose tests make coverage counts.
@@ -247,6 +247,9 @@ sim: ## simulate clusters with random faults and check the invariants (half an h
 	$(SIMULATOR) hunt --ready --seeds $(SIM_SEEDS) --jobs 2
 	$(SIMULATOR) hunt --outage --seeds $(SIM_SEEDS) --jobs 2
 	$(SIMULATOR) scopes --stride $(SIM_STRIDE) --jobs 2
+
+sim-supervisor: ## simulate the supervisor with random jobs, edits and restarts (option: SIM_SEEDS=1000)
+	SUPERVISOR_SEEDS=$(SIM_SEEDS) cargo test --locked --package systole-supervisor --lib random_jobs
 
 mutants: ## check that the tests detect each deliberate bug in the core
 	cargo xtask mutants --jobs 2

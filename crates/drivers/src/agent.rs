@@ -16,6 +16,8 @@ pub mod systemd;
 mod timeouts;
 mod web;
 
+pub use systole_supervisor::groups::AgentStatus;
+
 use crate::native::apache::ApacheDriver;
 use crate::native::compose::ComposeProject;
 use crate::native::route::RouteDriver;
@@ -27,7 +29,7 @@ use script::{ResourceScript, StatusConvention};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
-use systole_config::service_options::{CheckSpec, ExpectedResponse, MonitorInterval, StopFail};
+use systole_config::service_options::{CheckSpec, ExpectedResponse, MonitorInterval};
 use systole_config::{Resource, ResourceKind, ServiceOptions, redact_line};
 use systole_host::machine::processes::LeftoverGroup;
 use systole_types::RetryLimit;
@@ -53,23 +55,6 @@ const FAILED_STOP: Duration = Duration::from_secs(3);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The default grace period in which a started service must pass its first health check.
 const START_GRACE: Duration = Duration::from_secs(10);
-
-/// The result of a service's `status` action.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AgentStatus {
-    Running,
-    /// The service is running, but reports a problem.
-    Degraded(String),
-    Stopped,
-    /// The status reports neither running nor stopped.
-    Inconclusive,
-    /// The service is starting, stopping, partly present or failed. Some of it may be running.
-    Partial(String),
-    /// The status action failed or timed out, for the given reason.
-    Unknown(String),
-    /// The script or agent is missing or may not be run, for the given reason.
-    Absent(String),
-}
 
 /// Why a start or a stop failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -400,11 +385,6 @@ impl ServiceAgent {
     /// Returns the custom health check and its expected response, if configured.
     pub fn check(&self) -> (Option<&CheckSpec>, Option<&ExpectedResponse>) {
         (self.options.check.as_ref(), self.options.expect.as_ref())
-    }
-
-    /// Whether a failed stop is treated as a success.
-    pub fn ignores_failed_stops(&self) -> bool {
-        self.options.stop_fail.or(self.defaults.stop_fail) == Some(StopFail::Ignore)
     }
 
     /// Returns the timeout of the status action.

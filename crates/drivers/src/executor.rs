@@ -1,6 +1,9 @@
 //! Runs the jobs that the heart process sends. Each group has at most one job at a time, in its own
 //! task, and a new job cancels the previous one.
+//!
+//! [`systole_supervisor::groups`] decides the steps of a job. This module carries them out.
 
+mod actions;
 mod adoption;
 mod compose;
 mod context;
@@ -8,15 +11,13 @@ mod deadlines;
 mod error;
 mod forwarding;
 mod hand_over;
-mod inspect;
+mod jobs;
 mod member;
+mod monitoring;
 mod nonlocal_bind;
-mod order;
 pub mod preflight;
-pub mod probation;
 pub mod reload;
 mod runner;
-mod shared_services;
 mod standby;
 mod start;
 mod stop;
@@ -30,21 +31,21 @@ use crate::network::forwarding::PortForwarder;
 use crate::network::{ServiceNetwork, seconds_left};
 use crate::replica::GroupReplicas;
 use crate::services::ServiceReporter;
-use crate::task::Task;
+use crate::task::{Locked, Task, now};
 use crate::work::{GroupExecutor, TaskReport};
 use adoption::UnmanagedServices;
 use context::ExecutorContext;
-use deadlines::AdoptionDeadline;
-use order::StopOrder;
 pub use runner::GroupRunner;
-use shared_services::SharedServices;
 use standby::StandbyFindings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_config::{Configuration, ResourceGroup};
+use systole_config::Configuration;
 use systole_protocol::bridge::{GroupRequest, LogLevel};
+use systole_supervisor::groups::{
+    GroupHandle, NodeConfiguration, PreviousRun, SavedPart, Supervisor,
+};
 use systole_supervisor::maintenance::Maintenance;
 use systole_types::{
     GroupCondition, GroupId, Input, Job, JobId, JobKind, JobOutcome, NetworkResponse,
@@ -68,7 +69,7 @@ pub struct Executor {
     replicas: BTreeMap<GroupId, GroupReplicas>,
     running: BTreeMap<GroupId, RunningJob>,
     /// Groups that the daemon's previous run had started, but that are no longer in haresources.
-    dropped: Vec<reload::RemovedGroup>,
+    _removed: Vec<Arc<GroupRunner>>,
     /// The groups that keep running without the heart process, as during maintenance, and until
     /// when.
     spared: (BTreeSet<GroupId>, Option<Instant>),
@@ -88,60 +89,13 @@ pub struct ExecutorOptions {
     pub instance_names: crate::agent::ocf::InstanceNames,
 }
 
-/// Runs a job, resumes monitoring if services remain, and reports the outcome.
-async fn run_job(runner: Arc<GroupRunner>, job: Job) {
-    drop(runner.removal_lock.lock().await);
-    runner.process_lock.wait().await;
-    if let Some(outcome) = runner.hand_back(job.kind).await {
-        runner.save_warm_state();
-        return runner.shared.done(job.id, job.group, outcome);
-    }
-    if job.restart
-        && let Some((first, _)) = runner.agents().next()
-    {
-        runner.restart_from(first);
-    }
-    runner.prepare_probation(&job);
+/// Ends the first inspection, also if the heart process exits meanwhile and everything must stop.
+struct InspectionGuard<'a>(&'a ExecutorContext);
 
-    let order = if job.addresses_first {
-        StopOrder::AddressesFirst
-    } else {
-        StopOrder::Reverse
-    };
-    runner.forward_before(&job).await;
-    let work = runner.work(job.kind, job.with.as_ref(), order);
-    let outcome = if job.voluntary {
-        runner.stop_voluntarily(work).await
-    } else {
-        work.await
-    };
-    runner.end_forwarding_after(&job, &outcome).await;
-
-    let is_start_or_stop = matches!(job.kind, JobKind::Start | JobKind::Stop | JobKind::Yield);
-    if is_start_or_stop && outcome == JobOutcome::Done {
-        runner.finish_adoption();
+impl Drop for InspectionGuard<'_> {
+    fn drop(&mut self) {
+        self.0.supervise(Supervisor::end_inspection);
     }
-
-    let runs = match job.kind {
-        // An operator may have restarted the failed service.
-        JobKind::Inspect if runs_whole(&outcome) => {
-            runner.memory().failed = None;
-            true
-        }
-        JobKind::Start | JobKind::Warm => outcome == JobOutcome::Done,
-        // `Yield` leaves the warm services running, because they also run on a standby.
-        JobKind::Yield | JobKind::Withdraw => runner.memory().ready,
-        JobKind::Stop | JobKind::Cool | JobKind::Inspect | JobKind::Announce => false,
-    };
-    if runs {
-        runner.start_monitoring();
-    } else if matches!(outcome, JobOutcome::Stuck { .. }) {
-        runner.await_end();
-    } else if job.kind == JobKind::Start {
-        runner.stop_monitoring();
-    }
-    runner.save_warm_state();
-    runner.shared.done(job.id, job.group, outcome);
 }
 
 /// Creates the runners of one configuration.
@@ -149,61 +103,61 @@ struct RunnerFactory<'a> {
     configuration: &'a Configuration,
     options: &'a ExecutorOptions,
     shared: &'a Arc<ExecutorContext>,
-    previous: &'a reload::PreviousRun,
     replicas: &'a BTreeMap<GroupId, GroupReplicas>,
     environment: Arc<ScriptEnvironment>,
     bus: SystemdBus,
-    labels: BTreeMap<String, String>,
 }
 
 impl RunnerFactory<'_> {
     /// Creates a runner for each group, including the resources that the change removed from it.
-    fn current_groups(&self) -> BTreeMap<GroupId, Arc<GroupRunner>> {
+    fn configured_groups(&self) -> BTreeMap<GroupId, Arc<GroupRunner>> {
+        let handles = self.shared.supervisor.lock().configured_groups();
         let mut groups = BTreeMap::new();
-        for group in &self.configuration.groups {
-            let runner = Arc::new(self.runner(group));
-            if let Some(removed) = reload::removed_resources(
-                &self.previous.configured,
-                &self.configuration.groups,
-                group,
-            ) {
-                let mut earlier = self.outdated_runner(&removed);
+        for (handle, group) in handles.into_iter().zip(&self.configuration.groups) {
+            let mut runner = self.runner(handle);
+            let earlier = self.shared.supervisor.lock().earlier(handle);
+            if let Some(earlier) = earlier {
+                let mut earlier = self.runner(earlier);
                 earlier.process_lock = runner.process_lock.clone();
-                runner.memory().earlier = Some(Arc::new(earlier));
+                runner.earlier = Some(self.register_outdated(earlier));
             }
 
             if let Some(state_dir) = &self.options.state_dir {
                 match UnmanagedServices::of(group, state_dir) {
-                    Ok(services) => runner.memory().unmanaged = services,
+                    Ok(Some(services)) => {
+                        self.shared.unmanaged.lock().insert(handle, services);
+                        self.shared
+                            .supervise(|supervisor| supervisor.set_unmanaged(handle));
+                    }
+                    Ok(None) => {}
                     Err(error) => self.shared.log(LogLevel::Warn, error.to_string()),
                 }
             }
-
-            runner.begin_probation(self.previous.probation(group, &self.configuration.groups));
-            runner.register_shared_services();
-            groups.insert(group.id, runner);
+            groups.insert(group.id, Arc::new(runner));
         }
         groups
     }
 
-    /// Returns the groups that the change removed entirely.
-    fn removed_groups(&self) -> Vec<reload::RemovedGroup> {
-        reload::to_drop(self.previous, &self.configuration.groups, |group| {
-            self.outdated_runner(group)
-        })
+    /// Creates the runners of the groups that the change removed entirely.
+    fn removed_groups(&self) -> Vec<Arc<GroupRunner>> {
+        let handles = self.shared.supervisor.lock().removed_groups();
+        let runners = handles.into_iter().map(|handle| self.runner(handle));
+        runners
+            .map(|runner| self.register_outdated(runner))
+            .collect()
     }
 
-    fn outdated_runner(&self, group: &ResourceGroup) -> GroupRunner {
-        let runner = self.runner(group);
-        runner.memory().cold = self.previous.has_cooled(group.id);
+    fn register_outdated(&self, runner: GroupRunner) -> Arc<GroupRunner> {
+        let runner = Arc::new(runner);
+        let mut outdated = self.shared.outdated.lock();
+        outdated.insert(runner.handle, Arc::downgrade(&runner));
         runner
     }
 
-    fn runner(&self, group: &ResourceGroup) -> GroupRunner {
-        let group = member::on_this_node(group, &self.configuration.core.me);
-        let group = &self.shared.shared_services.with_common_drivers(&group);
+    fn runner(&self, handle: GroupHandle) -> GroupRunner {
+        let group = self.shared.supervisor.lock().definition(handle).clone();
         let members = member::of_group(
-            group,
+            &group,
             self.configuration,
             &self.environment,
             &self.bus,
@@ -211,9 +165,8 @@ impl RunnerFactory<'_> {
             self.replicas.get(&group.id),
         );
 
-        let label = self.labels.get(&group.key).unwrap_or(&group.key).clone();
         let is_pair = self.configuration.core.nodes.len() == 2;
-        GroupRunner::new(group, label, members, Arc::clone(self.shared), is_pair)
+        GroupRunner::new(handle, &group, members, Arc::clone(self.shared), is_pair)
     }
 }
 
@@ -232,15 +185,16 @@ impl Executor {
         );
 
         let run_dir = options.run_dir.as_deref();
-        let previous = run_dir.map(|dir| reload::PreviousRun::read(dir, &configuration.groups));
+        let previous = run_dir.map(|dir| reload::read_previous_run(dir, &configuration.groups));
         let (previous, unreadable) = match previous.transpose() {
             Ok(previous) => (previous.unwrap_or_default(), None),
-            Err(error) => (reload::PreviousRun::default(), Some(error)),
+            Err(error) => (PreviousRun::default(), Some(error)),
         };
-        let before = &previous.configured;
-        let groups_file =
-            run_dir.map(|dir| reload::GroupsFile::new(dir, &configuration.groups, before));
-        let shared_services = SharedServices::of(&configuration.groups, before);
+        let node = NodeConfiguration {
+            me: &configuration.core.me,
+            groups: &configuration.groups,
+            service_defaults: &configuration.service_defaults,
+        };
         let standby = StandbyFindings::new(reports.clone());
         let shared = Arc::new(ExecutorContext {
             forwarder: PortForwarder::new(&configuration.core.me, run_dir, reports.clone()),
@@ -248,11 +202,13 @@ impl Executor {
             reports,
             services,
             standby,
-            shared_services,
-            groups_file,
-            started: Instant::now(),
-            maintenance: crate::task::Locked::default(),
-            adoption_deadline: crate::task::Locked::default(),
+            supervisor: Locked::new(Supervisor::new(node, &previous, now())),
+            unblocked: tokio::sync::Notify::new(),
+            waiters: Locked::default(),
+            outdated: Locked::default(),
+            unmanaged: Locked::default(),
+            leftovers: Locked::default(),
+            run_dir: options.run_dir.clone(),
         });
         if let Some(error) = unreadable {
             let text =
@@ -276,14 +232,12 @@ impl Executor {
             configuration,
             options,
             shared: &shared,
-            previous: &previous,
             replicas: &replicas,
             environment: Arc::new(ScriptEnvironment::new(configuration)),
             bus: SystemdBus::default(),
-            labels: systole_config::labels(&configuration.groups),
         };
-        let groups = factory.current_groups();
-        let dropped = factory.removed_groups();
+        let groups = factory.configured_groups();
+        let removed = factory.removed_groups();
 
         let specs = groups
             .values()
@@ -306,7 +260,7 @@ impl Executor {
             running: BTreeMap::new(),
             spared: Default::default(),
             watchers,
-            dropped,
+            _removed: removed,
             shared,
         }
     }
@@ -356,7 +310,7 @@ impl Executor {
                 // Wait for the previous task to end, whatever its result.
                 let _ = before.await;
             }
-            run_job(runner, job).await;
+            runner.run_job(job).await;
         });
         self.running.insert(group, RunningJob { job: id, task });
     }
@@ -436,7 +390,7 @@ impl Executor {
     }
 
     fn save_adoption_deadline(&self, groups: &[GroupId], left: Duration) {
-        let Some(file) = &self.shared.groups_file else {
+        let Some(run_dir) = &self.shared.run_dir else {
             return;
         };
         let routed = groups
@@ -447,7 +401,7 @@ impl Executor {
             })
             .map(|runner| runner.id);
 
-        if let Err(error) = AdoptionDeadline::save(file.run_dir(), routed.collect(), left) {
+        if let Err(error) = deadlines::save(run_dir, routed.collect(), left) {
             let text = format!(
                 "The next daemon will restart the groups without a service address: {error}"
             );
@@ -482,7 +436,7 @@ impl Executor {
 
     /// Returns a handle that reports the progress of the last configuration change.
     pub fn changes(&self) -> reload::ChangeTracker {
-        reload::ChangeTracker(Arc::clone(&self.shared))
+        reload::ChangeTracker(self.shared.supervisor.clone())
     }
 
     /// Probes a group's addresses in the background, and reports the result.
@@ -504,10 +458,9 @@ impl Executor {
 
     /// Kills the agents of the previous run, recovers its routes, and records the current groups.
     fn recover_previous_run(&self) {
-        let Some(groups_file) = &self.shared.groups_file else {
+        let Some(run_dir) = &self.shared.run_dir else {
             return;
         };
-        let run_dir = groups_file.run_dir();
 
         orphans::kill_previous(run_dir);
         let addresses = &self.shared.network.addresses;
@@ -516,10 +469,8 @@ impl Executor {
             self.shared.log(LogLevel::Warn, text);
         }
 
-        if let Err(error) = groups_file
-            .write()
-            .and_then(|()| reload::release(run_dir, &[]))
-        {
+        let saved = reload::save(run_dir, &self.shared.supervisor.lock(), SavedPart::Groups);
+        if let Err(error) = saved.and_then(|()| reload::release(run_dir, &[])) {
             let text = format!(
                 "cannot write to {}: {error}. Until that is fixed, resources removed from \
                  haresources will not be stopped after a reload",
@@ -557,7 +508,9 @@ impl GroupExecutor for Executor {
                 lifetime_s,
             } => self.leave(&groups, since_ns, lifetime_s),
             GroupRequest::SetMaintenance(record) => {
-                *self.shared.maintenance.lock() = Maintenance::new(&record, crate::task::now());
+                let maintenance = Maintenance::new(&record, now());
+                self.shared
+                    .supervise(|supervisor| supervisor.set_maintenance(maintenance));
             }
             GroupRequest::DisableAddresses { groups } => self.disable_addresses(&groups),
             GroupRequest::Steer { group, steer } => {
@@ -597,13 +550,10 @@ impl GroupExecutor for Executor {
     /// the groups that are running.
     async fn inspect_all(&mut self) -> Vec<(GroupId, GroupCondition)> {
         self.recover_previous_run();
-        if let Some(file) = &self.shared.groups_file
-            && let Some(deadline) = AdoptionDeadline::take(file.run_dir())
-        {
-            *self.shared.adoption_deadline.lock() = deadline;
-        }
-        let service_locks = self.shared.shared_services.lock_all().await;
-        self.dropped.drain(..).for_each(reload::RemovedGroup::stop);
+        let deadline = self.shared.run_dir.as_deref().and_then(deadlines::take);
+        self.shared
+            .supervise(|supervisor| supervisor.begin_inspection(deadline.unwrap_or_default()));
+        let inspection = InspectionGuard(&self.shared);
         self.remove_switchover_rules();
 
         let mut inspections = Vec::new();
@@ -620,15 +570,13 @@ impl GroupExecutor for Executor {
             // If the inspection panicked, assume that something is running.
             found.push((id, inspection.await.unwrap_or(GroupCondition::Partial)));
         }
-        drop(service_locks);
+        drop(inspection);
 
         // Start monitoring only at this point: the heart process ignores failures of a group whose
         // state it has not received.
         for (id, condition) in &found {
-            if runs_whole(&JobOutcome::Found(*condition))
-                && let Some(runner) = self.groups.get(id)
-            {
-                runner.start_monitoring();
+            if let Some(runner) = self.groups.get(id) {
+                runner.conclude(JobKind::Inspect, &JobOutcome::Found(*condition));
             }
         }
         found
@@ -675,16 +623,6 @@ impl GroupExecutor for Executor {
         }
         all
     }
-}
-
-/// Whether an inspection found the whole group running.
-fn runs_whole(outcome: &JobOutcome) -> bool {
-    matches!(
-        outcome,
-        JobOutcome::Found(
-            GroupCondition::Running | GroupCondition::Lasts { .. } | GroupCondition::Changed { .. }
-        )
-    )
 }
 
 impl Drop for Executor {

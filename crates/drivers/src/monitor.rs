@@ -27,6 +27,7 @@ use systole_host::rate_limit::ReportOnce;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
 use systole_protocol::{Finding, FindingKey, FindingKind};
+use systole_supervisor::groups::StatusEvidence;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -66,18 +67,12 @@ pub enum ServiceOutage {
 /// members. Never returns if nothing is monitored.
 pub async fn group(runner: &Arc<GroupRunner>) -> (usize, ServiceOutage) {
     let mut members = JoinSet::new();
-    let held = runner.is_held();
-    for at in 0..runner.members.len() {
-        if held && runner.is_left_out(at) {
-            continue;
-        }
+    for at in runner.monitored_members() {
         let runner = Arc::clone(runner);
         members.spawn(async move {
             match runner.agent(at) {
-                Some(agent) if agent.is_monitored() && (held || agent.is_warm()) => {
-                    (at, member(&runner, at, agent).await)
-                }
-                _ => std::future::pending().await,
+                Some(agent) => (at, member(&runner, at, agent).await),
+                None => std::future::pending().await,
             }
         });
     }
@@ -186,7 +181,7 @@ async fn poll_status(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> S
     // agents and replica scripts need not, because their status is always implemented.
     if !agent.status_is_exact()
         && agent.replica.is_none()
-        && !runner.memory().reported_running.contains(&at)
+        && runner.status_evidence(at) != StatusEvidence::CurrentRun
     {
         if let Err(why) = wait_until_running(runner, at, agent, period, &mut transition_start).await
         {
@@ -201,7 +196,7 @@ async fn poll_status(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> S
         }
         pause = period;
         let Some(why) = check_status(runner, at, agent, &mut transition_start).await else {
-            runner.memory().record_running(at);
+            runner.record_running(at);
             continue;
         };
         // Confirm the failure immediately, because it may be transient.
@@ -231,11 +226,7 @@ async fn wait_until_running(
     let begun = Instant::now();
     let mut unwatched = ReportOnce::default();
     let start_limit = agent.start_limit().await;
-    let limit = runner
-        .memory()
-        .ever_reported_running
-        .contains(&at)
-        .then_some(start_limit);
+    let limit = (runner.status_evidence(at) != StatusEvidence::Never).then_some(start_limit);
     sleep(FIRST.min(period)).await;
     while let Some(why) = check_status(runner, at, agent, transition_start).await {
         runner.report_state(
@@ -269,7 +260,7 @@ async fn wait_until_running(
         }
         sleep(period).await;
     }
-    runner.memory().record_running(at);
+    runner.record_running(at);
     Ok(())
 }
 
@@ -405,7 +396,7 @@ async fn poll_health_check(runner: &GroupRunner, at: usize, agent: &ServiceAgent
             continue;
         }
 
-        if runner.excuse_check(agent, &why) {
+        if runner.excuse_check(at, agent, &why) {
             continue;
         }
 

@@ -1,12 +1,10 @@
 //! Takes services over from the service manager when their group first starts or stops on this node.
 //! Until then they start at boot, as on a single server (decision 52). `systole leave` gives them back.
 
-use super::runner::GroupRunner;
-use crate::agent::AgentStatus;
-use crate::network::kernel;
 use crate::tick;
+use crate::work::TaskReport;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use systole_config::ResourceGroup;
 use systole_host::machine::units::{self, UnitError};
 use systole_host::state::adoption::{self, PendingAdoption};
@@ -14,7 +12,7 @@ use systole_host::state::change::{self, ChangeState};
 use systole_host::state::{PEERS, WriterProcess};
 use systole_io::files::{self, FileError};
 use systole_protocol::bridge::LogLevel;
-use systole_types::{JobKind, JobOutcome};
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::{JoinError, spawn_blocking};
 
 /// Keeps two groups from rewriting the file at once.
@@ -47,6 +45,23 @@ impl UnmanagedServices {
         Ok(entry.map(|entry| UnmanagedServices { entry, state_dir }))
     }
 
+    /// Disables the services of the group `label` at boot, and logs the result.
+    pub(super) async fn adopt(self, label: String, reports: UnboundedSender<TaskReport>) {
+        let (level, text) = match self.take_over_after_join().await {
+            Ok(()) => (
+                LogLevel::Info,
+                format!("Systole has taken over the services of {label} from the service manager."),
+            ),
+            Err(error) => (
+                LogLevel::Error,
+                format!(
+                    "The services of {label} may still start at boot: {error}. See: systole check"
+                ),
+            ),
+        };
+        let _ = reports.send(TaskReport::Log { level, text });
+    }
+
     /// Waits for the first peer. Until then, a daemon would hold the services up for `initdead` at
     /// every boot.
     async fn take_over_after_join(self) -> Result<(), AdoptionError> {
@@ -76,65 +91,8 @@ impl UnmanagedServices {
     }
 }
 
-impl GroupRunner {
-    /// Returns whether the services await their adoption, and no earlier daemon has begun to start
-    /// the group.
-    pub(super) async fn is_unmanaged(&self) -> bool {
-        let lacks_addresses = || kernel::present(&self.specs()).is_ok_and(|found| found.is_empty());
-        if self.memory().unmanaged.is_none() || !lacks_addresses() {
-            return false;
-        }
-
-        for (_, agent) in self.agents().filter(|(_, agent)| agent.replica.is_some()) {
-            if !matches!(agent.status(&self.process_lock).await, AgentStatus::Stopped) {
-                return false;
-            }
-        }
-        true
-    }
-
-    /// Removes only the addresses if `systole leave` wants the services. A running one may be unable
-    /// to start again.
-    pub(super) async fn hand_back(&self, kind: JobKind) -> Option<JobOutcome> {
-        if !matches!(kind, JobKind::Stop | JobKind::Yield | JobKind::Cool) {
-            return None;
-        }
-        let run_dir = self.shared.groups_file.as_ref()?.run_dir();
-        // If in doubt, stop the group. The command starts its services again.
-        change::read(run_dir)
-            .ok()?
-            .filter(|open| open.state == ChangeState::Leaving)?;
-
-        let outcome = self.withdraw().await;
-        let mut memory = self.memory();
-        memory.lingers = false;
-        memory.cold = true;
-        Some(outcome)
-    }
-
-    /// Disables the services at boot, in the background.
-    pub(super) fn finish_adoption(&self) {
-        let Some(services) = self.memory().unmanaged.take() else {
-            return;
-        };
-
-        let shared = Arc::clone(&self.shared);
-        let label = self.label.clone();
-        tokio::spawn(async move {
-            match services.take_over_after_join().await {
-                Ok(()) => {
-                    let text = format!(
-                        "Systole has taken over the services of {label} from the service manager."
-                    );
-                    shared.log(LogLevel::Info, text);
-                }
-                Err(error) => {
-                    let text = format!(
-                        "The services of {label} may still start at boot: {error}. See: systole check"
-                    );
-                    shared.log(LogLevel::Error, text);
-                }
-            }
-        });
-    }
+/// Returns whether `systole leave` wants the services back. If in doubt, they are stopped, and the
+/// command starts them again.
+pub(super) fn is_leaving(run_dir: &Path) -> bool {
+    matches!(change::read(run_dir), Ok(Some(open)) if open.state == ChangeState::Leaving)
 }

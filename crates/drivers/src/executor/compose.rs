@@ -4,6 +4,7 @@ use super::runner::GroupRunner;
 use super::standby::{CheckOutcome, CheckResult};
 use crate::agent::ServiceAgent;
 use crate::native::compose::{ComposeError, ComposeProject, ProjectRole};
+use crate::task::now;
 use systole_protocol::FindingKind;
 use systole_protocol::bridge::LogLevel;
 
@@ -11,11 +12,6 @@ impl GroupRunner {
     /// Iterates over the group's Compose projects.
     pub fn projects(&self) -> impl Iterator<Item = &ComposeProject> {
         self.agents().filter_map(|(_, agent)| agent.project())
-    }
-
-    /// Returns false while the services still run as on a single server.
-    pub fn manages_services(&self) -> bool {
-        self.memory().unmanaged.is_none()
     }
 
     /// Takes containers over from the engine when a start finds them running.
@@ -65,7 +61,8 @@ impl GroupRunner {
             return Ok(());
         }
         project.remove_restart_policies().await?;
-        if project.role() != ProjectRole::Standby || self.is_held() || !self.may_act() {
+        let may_stop_strays = self.supervisor().may_stop_strays(self.handle, now());
+        if project.role() != ProjectRole::Standby || !may_stop_strays {
             return Ok(());
         }
 

@@ -1,40 +1,25 @@
-//! Errors of starting and stopping the members of a group. They become text in the job's
-//! [`JobOutcome`].
+//! Errors of starting and stopping a member of a group. They become text in the job's outcome.
 
-use super::member::GroupMember;
 use crate::agent::ActionFailure;
 use crate::network::NetworkError;
 use std::net::IpAddr;
-use systole_config::address::AddressError;
-use systole_types::JobOutcome;
 
 /// The reason why a member did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberStartError {
-    #[error(transparent)]
-    InvalidAddress(#[from] AddressError),
     #[error(transparent)]
     Network(#[from] NetworkError),
     #[error(transparent)]
     Ipv6(#[from] Ipv6Unavailable),
     #[error(transparent)]
     Action(#[from] ActionFailure),
-    /// The script or agent is missing or may not be run.
-    #[error("{status}")]
-    AgentAbsent { status: String },
     #[error("start succeeded, but the service is not running and has no process left")]
     Exited,
-    #[error("start succeeded, but the service is not running")]
-    NotRunning,
-    #[error("start succeeded, but the status check did not confirm it: {status}")]
-    Unconfirmed { status: String },
 }
 
 /// The reason why a member may still be running after its stop.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberStopError {
-    #[error(transparent)]
-    Network(#[from] NetworkError),
     #[error(transparent)]
     Action(#[from] ActionFailure),
     #[error("stop succeeded, but the service is still running")]
@@ -55,46 +40,4 @@ pub enum Ipv6Unavailable {
          ipv6.disable is not set"
     )]
     Unsupported { ip: IpAddr, interface: String },
-}
-
-/// A member that could not be stopped.
-#[derive(Debug, thiserror::Error)]
-#[error("{member}: {error}")]
-pub struct StuckMember {
-    member: String,
-    error: MemberStopError,
-}
-
-impl StuckMember {
-    pub(super) fn new(member: &GroupMember, error: MemberStopError) -> StuckMember {
-        StuckMember {
-            member: member.name(),
-            error,
-        }
-    }
-}
-
-/// A service whose status contradicts its successful start.
-#[derive(Debug, thiserror::Error)]
-#[error("{member}: {error}")]
-pub struct UnverifiedStart {
-    /// The index of the member in its group.
-    pub at: usize,
-    pub member: String,
-    pub error: MemberStartError,
-}
-
-/// Returns the outcome of a stop job, given the resources that could not be stopped (`stuck`).
-pub fn stop_outcome(stuck: &[StuckMember]) -> JobOutcome {
-    if stuck.is_empty() {
-        JobOutcome::Done
-    } else {
-        JobOutcome::Stuck {
-            why: stuck
-                .iter()
-                .map(StuckMember::to_string)
-                .collect::<Vec<_>>()
-                .join("; "),
-        }
-    }
 }

@@ -7,25 +7,19 @@ use crate::agent::systemd::SystemdBus;
 use crate::native::mailto::MailTo;
 use crate::replica::GroupReplicas;
 use std::sync::Arc;
-use systole_config::address::{AddressError, AddressSpec};
-use systole_config::{Configuration, ResourceGroup, ResourceKind};
-use systole_types::NodeName;
+use systole_config::address::AddressSpec;
+use systole_config::{Configuration, ResourceGroup};
+use systole_supervisor::groups::{MemberDefinition, members};
 
-/// A part of a group that is started and stopped in one step.
+/// The driver of a part of a group that is started and stopped in one step.
 #[derive(Debug)]
 pub enum GroupMember {
     /// Consecutive addresses in haresources, which are added in one netlink write.
-    Addresses {
-        name: Vec<String>,
-        specs: Vec<AddressSpec>,
-    },
+    Addresses(Vec<AddressSpec>),
     Agent(Box<ServiceAgent>),
     Mail(MailTo),
-    /// An invalid address, which prevents the group from starting.
-    Broken {
-        word: String,
-        why: AddressError,
-    },
+    /// An invalid resource, which prevents the group from starting.
+    Broken,
 }
 
 impl GroupMember {
@@ -33,46 +27,17 @@ impl GroupMember {
     pub fn is_warm(&self) -> bool {
         matches!(self, GroupMember::Agent(agent) if agent.is_warm())
     }
+}
 
-    /// Whether a standard (OCF) defines the meaning of the member's status.
-    pub fn is_exact(&self) -> bool {
-        matches!(self, GroupMember::Agent(agent) if agent.status_is_exact())
-    }
-
-    /// Returns a short name for display. Several addresses are shown as a count.
-    pub fn short_name(&self) -> String {
-        match self {
-            GroupMember::Addresses { specs, .. } if specs.len() > 1 => {
-                format!("{} addresses", specs.len())
-            }
-            GroupMember::Addresses { specs, .. } => {
-                specs.iter().map(|spec| spec.ip.to_string()).collect()
-            }
-            _ => self.name(),
-        }
-    }
-
-    /// Returns the member as written in haresources, with its passwords hidden.
-    pub fn name(&self) -> String {
-        match self {
-            GroupMember::Addresses { name: words, .. } => words.join(" "),
-            GroupMember::Agent(agent) => agent.label.clone(),
-            GroupMember::Mail(_) => "MailTo".to_owned(),
-            GroupMember::Broken { word, .. } => word.clone(),
-        }
+/// Names a member's addresses for display. Several are shown as a count.
+pub fn name_of_addresses(specs: &[AddressSpec]) -> String {
+    match specs {
+        [only] => only.ip.to_string(),
+        several => format!("{} addresses", several.len()),
     }
 }
 
-/// Returns the group without the routes that `on=` keeps for other nodes.
-pub fn on_this_node(group: &ResourceGroup, me: &NodeName) -> ResourceGroup {
-    let mut group = group.clone();
-    group.resources.retain(
-        |resource| !matches!(&resource.kind, ResourceKind::Route(route) if !route.is_on(me)),
-    );
-    group
-}
-
-/// Makes a member of each resource of a group.
+/// Makes the driver of each member of a group.
 pub fn of_group(
     group: &ResourceGroup,
     configuration: &Configuration,
@@ -92,51 +57,31 @@ pub fn of_group(
         .map(|settings| settings.retries)
         .unwrap_or_default();
 
-    let mut members = Vec::new();
-    for resource in &group.resources {
-        let member = match ServiceAgent::new(resource, &group.key, environment, bus) {
-            Some(mut agent) => {
-                if let Some(replica) = replicas.and_then(|all| all.handle(&resource.word)) {
-                    agent.attach_replica(replica, options.run_dir.as_deref());
+    let mut drivers = Vec::new();
+    for member in members(group) {
+        drivers.push(match member {
+            MemberDefinition::Addresses { specs, .. } => GroupMember::Addresses(specs),
+            MemberDefinition::Service(resource) => {
+                match ServiceAgent::new(resource, &group.key, environment, bus) {
+                    Some(mut agent) => {
+                        if let Some(replica) = replicas.and_then(|all| all.handle(&resource.word)) {
+                            agent.attach_replica(replica, options.run_dir.as_deref());
+                        }
+                        agent.configure_project(resource, group);
+                        agent.name_instance(&group.key, options.instance_names);
+                        let agent = agent.configured(defaults, retries, options.limits);
+                        GroupMember::Agent(Box::new(agent))
+                    }
+                    None => GroupMember::Broken,
                 }
-                agent.configure_project(resource, group);
-                agent.name_instance(&group.key, options.instance_names);
-                let agent = agent.configured(defaults, retries, options.limits);
-                GroupMember::Agent(Box::new(agent))
             }
-            None if matches!(resource.kind, ResourceKind::MailTo) => {
+            MemberDefinition::Mail(resource) => {
                 let name = group.name.as_ref().unwrap_or(&group.key);
                 let mailer = options.mailer.clone();
                 GroupMember::Mail(MailTo::new(&resource.arguments, name, me, mailer))
             }
-            None => address(&resource.word, &resource.arguments),
-        };
-        push_merging_addresses(&mut members, member);
+            MemberDefinition::Broken { .. } => GroupMember::Broken,
+        });
     }
-    members
-}
-
-fn push_merging_addresses(members: &mut Vec<GroupMember>, mut member: GroupMember) {
-    if let Some(GroupMember::Addresses { name, specs }) = members.last_mut()
-        && let GroupMember::Addresses {
-            name: more_names,
-            specs: more_specs,
-        } = &mut member
-    {
-        name.append(more_names);
-        specs.append(more_specs);
-        return;
-    }
-    members.push(member);
-}
-
-fn address(word: &str, arguments: &[String]) -> GroupMember {
-    let word = word.to_owned();
-    match AddressSpec::parse(arguments) {
-        Ok(spec) => GroupMember::Addresses {
-            name: vec![word],
-            specs: vec![spec],
-        },
-        Err(why) => GroupMember::Broken { word, why },
-    }
+    drivers
 }

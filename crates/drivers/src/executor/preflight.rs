@@ -190,11 +190,11 @@ fn provided_by(absent: &[GroupMember]) -> AbsentDependencies {
     let mut missing = AbsentDependencies::default();
     for member in absent {
         match member {
-            GroupMember::Addresses { specs, .. } => missing
+            GroupMember::Addresses(specs) => missing
                 .names
                 .extend(specs.iter().map(|spec| spec.ip.to_string())),
             GroupMember::Agent(agent) => missing.add(&agent.resource),
-            GroupMember::Mail(_) | GroupMember::Broken { .. } => {}
+            GroupMember::Mail(_) | GroupMember::Broken => {}
         }
     }
     missing

@@ -1,120 +1,47 @@
-//! The runtime state of one group on this node, and the dispatch of its jobs. See start.rs and
-//! stop.rs for the steps.
+//! The drivers and background tasks of one group on this node. The supervisor has the group's state,
+//! and decides what they do.
 
-use super::ExecutorContext;
+use super::context::ExecutorContext;
 use super::hand_over::DataHandOver;
 use super::member::GroupMember;
-use super::order::StopOrder;
-use super::probation::Probation;
-use super::shared_services::{self, DiskMember, SharedService};
-use super::stop::StopScope;
 use crate::agent::ServiceAgent;
 use crate::agent::process::ProcessLock;
-use crate::monitor::ServiceOutage;
-use crate::network::{Handover, service};
+use crate::network::{Handover, kernel, service};
 use crate::replica::GroupReplicas;
 use crate::services::{ActivityGuard, ServiceActivity};
-use crate::task::{Locked, Task};
+use crate::task::{Locked, Task, now};
 use crate::work::{InterruptionKind, ServiceInterruption, TaskReport};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::ops::{Deref, RangeInclusive};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use systole_config::ResourceGroup;
 use systole_config::address::AddressSpec;
 use systole_config::client_route::ClientRoute;
-use systole_host::machine::processes::LeftoverGroup;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
-use systole_types::{ArpProbeResult, GroupId, Input, JobKind, JobOutcome, NodeName};
-use tokio::time::Instant;
+use systole_supervisor::groups::{GroupHandle, Supervisor};
+use systole_types::{ArpProbeResult, GroupId, JobOutcome};
 
 /// A shorter stop from outside is a routine restart, and no incident.
 const NOTABLE_STOP: Duration = Duration::from_millis(750);
-/// The interval for polling a group that could not be stopped.
-const STUCK_POLL: Duration = Duration::from_secs(5);
 
-/// Whether any part of a group runs on this node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum GroupPresence {
-    /// The group has not been inspected yet.
-    #[default]
-    Unknown,
-    /// The group is verified to be stopped.
-    Absent,
-    /// The group is running, has begun to start, or failed to stop.
-    Present,
-}
-
-/// The state that a group keeps between jobs. Members are identified by their index.
+/// What the drivers of a group remember between jobs. Members are identified by their index.
 #[derive(Debug, Default)]
 pub struct RunnerState {
-    pub presence: GroupPresence,
-    /// Members whose start was attempted, and that have not been stopped since.
-    pub started: BTreeSet<usize>,
-    /// The started members whose start succeeded.
-    pub up: BTreeSet<usize>,
-    /// The process group that each member's start left running.
-    pub leftovers: BTreeMap<usize, LeftoverGroup>,
-    /// The index of the resource that failed last, until it is stopped, and the time of its
-    /// failure.
-    pub failed: Option<usize>,
-    pub failed_at: Option<Instant>,
-    /// Members that were stopped since the last start, or left to another group that has the same
-    /// service.
-    pub released: BTreeSet<usize>,
-    /// Whether the group's warm services, which run on all nodes, were started here or found
-    /// running by a start job, and not stopped since.
-    pub ready: bool,
-    /// Whether the group's warm services, which normally run on all nodes, are verified to be
-    /// stopped on this one.
-    pub cold: bool,
-    /// Whether the group's last release removed only its addresses, and left its services running.
-    pub lingers: bool,
-    /// Set until the group first starts or stops on the first node of a new cluster.
-    pub unmanaged: Option<super::adoption::UnmanagedServices>,
-    /// Members that have reported running since their last start or stop.
-    pub reported_running: BTreeSet<usize>,
-    /// Members that have reported running since the daemon started, which shows that their `status`
-    /// action works.
-    pub ever_reported_running: BTreeSet<usize>,
     /// Members that have passed a health check since the daemon started.
     pub passed_check: BTreeSet<usize>,
-    /// Whether the group was found running, and the heart process has not yet confirmed that it may
-    /// stay.
-    pub adopted: bool,
-    /// Resources of the group's previous definition that must stop before the current one applies.
-    pub earlier: Option<Arc<GroupRunner>>,
     /// When each member's last start action ran, in clock ticks since boot. Its processes were
     /// created then.
     pub start_ticks: BTreeMap<usize, RangeInclusive<u64>>,
     /// The task that runs the group's preflight and standby checks.
     pub standby_check: Option<Task>,
     pub(super) hand_over: DataHandOver,
-    pub(super) probation: Probation,
+    pub(super) monitoring: Option<Task>,
+    /// Whether the group was found running, and the heart process has not yet confirmed that it may
+    /// stay.
+    adopted: bool,
     announcing: Option<Task>,
-    monitoring: Option<Task>,
-}
-
-impl RunnerState {
-    /// Whether the member was started or reported running, and has not been stopped since.
-    pub fn has_run(&self, index: usize) -> bool {
-        self.started.contains(&index) || self.reported_running.contains(&index)
-    }
-
-    /// Clears the state of a member that no longer runs for this group.
-    pub fn forget(&mut self, index: usize) {
-        self.started.remove(&index);
-        self.up.remove(&index);
-        self.leftovers.remove(&index);
-        self.reported_running.remove(&index);
-    }
-
-    /// Records that a member reported running, which makes a later "stopped" a failure.
-    pub fn record_running(&mut self, index: usize) {
-        self.reported_running.insert(index);
-        self.ever_reported_running.insert(index);
-    }
 }
 
 /// Starts, stops and monitors one group.
@@ -126,13 +53,11 @@ pub struct GroupRunner {
     pub label: String,
     pub members: Vec<GroupMember>,
     pub process_lock: ProcessLock,
-    /// The services shared with other groups, by member index.
-    pub(super) shared_services: BTreeMap<usize, Arc<SharedService>>,
-    pub(super) disks: Vec<DiskMember>,
-    /// Held while a standby stops removed warm services, whose ports their successors may need.
-    pub(super) removal_lock: Arc<tokio::sync::Mutex<()>>,
+    pub(super) handle: GroupHandle,
+    /// The drivers of the resources that the last edit has removed from the group, or restarts.
+    pub(super) earlier: Option<Arc<GroupRunner>>,
     /// Connection draining for switchovers, if the group supports it.
-    handover: Option<Handover>,
+    pub(super) handover: Option<Handover>,
     pub(super) client_route: Option<ClientRoute>,
     pub(super) shared: Arc<ExecutorContext>,
     memory: Locked<RunnerState>,
@@ -141,8 +66,8 @@ pub struct GroupRunner {
 impl GroupRunner {
     /// Creates the runner. `pair` is true if the cluster has two nodes.
     pub(super) fn new(
+        handle: GroupHandle,
         group: &ResourceGroup,
-        label: String,
         members: Vec<GroupMember>,
         shared: Arc<ExecutorContext>,
         pair: bool,
@@ -166,17 +91,15 @@ impl GroupRunner {
                 shared.network.filter.clone(),
             )
         });
-        let services_by_index = shared.shared_services.among(group, &members);
-        let disks = shared_services::disks(group, &members);
+        let label = shared.supervisor.lock().label(handle).to_owned();
         GroupRunner {
             id: group.id,
             key: group.key.clone(),
             label,
             members,
             process_lock,
-            shared_services: services_by_index,
-            disks,
-            removal_lock: Arc::default(),
+            handle,
+            earlier: None,
             handover,
             client_route: group.route.clone(),
             shared,
@@ -184,64 +107,10 @@ impl GroupRunner {
         }
     }
 
-    /// Runs a job to completion. `with` is the peer in a switchover, and `order` applies to stops.
-    pub async fn work(
-        &self,
-        kind: JobKind,
-        with: Option<&NodeName>,
-        order: StopOrder,
-    ) -> JobOutcome {
-        if kind == JobKind::Start
-            && with.is_none()
-            && let Some(other) = self.shared.network.probes.overtaken(&self.specs())
-        {
-            let text = format!(
-                "{}: start cancelled because {other} is taking over {} at the same time. This prevents a \
-                     duplicate address; check the heartbeat links with `systole status`",
-                self.key, other.ip
-            );
-            self.log(LogLevel::Warn, text);
-            return JobOutcome::Cancelled;
-        }
-        let Some(handover) = &self.handover else {
-            return self.dispatch(kind, order).await;
-        };
-        let specs = self.specs();
-        let warn = |text| self.log(LogLevel::Warn, format!("{}: {text}", self.key));
-        match (kind, with) {
-            (JobKind::Start, Some(from)) => handover.begin_forwarding(&specs, from, warn).await,
-            (JobKind::Start, None) => handover.clear_for_failover(self.is_held()),
-            (JobKind::Yield, Some(to)) => handover.begin_draining(&specs, to, warn).await,
-            (JobKind::Yield | JobKind::Withdraw | JobKind::Stop, _) => handover.end(),
-            (JobKind::Cool, _) => handover.drained(&specs).await,
-            (JobKind::Warm | JobKind::Inspect | JobKind::Announce, _) => {}
-        }
-        let outcome = self.dispatch(kind, order).await;
-        match (kind, &outcome) {
-            (JobKind::Start, JobOutcome::Done) => handover.arrived(),
-            (JobKind::Start, _) => handover.end(),
-            _ => {}
-        }
-        outcome
-    }
-
     /// Whether a switchover can keep open connections, provided that the peer and the kernel
     /// support it.
     pub fn hands_over(&self) -> bool {
         self.handover.is_some()
-    }
-
-    async fn dispatch(&self, kind: JobKind, order: StopOrder) -> JobOutcome {
-        match kind {
-            JobKind::Start => self.start().await,
-            JobKind::Stop => self.stop(StopScope::All, order).await,
-            JobKind::Yield => self.stop(StopScope::Moving, order).await,
-            JobKind::Withdraw => self.withdraw().await,
-            JobKind::Cool => self.stop(StopScope::Warm, order).await,
-            JobKind::Warm => self.warm().await,
-            JobKind::Inspect => JobOutcome::Found(self.inspect().await),
-            JobKind::Announce => self.announce(),
-        }
     }
 
     /// Announces those addresses of the group that are present.
@@ -266,13 +135,15 @@ impl GroupRunner {
 
     /// Returns whether a resource may be started, stopped or repaired without a job of the core.
     pub fn may_act(&self) -> bool {
-        self.shared
-            .maintenance
-            .lock()
-            .permits_action(self.id, crate::task::now())
+        self.supervisor().may_act(self.handle, now())
     }
 
-    /// Locks the group's state.
+    /// Locks the supervisor for a question. Changes go through [`ExecutorContext::supervise`].
+    pub(super) fn supervisor(&self) -> impl Deref<Target = Supervisor> {
+        self.shared.supervisor.lock()
+    }
+
+    /// Locks what the group's drivers remember.
     pub fn memory(&self) -> MutexGuard<'_, RunnerState> {
         self.memory.lock()
     }
@@ -328,14 +199,26 @@ impl GroupRunner {
 
     /// Returns whether services were left running on purpose, although the group is not active here.
     pub fn spares_services(&self) -> bool {
-        let memory = self.memory();
-        memory.lingers || memory.unmanaged.is_some()
+        self.supervisor().spares_services(self.handle)
+    }
+
+    /// Returns false while the services still run as on a single server.
+    pub fn manages_services(&self) -> bool {
+        self.supervisor().manages_services(self.handle)
+    }
+
+    /// Returns whether the service at this index may be running for another group.
+    pub fn is_for_other_group(&self, index: usize) -> bool {
+        let member = self.handle.member(index);
+        let supervisor = self.supervisor();
+        let is_here = |specs| kernel::present(specs).is_ok_and(|present| !present.is_empty());
+        supervisor.is_for_other_group(member)
+            || supervisor.addresses_of_sharers(member).any(is_here)
     }
 
     /// Returns true unless all members are verified to be stopped.
     pub fn may_run(&self) -> bool {
-        let memory = self.memory();
-        memory.presence != GroupPresence::Absent || memory.lingers || self.is_warm() && !memory.cold
+        self.supervisor().may_run(self.handle)
     }
 
     /// Whether the group has warm services, which also run on the standby nodes.
@@ -345,19 +228,18 @@ impl GroupRunner {
 
     /// Whether the group may be active on this node, including while it starts or stops.
     pub fn is_held(&self) -> bool {
-        self.memory().presence != GroupPresence::Absent
+        self.supervisor().is_held(self.handle)
     }
 
     /// Whether the group is active on this node, or `None` before the first inspection.
     pub fn is_here(&self) -> Option<bool> {
-        let presence = self.memory().presence;
-        (presence != GroupPresence::Unknown).then_some(presence == GroupPresence::Present)
+        self.supervisor().is_here(self.handle)
     }
 
     /// Every address of the group.
     pub fn specs(&self) -> Vec<AddressSpec> {
         let of = |member: &GroupMember| match member {
-            GroupMember::Addresses { specs, .. } => specs.clone(),
+            GroupMember::Addresses(specs) => specs.clone(),
             _ => Vec::new(),
         };
         self.members.iter().flat_map(of).collect()
@@ -383,8 +265,8 @@ impl GroupRunner {
     /// Removes all addresses immediately. The stop that follows retries any that fail.
     pub fn drop_addresses(&self) {
         let specs = self.specs();
-        let earlier = self.memory().earlier.clone();
-        if let Some(earlier) = &earlier {
+        let has_earlier = self.supervisor().earlier(self.handle).is_some();
+        if has_earlier && let Some(earlier) = &self.earlier {
             earlier.drop_addresses();
         }
         self.stop_announcing();
@@ -417,6 +299,21 @@ impl GroupRunner {
                     "{why}. The address may expire before the daemon has restarted; check `systole status` afterwards"
                 ),
             );
+        }
+    }
+
+    /// Takes charge of the addresses that an inspection has found, and of the databases of a complete
+    /// group.
+    pub(super) fn adopt(&self, addresses: &[AddressSpec], is_complete: bool) {
+        self.shared.network.addresses.lock().adopt(addresses);
+        self.note_routes();
+
+        let mut memory = self.memory();
+        memory.adopted = memory.announcing.is_none();
+        drop(memory);
+
+        if is_complete {
+            self.agents().for_each(|(_, agent)| agent.assume_primary());
         }
     }
 
@@ -472,63 +369,9 @@ impl GroupRunner {
         }
     }
 
-    /// Whether the services are monitored: no job is changing them, and none has failed.
-    pub fn is_monitoring(&self) -> bool {
-        self.memory()
-            .monitoring
-            .as_ref()
-            .is_some_and(Task::is_running)
-    }
-
     /// Sends a report to the main loop. It is dropped if that has exited.
     pub fn report(&self, report: TaskReport) {
         let _ = self.shared.reports.send(report);
-    }
-
-    /// Makes the next start stop the member at `index` and those after it first.
-    pub(super) fn restart_from(&self, index: usize) {
-        let mut memory = self.memory();
-        memory.failed = Some(index);
-        memory.failed_at = Some(Instant::now());
-    }
-
-    /// Monitors the running services until one fails or [`GroupRunner::stop_monitoring`] is called.
-    pub fn start_monitoring(self: &Arc<Self>) {
-        let runner = Arc::clone(self);
-        let task = Task::spawn(async move {
-            let (index, outage) = runner.next_group_failure().await;
-            runner.restart_from(index);
-            match outage {
-                ServiceOutage::Failed(why) => runner.shared.failed(runner.id, why),
-                ServiceOutage::Stopped(why) => runner.shared.stopped(runner.id, &why),
-            }
-        });
-        self.memory().monitoring = Some(task);
-    }
-
-    /// Polls a group that failed to stop, and reports if it stops after all.
-    /// [`GroupRunner::stop_monitoring`] cancels this.
-    pub fn await_end(self: &Arc<Self>) {
-        let runner = Arc::clone(self);
-        let task = Task::spawn(async move {
-            loop {
-                tokio::time::sleep(STUCK_POLL).await;
-                if runner.has_ended().await {
-                    let _ = runner
-                        .shared
-                        .reports
-                        .send(TaskReport::Input(Input::EndedAfterAll { group: runner.id }));
-                    return;
-                }
-            }
-        });
-        self.memory().monitoring = Some(task);
-    }
-
-    /// Cancels monitoring and any running standby check.
-    pub fn stop_monitoring(&self) {
-        self.memory().monitoring = None;
-        self.memory().standby_check = None;
     }
 
     /// Repeats the announcements of all addresses of the group until
@@ -540,11 +383,6 @@ impl GroupRunner {
             memory.adopted = false;
             memory.announcing = Some(self.shared.network.keep_announcing(specs));
         }
-    }
-
-    /// Whether the periodic announcements are running.
-    pub fn announces(&self) -> bool {
-        self.memory().announcing.is_some()
     }
 
     /// Cancels the periodic announcements.

@@ -8,6 +8,7 @@ use crate::testing::{
 use crate::testing::{skip_time, until, with_limits, write_script};
 use std::time::Duration;
 use systole_config::{Resource, ResourceKind};
+use systole_supervisor::groups::StatusEvidence;
 
 mod heart_exit;
 mod monitoring;
@@ -200,7 +201,7 @@ fn service_without_status_is_started_once_and_stopped() {
         );
         assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         let fails = |fixture: &ExecutorFixture, at| {
-            fixture.executor.groups[&fixture.groups[0]].memory().failed = Some(at)
+            fixture.executor.groups[&fixture.groups[0]].restart_from(at)
         };
         fails(&fixture, 2);
         assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);

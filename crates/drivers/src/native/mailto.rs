@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 use systole_host::rate_limit::SlidingWindow;
 use systole_protocol::bridge::LogLevel;
+use systole_supervisor::groups::MailOccasion;
 
 mod message;
 mod sendmail;
@@ -37,13 +38,6 @@ impl Default for Mailer {
             smtp: ("localhost".to_owned(), 25),
         }
     }
-}
-
-/// What happened to the group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MailOccasion {
-    Started,
-    Stopped,
 }
 
 /// One `MailTo` of a group.

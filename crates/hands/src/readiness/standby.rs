@@ -58,12 +58,12 @@ async fn stray_service(runner: &GroupRunner) -> Option<CheckOutcome> {
         .filter(|(_, agent)| can_stray(agent))
         .collect();
     for (at, agent) in candidates.into_iter().rev() {
-        if is_for_other_group(runner, at) {
+        if runner.is_for_other_group(at) {
             continue;
         }
         // Bypass the group's lock, so that a failover never waits for this check.
         match agent.status(&ProcessLock::default()).await {
-            AgentStatus::Running | AgentStatus::Degraded(_) if !is_for_other_group(runner, at) => {
+            AgentStatus::Running | AgentStatus::Degraded(_) if !runner.is_for_other_group(at) => {
                 return Some(describe_stray(runner, at, agent));
             }
             AgentStatus::Unknown(_) => outcome = None,
@@ -121,10 +121,6 @@ pub async fn check_ports(runner: &GroupRunner, mut ports: Vec<SocketAddr>) -> Ch
     CheckResult { about, outcome }
 }
 
-fn is_for_other_group(runner: &GroupRunner, at: usize) -> bool {
-    runner.other_user(at).is_some() || runner.runs_for_other_group(at)
-}
-
 /// Whether the group has services besides replicas, and none of them may run on this standby.
 fn has_nothing_here(runner: &GroupRunner) -> bool {
     let mut services = runner
@@ -133,7 +129,7 @@ fn has_nothing_here(runner: &GroupRunner) -> bool {
         .peekable();
     services.peek().is_some()
         && !runner.spares_services()
-        && services.all(|(at, agent)| can_stray(agent) && !is_for_other_group(runner, at))
+        && services.all(|(at, agent)| can_stray(agent) && !runner.is_for_other_group(at))
 }
 
 /// Finds a port with a wildcard listener, which would receive the group's clients and keep its

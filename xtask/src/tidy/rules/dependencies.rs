@@ -13,7 +13,7 @@ const ALLOWED: [(&str, &[&str]); 26] = [
     ("crates/types", &[]),
     ("crates/guard", &["types"]),
     ("crates/core", &["types", "guard"]),
-    ("crates/supervisor", &["types"]),
+    ("crates/supervisor", &["types", "config"]),
     ("crates/wire", &["types"]),
     ("crates/config", &["types"]),
     ("crates/sys", &[]),

@@ -18,10 +18,8 @@ fn a_service_that_dies_right_after_its_restart_has_failed_again() {
         let _time = fixture.virtual_time();
         assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
         until("its word counts", || {
-            fixture.executor.groups[&fixture.groups[0]]
-                .memory()
-                .reported_running
-                .contains(&0)
+            fixture.executor.groups[&fixture.groups[0]].status_evidence(0)
+                == StatusEvidence::CurrentRun
         })
         .await;
         std::fs::write(agents.path("broken"), "").unwrap();

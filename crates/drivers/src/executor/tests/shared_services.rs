@@ -90,12 +90,8 @@ fn a_service_that_fails_is_restarted_once_for_all_and_each_group_knows_it() {
             assert_eq!(fixture.work(group, JobKind::Start).await, JobOutcome::Done);
         }
         let reported_running = |fixture: &ExecutorFixture| {
-            let reported_running = |id| {
-                fixture.executor.groups[id]
-                    .memory()
-                    .reported_running
-                    .contains(&2)
-            };
+            let reported_running =
+                |id| fixture.executor.groups[id].status_evidence(2) == StatusEvidence::CurrentRun;
             fixture.groups.iter().all(reported_running)
         };
         until("its word counts for both", || reported_running(&fixture)).await;
@@ -151,7 +147,7 @@ fn earlier_failure_restarts_a_shared_service_only_if_it_needs_a_disk() {
                 assert_eq!(fixture.work(group, JobKind::Start).await, JobOutcome::Done);
             }
             let before = agents.trace().len();
-            fixture.executor.groups[&fixture.groups[0]].memory().failed = Some(1);
+            fixture.executor.groups[&fixture.groups[0]].restart_from(1);
             assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
             let wanted: &[&str] = if touched {
                 &["web stop", "web start"]
@@ -249,5 +245,32 @@ fn a_route_of_another_node_does_not_hide_a_shared_service() {
         }
         assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert_eq!(web(&agents, 0), ["web start"]);
+    });
+}
+
+#[test]
+fn shared_service_is_stopped_if_the_heart_process_exits_during_the_first_inspection() {
+    in_private_network(|| async {
+        let agents = ScriptedAgents::new();
+        let slow = format!(
+            "[ $action = status ] && {{ touch {0}/asked; until [ -e {0}/go ]; do sleep 0.01; done; }}",
+            agents.dir.path().display()
+        );
+        let groups = vec![
+            vec![agents.agent("a", &slow), agents.agent("web", "")],
+            vec![agents.agent("b", ""), agents.agent("web", "")],
+        ];
+        let mut fixture = ExecutorFixture::new(groups, &default_options());
+        std::fs::write(agents.path("web.on"), "").unwrap();
+
+        tokio::select! {
+            found = fixture.executor.inspect_all() => panic!("{found:?}"),
+            () = until("the status is asked for", || agents.path("asked").exists()) => {}
+        }
+        std::fs::write(agents.path("go"), "").unwrap();
+
+        let released = tokio::time::timeout(LONG, fixture.executor.release_everything()).await;
+        assert_eq!(released, Ok(true));
+        assert!(!agents.is_on("web"));
     });
 }

@@ -1,24 +1,17 @@
 //! What a reload has changed in a group, and whether that has worked yet. The next daemon
 //! reads it from the run directory.
 
-use crate::monitor::ServiceHealthCheck;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io;
-use std::path::Path;
-use systole_config::{Resource, ResourceChanges, ResourceGroup};
-use systole_host::state;
-use systole_io::files;
-use systole_protocol::changes::UnprovenChange;
-
-const FILE: &str = "probation";
+use systole_config::service_options::{CheckSpec, ExpectedResponse};
+use systole_config::{AddressSpec, Resource, ResourceChanges, ResourceGroup};
 
 /// The unproven changes, by the key of their group.
 pub type Probations = BTreeMap<String, Probation>;
 
 /// The progress of a group's added and removed resources.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ProbationStage {
+pub(super) enum ProbationStage {
     /// The group runs as before, until a start job applies the change.
     Pending,
     Watching,
@@ -30,46 +23,19 @@ pub enum ProbationStage {
 /// The part of a group that has not worked on this node yet. The default is none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probation {
-    pub stage: ProbationStage,
-    pub(in crate::executor) added: Vec<Resource>,
+    pub(super) stage: ProbationStage,
+    pub(super) added: Vec<Resource>,
     /// The group can serve without the change, so its failure does not fail the group.
-    pub(in crate::executor) is_contained: bool,
+    pub(super) is_contained: bool,
     /// The resources whose `check=` has not passed since the change, each with its failure.
-    pub(in crate::executor) checks: BTreeMap<String, Option<String>>,
+    pub(super) checks: BTreeMap<String, Option<String>>,
     /// This only repeats a change that had failed before the last reload.
     pub is_retry: bool,
 }
 
-/// Reads the unproven changes of the groups that have run on this node.
-///
-/// # Errors
-/// The file exists, but cannot be read.
-pub(in crate::executor) fn read(run_dir: &Path) -> files::Result<Probations> {
-    Ok(state::load_runtime(run_dir, FILE)?.unwrap_or_default())
-}
-
-pub(in crate::executor) fn write(run_dir: &Path, probations: &Probations) -> io::Result<()> {
-    state::save_runtime(run_dir, FILE, probations)
-}
-
-/// Describes the probations for `systole reload` and `systole apply`.
-pub(in crate::executor) fn unproven(all: &Probations) -> BTreeMap<String, UnprovenChange> {
-    let mut changes = BTreeMap::new();
-    for (key, probation) in all {
-        let change = UnprovenChange {
-            is_undecided: probation.is_undecided(),
-            resource_failure: probation.resource_failure().map(str::to_owned),
-            check_failure: probation.check_failure().map(str::to_owned),
-            is_retry: probation.is_retry,
-        };
-        changes.insert(key.clone(), change);
-    }
-    changes
-}
-
 impl Probation {
     /// A new group has nothing to lose, but its checks could restart a service that it shares.
-    pub(in crate::executor) fn of_new_group(group: &ResourceGroup) -> Probation {
+    pub(super) fn of_new_group(group: &ResourceGroup) -> Probation {
         Probation {
             checks: checks_of(group, |_| true),
             ..Probation::default()
@@ -77,7 +43,7 @@ impl Probation {
     }
 
     /// Compares a group with its `earlier` definition, of which `previous` had not worked yet.
-    pub(in crate::executor) fn of_change(
+    pub(super) fn of_change(
         earlier: &ResourceGroup,
         previous: &Probation,
         group: &ResourceGroup,
@@ -96,10 +62,8 @@ impl Probation {
         };
 
         let has_new_check = |new: &Resource| {
-            let check = ServiceHealthCheck::of_resource(new);
-            let is_known = |old: &Resource| {
-                old.word == new.word && ServiceHealthCheck::of_resource(old) == check
-            };
+            let check = check_of(new);
+            let is_known = |old: &Resource| old.word == new.word && check_of(old) == check;
             check.is_some() && !earlier.resources.iter().any(is_known)
         };
         // An unchanged check may depend on a removed resource.
@@ -119,12 +83,42 @@ impl Probation {
     }
 
     /// Returns whether the resource is new, and may fail without its group.
-    pub(in crate::executor) fn is_addition(&self, word: &str) -> bool {
-        self.is_contained && self.added.iter().any(|added| added.word == word)
+    pub(super) fn is_addition(&self, word: &str) -> bool {
+        self.is_contained && self.is_new(word)
+    }
+
+    pub(super) fn is_new(&self, word: &str) -> bool {
+        self.added.iter().any(|added| added.word == word)
+    }
+
+    /// Returns whether a change that needs no interruption awaits a start job.
+    pub(super) fn is_pending(&self) -> bool {
+        self.stage == ProbationStage::Pending
+    }
+
+    pub(super) fn has_failed_resource(&self) -> bool {
+        self.resource_failure().is_some()
+    }
+
+    /// Returns whether the group runs without its additions, because they have failed or have not been
+    /// started yet.
+    pub(super) fn lacks_additions(&self) -> bool {
+        self.is_pending() || self.has_failed_resource()
+    }
+
+    /// Returns those of the addresses that the group needs in order to count as running.
+    pub(super) fn required_addresses(&self, addresses: &[AddressSpec]) -> Vec<AddressSpec> {
+        let mut required = addresses.to_vec();
+        if self.lacks_additions() {
+            for added in self.added.iter().filter_map(Resource::address) {
+                required.retain(|address| address.ip != added.ip);
+            }
+        }
+        required
     }
 
     /// Returns whether everything has worked.
-    pub(in crate::executor) fn is_over(&self) -> bool {
+    pub(super) fn is_over(&self) -> bool {
         self.stage == ProbationStage::Passed && self.checks.is_empty()
     }
 
@@ -137,7 +131,7 @@ impl Probation {
         }
     }
 
-    pub(in crate::executor) fn awaits_check(&self) -> bool {
+    pub(super) fn awaits_check(&self) -> bool {
         self.checks.values().any(Option::is_none)
     }
 
@@ -154,8 +148,33 @@ impl Probation {
         self.checks.values().find_map(Option::as_deref)
     }
 
-    pub(in crate::executor) fn has_failed(&self) -> bool {
+    pub(super) fn has_failed(&self) -> bool {
         self.resource_failure().or(self.check_failure()).is_some()
+    }
+
+    /// Describes the failure of the change, for the status of the group `label`.
+    pub(super) fn problem(&self, label: &str) -> Option<String> {
+        if let Some(why) = self.resource_failure() {
+            return Some(format!(
+                "a change of {label} has failed: {why}. The rest of the group keeps running, but a failover may \
+                 not work. Fix the cause or undo the edit, then run: systole reload"
+            ));
+        }
+
+        let why = self.check_failure()?;
+        Some(format!(
+            "a `check=` of {label} has not passed since the last change: {why}. It restarts nothing until it has \
+             passed once, but a failover may not work. Fix the service, or correct the check"
+        ))
+    }
+}
+
+/// Returns the resource's health check, and the response that it expects.
+fn check_of(resource: &Resource) -> Option<(&CheckSpec, Option<&ExpectedResponse>)> {
+    match resource.options.check.as_ref()? {
+        CheckSpec::Unit => None,
+        check @ CheckSpec::Http(_) => Some((check, resource.options.expect.as_ref())),
+        check => Some((check, None)),
     }
 }
 
@@ -166,7 +185,7 @@ fn checks_of(
     group
         .resources
         .iter()
-        .filter(|it| ServiceHealthCheck::of_resource(it).is_some() && is_unproven(it))
+        .filter(|it| check_of(it).is_some() && is_unproven(it))
         .map(|it| (it.word.clone(), None))
         .collect()
 }

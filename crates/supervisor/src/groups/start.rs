@@ -1,0 +1,343 @@
+//! Starts a group's members from left to right, skipping those that already run. The first failure
+//! rolls back the whole group, unless the group can do without that member.
+
+mod member;
+
+use super::action::{Action, AgentStatus, Severity};
+use super::execution::{Procedure, Progress, Turn};
+use super::state::{GroupHandle, MemberRef, Presence, WarmServices};
+use super::stop::{EarlierStop, StopOrder, StopPurpose, StopScope, StopSequence};
+use super::supervisor::Supervisor;
+use member::{MemberOutcome, MemberStart};
+use std::ops::ControlFlow::Continue;
+use std::time::Duration;
+use systole_types::JobOutcome;
+
+/// After a failed start, how long the local primary database stays up for the peer's replica to catch
+/// up. If it stopped with writes that the replica lacks, the group could not move to the peer.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The members that a start applies to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum StartScope {
+    All,
+    /// Members that run on every node.
+    Warm,
+}
+
+#[derive(Debug)]
+enum Phase {
+    Begin,
+    StopFailed(StopSequence),
+    StopEarlier(EarlierStop),
+    Start(MemberStart),
+    Verify(MemberRef),
+    AwaitReplicas { failed: MemberRef, why: String },
+    Diagnose { why: String },
+    RollBack { why: String, stops: StopSequence },
+    Done(JobOutcome),
+}
+
+/// Starts a group, or restarts it from its failed member on.
+#[derive(Debug)]
+pub(super) struct GroupStart {
+    group: GroupHandle,
+    scope: StartScope,
+    phase: Phase,
+    /// The group was not here, or one of its members had to be started.
+    has_changed: bool,
+    is_restart: bool,
+}
+
+impl Procedure for GroupStart {
+    type Output = JobOutcome;
+
+    fn resume(&mut self, turn: &mut Turn<'_>) -> Progress<JobOutcome> {
+        let group = self.group;
+        loop {
+            self.phase = match &mut self.phase {
+                Phase::Begin => self.begin(turn.supervisor),
+                Phase::StopFailed(stops) => match stops.resume(turn)?.reason() {
+                    Some(why) => Phase::Done(JobOutcome::Stuck { why }),
+                    None => {
+                        // The failed member may be an addition that was left out of the stops.
+                        turn.supervisor.group_mut(group).failure = None;
+                        self.stop_earlier(turn.supervisor)
+                    }
+                },
+                Phase::StopEarlier(stop) => {
+                    let stuck = stop.resume(turn)?;
+                    self.earlier_stopped(turn.supervisor, stuck.reason())
+                }
+                Phase::Start(start) => {
+                    let member = start.member;
+                    let outcome = start.resume(turn)?;
+                    self.member_started(turn.supervisor, member, outcome)
+                }
+                Phase::Verify(member) => {
+                    let member = *member;
+                    let status = turn.verify_start(member)?;
+                    self.member_verified(turn.supervisor, member, status)
+                }
+                Phase::AwaitReplicas { failed, why } => {
+                    let (failed, why) = (*failed, why.clone());
+                    turn.perform(Action::AwaitReplicas {
+                        failed,
+                        why: why.clone(),
+                        limit: CATCH_UP_TIMEOUT,
+                    })?;
+                    roll_back(turn.supervisor, failed, why)
+                }
+                Phase::Diagnose { why } => {
+                    let why = why.clone();
+                    let question = Action::Diagnose {
+                        group,
+                        why: why.clone(),
+                    };
+                    let why = match turn.advice(question)? {
+                        Some(advice) => format!("{why}; {advice}"),
+                        None => why,
+                    };
+                    roll_back_warm(turn.supervisor, group, why)
+                }
+                Phase::RollBack { why, stops } => {
+                    let stuck = stops.resume(turn)?;
+                    let scope = match self.scope {
+                        StartScope::All => StopScope::All,
+                        StartScope::Warm => StopScope::Warm,
+                    };
+                    turn.supervisor.conclude_stop(group, scope, &stuck);
+                    Phase::Done(failure(why, stuck.reason()))
+                }
+                Phase::Done(outcome) => return Continue(outcome.clone()),
+            };
+        }
+    }
+}
+
+impl GroupStart {
+    pub fn new(group: GroupHandle, scope: StartScope) -> GroupStart {
+        GroupStart {
+            group,
+            scope,
+            phase: Phase::Begin,
+            has_changed: false,
+            is_restart: false,
+        }
+    }
+
+    /// Stops the failed member and those after it. Earlier members, such as the address, stay up.
+    fn begin(&mut self, supervisor: &mut Supervisor) -> Phase {
+        let group = supervisor.group_mut(self.group);
+        match self.scope {
+            StartScope::All => {
+                self.has_changed = group.presence != Presence::Present;
+                group.presence = Presence::Present;
+            }
+            StartScope::Warm if group.warm == WarmServices::Stopped => {
+                group.warm = WarmServices::Unknown;
+            }
+            StartScope::Warm => {}
+        }
+
+        let Some(failure) = group.failure else {
+            return self.stop_earlier(supervisor);
+        };
+        self.is_restart = true;
+
+        let failed = failure.index;
+        let mut indexes = Vec::new();
+        for (index, member) in group.members.iter().enumerate().skip(failed).rev() {
+            let runs_here = if group.is_held() {
+                !group.is_left_out(index)
+            } else {
+                member.is_warm()
+            };
+            if runs_here {
+                indexes.push(index);
+            }
+        }
+        let purpose = StopPurpose::Restart { failed };
+        Phase::StopFailed(StopSequence::new(self.group, purpose, indexes))
+    }
+
+    fn stop_earlier(&self, supervisor: &mut Supervisor) -> Phase {
+        if self.scope == StartScope::All
+            && !supervisor.group(self.group).probation.has_failed_resource()
+            && let Some(stop) = EarlierStop::new(supervisor, self.group, StopOrder::Reverse)
+        {
+            return Phase::StopEarlier(stop);
+        }
+        self.start_from(supervisor, 0)
+    }
+
+    fn earlier_stopped(&self, supervisor: &mut Supervisor, failure: Option<String>) -> Phase {
+        if let Some(why) = failure {
+            if !supervisor.group(self.group).probation.is_pending() {
+                return Phase::Done(JobOutcome::Stuck { why });
+            }
+            supervisor.reject_change(self.group, &why);
+        }
+        self.start_from(supervisor, 0)
+    }
+
+    fn start_from(&self, supervisor: &mut Supervisor, first: usize) -> Phase {
+        let group = supervisor.group(self.group);
+        for (index, member) in group.members.iter().enumerate().skip(first) {
+            let is_wanted = match self.scope {
+                StartScope::All => {
+                    !(group.is_addition(index) && group.probation.has_failed_resource())
+                }
+                StartScope::Warm => member.is_warm(),
+            };
+            if is_wanted {
+                let sends_mail = self.has_changed && !self.is_restart;
+                let member = self.group.member(index);
+                return Phase::Start(MemberStart::new(supervisor, member, sends_mail));
+            }
+        }
+        self.verify_from(supervisor, 0)
+    }
+
+    fn member_started(
+        &mut self,
+        supervisor: &mut Supervisor,
+        member: MemberRef,
+        outcome: MemberOutcome,
+    ) -> Phase {
+        match outcome {
+            MemberOutcome::Started => self.has_changed = true,
+            MemberOutcome::Unchanged => {}
+            MemberOutcome::Failed { why, is_contained } => {
+                let why = supervisor.describe(member, &why);
+                if !is_contained || self.scope == StartScope::Warm {
+                    return self.fail(member, why);
+                }
+                supervisor.reject_change(self.group, &why);
+            }
+        }
+        self.start_from(supervisor, member.index + 1)
+    }
+
+    /// Asks each service that this daemon has started for its status.
+    fn verify_from(&self, supervisor: &mut Supervisor, first: usize) -> Phase {
+        let group = supervisor.group(self.group);
+        for (index, service) in group.services() {
+            let member = self.group.member(index);
+            let is_monitored = service.is_warm && group.warm == WarmServices::Running;
+            if index >= first && !is_monitored && supervisor.has_started(member) {
+                return Phase::Verify(member);
+            }
+        }
+        self.finish(supervisor)
+    }
+
+    /// A mismatch is a failure only for OCF agents, because a script may be slow to write its pid
+    /// file, or may lack `status`.
+    fn member_verified(
+        &self,
+        supervisor: &mut Supervisor,
+        member: MemberRef,
+        status: Option<AgentStatus>,
+    ) -> Phase {
+        let mismatch = match status {
+            None | Some(AgentStatus::Running | AgentStatus::Degraded(_)) => {
+                return self.verify_from(supervisor, member.index + 1);
+            }
+            Some(AgentStatus::Stopped | AgentStatus::Inconclusive) => {
+                "start succeeded, but the service is not running".to_owned()
+            }
+            Some(
+                AgentStatus::Absent(status)
+                | AgentStatus::Unknown(status)
+                | AgentStatus::Partial(status),
+            ) => format!("start succeeded, but the status check did not confirm it: {status}"),
+        };
+        let why = supervisor.describe(member, &mismatch);
+
+        let service = supervisor.service(member);
+        if !service.is_some_and(|service| service.has_exact_status) {
+            supervisor.log(Severity::Warning, why);
+            return self.verify_from(supervisor, member.index + 1);
+        }
+        if self.scope == StartScope::Warm || !supervisor.group(self.group).is_addition(member.index)
+        {
+            return self.fail(member, why);
+        }
+        supervisor.reject_change(self.group, &why);
+        self.finish(supervisor)
+    }
+
+    fn finish(&self, supervisor: &mut Supervisor) -> Phase {
+        if self.scope == StartScope::All {
+            supervisor.record_change_applied(self.group);
+        }
+
+        let group = supervisor.group_mut(self.group);
+        group.warm = if group.has_warm_services() {
+            WarmServices::Running
+        } else {
+            WarmServices::Unknown
+        };
+        Phase::Done(JobOutcome::Done)
+    }
+
+    fn fail(&self, failed: MemberRef, why: String) -> Phase {
+        match self.scope {
+            StartScope::All => Phase::AwaitReplicas { failed, why },
+            StartScope::Warm => Phase::Diagnose { why },
+        }
+    }
+}
+
+/// Stops the started members, the failed one, which may be partly up, and any later one that runs.
+fn roll_back(supervisor: &mut Supervisor, failed: MemberRef, why: String) -> Phase {
+    let handle = failed.group;
+    let text = format!(
+        "{why}. The group {} cannot start on this node, so its resources are being stopped again. Fix \
+         the cause, then run `systole cleanup`",
+        supervisor.definition(handle).key
+    );
+    supervisor.log(Severity::Error, text);
+
+    let group = supervisor.group(handle);
+    let mut indexes = Vec::new();
+    for (index, member) in group.members.iter().enumerate().rev() {
+        // A service that ran before the setup has visitors at the node's own address.
+        let ran_before_setup = group.is_unmanaged
+            && member.service().is_some()
+            && !supervisor.has_started(handle.member(index));
+        if !ran_before_setup {
+            indexes.push(index);
+        }
+    }
+
+    let purpose = StopPurpose::Rollback {
+        failed: failed.index,
+    };
+    let stops = StopSequence::new(handle, purpose, indexes);
+    Phase::RollBack { why, stops }
+}
+
+fn roll_back_warm(supervisor: &mut Supervisor, group: GroupHandle, why: String) -> Phase {
+    let text = format!(
+        "{why}. The services of {} should run on every node (`warm=yes`), but are being stopped on this \
+         one. Fix the cause, then run `systole cleanup`",
+        supervisor.definition(group).key
+    );
+    supervisor.log(Severity::Error, text);
+
+    let stops = StopSequence::release(supervisor, group, StopScope::Warm, StopOrder::Reverse);
+    Phase::RollBack { why, stops }
+}
+
+fn failure(why: &str, stuck: Option<String>) -> JobOutcome {
+    match stuck {
+        Some(stuck) => JobOutcome::Stuck {
+            why: format!("{why}; stopping the started resources also failed: {stuck}"),
+        },
+        None => JobOutcome::Failed {
+            why: why.to_owned(),
+        },
+    }
+}

@@ -1,0 +1,318 @@
+//! What the supervisor knows of each group, member and resource.
+
+use super::definition::{self, MemberDefinition};
+use super::probation::Probation;
+use systole_config::service_options::{MonitorInterval, StopFail};
+use systole_config::{
+    AddressSpec, Resource, ResourceGroup, ResourceKind, ServiceOptions, redact_line,
+};
+use systole_types::Moment;
+
+/// Identifies a group, or an outdated definition of one, within one supervisor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct GroupHandle(pub(super) usize);
+
+impl GroupHandle {
+    /// Refers to the member with this index in [`definition::members`].
+    pub fn member(self, index: usize) -> MemberRef {
+        MemberRef { group: self, index }
+    }
+}
+
+/// Identifies a member of a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MemberRef {
+    pub group: GroupHandle,
+    pub index: usize,
+}
+
+/// Identifies a service on this node. It is the same for all groups that name the service, however
+/// they spell it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ResourceId(pub(super) usize);
+
+/// What this daemon has done to a service.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum ResourceState {
+    /// It was never started, or has been stopped. An earlier daemon may have left it running.
+    #[default]
+    NotStarted,
+    /// Its start is running, has failed or was cancelled, so some of it may be up.
+    StartAttempted,
+    Started,
+}
+
+/// A service on this node.
+#[derive(Debug, Default)]
+pub(super) struct ResourceRecord {
+    pub state: ResourceState,
+    pub last_start: Option<Moment>,
+    /// A procedure is starting or stopping the service, and others must wait.
+    pub is_locked: bool,
+    /// The members of the current groups that name the service.
+    pub users: Vec<MemberRef>,
+}
+
+/// What one group has done with a service, which it may share with others.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Usage {
+    #[default]
+    Untouched,
+    /// A start of the group has reached the service.
+    Claimed,
+    /// Its stop is running, has failed or was cancelled.
+    Releasing,
+    /// It was stopped, or left to another group.
+    Released,
+}
+
+/// Whether a service's `status` has reported that it runs. A script's "stopped" proves nothing
+/// before that, because its `status` may be missing or lag.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum StatusEvidence {
+    #[default]
+    Never,
+    /// Only before its last start or stop.
+    EarlierRun,
+    CurrentRun,
+}
+
+impl StatusEvidence {
+    pub(super) fn end_run(&mut self) {
+        if *self == StatusEvidence::CurrentRun {
+            *self = StatusEvidence::EarlierRun;
+        }
+    }
+}
+
+/// Whether a service is a disk, which can stop only once nothing uses it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Storage {
+    None,
+    Shareable,
+    /// Only one node may use it at a time.
+    Exclusive,
+}
+
+/// A group's view of one of its services.
+#[derive(Debug)]
+pub(super) struct Service {
+    pub resource: ResourceId,
+    /// As written in haresources. It may contain a password.
+    pub word: String,
+    pub storage: Storage,
+    /// It also runs on the standby nodes.
+    pub is_warm: bool,
+    /// A standard (OCF) defines the meaning of its status.
+    pub has_exact_status: bool,
+    pub is_monitored: bool,
+    pub is_replicated: bool,
+    pub ignores_failed_stops: bool,
+    pub usage: Usage,
+    pub evidence: StatusEvidence,
+}
+
+impl Service {
+    fn new(resource: &Resource, id: ResourceId, defaults: &ServiceOptions) -> Service {
+        let options = &resource.options;
+        let storage = if !resource.is_disk() {
+            Storage::None
+        } else if resource.is_shareable() {
+            Storage::Shareable
+        } else {
+            Storage::Exclusive
+        };
+
+        Service {
+            resource: id,
+            word: resource.word.clone(),
+            storage,
+            is_warm: options.warm == Some(true),
+            has_exact_status: matches!(resource.kind, ResourceKind::Ocf { .. }),
+            is_monitored: options.monitor.or(defaults.monitor) != Some(MonitorInterval::Off),
+            is_replicated: resource.replica_script.is_some(),
+            ignores_failed_stops: options.stop_fail.or(defaults.stop_fail)
+                == Some(StopFail::Ignore),
+            usage: Usage::default(),
+            evidence: StatusEvidence::default(),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) enum MemberKind {
+    Addresses(Vec<AddressSpec>),
+    Service(Service),
+    Mail,
+    /// An invalid address, with its fault.
+    Broken(String),
+}
+
+#[derive(Debug)]
+pub(super) struct Member {
+    /// As written in haresources, with its passwords hidden.
+    pub name: String,
+    pub kind: MemberKind,
+}
+
+impl Member {
+    pub fn service(&self) -> Option<&Service> {
+        match &self.kind {
+            MemberKind::Service(service) => Some(service),
+            _ => None,
+        }
+    }
+
+    pub fn is_warm(&self) -> bool {
+        self.service().is_some_and(|service| service.is_warm)
+    }
+}
+
+/// Whether a group is active on this node. Warm services do not count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// The group has not been inspected yet.
+    Unknown,
+    /// The group is verified to be stopped.
+    Absent,
+    /// Its addresses were removed, and its services left running.
+    Withdrawn,
+    /// The group is running, has begun to start, or has failed to stop.
+    Present,
+}
+
+/// The state of a group's warm services, which run on every node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum WarmServices {
+    Unknown,
+    /// A job has started them or found them running, and none has been stopped since.
+    Running,
+    /// They are verified to be stopped.
+    Stopped,
+}
+
+/// The member that the next start must restart, together with those after it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct MemberFailure {
+    pub index: usize,
+    pub at: Moment,
+}
+
+/// Why the supervisor knows a group.
+#[derive(Debug)]
+pub(super) enum Origin {
+    Configured,
+    /// It has the resources that an edit has removed from this group, or that the edit restarts.
+    RemovedFrom(GroupHandle),
+    /// An edit has removed the whole group.
+    Removed {
+        /// All its addresses, including those that other groups have taken over.
+        addresses: Vec<AddressSpec>,
+    },
+    /// The previous daemon had begun to stop this removed group.
+    Stopping,
+}
+
+/// What remains of a group's definition from before an edit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Earlier {
+    None,
+    /// Its removed resources must stop before the current definition applies.
+    Pending(GroupHandle),
+    /// A standby is stopping its warm services, whose ports their successors may need.
+    Cooling,
+}
+
+#[derive(Debug)]
+pub(super) struct Group {
+    pub definition: ResourceGroup,
+    /// The name in problem reports. Log lines use the key instead.
+    pub label: String,
+    pub origin: Origin,
+    pub members: Vec<Member>,
+    /// Those of all members.
+    pub addresses: Vec<AddressSpec>,
+    pub presence: Presence,
+    pub warm: WarmServices,
+    pub failure: Option<MemberFailure>,
+    /// The services still belong to the service manager, until the group first starts or stops.
+    pub is_unmanaged: bool,
+    pub earlier: Earlier,
+    pub probation: Probation,
+}
+
+impl Group {
+    /// Creates a group about which nothing is known. `identify` is called for each service in turn.
+    pub fn new(
+        definition: ResourceGroup,
+        label: String,
+        origin: Origin,
+        defaults: &ServiceOptions,
+        mut identify: impl FnMut(&Resource) -> ResourceId,
+    ) -> Group {
+        let mut members = Vec::new();
+        for member in definition::members(&definition) {
+            let (name, kind) = match member {
+                MemberDefinition::Addresses { words, specs } => {
+                    (words.join(" "), MemberKind::Addresses(specs))
+                }
+                MemberDefinition::Service(resource) => {
+                    let service = Service::new(resource, identify(resource), defaults);
+                    (redact_line(&resource.word), MemberKind::Service(service))
+                }
+                MemberDefinition::Mail(_) => ("MailTo".to_owned(), MemberKind::Mail),
+                MemberDefinition::Broken { word, why } => {
+                    (word, MemberKind::Broken(why.to_string()))
+                }
+            };
+            members.push(Member { name, kind });
+        }
+
+        Group {
+            addresses: definition
+                .resources
+                .iter()
+                .filter_map(Resource::address)
+                .collect(),
+            definition,
+            label,
+            origin,
+            members,
+            presence: Presence::Unknown,
+            warm: WarmServices::Unknown,
+            failure: None,
+            is_unmanaged: false,
+            earlier: Earlier::None,
+            probation: Probation::default(),
+        }
+    }
+
+    /// Iterates over the services with their member indexes.
+    pub fn services(&self) -> impl DoubleEndedIterator<Item = (usize, &Service)> {
+        let members = self.members.iter().enumerate();
+        members.filter_map(|(index, member)| Some((index, member.service()?)))
+    }
+
+    pub fn is_held(&self) -> bool {
+        matches!(self.presence, Presence::Unknown | Presence::Present)
+    }
+
+    pub fn has_warm_services(&self) -> bool {
+        self.members.iter().any(Member::is_warm)
+    }
+
+    pub fn warm_services_may_run(&self) -> bool {
+        self.has_warm_services() && self.warm != WarmServices::Stopped
+    }
+
+    /// Returns whether the member is a new service that may fail without its group.
+    pub fn is_addition(&self, index: usize) -> bool {
+        let service = self.members.get(index).and_then(Member::service);
+        service.is_some_and(|service| self.probation.is_addition(&service.word))
+    }
+
+    /// Returns whether the member is a new service that has failed, or has not been started yet.
+    pub fn is_left_out(&self, index: usize) -> bool {
+        self.is_addition(index) && self.probation.lacks_additions()
+    }
+}
