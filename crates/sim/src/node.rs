@@ -145,6 +145,8 @@ pub struct SimNode {
     pub(crate) reported_leaders: Vec<Option<LeaderState>>,
     /// The last moment at which the heart process was not running.
     pub(crate) away_at: Option<u64>,
+    /// When the node last got a wrong key, or the right one again.
+    pub(crate) key_changed_at: Option<u64>,
     /// The total time for which the daemon has been stalled since it started.
     pub(crate) paused_ns: u64,
     pub(crate) booted_at: u64,

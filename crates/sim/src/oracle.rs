@@ -97,6 +97,10 @@ pub struct InvariantOracle {
     pub(crate) placed: BTreeMap<usize, manual::ManualPlacement>,
     /// The groups that were handed over to their active node, and whether by a switchover.
     pub(crate) handed_over: BTreeMap<usize, bool>,
+    /// The groups whose last stop was an operator's.
+    pub(crate) stopped_by_operator: BTreeSet<GroupId>,
+    /// When an operator last requested a move.
+    pub(crate) move_requested_at: u64,
     pub(crate) claims: Vec<claims::ClaimHistory>,
     pub(crate) observations: Vec<observations::NodeObservations>,
     /// The number of status requests that this invariant checker has sent to nodes.
@@ -131,6 +135,8 @@ impl InvariantOracle {
             cloned_at: vec![None; nodes],
             placed: BTreeMap::new(),
             handed_over: BTreeMap::new(),
+            stopped_by_operator: BTreeSet::new(),
+            move_requested_at: 0,
             claims: vec![claims::ClaimHistory::default(); nodes],
             observations: vec![observations::NodeObservations::default(); nodes],
             statuses: 0,

@@ -276,6 +276,7 @@ impl SimWorld {
             },
             self_checks: SelfChecks::default(),
             away_at: Some(0),
+            key_changed_at: None,
             paused_ns: 0,
             booted_at: 0,
             reported_leaders: vec![None; self.plan.groups().len()],

@@ -163,6 +163,7 @@ impl SimWorld {
     /// Gives a node a wrong key, or restores the right one.
     pub(crate) fn change_key(&mut self, index: usize, wrong: bool) {
         super::count_cause(&mut self.nodes[index].wrong_key, wrong);
+        self.nodes[index].key_changed_at = Some(self.now);
         for (from, to) in
             super::pairs(self.nodes.len()).filter(|(from, to)| *from == index || *to == index)
         {

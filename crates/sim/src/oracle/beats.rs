@@ -58,7 +58,9 @@ impl SimWorld {
             }
             let lapsed = self.oracle.observations[index].lapsed.contains(&group)
                 && !node.resources[group].holds;
-            if lapsed && claim.state == ClaimState::Running {
+            // Without a hands process, nothing disables the addresses of a suspended group.
+            let may_be_suspended = !node.hands_up && claim.fitness != Fitness::Fit;
+            if lapsed && !may_be_suspended && claim.state == ClaimState::Running {
                 let what = format!(
                     "{} claims to run {} after its address has expired",
                     node.name, claim.group

@@ -265,7 +265,10 @@ impl SimWorld {
             }
             Event::MoveRefused { group, .. } => self.check_refused_move(index, *group),
             Event::PeerDead { node, .. } => self.check_death(index, node),
-            Event::PeerRestarted { node, .. } => self.note_incarnation(node, index),
+            Event::PeerRestarted { node, .. } => {
+                self.note_incarnation(node, index);
+                self.note_restart(node, index);
+            }
             Event::LinkDead { node, link } => self.check_link(index, node, link),
             Event::Group {
                 group,
@@ -352,6 +355,7 @@ impl SimWorld {
             return;
         };
         self.note_voluntary_stop(*group, *cause);
+        self.note_stop_cause(*group, *cause);
         let to = self
             .nodes
             .iter()

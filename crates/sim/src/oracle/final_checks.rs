@@ -156,7 +156,13 @@ pub(crate) fn lose_one(world: &mut SimWorld) -> Result<(), InvariantViolation> {
             .nodes
             .iter()
             .any(|n| n.settings.digest != world.nodes[0].settings.digest);
-    let end = end + world.election_delay() + if contested { 3 * ROUND_NS } else { 0 };
+    // If a warm service cannot start without its address, both survivors count as failed. They begin
+    // their ARP probes only when they retry, after the verdict.
+    let retries = world.nodes.len() > 2
+        && world.plan.bound
+        && world.plan.groups().iter().any(|group| group.warm);
+    let rounds = if contested { 3 } else { u64::from(retries) };
+    let end = end + world.election_delay() + rounds * ROUND_NS;
     while attacked && world.now + keepalive < end {
         world.run(keepalive)?;
         for recorded in world

@@ -46,6 +46,8 @@ pub(crate) struct NodeObservations {
     pub(crate) fenced_at: Option<u64>,
     /// When each peer was last declared dead.
     pub(super) deaths: BTreeMap<usize, u64>,
+    /// When the node last learned that each peer has restarted.
+    pub(super) restarts: BTreeMap<usize, u64>,
     /// The groups that the node has reported as stopping.
     pub(super) releasing: BTreeSet<GroupId>,
     /// Groups that could not be stopped, and since when.

@@ -177,6 +177,7 @@ impl SimWorld {
             && self.witness.is_healthy_since(since)
             && self.is_reached(index, 0)
             && node.wrong_key == 0
+            && node.key_changed_at.is_none_or(|at| at < since)
             && !rewired
     }
 

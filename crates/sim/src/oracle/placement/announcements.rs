@@ -27,6 +27,9 @@ pub(crate) struct UnannouncedAddress {
 impl SimWorld {
     /// Records a takeover from a silent peer, and forgets it when the group's state changes again.
     pub(crate) fn note_takeover(&mut self, index: usize, event: &Event) {
+        if let Event::Suspended { key, over: true } = event {
+            return self.note_resumption(index, key);
+        }
         let Event::Group {
             group,
             change,
@@ -65,6 +68,24 @@ impl SimWorld {
                     },
                 );
             }
+        }
+    }
+
+    /// Records that a group's addresses are added again, which announces them. That is enough if the
+    /// peer has released them before.
+    fn note_resumption(&mut self, index: usize, key: &str) {
+        let Some(group) = self.plan.groups().iter().position(|g| g.key == key) else {
+            return;
+        };
+        let id = self.plan.groups()[group].id;
+        let claims = &self.oracle.claims[index];
+        let taken = &mut self.oracle.observations[index].taken_from_silent;
+
+        let claim = taken
+            .get(&group)
+            .and_then(|it| claims.peer_claim(it.node, id));
+        if claim.is_some_and(|claim| !claim.state.is_held()) {
+            taken.remove(&group);
         }
     }
 

@@ -6,9 +6,12 @@ use crate::oracle::commands::selects;
 use crate::world::SimWorld;
 use std::collections::BTreeSet;
 use systole_types::api::output::GroupChange;
-use systole_types::{ClusterRequest, ClusterResponse, Event, GroupCause, RequestId, StartCause};
+use systole_types::{
+    ClusterRequest, ClusterResponse, Event, GroupCause, GroupId, NodeName, RequestId, StartCause,
+    StopCause,
+};
 
-/// The node to which an operator moved a group, and when the command succeeded.
+/// The node to which an operator moved a group, and from when that holds.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ManualPlacement {
     node: usize,
@@ -39,7 +42,26 @@ impl SimWorld {
         let groups: BTreeSet<usize> = (0..node.resources.len())
             .filter(|group| is_meant(*group))
             .collect();
+        if !groups.is_empty() {
+            self.oracle.move_requested_at = self.now;
+        }
         self.oracle.observations[index].moves.insert(id.0, groups);
+    }
+
+    /// Records whether a group stops for an operator.
+    pub(crate) fn note_stop_cause(&mut self, group: GroupId, cause: StopCause) {
+        if cause == StopCause::Operator {
+            self.oracle.stopped_by_operator.insert(group);
+        } else {
+            self.oracle.stopped_by_operator.remove(&group);
+        }
+    }
+
+    /// Records that the node `by` has learned of a peer's restart.
+    pub(crate) fn note_restart(&mut self, of: &NodeName, by: usize) {
+        if let Some(of) = self.nodes.iter().position(|node| node.name == *of) {
+            self.oracle.observations[by].restarts.insert(of, self.now);
+        }
     }
 
     /// Records whether a starting group was handed over by a peer, and whether that was a
@@ -85,13 +107,15 @@ impl SimWorld {
             // Count the group as moved by the operator only if its new node knows of the command.
             // It does not if the move failed and it started the group for another reason.
             let pair = self.nodes.len() == 2;
+            let id = self.plan.groups()[group].id;
+            let is_obeyed = pair && self.oracle.stopped_by_operator.contains(&id);
             let sent = |node: usize| {
                 pair && node == index
                     || self
                         .oracle
                         .handed_over
                         .get(&group)
-                        .is_some_and(|planned| pair || *planned)
+                        .is_some_and(|planned| is_obeyed || *planned)
             };
             if let (Some(node), None) = (
                 active_nodes.next().filter(|node| sent(*node)),
@@ -104,6 +128,8 @@ impl SimWorld {
                 } else {
                     self.nodes[node].resources[group].held_since
                 };
+                // The home node may have failed while the command was running.
+                let at = at.min(self.oracle.move_requested_at);
                 self.oracle
                     .placed
                     .insert(group, ManualPlacement { node, at });
@@ -117,9 +143,12 @@ impl SimWorld {
             return false;
         };
         let was_there = |node: usize| self.nodes[node].booted_at < at;
-        // If this node declared the home node dead, treat the home node as having failed, even if
-        // it kept running.
-        let died = self.oracle.observations[index].deaths.contains_key(&home);
+        // If this node declared the home node dead, or has learned of its restart since the command,
+        // treat the home node as having failed, even if it kept running.
+        let observed = &self.oracle.observations[index];
+        let restarted = observed.restarts.get(&home);
+        let died =
+            observed.deaths.contains_key(&home) || restarted.is_some_and(|learned| *learned >= at);
         node == index && was_there(index) && was_there(home) && !died
     }
 }
