@@ -86,6 +86,8 @@ pub struct HostProbeSchedule {
     /// Pings that were lost since the last two answers in a row.
     lost_pings: u32,
     pings: PingLossPattern,
+    /// The last reply was read only at the end of its timeout.
+    was_read_late: bool,
 }
 
 /// The pattern of ping loss. The first reply after a loss is followed by an immediate ping, which a
@@ -118,6 +120,7 @@ impl HostProbeSchedule {
             // No pause followed the last reply, so further probes fill that time.
             PingLossPattern::JustBack | PingLossPattern::Intermittent => {
                 let fill = pace.period.as_millis().div_ceil(pace.timeout.as_millis());
+                let fill = fill - u128::from(self.was_read_late);
                 pace.misses
                     .saturating_add(u32::try_from(fill).unwrap_or(u32::MAX))
             }
@@ -162,11 +165,17 @@ impl HostProbeSchedule {
             HostProbeSchedule {
                 protocol: answer,
                 unanswered: 0,
+                was_read_late: false,
                 ..*self
             },
         );
         (before.protocol != answer || before.unanswered >= miss_limit)
             .then_some(HostProbeChange::Answers(protocol))
+    }
+
+    /// Records that the reply which was just noted may be one timeout old.
+    pub fn note_late_reading(&mut self) {
+        self.was_read_late = true;
     }
 
     fn note_ping(&mut self, answer: Option<HostProbeProtocol>) {
@@ -242,23 +251,28 @@ mod tests {
     #[test]
     fn a_host_is_missing_at_the_same_time_after_any_last_reply() {
         let reply = Some(HostProbeProtocol::Icmp);
-        for history in 0..1_u32 << 8 {
+        for history in 0..1_u32 << 9 {
             let mut schedule = HostProbeSchedule::default();
             for round in 0..8 {
                 schedule.note(reply.filter(|_| history >> round & 1 == 1));
             }
             schedule.note(reply);
 
-            let mut silence = Duration::ZERO;
+            // The pause counts from the probe, so it includes the wait for a reply that is read late.
+            let mut silence = schedule.pause();
+            if history >> 8 == 1 {
+                schedule.note_late_reading();
+                silence = silence.max(schedule.timeout());
+            }
             loop {
-                silence += schedule.pause() + schedule.timeout();
+                silence += schedule.timeout();
                 if schedule.note(None) == Some(HostProbeChange::Missing) {
                     break;
                 }
             }
 
             let expected = HostProbeProtocol::Icmp.pace().missing_after();
-            assert_eq!(silence, expected, "after the replies {history:08b}");
+            assert_eq!(silence, expected, "after the replies {history:09b}");
             assert_eq!(schedule.note(reply), reply.map(HostProbeChange::Answers));
         }
     }

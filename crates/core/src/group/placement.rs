@@ -14,6 +14,7 @@ use systole_types::names::NodeName;
 use systole_types::settings::rules::Rules;
 use systole_types::settings::{Failback, GroupSettings};
 use systole_types::status::TimeoutReason;
+use systole_types::switchover::MoveStage;
 
 /// A group stays on a drained node for this long after it arrived there or the drain began. The node
 /// that sent it may be about to shut down, and `systole drain` moves the groups itself.
@@ -789,7 +790,20 @@ fn yields(group: &ManagedGroup, cluster: &Cluster) -> bool {
 /// Returns whether an operator moved the group here while its home node is alive. Such a group does
 /// not fail back.
 pub(crate) fn is_sent_here(group: &ManagedGroup, proof: &SafeToTake, cluster: &Cluster) -> bool {
-    is_home_alive(group, cluster) && (group.is_ordered_here() || proof.is_requested())
+    let is_requested =
+        group.is_ordered_here() || proof.is_requested() || is_handed_over(group, proof, cluster);
+    is_requested && is_home_alive(group, cluster)
+}
+
+/// Returns whether a peer with worse connectivity has released the group for a voluntary move, and
+/// not because of its connectivity.
+fn is_handed_over(group: &ManagedGroup, proof: &SafeToTake, cluster: &Cluster) -> bool {
+    if !proof.is_for_reach() || !cluster.settings.rules.include(Rules::OneWayLoss) {
+        return false;
+    }
+    let source = proof.releaser().and_then(|name| cluster.peers.get(name));
+    let report = source.and_then(|peer| peer.move_report(group.settings.id));
+    report.is_some_and(|it| it.stage == MoveStage::HandingOver && it.peer == cluster.settings.me)
 }
 
 /// Returns whether a failed check sends the group to a node other than its home, so that it should

@@ -226,6 +226,14 @@ impl Cluster {
         let Some(active) = self.groups[index].moves.active().cloned() else {
             return;
         };
+        // A refusal says that the group keeps running, which another rule may just have ended.
+        let is_overtaken = matches!(active.side, MoveSide::Source(_))
+            && active.stage < MoveStage::HandingOver
+            && self.groups[index].hold().is_none();
+        if is_overtaken && self.settings.rules.include(Rules::OneWayLoss) {
+            return self.abandon_move(index);
+        }
+
         let (stage, why) = match &failure {
             MoveFailure::Refused(why) => (MoveStage::Refused, why.clone()),
             MoveFailure::Failed(why) => (MoveStage::Failed, why.clone()),

@@ -93,7 +93,7 @@ fn progress(cluster: &Cluster, request: &PendingMove) -> MoveProgress {
             }
             (Some(_), _) => MoveProgress::Reached,
             (None, MoveDirection::Away) => away(cluster, *index, *epoch),
-            (None, MoveDirection::Here) => here(cluster, *index),
+            (None, MoveDirection::Here) => here(cluster, *index, *epoch),
         };
         match step {
             MoveProgress::Failed(why) => return MoveProgress::Failed(why),
@@ -208,7 +208,7 @@ fn lost_target(cluster: &Cluster, index: usize) -> bool {
     cluster.legacy_peer().is_none() && target.is_none_or(|peer| !peer.is_fit(group.settings.id))
 }
 
-fn here(cluster: &Cluster, index: usize) -> MoveProgress {
+fn here(cluster: &Cluster, index: usize, epoch: u64) -> MoveProgress {
     let group = &cluster.groups[index];
     let stuck = cluster
         .peers
@@ -258,8 +258,26 @@ fn here(cluster: &Cluster, index: usize) -> MoveProgress {
                 "the peer did not release the group (see its log); nothing has changed".into(),
             )
         }
+        (_, ClaimState::Idle) if let Some(node) = lost_to(cluster, index, epoch) => {
+            MoveProgress::Failed(format!(
+                "{} did not stay on this node, and runs on {node}: {}",
+                group.settings.label(),
+                group.explanation.why
+            ))
+        }
         _ => MoveProgress::Waiting,
     }
+}
+
+/// Returns the node that runs a group which was started after `epoch`, and is no longer requested here.
+fn lost_to(cluster: &Cluster, index: usize, epoch: u64) -> Option<&NodeName> {
+    let group = &cluster.groups[index];
+    let is_over = cluster.settings.rules.include(Rules::OneWayLoss)
+        && cluster.legacy_peer().is_none()
+        && group.epochs.known > epoch
+        && group.order.is_none()
+        && group.moves.stage().is_none();
+    serving_node(cluster, index).filter(|_| is_over)
 }
 
 /// Builds the refusal for a service address that still answers. An ARP cache can cause that, unless

@@ -41,18 +41,7 @@ impl Cluster {
             self.peers.values().filter_map(changed).collect();
         for (node, links) in changes {
             if let Some(peer) = self.peers.get_mut(&node) {
-                // Remember when a dead peer stopped answering: if it was only stalled, the gap is
-                // recorded on its return.
-                let outage = if peer.is_alive() {
-                    None
-                } else {
-                    peer.host_probe.outage
-                };
-                peer.host_probe = HostProbeState {
-                    links: links.clone(),
-                    outage,
-                    ..HostProbeState::default()
-                };
+                peer.set_probed_links(links.clone(), self.settings.rules);
             }
             self.outbox
                 .push(Output::Question(NetworkRequest::HostProbe { node, links }));
@@ -77,6 +66,7 @@ impl Cluster {
         match change {
             HostProbeChange::Answers(protocol) => {
                 host_probe.answers = Some(protocol);
+                host_probe.is_missing = false;
                 if let Some(outage) = &mut host_probe.outage {
                     outage.ended_at.get_or_insert(now);
                 }
@@ -92,6 +82,7 @@ impl Cluster {
                 let Some(protocol) = host_probe.answers.take() else {
                     return;
                 };
+                host_probe.is_missing = true;
                 let silence = SilenceTimer::starting(now - protocol.pace().missing_after());
                 host_probe.outage = Some(ProbeOutage {
                     protocol,
@@ -157,6 +148,29 @@ impl Cluster {
 }
 
 impl Peer {
+    fn set_probed_links(&mut self, links: Vec<LinkName>, rules: Rules) {
+        // A running probe continues on the other links. A new one would not report a host that failed
+        // before its first reply.
+        let continues = !links.is_empty() && !self.host_probe.links.is_empty();
+        if continues && rules.include(Rules::OneWayLoss) {
+            self.host_probe.links = links;
+            return;
+        }
+
+        // Remember when a dead peer stopped answering: if it was only stalled, the gap is recorded on
+        // its return.
+        let outage = if self.is_alive() {
+            None
+        } else {
+            self.host_probe.outage
+        };
+        self.host_probe = HostProbeState {
+            links,
+            outage,
+            ..HostProbeState::default()
+        };
+    }
+
     /// Whether to probe the peer's host, mainly because this node would take over from it before
     /// deadtime.
     ///

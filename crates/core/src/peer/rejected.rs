@@ -92,6 +92,12 @@ impl RejectionStreak {
 }
 
 impl Peer {
+    /// Whether the peer's frames keep being rejected, even if it has not been declared dead yet.
+    pub(crate) fn is_rejected(&self, fresh: Duration, now: Moment) -> bool {
+        let streak = self.rejected.streak.as_ref();
+        streak.is_some_and(|streak| streak.until(fresh) > Some(now))
+    }
+
     /// The reason for rejection, if rejected frames are the only evidence that the peer is alive.
     pub(crate) fn ongoing_rejection(
         &self,

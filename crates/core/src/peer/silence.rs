@@ -228,6 +228,9 @@ pub(crate) struct HostProbeState {
     pub(crate) links: Vec<LinkName>,
     /// The protocol that the host replies to, or `None` while it does not reply.
     pub(crate) answers: Option<HostProbeProtocol>,
+    /// Whether the host has replied, and then stopped. Unlike `outage`, this outlasts its messages.
+    #[serde(default)]
+    pub(crate) is_missing: bool,
     /// An interruption of probe replies that began after the peer's last message.
     pub(super) outage: Option<ProbeOutage>,
     /// The length of an interruption after which heartbeats resumed before probe replies did. It

@@ -146,12 +146,12 @@ impl QuorumState {
     /// Drops the requests that were pending when the hands (worker) process died, since they will
     /// never be answered.
     pub(crate) fn lose_hands(&mut self, cx: RuleContext<'_>) {
-        // A peer that has shut down is not probed, so no probe is lost.
-        let is_alone = cx.settings.rules.include(Rules::NoHarm)
-            && cx
-                .peers
-                .values()
-                .all(|peer| peer.presence == PeerPresence::Left);
+        // Only a live peer is probed, so otherwise no probe is lost.
+        let rules = cx.settings.rules;
+        let is_alone = cx.peers.values().all(|peer| {
+            rules.include(Rules::NoHarm) && peer.presence == PeerPresence::Left
+                || rules.include(Rules::OneWayLoss) && !peer.is_alive()
+        });
         if !is_alone && self.vote.is_some_and(|vote| vote.withdrawal_ms > 0) {
             self.probes_lost = Some(cx.clock.now);
         }
@@ -321,11 +321,19 @@ impl QuorumState {
         // the grace period. After that the peer may have taken over, so only a reply from a peer or
         // the witness clears it.
         let before = self.unanswered_sign_at.filter(unanswered);
-        let before = before.filter(|at| signs.is_some() || cx.clock.now >= *at + grace);
+        let persists = signs.is_some() || are_pings_unanswered(cx);
+        let before = before.filter(|at| persists || cx.clock.now >= *at + grace);
         self.unanswered_sign_at = before.or(signs);
         self.unanswered_sign_at
             .is_some_and(|at| cx.clock.due(at + grace))
     }
+}
+
+/// Whether a live peer's host has stopped answering our pings. Its heartbeats do not show that it hears
+/// this node, so it may still take over.
+fn are_pings_unanswered(cx: RuleContext<'_>) -> bool {
+    let is_unanswered = |peer: &Peer| peer.is_alive() && peer.host_probe.is_missing;
+    cx.settings.rules.include(Rules::OneWayLoss) && cx.peers.values().any(is_unanswered)
 }
 
 fn is_lease_valid(cx: RuleContext<'_>, from: Option<Moment>) -> bool {

@@ -141,7 +141,14 @@ impl QuorumState {
             && cx.settings.outside
             && peer.reports_readiness();
         let stays = peer.presence != PeerPresence::Left && !peer.is_leaving();
-        is_supported && stays && self.rule(cx.settings) == QuorumRule::Majority && !self.overridden
+        // A peer whose heartbeats are rejected is not cut off from this node, and would not take over.
+        let is_rejected = cx.settings.rules.include(Rules::OneWayLoss)
+            && peer.is_rejected(cx.deadtime(), cx.clock.now);
+        is_supported
+            && stays
+            && !is_rejected
+            && self.rule(cx.settings) == QuorumRule::Majority
+            && !self.overridden
     }
 
     fn begin_port_check(

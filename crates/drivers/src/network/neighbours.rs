@@ -41,6 +41,7 @@ struct ReachabilityRequest {
 /// The running probe of one peer.
 #[derive(Debug)]
 struct HostProbe {
+    paths: tokio::sync::watch::Sender<host_probe::ProbePaths>,
     pings_stopped: Arc<AtomicBool>,
     _task: Task,
 }
@@ -96,29 +97,33 @@ impl NeighbourMonitor {
         });
     }
 
-    /// Starts or replaces the continuous host probe of `node`. Empty `links` stop it.
+    /// Starts the continuous host probe of `node`, or moves it to other links. Empty `links` stop it.
     pub fn set_host_probe(&mut self, node: NodeName, links: Vec<LinkName>, addresses: Vec<IpAddr>) {
-        let discovery = self.discovery.clone();
-        let to_heart = self.to_heart.clone();
-        self.host_probes.remove(&node);
-        if !links.is_empty() {
-            let pings_stopped = Arc::default();
-            let probe = host_probe::run(
-                discovery,
-                node.clone(),
-                links,
-                addresses,
-                Arc::clone(&pings_stopped),
-                to_heart,
-            );
-            self.host_probes.insert(
-                node,
-                HostProbe {
-                    pings_stopped,
-                    _task: Task::spawn(probe),
-                },
-            );
+        if links.is_empty() {
+            self.host_probes.remove(&node);
+            return;
         }
+        let paths = host_probe::ProbePaths { links, addresses };
+        if let Some(running) = self.host_probes.get(&node) {
+            running.paths.send_replace(paths);
+            return;
+        }
+
+        let (paths, changes) = tokio::sync::watch::channel(paths);
+        let pings_stopped = Arc::default();
+        let task = Task::spawn(host_probe::run(
+            self.discovery.clone(),
+            node.clone(),
+            changes,
+            Arc::clone(&pings_stopped),
+            self.to_heart.clone(),
+        ));
+        let probe = HostProbe {
+            paths,
+            pings_stopped,
+            _task: task,
+        };
+        self.host_probes.insert(node, probe);
     }
 
     /// Requests a report in every round of the hosts that answer on `interfaces`, excluding the

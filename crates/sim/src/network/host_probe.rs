@@ -8,10 +8,11 @@ use crate::oracle::Invariant;
 use crate::random::SeededRandom;
 use crate::run::nanos;
 use crate::world::{ScheduledEvent, SimWorld};
+
 use systole_types::status::TimeoutReason;
 use systole_types::{
     GroupDecision, GroupId, HostCheckResult, HostProbeProtocol, HostProbeSchedule, Input, LinkName,
-    NetworkResponse, NodeName,
+    NetworkResponse, NodeName, Rules,
 };
 
 /// A frozen host that resumes within this time before it is declared dead gets no further probe, so
@@ -21,7 +22,7 @@ const UNASKED_NS: u64 = 100 * MS;
 /// iptables.
 const ICMP_BURST: u64 = 5;
 /// A number of unanswered probes that is more than enough for a machine to be reported as missing.
-const MISSES_TO_REPORT: u32 = 8;
+const MISSES_TO_REPORT: u32 = 16;
 
 /// The state of one node's probes of one peer.
 #[derive(Debug, Clone)]
@@ -56,12 +57,24 @@ impl SimWorld {
         let Some(other) = self.nodes.iter().position(|node| node.name == *other) else {
             return;
         };
+        let links: Vec<usize> = (0..self.links.len())
+            .filter(|link| links.contains(&self.links[*link].0))
+            .collect();
+
+        let node = &mut self.nodes[index];
+        if let Some(running) = &mut node.environment.host_probes[other]
+            && running.hands_incarnation == node.hands_incarnation
+            && node.settings.rules.include(Rules::OneWayLoss)
+            && !links.is_empty()
+        {
+            running.links = links;
+            return self.resume_host_probes();
+        }
+
         self.nodes[index].environment.host_probes[other] =
             (!links.is_empty()).then(|| SimHostProbe {
                 schedule: HostProbeSchedule::default(),
-                links: (0..self.links.len())
-                    .filter(|link| links.contains(&self.links[*link].0))
-                    .collect(),
+                links,
                 hands_incarnation: self.nodes[index].hands_incarnation,
                 random: SeededRandom::new(self.now),
                 next: self.now,

@@ -17,11 +17,14 @@ pub enum Rules {
     /// Version 0.5 shares readiness, prepares and verifies moves, and stops a group only if that
     /// helps (decision 48).
     NoHarm,
+    /// Version 0.6 withdraws the addresses of a node that hears its peer but is not heard. It also
+    /// corrects some cases in which two faults, or a fault and a move, coincide.
+    OneWayLoss,
 }
 
 impl Rules {
     /// The rules of this version.
-    pub const CURRENT: Rules = Rules::NoHarm;
+    pub const CURRENT: Rules = Rules::OneWayLoss;
 
     /// Returns whether these rules have all that `version` introduced.
     pub fn include(self, version: Rules) -> bool {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use systole_types::api::output::Event;
 use systole_types::message::beat::ClaimState;
 use systole_types::names::NodeName;
+use systole_types::settings::rules::Rules;
 use systole_types::switchover::{MoveStage, MoveStatus, PREPARE_TIMEOUT, SHUTDOWN_PREPARE_TIMEOUT};
 use systole_types::time::Moment;
 use systole_types::util::backoff::backoff_delay;
@@ -332,7 +333,14 @@ impl Cluster {
         let group = &self.groups[index];
         let is_taken = group.peer_has_grant(self.context())
             || self.peers.values().any(|p| p.holds(group.settings.id));
-        if !group.is_handing_over() || is_taken || self.incarnation.is_leaving() {
+        // After a stall as long as a lease, the news of a takeover may be among the queued messages.
+        let stalls = &self.clock.stalls;
+        let may_be_taken = self.settings.rules.include(Rules::OneWayLoss)
+            && stalls.draining
+            && stalls.just_woken(self.keepalive(), &self.clock)
+            && stalls.longest_recent(self.clock.now) + self.keepalive()
+                >= self.settings.timing.lease();
+        if !group.is_handing_over() || is_taken || may_be_taken || self.incarnation.is_leaving() {
             // The job may have stopped nothing, so an unconditional stop follows.
             self.end_move(index, MoveFailure::Failed(why.to_owned()));
             return false;

@@ -15,6 +15,7 @@ use systole_types::{
     HostProbeProtocol, HostProbeSchedule, Input, LinkName, NetworkResponse, NodeName,
 };
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// After this many unanswered rounds the sockets are opened again: an interface or an address may
@@ -36,23 +37,36 @@ struct HostProbeTarget {
     echoed: Vec<Ipv4Addr>,
 }
 
+/// Where a peer is probed.
+#[derive(Debug)]
+pub struct ProbePaths {
+    pub links: Vec<LinkName>,
+    pub addresses: Vec<IpAddr>,
+}
+
 /// Probes the peer and reports each change to the heart process, until the task is dropped.
 pub async fn run(
     discovery: Locked<NeighbourDiscovery>,
     node: NodeName,
-    links: Vec<LinkName>,
-    addresses: Vec<IpAddr>,
+    mut paths: watch::Receiver<ProbePaths>,
     pings_stopped: Arc<AtomicBool>,
     to_heart: UnboundedSender<ToHeart>,
 ) {
     let mut schedule = HostProbeSchedule::default();
     let mut unanswered = 0;
     let mut has_neighbour = true;
-    let mut targets = open(&discovery.lock(), &links, &addresses);
+    let mut targets = open(&discovery.lock(), &paths.borrow_and_update());
 
     for sequence in (0..=u16::MAX).cycle() {
+        if paths.has_changed().unwrap_or(false) {
+            targets = open(&discovery.lock(), &paths.borrow_and_update());
+        }
         let round_start = Instant::now();
-        let ProbeRound { answer, all_sent } = probe(&mut targets, &schedule, sequence).await;
+        let ProbeRound {
+            answer,
+            all_sent,
+            has_waited,
+        } = probe(&mut targets, &schedule, sequence).await;
         if answer.is_none() && !all_sent {
             continue;
         }
@@ -60,6 +74,9 @@ pub async fn run(
         if let Some(echo) = schedule.note(answer) {
             let node = Some(node.clone());
             reply(&to_heart, NetworkResponse::HostProbe { echo, node });
+        }
+        if answer.is_some() && has_waited {
+            schedule.note_late_reading();
         }
         pings_stopped.store(schedule.have_pings_stopped(), Ordering::Relaxed);
 
@@ -75,7 +92,7 @@ pub async fn run(
 
         unanswered = if answer.is_some() { 0 } else { unanswered + 1 };
         if unanswered == REOPEN {
-            targets = open(&discovery.lock(), &links, &addresses);
+            targets = open(&discovery.lock(), &paths.borrow_and_update());
             unanswered = 0;
         }
         sleep_until(round_start + schedule.pause()).await;
@@ -86,6 +103,7 @@ struct ProbeRound {
     answer: Option<HostProbeProtocol>,
     /// Silence counts only if every probe was sent.
     all_sent: bool,
+    has_waited: bool,
 }
 
 async fn probe(
@@ -101,11 +119,16 @@ async fn probe(
     }
 
     let mut answer = best_answer(targets, arp);
-    if answer != Some(HostProbeProtocol::Icmp) {
+    let has_waited = answer != Some(HostProbeProtocol::Icmp);
+    if has_waited {
         sleep(schedule.timeout()).await;
         answer = answer.into_iter().chain(best_answer(targets, arp)).min();
     }
-    ProbeRound { answer, all_sent }
+    ProbeRound {
+        answer,
+        all_sent,
+        has_waited,
+    }
 }
 
 fn best_answer(targets: &mut [HostProbeTarget], arp: bool) -> Option<HostProbeProtocol> {
@@ -116,11 +139,8 @@ fn reply(to_heart: &UnboundedSender<ToHeart>, response: NetworkResponse) {
     let _ = to_heart.send(ToHeart::Input(Input::Reply(response)));
 }
 
-fn open(
-    discovery: &NeighbourDiscovery,
-    links: &[LinkName],
-    addresses: &[IpAddr],
-) -> Vec<HostProbeTarget> {
+fn open(discovery: &NeighbourDiscovery, paths: &ProbePaths) -> Vec<HostProbeTarget> {
+    let ProbePaths { links, addresses } = paths;
     let snapshot = kernel::snapshot().unwrap_or_default();
     let target = |interface| {
         let (segment, source) = [false, true]
