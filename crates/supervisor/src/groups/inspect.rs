@@ -125,6 +125,7 @@ impl Procedure for Inspection {
 }
 
 impl Inspection {
+    /// Prepares an inspection, which begins with the addresses.
     pub fn new(group: GroupHandle) -> Inspection {
         Inspection {
             group,

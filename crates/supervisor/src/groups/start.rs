@@ -116,6 +116,7 @@ impl Procedure for GroupStart {
 }
 
 impl GroupStart {
+    /// Prepares a start. The group counts as present from its first step on.
     pub fn new(group: GroupHandle, scope: StartScope) -> GroupStart {
         GroupStart {
             group,

@@ -156,6 +156,7 @@ pub(super) struct Member {
 }
 
 impl Member {
+    /// Returns `None` for addresses and `MailTo`.
     pub fn service(&self) -> Option<&Service> {
         match &self.kind {
             MemberKind::Service(service) => Some(service),
@@ -163,6 +164,7 @@ impl Member {
         }
     }
 
+    /// Returns whether the member also runs on the standby nodes.
     pub fn is_warm(&self) -> bool {
         self.service().is_some_and(|service| service.is_warm)
     }
@@ -293,14 +295,17 @@ impl Group {
         members.filter_map(|(index, member)| Some((index, member.service()?)))
     }
 
+    /// Returns whether the group may be active here, as it may before its inspection.
     pub fn is_held(&self) -> bool {
         matches!(self.presence, Presence::Unknown | Presence::Present)
     }
 
+    /// Returns whether any service is configured to run on the standby nodes too.
     pub fn has_warm_services(&self) -> bool {
         self.members.iter().any(Member::is_warm)
     }
 
+    /// Returns true unless the group has no warm services, or they are verified to be stopped.
     pub fn warm_services_may_run(&self) -> bool {
         self.has_warm_services() && self.warm != WarmServices::Stopped
     }

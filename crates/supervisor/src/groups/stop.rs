@@ -70,6 +70,7 @@ impl StuckMembers {
         (!self.0.is_empty()).then(|| self.0.join("; "))
     }
 
+    /// Returns the outcome of a job that only stops.
     pub fn outcome(&self) -> JobOutcome {
         match self.reason() {
             Some(why) => JobOutcome::Stuck { why },
@@ -148,6 +149,7 @@ impl Procedure for StopSequence {
 }
 
 impl StopSequence {
+    /// Prepares the stops of the members with these indexes, in this order.
     pub fn new(group: GroupHandle, purpose: StopPurpose, indexes: Vec<usize>) -> StopSequence {
         StopSequence {
             group,
@@ -419,6 +421,7 @@ pub(super) struct GroupStop {
 }
 
 impl GroupStop {
+    /// Prepares the stop. It chooses the members when it begins.
     pub fn new(group: GroupHandle, scope: StopScope, order: StopOrder) -> GroupStop {
         GroupStop {
             group,

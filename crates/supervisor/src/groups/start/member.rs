@@ -39,6 +39,7 @@ pub(super) struct MemberStart {
 }
 
 impl MemberStart {
+    /// Prepares the start. A `MailTo` reports it only with `sends_mail`.
     pub fn new(supervisor: &Supervisor, member: MemberRef, sends_mail: bool) -> MemberStart {
         let are_warm_running = supervisor.group(member.group).warm == WarmServices::Running;
         let phase = match supervisor.member(member).map(|member| &member.kind) {
