@@ -63,7 +63,15 @@ impl Scene<'_> {
 struct Plan {
     /// Removed or restarted.
     ended: BTreeSet<String>,
+    /// Removed together with the whole line. They do not belong to a line that returns without them.
+    dropped: BTreeSet<String>,
     added: BTreeSet<String>,
+}
+
+impl Plan {
+    fn stopped(&self) -> Vec<String> {
+        self.ended.union(&self.dropped).cloned().collect()
+    }
 }
 
 pub struct Oracle {
@@ -131,10 +139,13 @@ impl Oracle {
         });
 
         for before in &self.groups {
-            let after = groups.iter().find(|group| group.id == before.id);
-            let after = after.map_or(&[][..], |group| &group.resources);
-            let changes = ResourceChanges::between(&before.resources, after);
             let plan = self.plans.entry(before.key.clone()).or_default();
+            let Some(after) = groups.iter().find(|group| group.id == before.id) else {
+                plan.dropped.append(&mut plan.ended);
+                plan.dropped.extend(words(before));
+                continue;
+            };
+            let changes = ResourceChanges::between(&before.resources, &after.resources);
             plan.ended
                 .extend(changes.ended.into_iter().map(|it| it.resource.word));
             plan.added.extend(changes.new.into_iter().map(|it| it.word));
@@ -179,7 +190,9 @@ impl Oracle {
             Work::Job(..) if task.is_rolling_back || scene.needs_restart(task.group) => return,
             Work::Job(_, job) if job.kind.releases() || job.kind == JobKind::Cool => return,
             Work::Job(_, job) if job.kind != JobKind::Start => false,
-            Work::Job(..) | Work::Removal(_) => plan.is_some_and(|it| it.ended.contains(word)),
+            Work::Job(..) | Work::Removal(_) => {
+                plan.is_some_and(|plan| plan.stopped().iter().any(|it| it == word))
+            }
             Work::Review(_) => plan.is_some_and(|it| it.added.contains(word)),
             Work::FirstInspection(_) => false,
         };
@@ -193,7 +206,7 @@ impl Oracle {
         let plan = self.plans.get(&own.key);
         let mut all = words(own)
             .into_iter()
-            .chain(plan.into_iter().flat_map(|it| it.ended.clone()));
+            .chain(plan.into_iter().flat_map(Plan::stopped));
         let has_disk = all.any(|word| word.starts_with("filesystem"));
         if !is_shared(word) || has_disk || scene.needs_restart(task.group) {
             return;
