@@ -5,6 +5,7 @@
 
 mod actions;
 mod adoption;
+mod change_findings;
 mod compose;
 mod context;
 mod deadlines;

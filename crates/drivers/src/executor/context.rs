@@ -1,9 +1,9 @@
 //! What all groups share: the supervisor, the network, and their channel to the main loop.
 
 use super::adoption::UnmanagedServices;
-use super::reload;
 use super::runner::GroupRunner;
 use super::standby::StandbyFindings;
+use super::{change_findings, reload};
 use crate::network::ServiceNetwork;
 use crate::network::forwarding::PortForwarder;
 use crate::services::ServiceReporter;
@@ -16,7 +16,6 @@ use systole_host::machine::processes::LeftoverGroup;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
 use systole_protocol::text::clean;
-use systole_protocol::{Finding, FindingKind};
 use systole_supervisor::groups::{Event, GroupHandle, Removal, ResourceId, Severity, Supervisor};
 use systole_types::{GroupId, Input, JobId, JobOutcome};
 use tokio::sync::Notify;
@@ -66,14 +65,7 @@ impl ExecutorContext {
         match event {
             Event::Log(severity, text) => self.log(log_level(severity), text),
             Event::ChangeProblem { key, problem } => {
-                let about = FindingKind::FailedChange.of(&key);
-                let _ = self.reports.send(match problem {
-                    Some(text) => TaskReport::Found(Finding {
-                        group: Some(key),
-                        ..Finding::new(about, text)
-                    }),
-                    None => TaskReport::Resolved(about),
-                });
+                let _ = self.reports.send(change_findings::failed(key, problem));
             }
             Event::Save(part) => {
                 if let Some(run_dir) = &self.run_dir {

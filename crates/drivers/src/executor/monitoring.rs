@@ -1,5 +1,6 @@
 //! Runs the monitoring of a group between its jobs, and tells the supervisor what that sees.
 
+use super::change_findings::UnverifiedChange;
 use super::runner::GroupRunner;
 use crate::agent::ServiceAgent;
 use crate::monitor::{self, ServiceOutage};
@@ -8,7 +9,6 @@ use crate::work::TaskReport;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_protocol::{Finding, FindingKind};
 use systole_supervisor::groups::{
     ChangeReview, EndCheck, FailureResponse, Monitoring, StatusEvidence,
 };
@@ -156,30 +156,5 @@ impl GroupRunner {
             runner.report(TaskReport::Input(Input::EndedAfterAll { group: runner.id }));
         });
         self.memory().monitoring = Some(task);
-    }
-}
-
-/// The finding that a change has neither worked nor failed yet. Dropping this resolves it.
-struct UnverifiedChange<'a>(&'a GroupRunner);
-
-impl<'a> UnverifiedChange<'a> {
-    fn report(runner: &'a GroupRunner) -> Self {
-        let text = format!(
-            "a change of {} is not verified yet, so a failover may not work: a resource has yet to start or \
-             stop, or a `check=` to pass",
-            runner.label
-        );
-        runner.report(TaskReport::Found(Finding {
-            group: Some(runner.key.clone()),
-            ..Finding::new(FindingKind::UnverifiedChange.of(&runner.key), text)
-        }));
-        UnverifiedChange(runner)
-    }
-}
-
-impl Drop for UnverifiedChange<'_> {
-    fn drop(&mut self) {
-        let about = FindingKind::UnverifiedChange.of(&self.0.key);
-        self.0.report(TaskReport::Resolved(about));
     }
 }

@@ -86,8 +86,20 @@ fn troubleshooting_page_covers_every_problem_and_quotes_only_real_messages() {
             .map(|(heading, _)| *heading)
     };
     let names = [
-        "config", "core", "drivers", "guard", "hands", "heart", "host", "protocol", "replica",
-        "sys", "systole", "systoled", "types",
+        "config",
+        "core",
+        "drivers",
+        "guard",
+        "hands",
+        "heart",
+        "host",
+        "protocol",
+        "replica",
+        "supervisor",
+        "sys",
+        "systole",
+        "systoled",
+        "types",
     ];
     let sources = names
         .map(|name| sources(&crates().join(name).join("src")))
