@@ -86,6 +86,14 @@ fn bird_announces_the_address_and_a_lost_session_is_reported() {
         .unwrap();
     visit(&mut pair, FLOATING);
     shorten_timers(&mut pair);
+    // Otherwise the node whose session is established first takes the address.
+    pair.wait("both BGP sessions", |pair| {
+        let is_established = |member: &TestNode| {
+            let session = member.sh("birdc show protocols upstream || true");
+            session.contains("Established")
+        };
+        Ok(pair.both().into_iter().all(is_established))
+    });
     start(&mut pair);
     pair.wait_for_response("alpha", Instant::now());
 
