@@ -209,17 +209,17 @@ fn moves_wait_for_their_result() {
     pair.up();
     let from = Instant::now();
     let (code, out, error) = run_tool(&pair.alpha, "hb_standby");
-    assert_eq!(code, Some(0), "{error}");
+    assert_eq!(code, Some(0), "{error}\n{}", pair.logs());
     assert!(out.contains("Going standby [all].\n"), "{out}");
     // The switchover is complete when the tool returns.
     assert_eq!(pair.holders.now().unwrap(), ["beta"], "{}", pair.logs());
     pair.wait_until_serving("beta");
     let (code, _, error) = run_tool(&pair.alpha, "hb_takeover local");
-    assert_eq!(code, Some(0), "{error}");
+    assert_eq!(code, Some(0), "{error}\n{}", pair.logs());
     assert_eq!(pair.holders.now().unwrap(), ["alpha"], "{}", pair.logs());
     pair.wait_until_serving("alpha");
     let (code, _, error) = run_tool(&pair.alpha, "hb_standby --force local");
-    assert_eq!(code, Some(0), "{error}");
+    assert_eq!(code, Some(0), "{error}\n{}", pair.logs());
     pair.wait_until_serving("beta");
     pair.assert_no_split_brain(from);
 
