@@ -12,7 +12,7 @@ const TIMEOUT_MIN_NS: u64 = 2 * SECOND_NS;
 /// The longest time before a silent hands process counts as hung. It also applies if addresses do
 /// not expire.
 const TIMEOUT_MAX_NS: u64 = 10 * SECOND_NS;
-/// A hands process that has answered for this long shows that the restart has helped.
+/// The restart has helped once the hands process has answered for this long.
 const RECOVERY_NS: u64 = 60 * SECOND_NS;
 /// The timeout is doubled at most this often.
 const DOUBLINGS_MAX: u32 = 5;
@@ -73,7 +73,7 @@ impl HangDetector {
         let last_check = self.last_check.filter(|(who, _)| *who == child);
         let since_ns = last_check.map(|(_, at_ns)| now_ns.saturating_sub(at_ns));
         match since_ns {
-            Some(for_ns) if !self.answered && for_ns >= self.patience_ns() => {
+            Some(for_ns) if !self.answered && for_ns >= self.current_timeout_ns() => {
                 self.last_check = None;
                 self.kills = self.kills.saturating_add(1);
                 self.last_kill_ns = now_ns;
@@ -90,7 +90,7 @@ impl HangDetector {
 
     /// Returns how long a check may be unanswered. If a successor hangs too, the machine may be too
     /// slow to start one in time, and the same timeout would kill every further one.
-    fn patience_ns(&self) -> u64 {
+    fn current_timeout_ns(&self) -> u64 {
         self.timeout_ns << self.kills.saturating_sub(1).min(DOUBLINGS_MAX)
     }
 

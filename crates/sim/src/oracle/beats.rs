@@ -58,7 +58,7 @@ impl SimWorld {
             }
             let lapsed = self.oracle.observations[index].lapsed.contains(&group)
                 && !node.resources[group].holds;
-            // Without a hands process, nothing disables the addresses of a suspended group.
+            // Without the hands process, nothing disables the addresses of a suspended group.
             let may_be_suspended = !node.hands_up && claim.fitness != Fitness::Fit;
             if lapsed && !may_be_suspended && claim.state == ClaimState::Running {
                 let what = format!(

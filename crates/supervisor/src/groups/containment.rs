@@ -21,7 +21,7 @@ const REASON_MAX: usize = 500;
 pub enum FailureResponse {
     /// The core decides how to recover. The next start restarts the service and those after it.
     TellCore,
-    /// Only the last change has failed. The driver begins to monitor and review the group anew.
+    /// Only the last change has failed. The driver restarts the monitoring and review of the group.
     Contained,
 }
 
