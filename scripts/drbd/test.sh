@@ -16,12 +16,13 @@ if [ $$ != 1 ]; then
     [ "$(uname -m)" = x86_64 ] || { echo "SKIPPED DRBD: the guests are amd64, and this machine's program is not"; exit 0; }
     [ "$(id -u)" = 0 ] || { echo "test-drbd: root is required to create namespaces and interfaces" >&2; exit 1; }
     [ -x "$program" ] || { echo "test-drbd: there is no $program; build it, or name another by SYSTOLE_PROGRAM" >&2; exit 1; }
-    for tool in jq mke2fs qemu-system-x86_64 socat strip; do
+    for tool in jq mke2fs socat strip; do
         command -v $tool >/dev/null || { echo "test-drbd: $tool is missing: scripts/setup-test.sh drbd" >&2; exit 1; }
     done
     mkdir -p "$built"
     exec 9>"$built/lock"
     flock --nonblock 9 || { echo "test-drbd: another test is already running in $built" >&2; exit 1; }
+    PATH=$PATH:$("$here/../qemu.sh")
     "$here/root.sh" "$built"
     exec unshare --net --pid --fork --kill-child --mount-proc "$0" "$@"
 fi
