@@ -283,10 +283,15 @@ impl ResourceGroup {
         checks.chain(hooks).filter_map(|run| run.arguments.as_ref())
     }
 
-    /// Returns the options that decide what a mirror copies, in the form that nodes compare.
-    pub(crate) fn mirror_settings(&self) -> Vec<String> {
+    /// Returns the options that decide what a mirror or volume holds, in the form that nodes compare.
+    pub(crate) fn data_settings(&self) -> Vec<String> {
         let mut settings = Vec::new();
         for Resource { options, .. } in &self.resources {
+            if !options.volume.is_empty() {
+                let all = options.of_replica();
+                settings.extend(all.map(|(name, _, value)| format!("volume: {name}={value}")));
+                continue;
+            }
             if let Some(patterns) = &options.exclude {
                 settings.push(format!("mirror: exclude={patterns}"));
             }

@@ -18,6 +18,7 @@ mod stateless;
 pub(crate) mod storage;
 mod unit;
 mod unmonitored;
+mod volume;
 mod warm;
 
 use crate::address::AddressSpec;
@@ -204,6 +205,8 @@ impl GroupBuilder<'_> {
             ArpProbeMode::Off
         };
         self.check_mirror(entry, &resources);
+        self.check_volume(entry, &resources, nodes);
+        volume::exclude_from_mirror(&mut resources);
         self.check_projects(entry, &resources);
         self.check_drbd_mounts(entry, &resources);
         let replica = self.replica_settings(entry, &resources);

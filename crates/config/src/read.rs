@@ -545,7 +545,7 @@ fn digest(
             group
                 .check_and_hook_settings()
                 .chain(group.route.iter().map(ToString::to_string))
-                .chain(group.mirror_settings())
+                .chain(group.data_settings())
                 .chain(group.program_arguments().map(|words| words.join("\0")))
                 .map(|setting| format!("\n{} {setting}", group.key)),
         );

@@ -1,9 +1,10 @@
 //! The types and value parsers of service options: `monitor`, `timeout`, `start`, `stop`,
-//! `retries`, `check`, `expect`, `config-test`, `stop-fail`, `warm`, `alone`, `follow`, and those of a mirror.
+//! `retries`, `check`, `expect`, `config-test`, `stop-fail`, `warm`, `alone`, `follow`, and those of a mirror or volume.
 
 pub mod hook;
 pub mod node_check;
 pub mod run;
+pub mod volume;
 
 use crate::duration;
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 use systole_types::RetryLimit;
+use volume::VolumeOptions;
 
 /// The options of one resource, or the defaults from ha.cf. Unset options are `None`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +57,8 @@ pub struct ServiceOptions {
     /// Whether a container of a Compose project is restarted when its own health check fails.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restart_unhealthy: Option<bool>,
+    #[serde(skip_serializing_if = "VolumeOptions::is_empty")]
+    pub volume: VolumeOptions,
 }
 
 impl ServiceOptions {
@@ -85,7 +89,13 @@ impl ServiceOptions {
                 .clone()
                 .or_else(|| defaults.disposable.clone()),
             restart_unhealthy: self.restart_unhealthy.or(defaults.restart_unhealthy),
+            volume: self.volume.or(&defaults.volume),
         }
+    }
+
+    /// Returns the options that reach a replica script, in the form of [`Self::of_mirror`].
+    pub fn of_replica(&self) -> impl Iterator<Item = (&'static str, &'static str, String)> {
+        self.of_mirror().chain(self.volume.variables())
     }
 
     /// Returns each option of a mirror that is set: its name, its environment variable and its value.
@@ -307,6 +317,14 @@ pub(crate) enum SettingError {
     Priorities,
     #[error("expected names of volumes or absolute paths, such as shop_cache,/srv/shop/tmp")]
     Volumes,
+    #[error(
+        "expected absolute paths without spaces, quotes or wildcards, such as /var/www,/srv/mail"
+    )]
+    Directories,
+    #[error("expected a path such as /dev/sdb, or for nodes that differ: /dev/sdb,beta=/dev/vdc")]
+    Devices,
+    #[error("expected a port between 1024 and 9999")]
+    TunnelPort,
 }
 
 pub(crate) fn monitor(text: &str) -> Result<MonitorInterval, SettingError> {

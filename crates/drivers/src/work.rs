@@ -7,6 +7,7 @@ use systole_config::Configuration;
 use systole_protocol::bridge::{GroupRequest, LogLevel};
 use systole_protocol::decision::DecisionStage;
 use systole_protocol::{DrillReport, Finding, FindingDetail, FindingKey};
+use systole_types::status::VolumeSpace;
 use systole_types::{Event, GroupCondition, GroupId, Input};
 
 /// A message from a background task to the main loop.
@@ -27,6 +28,8 @@ pub enum TaskReport {
         group: GroupId,
         lag: Option<Duration>,
     },
+    /// The space that a group's mounted volume has just reported.
+    VolumeSpace { group: GroupId, space: VolumeSpace },
     /// A job has reached a stage, or a service has passed its first health check.
     Reached {
         group: GroupId,

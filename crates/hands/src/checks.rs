@@ -3,10 +3,10 @@
 
 pub(crate) mod clocks;
 pub(crate) mod config_changes;
+pub(crate) mod data_figures;
 pub(crate) mod etcd_history;
 pub(crate) mod host_names;
 pub(crate) mod keepalived;
-pub(crate) mod mirror_lag;
 pub(crate) mod no_groups;
 pub(crate) mod open_change;
 pub(crate) mod split_brain;

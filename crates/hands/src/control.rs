@@ -14,7 +14,7 @@ pub mod socket;
 #[cfg(test)]
 mod tests;
 
-use crate::checks::mirror_lag::MirrorLags;
+use crate::checks::data_figures::DataFigures;
 use crate::control::compare::PeerExchange;
 use crate::control::decisions::DecisionLog;
 use crate::control::keys::KeyReloader;
@@ -55,7 +55,7 @@ pub struct ControlContext {
     pub key_reloader: Option<Arc<KeyReloader>>,
     pub found: watch::Receiver<OpenFindings>,
     pub fences: FenceHealth,
-    pub mirror_lags: MirrorLags,
+    pub data_figures: DataFigures,
     pub readiness: Option<Readiness>,
     /// Fetches the peers' configuration, for `systole diff`.
     pub peer_exchange: Option<Arc<PeerExchange>>,
@@ -86,7 +86,7 @@ impl ControlContext {
             key_reloader: None,
             found: watch::Sender::new(OpenFindings::default()).subscribe(),
             fences: FenceHealth::default(),
-            mirror_lags: MirrorLags::default(),
+            data_figures: DataFigures::default(),
             readiness: None,
             apply: None,
             changes: None,

@@ -4,7 +4,7 @@
 mod peers;
 pub mod reload;
 
-use crate::checks::mirror_lag::MirrorLags;
+use crate::checks::data_figures::DataFigures;
 use crate::checks::split_brain::SplitBrains;
 use crate::checks::witness_host::WitnessHost;
 use crate::control::compare::PeerExchange;
@@ -99,7 +99,7 @@ pub struct Inbox {
     pub witness_store: Option<Sender<witness_store::StoreRequest>>,
     pub witness_host: WitnessHost,
     pub fences: FenceManager,
-    pub mirror_lags: MirrorLags,
+    pub data_figures: DataFigures,
     /// `None` once the heart process has exited.
     pub bridge: Option<BufReader<OwnedReadHalf>>,
     pub partial_line: Vec<u8>,
@@ -376,7 +376,10 @@ impl Inbox {
             TaskReport::Readdressed(interface) => {
                 self.send_to_heart(ToHeart::Readdressed { interface })
             }
-            TaskReport::MirrorLag { group, lag } => self.mirror_lags.record(group, lag),
+            TaskReport::MirrorLag { group, lag } => self.data_figures.record_lag(group, lag),
+            TaskReport::VolumeSpace { group, space } => {
+                self.data_figures.record_space(group, space)
+            }
             TaskReport::Reached { group, stage } => self.decisions.reached(group, stage),
             TaskReport::Log { level, text } => self.log.line(level, &text),
             TaskReport::Event(event) => self.publish_event(wall_ms(), &event),

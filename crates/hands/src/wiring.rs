@@ -1,7 +1,7 @@
 //! Creates the components of the process from the start-up message, and connects them.
 
 use crate::checks::{
-    clocks, config_changes, etcd_history, host_names, keepalived, mirror_lag, open_change,
+    clocks, config_changes, data_figures, etcd_history, host_names, keepalived, open_change,
     split_brain, witness_host,
 };
 use crate::control::{self, compare, decisions, keys};
@@ -74,7 +74,7 @@ pub fn control_context(
         key_reloader: Some(Arc::clone(&inbox.key_reloader)),
         found: inbox.found.subscribe(),
         fences: inbox.fences.tested(),
-        mirror_lags: inbox.mirror_lags.clone(),
+        data_figures: inbox.data_figures.clone(),
         readiness: Some(inbox.readiness.clone()),
         apply: Some(Arc::clone(&inbox.apply)),
         peer_exchange: Some(Arc::clone(&inbox.peer_exchange)),
@@ -230,7 +230,7 @@ pub fn build_inbox(
         overrides: overrides::OverridesFile::new(&startup.state_dir, reporter.clone()),
         witness_store: witness_store::serve(&startup.configuration, reporter.clone()),
         witness_host: witness_host::WitnessHost::start(&startup.configuration, reporter.clone()),
-        mirror_lags: mirror_lag::MirrorLags::of(&startup.configuration.groups),
+        data_figures: data_figures::DataFigures::of(&startup.configuration.groups),
         fences: fence::FenceManager::start(
             &startup.configuration,
             &startup.state_dir,

@@ -207,18 +207,31 @@ impl Running {
     /// Passes each line of standard output to `consume` as it is printed, and returns the exit
     /// status. If `consume` breaks, the program is killed and the result is `None`.
     pub fn each_line(
+        self,
+        consume: impl FnMut(&str) -> ControlFlow<()>,
+    ) -> Result<Option<ExitStatus>, ProcessError> {
+        self.each_piece(b"\n", consume)
+    }
+
+    /// Like [`Running::each_line`], with any of `endings` as the end of a line.
+    pub fn each_piece(
         mut self,
+        endings: &[u8],
         mut consume: impl FnMut(&str) -> ControlFlow<()>,
     ) -> Result<Option<ExitStatus>, ProcessError> {
         loop {
             let status = self.try_wait()?;
 
             let mut consumed = 0;
-            for piece in self.stdout.bytes.split_inclusive(|byte| *byte == b'\n') {
-                let line = match piece.strip_suffix(b"\n") {
-                    Some(line) => line,
-                    None if status.is_some() => piece,
-                    None => break,
+            for piece in self
+                .stdout
+                .bytes
+                .split_inclusive(|byte| endings.contains(byte))
+            {
+                let line = match piece {
+                    [line @ .., last] if endings.contains(last) => line,
+                    _ if status.is_some() => piece,
+                    _ => break,
                 };
                 if consume(&String::from_utf8_lossy(line)).is_break() {
                     return Ok(None);

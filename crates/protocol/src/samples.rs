@@ -170,5 +170,6 @@ pub fn stale_replica() -> ReplicationStatus {
         connected: true,
         blocked: false,
         mirror: None,
+        volume: None,
     }
 }

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::ffi::OsStr;
 use std::io::{PipeReader, PipeWriter, Read};
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,6 +18,13 @@ use systole_io::process::{ProcessError, Runner, Running, STDOUT_MAX};
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The number of final output lines that an error quotes.
 const QUOTED_LINES: usize = 3;
+
+/// Returns the path of an installed program.
+pub fn find(program: &str) -> Option<PathBuf> {
+    std::env::split_paths(PATH)
+        .map(|directory| directory.join(program))
+        .find(|path| path.is_file())
+}
 
 /// Prepares a command with a clean environment and the C locale.
 pub fn clean(program: impl AsRef<OsStr>) -> Command {
@@ -36,6 +43,7 @@ pub struct ExternalProgram {
     name: String,
     command: Command,
     timeout: Duration,
+    input: Option<String>,
 }
 
 impl ExternalProgram {
@@ -62,6 +70,7 @@ impl ExternalProgram {
             name: crate::files::name(path),
             command,
             timeout: Duration::from_secs(60),
+            input: None,
         }
     }
 
@@ -73,6 +82,18 @@ impl ExternalProgram {
     /// Appends several arguments.
     pub fn args(mut self, arguments: impl IntoIterator<Item: AsRef<OsStr>>) -> ExternalProgram {
         self.command.args(arguments);
+        self
+    }
+
+    /// Sets an environment variable.
+    pub fn env(mut self, name: &str, value: &str) -> ExternalProgram {
+        self.command.env(name, value);
+        self
+    }
+
+    /// Sets the standard input of a program whose output is read by lines.
+    pub fn input(mut self, text: String) -> ExternalProgram {
+        self.input = Some(text);
         self
     }
 
@@ -203,9 +224,13 @@ impl ExternalProgram {
     }
 
     fn run(mut self, mut consume: impl FnMut(&str) -> ControlFlow<()>) -> Result<()> {
-        let runner = Runner::new(self.timeout)
+        let input = self.input.take();
+        let mut runner = Runner::new(self.timeout)
             .output_extends_timeout()
             .merge_stderr();
+        if let Some(text) = &input {
+            runner = runner.input(text.as_bytes());
+        }
         let mut last = VecDeque::new();
         let status = self.start(runner)?.each_line(|line| {
             last.push_back(line.trim().to_owned());

@@ -14,6 +14,7 @@ mod files;
 mod identity;
 mod mariadb;
 mod mirror;
+mod mounts;
 mod names;
 mod postgresql;
 mod protocol;
@@ -23,6 +24,7 @@ mod switchover;
 mod tls;
 mod unit;
 mod verification;
+mod volume;
 mod wait;
 
 use std::process::ExitCode;
@@ -35,6 +37,7 @@ pub mod parsers {
     pub use crate::postgresql::conf::{assignment, quote};
     pub use crate::postgresql::page::compare as compare_pages;
     pub use crate::postgresql::wal::Lsn;
+    pub use crate::volume::{DeviceStatus, Manifest};
 }
 
 /// Runs the action that the command line names.
@@ -52,6 +55,7 @@ pub fn run() -> ExitCode {
         ["postgresql", verb] => postgresql::run(None, verb),
         ["postgresql", cluster, verb] => postgresql::run(Some(cluster), verb),
         ["mirror", ref directories @ .., verb] => mirror::run(directories, verb),
+        ["volume", name, verb] => volume::run(name, verb),
         [mirror::SNAPSHOT, target] => mirror::snapshot(target),
         [command @ (mirror::SERVE | mirror::PAIR)] => mirror::serve(command),
         _ => protocol::fail("usage: postgresql-replica [VERSION/CLUSTER] VERB"),

@@ -9,7 +9,7 @@ mod error;
 mod follow;
 mod links;
 mod options;
-mod owners;
+pub mod owners;
 mod parents;
 mod position;
 mod preflight;
@@ -33,6 +33,7 @@ pub mod wire;
 
 use crate::protocol::{self, VerbEnvironment};
 use error::MirrorError;
+pub use preflight::MACHINE_DIRECTORIES;
 pub use sqlite::reader::SNAPSHOT;
 use sqlite::{reader::write_snapshot, snapshot::EXIT_DAMAGED};
 pub use ssh::sshd::{PAIR, SERVE};

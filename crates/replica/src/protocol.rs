@@ -77,6 +77,8 @@ pub struct VerbEnvironment {
     pub overridden: bool,
     /// This node has every commit.
     pub is_current: bool,
+    /// A `stop` comes before those of the group's services, which wait for blocked writes.
+    pub is_abort: bool,
     /// The time that `catch-up` may take.
     pub timeout: Duration,
     /// How long `stop` may wait for the peer, if it is part of a switchover that can be undone.
@@ -130,6 +132,7 @@ impl VerbEnvironment {
             was_in_sync: get(variable::FIT) == "complete",
             overridden: get(variable::ASIDE) == "yes",
             is_current: get(variable::CURRENT) == "yes",
+            is_abort: get(variable::ABORT) == "yes",
             timeout: get(variable::TIMEOUT)
                 .parse()
                 .map_or(DEFAULT_TIMEOUT, Duration::from_secs),
@@ -204,6 +207,8 @@ pub struct DriverReport {
     pub problems: Vec<Problem>,
     /// The milliseconds by which a mirror is behind.
     pub lag: Option<u64>,
+    /// The free and the total bytes of a mounted volume.
+    pub space: Option<(u64, u64)>,
 }
 
 impl DriverReport {
@@ -273,6 +278,10 @@ impl DriverReport {
             }
         }
 
+        lines.extend(
+            self.space
+                .map(|(free, size)| ReportLine::Space(free, size).to_string()),
+        );
         lines.extend(self.lag.map(|lag| ReportLine::Lag(Some(lag)).to_string()));
         lines
     }
@@ -319,7 +328,7 @@ pub fn dispatch(driver: &impl Driver, verb: &str) -> ExitCode {
             report.print();
             state.map(print)
         }
-        Some(Verb::Run | Verb::Verify) | None => {
+        Some(Verb::Run | Verb::Verify | Verb::Plan | Verb::Grow | Verb::CopyOut) | None => {
             return fail(format_args!("unknown verb `{verb}`"));
         }
     })
@@ -461,6 +470,7 @@ fn a_report_has_the_released_lines() {
             backlog,
         ],
         lag: Some(5),
+        space: None,
     };
     report.add_aside(Err("unreadable"));
 

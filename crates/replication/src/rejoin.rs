@@ -13,9 +13,9 @@ use std::ops::ControlFlow::{self, Break, Continue};
 const ASIDE_MAX: usize = 2;
 
 /// The proof that the local data have no confirmed commit that the primary lacks. Only
-/// [`RejoinPlanner`] creates one.
+/// [`RejoinPlanner`] and the rules in [`crate::volume`] create one.
 #[derive(Debug, PartialEq, Eq)]
-pub struct SafeToDiscard(());
+pub struct SafeToDiscard(pub(crate) ());
 
 /// What a rebuild does with the existing data.
 #[derive(Debug, PartialEq, Eq)]

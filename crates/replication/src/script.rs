@@ -37,6 +37,10 @@ pub mod variable {
     pub const TIMEOUT: &str = "HA_TIMEOUT";
     /// The seconds that `stop` may wait for the peer.
     pub const HAND_OVER: &str = "HA_HANDOVER";
+    /// `yes` if a `stop` comes before those of the group's services, which wait for blocked writes.
+    pub const ABORT: &str = "HA_ABORT";
+    /// What `plan` has printed on the node that has the data.
+    pub const PEER_PLAN: &str = "HA_PEER_PLAN";
 }
 
 /// An action of a replica script, which is its last argument.
@@ -57,10 +61,13 @@ pub enum Verb {
     Remove,
     Verify,
     Run,
+    Plan,
+    Grow,
+    CopyOut,
 }
 
 impl Verb {
-    const ALL: [Verb; 15] = [
+    const ALL: [Verb; 18] = [
         Verb::Start,
         Verb::Stop,
         Verb::Status,
@@ -76,6 +83,9 @@ impl Verb {
         Verb::Remove,
         Verb::Verify,
         Verb::Run,
+        Verb::Plan,
+        Verb::Grow,
+        Verb::CopyOut,
     ];
 
     /// Returns the action with this name.
@@ -101,6 +111,9 @@ impl Verb {
             Verb::Remove => "remove",
             Verb::Verify => "verify",
             Verb::Run => "run",
+            Verb::Plan => "plan",
+            Verb::Grow => "grow",
+            Verb::CopyOut => "copy-out",
         }
     }
 }
@@ -192,6 +205,8 @@ pub enum ReportLine<'a> {
     Note(&'a str),
     /// The milliseconds by which a mirror is behind.
     Lag(Option<u64>),
+    /// The free and the total bytes of a mounted volume.
+    Space(u64, u64),
 }
 
 impl<'a> ReportLine<'a> {
@@ -201,7 +216,7 @@ impl<'a> ReportLine<'a> {
         let value = value.trim();
         Some(match key {
             "identity" => Self::Identity(value),
-            "position" => Self::Position(position(value)),
+            "position" => Self::Position(two_numbers(value)),
             "follower" => Self::Follower(value == "yes"),
             "origin" => Self::Origin(value == "yes"),
             "incomplete" => Self::Incomplete(value == "yes"),
@@ -213,14 +228,15 @@ impl<'a> ReportLine<'a> {
             "risk" => Self::Risk(value),
             "note" => Self::Note(value),
             "lag" => Self::Lag(value.parse().ok()),
+            "space" => two_numbers(value).map(|(free, size)| Self::Space(free, size))?,
             _ => return None,
         })
     }
 }
 
-fn position(value: &str) -> Option<(u64, u64)> {
-    let (timeline, offset) = value.split_once(' ')?;
-    Some((timeline.parse().ok()?, offset.trim().parse().ok()?))
+fn two_numbers(value: &str) -> Option<(u64, u64)> {
+    let (first, second) = value.split_once(' ')?;
+    Some((first.parse().ok()?, second.trim().parse().ok()?))
 }
 
 impl Display for ReportLine<'_> {
@@ -242,6 +258,7 @@ impl Display for ReportLine<'_> {
             Self::Note(text) => write!(f, "note: {text}"),
             Self::Lag(Some(milliseconds)) => write!(f, "lag: {milliseconds}"),
             Self::Lag(None) => f.write_str("lag:"),
+            Self::Space(free, size) => write!(f, "space: {free} {size}"),
         }
     }
 }
@@ -275,6 +292,7 @@ mod tests {
             ("risk: r", ReportLine::Risk("r")),
             ("note: n", ReportLine::Note("n")),
             ("lag: 5", ReportLine::Lag(Some(5))),
+            ("space: 3 8", ReportLine::Space(3, 8)),
         ] {
             assert_eq!(ReportLine::parse(text), Some(line));
             assert_eq!(line.to_string(), text);
@@ -292,7 +310,7 @@ mod tests {
 
     #[test]
     fn released_verbs_survive_a_round_trip() {
-        let names = "start stop status fit alone both rejoin prepare catch-up setup check rebuild remove verify run";
+        let names = "start stop status fit alone both rejoin prepare catch-up setup check rebuild remove verify run plan grow copy-out";
         assert!(names.split(' ').map(Verb::parse).eq(Verb::ALL.map(Some)));
     }
 }

@@ -6,7 +6,7 @@ mod replica;
 
 pub use network::{DetectionLimit, DetectionTime, GroupNetwork};
 pub use quorum::{QuorumStatus, VoterStatus, WitnessedNode};
-pub use replica::{MirrorStatus, NodeDetail, ReplicationStatus};
+pub use replica::{MirrorStatus, NodeDetail, ReplicationStatus, VolumeSpace, VolumeStatus};
 
 use crate::api::job::WarmState;
 use crate::api::signals::{LeaderState, PowerSignal};

@@ -16,7 +16,7 @@ dependency() { apt-cache -c "$work/parts/apt/conf" depends "$1" | sed -n "s/.*De
 parts=$!
 
 packages="apache2 curl dbus docker.io drbd-utils e2fsprogs fdisk iproute2 kmod libapache2-mod-php libpq5 lvm2 mariadb-backup"
-packages="$packages mariadb-server netbase nftables openssh-client procps psmisc redis-server rsync sqlite3 systemd-sysv tzdata udev"
+packages="$packages mariadb-server netbase nftables openssh-server procps psmisc redis-server rsync sqlite3 systemd-sysv tzdata udev"
 packages="$packages wireguard-tools"
 # Debian 13 has Docker's client in a package of its own. On Debian 12, usr-is-merged avoids the slow usrmerge.
 if [ "$suite" = bookworm ]; then packages="$packages usr-is-merged"; else packages="$packages docker-cli"; fi

@@ -20,7 +20,7 @@ rm -f etc/modules-load.d/drbd* usr/lib/modules-load.d/drbd*
 rm -rf etc/init.d/* etc/rc?.d/* etc/systemd/system/*.wants
 systemctl() { chroot . systemctl --root=/ "$@"; }
 systemctl disable apache2 mariadb redis-server
-systemctl enable containerd docker docker.socket lab-agent
+systemctl enable containerd docker docker.socket lab-agent ssh
 systemctl set-default multi-user.target
 for timer in usr/lib/systemd/system/*.timer; do systemctl mask "${timer##*/}"; done
 systemctl mask getty.target getty-static.service modprobe@.service kmod-static-nodes.service ldconfig.service \

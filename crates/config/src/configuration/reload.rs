@@ -182,7 +182,7 @@ fn replication(configuration: &Configuration) -> BTreeMap<GroupId, Vec<impl Part
             if resource.replica_script.is_none() {
                 continue;
             }
-            let options: Vec<_> = resource.options.of_mirror().collect();
+            let options: Vec<_> = resource.options.of_replica().collect();
             let plain = Resource {
                 options: Default::default(),
                 ..resource.clone()

@@ -63,7 +63,7 @@ fn lines_with(configuration: &Configuration, timing: Timing) -> Vec<String> {
             group
                 .check_and_hook_settings()
                 .chain(group.route.iter().map(ToString::to_string))
-                .chain(group.mirror_settings())
+                .chain(group.data_settings())
                 .map(|setting| format!("haresources: {number}: #@ {setting}")),
         );
         lines.extend(

@@ -4,7 +4,7 @@
 use super::table::{self, Extension, SettingScope};
 use super::unknown;
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
-use crate::service_options::{self, ServiceOptions, SettingError};
+use crate::service_options::{self, ServiceOptions, SettingError, volume};
 use crate::suggest::nearest;
 use crate::syntax::words::{SourceWord, Spanned};
 use systole_types::RetryLimit;
@@ -221,6 +221,10 @@ fn set(
         "disposable" => options.disposable = Some(service_options::volumes(value)?),
         "restart-unhealthy" => options.restart_unhealthy = Some(service_options::yes_or_no(value)?),
         "numeric-ids" => options.numeric_ids = Some(service_options::yes_or_no(value)?),
+        "device" => options.volume.device = Some(volume::devices(value)?),
+        "sync" => options.volume.sync = Some(volume::directories(value)?),
+        "buffered" => options.volume.buffered = Some(volume::directories(value)?),
+        "port" => options.volume.port = Some(volume::port(value)?),
         "keep" => options.keep = Some(service_options::size(value)?),
         "expect" => options.expect = Some(service_options::expect(value)?),
         _ => options.stop_fail = Some(service_options::stop_fail(value)?),

@@ -352,13 +352,37 @@ pub const EXTENSIONS: &[Extension] = &[
         SettingScope::Resource,
         "numeric-ids",
         "#@ mirror: numeric-ids=yes",
-        "copy user and group IDs as they are, as container volumes need (default: match them by name)",
+        "keep the user and group IDs of a mirror or volume as they are, as containers need (default: go by their names)",
     ),
     free(
         SettingScope::Resource,
         "keep",
         "#@ mirror: keep=20G",
         "the space for old versions on the standby (default: as much as stays free on their disk)",
+    ),
+    free(
+        SettingScope::Resource,
+        "device",
+        "#@ volume: device=/dev/sdb",
+        "the disk, partition or logical volume that holds a volume; add `,NODE=PATH` for a node that has another",
+    ),
+    free(
+        SettingScope::Resource,
+        "sync",
+        "#@ volume: sync=/var/www,/srv/mail",
+        "directories on the volume in which every write waits for both nodes",
+    ),
+    free(
+        SettingScope::Resource,
+        "buffered",
+        "#@ volume: buffered=/var/lib/mysql",
+        "directories on the volume whose programs sync their own writes, as database servers do",
+    ),
+    free(
+        SettingScope::Resource,
+        "port",
+        "#@ volume: port=7789",
+        "the UDP port of a volume's encrypted tunnel (default 7788)",
     ),
     free(
         SettingScope::Resource,

@@ -190,7 +190,7 @@ impl Resource {
     /// Returns whether the resource is a disk or a layer beneath one. It can be stopped only when
     /// nothing uses it.
     pub fn is_disk(&self) -> bool {
-        name(self).is_some_and(|name| is_disk(&name.to_lowercase()))
+        self.is_volume() || name(self).is_some_and(|name| is_disk(&name.to_lowercase()))
     }
 
     /// Returns whether several nodes can safely use the resource at once, even for writing.

@@ -14,10 +14,14 @@ impl GroupBuilder<'_> {
     /// Checks what haresources alone can show. The mirror's script checks the directories
     /// themselves.
     pub(super) fn check_mirror(&mut self, entry: &GroupEntry, resources: &[Resource]) {
-        if let Some((other, (option, ..))) = resources
+        let stray_option = |resource: &Resource| {
+            let mut names = resource.options.of_mirror().map(|(name, ..)| name);
+            names.find(|name| *name != "numeric-ids" || !resource.is_volume())
+        };
+        if let Some((other, option)) = resources
             .iter()
             .filter(|resource| !resource.is_mirror)
-            .find_map(|resource| Some((resource, resource.options.of_mirror().next()?)))
+            .find_map(|resource| Some((resource, stray_option(resource)?)))
         {
             let message = format!(
                 "`{option}=` applies only to a mirror, and `{}` is not one",
@@ -40,7 +44,7 @@ impl GroupBuilder<'_> {
         // A group with a mirror fails over without the fencing that a shared disk needs. And a
         // replica script of protocol 1 has no way to tell the peer that the mirror is not ready.
         let is_unsupported = |resource: &&Resource| {
-            !resource.is_shareable()
+            !resource.is_shareable() && !resource.is_volume()
                 || resource.is_synchronous_replica() && !self.speaks_protocol_2(resource)
         };
         if let Some(storage) = resources.iter().find(is_unsupported) {

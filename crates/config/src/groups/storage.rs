@@ -105,7 +105,7 @@ impl GroupBuilder<'_> {
                 warning("database-not-replicated", message)
                     .label("each node has its own data")
                     .note(
-                        "use a synchronous replica (`mariadb-replica`, `postgresql-replica`, `drbd::NAME`) with a \
+                        "use a synchronous replica (`mariadb-replica`, `postgresql-replica`, `volume::NAME`) with a \
                          witness, or a shared disk with a fence",
                     )
                     .note(format!(

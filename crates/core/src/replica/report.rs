@@ -165,6 +165,7 @@ pub(crate) fn replica_status(cluster: &Cluster, index: usize) -> Option<Replicat
         connected: false,
         blocked: false,
         mirror: None,
+        volume: None,
     })
 }
 

@@ -67,6 +67,13 @@ pub struct AbsentDependencies {
 }
 
 impl AbsentDependencies {
+    /// Adds the disk, or the directories of the volume, that a service provides.
+    pub fn add_service(&mut self, agent: &ServiceAgent) {
+        self.add(&agent.resource);
+        self.names
+            .extend(agent.options.volume.directories().cloned());
+    }
+
     /// Adds the disk, if any, that the resource `word` provides.
     pub fn add(&mut self, word: &str) {
         match StorageResource::of(word) {

@@ -47,7 +47,7 @@ impl GroupRunner {
         let mut disks = AbsentDependencies::default();
         self.agents()
             .take_while(|(index, _)| *index <= at)
-            .for_each(|(_, agent)| disks.add(&agent.resource));
+            .for_each(|(_, agent)| disks.add_service(agent));
         disks.anything || !disks.names.is_empty()
     }
 
@@ -257,7 +257,7 @@ fn provided_by(absent: &[GroupMember]) -> AbsentDependencies {
             GroupMember::Addresses(specs) => missing
                 .names
                 .extend(specs.iter().map(|spec| spec.ip.to_string())),
-            GroupMember::Agent(agent) => missing.add(&agent.resource),
+            GroupMember::Agent(agent) => missing.add_service(agent),
             GroupMember::Mail(_) | GroupMember::Broken => {}
         }
     }

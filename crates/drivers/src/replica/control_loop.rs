@@ -307,6 +307,11 @@ impl ReplicaLoop {
             }
         }
 
+        if let Some(space) = answer.space {
+            let group = self.group;
+            self.report(TaskReport::VolumeSpace { group, space });
+        }
+
         // Another database of the group may have been promoted, and have commits that the peer lacks.
         facts.incomplete = answer.facts.incomplete && self.scripts.len() == 1;
         facts.details.extend(answer.facts.details);

@@ -7,6 +7,7 @@ use systole_replication::script::{DriverSyncState, ReportLine};
 use systole_types::GroupId;
 use systole_types::grant::SyncState;
 use systole_types::replication::{DetailKind, LogPosition, ReplicaDetail, ReplicaFacts};
+use systole_types::status::VolumeSpace;
 
 const TEXT_MAX: usize = 400;
 /// Leaves room for the key.
@@ -26,6 +27,8 @@ pub(super) struct ScriptAnswer {
     pub(super) aside: Vec<String>,
     /// The lag of a mirror.
     pub(super) lag: Option<Duration>,
+    /// The space on a mounted volume.
+    pub(super) space: Option<VolumeSpace>,
     /// The output lines that are not recognised `key: value` pairs.
     pub(super) rest: String,
     /// The key that the previous line has announced.
@@ -70,6 +73,12 @@ impl ScriptAnswer {
             ReportLine::Follower(is_set) => data.follower = is_set,
             ReportLine::Incomplete(is_set) => self.facts.incomplete = is_set,
             ReportLine::Lag(lag) => self.lag = lag.map(Duration::from_millis),
+            ReportLine::Space(free_bytes, size_bytes) => {
+                self.space = Some(VolumeSpace {
+                    size_bytes,
+                    free_bytes,
+                })
+            }
             ReportLine::Step(text) => self.add(DetailKind::Step, text),
             ReportLine::Blocker(text) => self.add(DetailKind::Blocker, text),
             ReportLine::Backlog => self.facts.backlogs += 1,

@@ -15,6 +15,7 @@ use systole_config::{Configuration, LinkConfig, ResourceGroup};
 use systole_host::machine::scripts;
 use systole_protocol::text::clean;
 pub use systole_replication::script::{Verb, variable};
+pub use systole_replication::volume::VOLUME_FREE_PERCENT_MIN;
 use systole_types::grant::SyncState;
 use tokio::sync::watch;
 
@@ -71,6 +72,7 @@ pub struct ReplicaScript {
     pub(crate) prepares: bool,
     /// True if the script copies files asynchronously.
     pub is_mirror: bool,
+    pub is_volume: bool,
     pub path: PathBuf,
     arguments: Vec<String>,
     pub(crate) environment: ScriptEnvironment,
@@ -108,7 +110,7 @@ impl ReplicaScript {
             ];
             let environment = ScriptEnvironment::new(configuration)
                 .with(more.map(|(name, value)| (name.into(), value.into())));
-            let options = resource.options.of_mirror();
+            let options = resource.options.of_replica();
             let environment =
                 environment.with(options.map(|(_, name, value)| (name.into(), value)));
             let settings = core.groups.iter().find(|settings| settings.id == group.id);
@@ -123,6 +125,7 @@ impl ReplicaScript {
                 has_protocol_2,
                 prepares: has_protocol_2 && scripts::has_prepare_step(&path),
                 is_mirror: resource.is_mirror,
+                is_volume: resource.is_volume(),
                 path,
                 arguments: resource.arguments.clone(),
                 environment,
@@ -230,7 +233,8 @@ impl ReplicaScript {
         verb: Verb,
         process_lock: &ProcessLock,
     ) -> Result<(), VerbError> {
-        self.run(verb, None, VERB_TIMEOUT, process_lock, None)
+        let abort = (verb == Verb::Stop).then_some((variable::ABORT, "yes"));
+        self.run(verb, abort, VERB_TIMEOUT, process_lock, None)
             .await
             .0
     }

@@ -74,7 +74,7 @@ impl ConnectionContext {
                 .iter()
                 .flat_map(|readiness| readiness.checks()),
         );
-        self.control.mirror_lags.add_to(status);
+        self.control.data_figures.add_to(status);
         let found = self.control.found.borrow().snapshot();
         let fences = self.control.fences.statuses();
         let mut level = None;

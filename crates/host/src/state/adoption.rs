@@ -38,9 +38,10 @@ impl PendingAdoption {
     }
 
     /// Returns whether a group may stay unmanaged. A disk may not, because a peer that starts the
-    /// group would mount it a second time.
+    /// group would mount it a second time. A volume is not mounted before its first start.
     pub fn is_possible(group: &ResourceGroup) -> bool {
-        !group.resources.iter().any(Resource::is_disk)
+        let may_be_mounted = |resource: &Resource| resource.is_disk() && !resource.is_volume();
+        !group.resources.iter().any(may_be_mounted)
     }
 
     /// Returns whether the entry is for this group.

@@ -22,8 +22,8 @@ const DATABASES: [&str; 6] = [
 ];
 /// Files that reveal a database in another place.
 const DATABASE_FILES: [&str; 4] = ["ibdata1", "aria_log_control", "pg_control", "WiredTiger.wt"];
-/// Nothing in or above these may be mirrored.
-const MACHINE_DIRECTORIES: [&str; 15] = [
+/// Nothing in or above these may be mirrored, or be on a volume.
+pub const MACHINE_DIRECTORIES: [&str; 15] = [
     "/boot",
     "/dev",
     "/etc/ha.d",

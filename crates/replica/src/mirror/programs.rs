@@ -1,16 +1,13 @@
 //! Finds the programs that the mirror needs, and starts its threads.
 
 use super::error::{MirrorError, Result};
-use crate::command::PATH;
+use crate::command;
 use crate::error::IoContext;
 use std::path::PathBuf;
 
 /// Returns the path of an installed program.
 pub fn find(program: &'static str, package: &'static str) -> Result<PathBuf> {
-    let found = std::env::split_paths(PATH)
-        .map(|directory| directory.join(program))
-        .find(|path| path.is_file());
-    found.ok_or(MirrorError::NotInstalled { program, package })
+    command::find(program).ok_or(MirrorError::NotInstalled { program, package })
 }
 
 /// Fails unless the program is installed.

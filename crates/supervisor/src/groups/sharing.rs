@@ -61,7 +61,7 @@ impl Supervisor {
                 Storage::Shareable => {
                     index < member.index && self.other_user(member.group.member(index)).is_none()
                 }
-                Storage::Exclusive => true,
+                Storage::Exclusive | Storage::Volume => true,
             };
             if stops {
                 return true;

@@ -3,10 +3,11 @@
 
 mod member;
 mod restart;
+mod volume;
 
 use super::action::{Action, AgentStatus, Severity};
 use super::execution::{Procedure, Progress, Turn};
-use super::state::{GroupHandle, MemberRef, Presence, ResourceState, WarmServices};
+use super::state::{GroupHandle, MemberRef, Presence, ResourceState, Storage, WarmServices};
 use super::stop::{EarlierStop, StopOrder, StopPurpose, StopScope, StopSequence};
 use super::supervisor::Supervisor;
 use member::{MemberOutcome, MemberStart};
@@ -14,6 +15,7 @@ use restart::RestartReach;
 use std::ops::ControlFlow::Continue;
 use std::time::Duration;
 use systole_types::{JobOutcome, Moment};
+use volume::VolumeStart;
 
 /// After a failed start, how long the local primary database stays up for the peer's replica to catch
 /// up. If it stopped with writes that the replica lacks, the group could not move to the peer.
@@ -34,6 +36,7 @@ enum Phase {
     StopFailed(StopSequence),
     StopEarlier(EarlierStop),
     Start(MemberStart),
+    StartVolume(VolumeStart),
     Verify(MemberRef),
     AwaitReplicas {
         failed: MemberRef,
@@ -100,6 +103,11 @@ impl Procedure for GroupStart {
                 Phase::Start(start) => {
                     let member = start.member;
                     let outcome = start.resume(turn)?;
+                    self.member_started(turn.supervisor, member, outcome, turn.now)
+                }
+                Phase::StartVolume(volume) => {
+                    let member = volume.start.member;
+                    let outcome = volume.resume(turn)?;
                     self.member_started(turn.supervisor, member, outcome, turn.now)
                 }
                 Phase::Verify(member) => {
@@ -239,7 +247,10 @@ impl GroupStart {
                 let member = self.group.member(index);
                 let mut start = MemberStart::new(supervisor, member, sends_mail);
                 start.repairs_degraded = self.exited_unit == Some(member);
-                return Phase::Start(start);
+                return match supervisor.service(member).map(|service| service.storage) {
+                    Some(Storage::Volume) => Phase::StartVolume(VolumeStart::new(start)),
+                    _ => Phase::Start(start),
+                };
             }
         }
         self.verify_from(supervisor, 0)

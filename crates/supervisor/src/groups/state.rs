@@ -94,6 +94,8 @@ pub(super) enum Storage {
     Shareable,
     /// Only one node may use it at a time.
     Exclusive,
+    /// An exclusive disk that is mounted over directories which exist on every node.
+    Volume,
 }
 
 /// A group's view of one of its services.
@@ -146,6 +148,8 @@ impl Service {
         let options = &resource.options;
         let storage = if !resource.is_disk() {
             Storage::None
+        } else if resource.is_volume() {
+            Storage::Volume
         } else if resource.is_shareable() {
             Storage::Shareable
         } else {

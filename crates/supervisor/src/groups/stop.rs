@@ -58,6 +58,8 @@ pub(super) enum StopPurpose {
     },
     /// New services are stopped because their change has failed. No job has asked for that.
     Rejection,
+    /// Those members that run were started before their volume, and will start again.
+    WithoutVolume,
 }
 
 /// A sentence for each member that may still be running.
@@ -192,6 +194,9 @@ impl StopSequence {
     }
 
     fn begin_member(&self, supervisor: &Supervisor, member: MemberRef) -> Phase {
+        if self.purpose == StopPurpose::WithoutVolume {
+            return Phase::CheckIdle(member);
+        }
         // A rollback stops a member that the start has not reached only if it runs. One that this
         // daemon has started may be running even if its status does not show it.
         if let StopPurpose::Rollback { failed } = self.purpose
@@ -210,7 +215,9 @@ impl StopSequence {
         let sends_mail = match self.purpose {
             StopPurpose::Release { was_held } => was_held,
             StopPurpose::Rollback { .. } => true,
-            StopPurpose::Restart { .. } | StopPurpose::Rejection => false,
+            StopPurpose::Restart { .. } | StopPurpose::Rejection | StopPurpose::WithoutVolume => {
+                false
+            }
         };
         match supervisor.member(member).map(|member| &member.kind) {
             Some(MemberKind::Addresses(_)) => Phase::RemoveAddresses(member),
@@ -274,7 +281,9 @@ impl StopSequence {
             }
             StopPurpose::Restart { failed } => failed,
             StopPurpose::Rejection => member.index,
-            StopPurpose::Release { .. } | StopPurpose::Rollback { .. } => 0,
+            StopPurpose::Release { .. }
+            | StopPurpose::Rollback { .. }
+            | StopPurpose::WithoutVolume => 0,
         };
         if supervisor.loses_disk(member, first) {
             return None;

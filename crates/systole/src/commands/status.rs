@@ -21,6 +21,7 @@ use anyhow::anyhow;
 use clap::Args;
 use detailed::StatusStyle;
 pub use detailed::describe_timeout;
+pub use groups::{volume_durability, volume_space};
 pub use report::StatusReport;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

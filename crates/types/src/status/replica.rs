@@ -38,6 +38,9 @@ pub struct ReplicationStatus {
     /// The group's mirror. The hands process fills this in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mirror: Option<MirrorStatus>,
+    /// The group's volume. The hands process fills this in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<VolumeStatus>,
 }
 
 impl ReplicationStatus {
@@ -58,6 +61,24 @@ pub struct MirrorStatus {
     pub beside_replica: bool,
     /// The standby has every change that is older than this. `None` if that is unknown.
     pub lag_ms: Option<u64>,
+}
+
+/// The directories on a replicated volume, and the room for them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeStatus {
+    /// The directories in which a power cut loses no write.
+    pub sync: Vec<String>,
+    /// The directories in which a power cut loses what their programs have not synced.
+    pub buffered: Vec<String>,
+    /// Only the active node knows this.
+    pub space: Option<VolumeSpace>,
+}
+
+/// The size of a volume's file system, and what its services can still use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeSpace {
+    pub size_bytes: u64,
+    pub free_bytes: u64,
 }
 
 /// One message of the replica script on a node.

@@ -23,7 +23,7 @@ pub(crate) enum ProjectProblem {
     UntreatedVolumes(Vec<String>),
     #[error(
         "{} may belong to a database server, whose mirrored copy would be corrupt. If so, move the \
-         database to the host (see compose.md). If not, rename the file",
+         database to a volume or the host (see compose.md). If not, rename the file",
         clean(&.0.to_string_lossy(), 200)
     )]
     MirroredDatabaseFile(PathBuf),

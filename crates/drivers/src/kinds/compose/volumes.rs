@@ -34,9 +34,10 @@ pub(crate) const NETWORK_FILE_SYSTEMS: [&str; 7] = [
     "fuse.glusterfs",
     "fuse.sshfs",
 ];
-/// Where the images of database servers keep their data, and files that reveal them elsewhere.
+/// Where the images of database servers keep their data.
 const DATABASE_PATHS: [&str; 2] = ["/var/lib/mysql", "/var/lib/postgresql"];
-const DATABASE_FILES: [&str; 6] = [
+/// Files that reveal a database server's data elsewhere.
+pub const DATABASE_FILES: [&str; 6] = [
     "ibdata1",
     "aria_log_control",
     "PG_VERSION",
@@ -76,6 +77,7 @@ pub struct ProjectVolume {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Treatment {
     Mirrored,
+    OnVolume,
     Shared,
     Disposable,
 }
@@ -84,6 +86,7 @@ impl fmt::Display for Treatment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Treatment::Mirrored => "mirrored",
+            Treatment::OnVolume => "on volume",
             Treatment::Shared => "shared",
             Treatment::Disposable => "disposable",
         })
@@ -99,13 +102,15 @@ pub enum Untreated {
     OwnersByName,
     #[error("is a single file; move it into the project's directory")]
     File,
-    #[error("is an anonymous volume, which cannot be mirrored; give it a name in the Compose file")]
+    #[error(
+        "is an anonymous volume, which cannot be mirrored or replicated; give it a name in the Compose file"
+    )]
     Anonymous,
     #[error("has a volume driver or device that the other node may lack; use a plain volume")]
     Foreign,
     #[error(
-        "holds a database server's files, whose mirrored copy would be corrupt; use the host's \
-         mariadb-replica or postgresql-replica (see compose.md)"
+        "holds a database server's files, whose mirrored copy would be corrupt; put it on a replicated \
+         volume (see volume.md), or use the host's mariadb-replica or postgresql-replica"
     )]
     Database,
 }
@@ -115,6 +120,8 @@ pub enum Untreated {
 pub struct VolumePolicy {
     pub mirrored: Vec<PathBuf>,
     pub has_numeric_ids: bool,
+    /// The directories of the group's replicated volume.
+    pub on_volume: Vec<PathBuf>,
     /// Names of volumes, and directories with everything in them.
     pub shared: Vec<String>,
     pub disposable: Vec<String>,
@@ -131,6 +138,12 @@ impl VolumePolicy {
                 .map(PathBuf::from)
                 .collect(),
             has_numeric_ids: mirror.is_some_and(|mirror| mirror.options.numeric_ids == Some(true)),
+            on_volume: group
+                .resources
+                .iter()
+                .flat_map(|resource| resource.options.volume.directories())
+                .map(PathBuf::from)
+                .collect(),
             shared: project.options.shared.clone().unwrap_or_default(),
             disposable: project.options.disposable.clone().unwrap_or_default(),
         }
@@ -146,6 +159,7 @@ impl VolumePolicy {
     /// Returns the treatment that a volume gets in a new setup, which mirrors no database's files.
     pub fn treatment(&self, volume: &ProjectVolume) -> std::result::Result<Treatment, Untreated> {
         match self.configured_treatment(volume) {
+            Err(why @ Untreated::Anonymous) => Err(why),
             Ok(Treatment::Mirrored) | Err(_) if volume.database_file.is_some() => {
                 Err(Untreated::Database)
             }
@@ -164,6 +178,13 @@ impl VolumePolicy {
             _ if is_in(&self.shared) => Ok(Treatment::Shared),
             VolumeKind::Memory => Ok(Treatment::Disposable),
             VolumeKind::Network => Ok(Treatment::Shared),
+            _ if self
+                .on_volume
+                .iter()
+                .any(|outer| volume.path.starts_with(outer)) =>
+            {
+                Ok(Treatment::OnVolume)
+            }
             VolumeKind::Database => Err(Untreated::Database),
             VolumeKind::Anonymous => Err(Untreated::Anonymous),
             VolumeKind::Foreign => Err(Untreated::Foreign),
@@ -179,6 +200,12 @@ impl ProjectVolume {
     /// Returns whether a word of `shared=` or `disposable=` covers the volume.
     pub fn is_named(&self, word: &str) -> bool {
         self.name == word || word.starts_with('/') && self.path.starts_with(word)
+    }
+
+    /// Returns whether a database server has this directory to itself. It syncs what it must not lose.
+    pub fn is_only_database(&self) -> bool {
+        let directory = self.database_file.as_deref().and_then(Path::parent);
+        self.kind == VolumeKind::Database || directory == Some(&self.path)
     }
 
     /// Refines the kind by what is on the disk. Returns `None` for a socket or a device. Blocks.
@@ -330,7 +357,7 @@ impl ComposeProject {
             "volume" => (mount.name.clone(), VolumeKind::Directory),
             _ => return Ok(None),
         };
-        if is_database_mount(container, mount) {
+        if is_database_mount(container, mount) && kind != VolumeKind::Anonymous {
             kind = VolumeKind::Database;
         }
 

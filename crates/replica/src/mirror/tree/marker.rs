@@ -7,9 +7,9 @@
 
 use super::directory::{OpenDirectory, if_present};
 use crate::error::IoContext;
-use crate::files;
 use crate::mirror::error::{MirrorError, Result};
 use crate::mirror::state::{Fact, Share, hash};
+use crate::mounts;
 use rustix::fs::Mode;
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -31,39 +31,12 @@ pub fn is_reserved(path: &[u8]) -> bool {
         || path.ends_with(b".dpkg-tmp")
 }
 
-struct Mount {
-    point: PathBuf,
-    /// The mounted directory of the file system, which tells bind mounts apart.
-    root: String,
-}
-
-fn mounts() -> Result<Vec<Mount>> {
-    let parse = |line: &str| {
-        let mut fields = line
-            .split(' ')
-            .skip(3)
-            .map(|field| field.replace("\\040", " ").replace("\\134", "\\"));
-        Some(Mount {
-            root: fields.next()?,
-            point: fields.next()?.into(),
-        })
-    };
-    Ok(files::read_text("/proc/self/mountinfo")?
-        .lines()
-        .filter_map(parse)
-        .collect())
-}
-
 /// Returns the current values of [`Fact::MountDepth`] and [`Fact::Volume`].
 fn volume(path: &Path) -> Result<(usize, u64)> {
-    let above = mounts()?
-        .into_iter()
-        .filter(|mount| path.starts_with(&mount.point));
-    let nearest = above.max_by_key(|mount| mount.point.iter().count());
-    let Mount { point, root } = nearest.unwrap_or_else(|| Mount {
-        point: "/".into(),
-        root: String::new(),
-    });
+    let (point, root) = match mounts::holding(path)? {
+        Some(mount) => (mount.point, mount.root),
+        None => (PathBuf::from("/"), String::new()),
+    };
     let id = rustix::fs::statvfs(&point)
         .context("examine", &point)?
         .f_fsid;
@@ -78,11 +51,11 @@ fn volume(path: &Path) -> Result<(usize, u64)> {
 }
 
 /// Fails if something is mounted inside the directory. No marker would notice that mount vanishing.
+/// The directories of a replicated volume are excluded from the mirror.
 pub fn refuse_nested_mounts(share: &Share) -> Result<()> {
-    let nested = mounts()?
-        .into_iter()
-        .find(|mount| mount.point != share.path && mount.point.starts_with(&share.path));
-    nested.map_or(Ok(()), |mount| Err(MirrorError::NestedMount(mount.point)))
+    let points = mounts::foreign_points_in(&share.path)?;
+    let nested = points.into_iter().find(|point| *point != share.path);
+    nested.map_or(Ok(()), |point| Err(MirrorError::NestedMount(point)))
 }
 
 /// Opens the directory if it exists, without looking at its marker.

@@ -87,7 +87,11 @@ fn program(check: Option<&CheckSpec>) -> Option<&Path> {
 fn is_on_disk_of(group: &ResourceGroup, path: &Path) -> bool {
     let disks = group.resources.iter().filter(|resource| resource.is_disk());
     disks
-        .flat_map(|disk| &disk.arguments)
+        .flat_map(|disk| {
+            disk.arguments
+                .iter()
+                .chain(disk.options.volume.directories())
+        })
         .map(|argument| argument.trim_start_matches("directory="))
         .any(|directory| directory.starts_with('/') && path.starts_with(directory))
 }

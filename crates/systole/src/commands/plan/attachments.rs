@@ -25,6 +25,9 @@ pub struct Attachments {
     /// The sender's daemon starts only after the replica setup, so it sends no heartbeats yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub awaits_replica: bool,
+    /// What each volume asks of a joining node, by its resource.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub volumes: BTreeMap<String, String>,
 }
 
 impl Attachments {

@@ -2,6 +2,7 @@
 //! `systole check`.
 
 mod check;
+pub mod plan;
 mod rebuild;
 pub mod remove;
 
@@ -55,9 +56,14 @@ enum ReplicaCommand {
         /// The replica's resource in haresources [default: the only one]
         copy: Option<String>,
     },
-    /// On the standby: compare its database's tables with those of the primary
+    /// On the standby: compare its database's tables, or its volume, with those of the primary
     Verify {
         /// The replica's resource in haresources [default: all that support it]
+        copy: Option<String>,
+    },
+    /// Make a volume use all of its enlarged devices. Run it on the standby, then on the active node
+    Grow {
+        /// The volume's resource in haresources [default: the only one]
         copy: Option<String>,
     },
     /// Take the data out of Systole's control. Stop systoled on the standby, then on the primary,
@@ -92,6 +98,10 @@ enum ReplicaError {
     },
     #[error("{verb} of {word} failed, for the reason above")]
     Script { word: String, verb: Verb },
+    #[error("{word} cannot be set up: {cause}")]
+    Unsuitable { word: String, cause: String },
+    #[error("only a volume can grow, and haresources has no such volume")]
+    NoVolume,
     #[error("{0:#}")]
     Witness(anyhow::Error),
     #[error("the replication is set up, but systoled could not be started: {0:#}")]
@@ -161,8 +171,9 @@ fn execute(command: &ReplicaCommand, paths: &Paths) -> Result<(), ReplicaError> 
     let (ReplicaCommand::Setup { copy, .. }
     | ReplicaCommand::Rebuild { copy }
     | ReplicaCommand::Verify { copy }
+    | ReplicaCommand::Grow { copy }
     | ReplicaCommand::Remove { copy, .. }) = command;
-    let replicas = select(&configuration, copy.as_deref())?;
+    let mut replicas = select(&configuration, copy.as_deref())?;
     let secret = secrets::of_signing_key(&keys);
     match command {
         ReplicaCommand::Setup { start, .. } => {
@@ -178,6 +189,13 @@ fn execute(command: &ReplicaCommand, paths: &Paths) -> Result<(), ReplicaError> 
             rebuild::run(only(&replicas, Verb::Rebuild)?, &secret, paths)
         }
         ReplicaCommand::Verify { .. } => verify(&replicas),
+        ReplicaCommand::Grow { .. } => {
+            replicas.retain(|replica| replica.script.is_volume);
+            if replicas.is_empty() {
+                return Err(ReplicaError::NoVolume);
+            }
+            only(&replicas, Verb::Grow)?.run(Verb::Grow, &[])
+        }
         ReplicaCommand::Remove { primary, .. } => remove::run(
             of_one_group(&replicas, Verb::Remove)?,
             copy.as_deref(),
@@ -334,12 +352,24 @@ fn setup(
     secret: &str,
     paths: &Paths,
 ) -> Result<(), ReplicaError> {
+    let mut steps = Vec::new();
+    for replica in replicas {
+        let mut variables = vec![(variable::SECRET, secret)];
+        if replica.script.is_volume {
+            variables.push(replica.has_data(configuration, paths)?);
+            replica.plan(&variables)?;
+        }
+        steps.push((replica, variables));
+    }
+    // A volume waits for the peer, which needs this node's other replicas before it gets that far.
+    steps.sort_by_key(|(replica, _)| replica.script.is_volume);
+
     // Set up the witness first, so that a broken one is noticed before any data is touched.
     if configuration.witness.is_some() {
         println!("{}", witness::set_up(paths).map_err(ReplicaError::Witness)?);
     }
-    for replica in replicas {
-        replica.run(Verb::Setup, &[(variable::SECRET, secret)])?;
+    for (replica, variables) in steps {
+        replica.run(Verb::Setup, &variables)?;
         for lines in replica.check() {
             println!("warning: {}", lines.join("\n  "));
         }
@@ -357,12 +387,7 @@ pub fn outdate_peer(paths: &Paths) -> ExitCode {
         );
     };
     let client = ControlClient::of(paths).within(HANDLER_WITHIN);
-    let ask = |script: &str| {
-        client.request(ClusterRequest::Outdate {
-            group: format!("{script}::{resource}"),
-        })
-    };
-    if let Err(error) = ask("drbd").or_else(|error| ask("drbddisk").map_err(|_| error)) {
+    if let Err(error) = request_grant(&client, &resource) {
         return output::fail(
             exit::REFUSED,
             format!(
@@ -387,6 +412,24 @@ pub fn outdate_peer(paths: &Paths) -> ExitCode {
             FENCED
         },
     )
+}
+
+/// Asks for the write grant under each name that haresources may have for a DRBD resource. Returns the
+/// error of the most likely one.
+fn request_grant(client: &ControlClient, resource: &str) -> Result<(), ClientError> {
+    let volume = resource
+        .strip_prefix("systole-")
+        .map(|name| format!("volume::{name}"));
+    let plain = ["drbd", "drbddisk"].map(|script| format!("{script}::{resource}"));
+
+    let mut result = Ok(());
+    for group in volume.into_iter().chain(plain) {
+        match client.request(ClusterRequest::Outdate { group }) {
+            Ok(_) => return Ok(()),
+            Err(error) => result = result.and(Err(error)),
+        }
+    }
+    result
 }
 
 /// Returns whether the replicas that only `after` has report no problem. One that is not set up

@@ -16,7 +16,7 @@ use systole_types::grant::GrantArbiter;
 use systole_types::readiness::node::GroupReadiness;
 use systole_types::replication::DetailKind;
 use systole_types::status::GroupStatus;
-use systole_types::status::MirrorStatus;
+use systole_types::status::{MirrorStatus, VolumeStatus};
 use systole_types::{
     ClaimState, ClusterStatus, Fitness, LeaderState, NodeName, UnknownLocation, WarmState,
 };
@@ -262,7 +262,42 @@ pub fn mirror_state(mirror: &MirrorStatus) -> String {
     format!("{} (lag {lag})", mirror.directories.join(", "))
 }
 
-/// Appends the state of the group's replica and mirror.
+/// Describes the free space of a volume, which only the active node knows.
+pub fn volume_space(volume: &VolumeStatus) -> String {
+    let size = |bytes: u64| match bytes >> 20 {
+        megabytes @ ..10_240 => format!("{megabytes} MB"),
+        megabytes => format!("{} GB", megabytes >> 10),
+    };
+    match volume.space {
+        Some(space) => format!(
+            "{} of {} free",
+            size(space.free_bytes),
+            size(space.size_bytes)
+        ),
+        None => "not mounted on this node".to_owned(),
+    }
+}
+
+/// Says what a power cut can lose on a volume.
+pub fn volume_durability(volume: &VolumeStatus) -> String {
+    if volume.buffered.is_empty() {
+        return "a power cut loses no write".to_owned();
+    }
+    format!(
+        "a power cut loses only writes without fsync in {}",
+        volume.buffered.join(", ")
+    )
+}
+
+/// Describes a volume in one line.
+pub fn volume_state(volume: &VolumeStatus) -> String {
+    clean(
+        &format!("{}; {}", volume_space(volume), volume_durability(volume)),
+        700,
+    )
+}
+
+/// Appends the state of the group's replica, volume and mirror.
 fn replica(out: &mut String, group: &GroupStatus, colour: bool) {
     let Some(replication) = &group.replica else {
         return;
@@ -299,6 +334,14 @@ fn replica(out: &mut String, group: &GroupStatus, colour: bool) {
         paint("replica:", DIM, colour),
         replication.number
     );
+    if let Some(volume) = &replication.volume {
+        let _ = writeln!(
+            out,
+            "    {} {}",
+            paint("volume:", DIM, colour),
+            volume_state(volume)
+        );
+    }
     if let Some(mirror) = &replication.mirror {
         let _ = writeln!(
             out,

@@ -2,7 +2,7 @@
 //! for `--verbose`.
 
 use super::detailed::{self, StatusStyle};
-use super::groups::{groups, mirror_state};
+use super::groups::{groups, mirror_state, volume_state};
 use super::report::StatusReport;
 use super::table::{YELLOW, paint};
 use std::collections::BTreeMap;
@@ -61,6 +61,11 @@ pub fn summary(status_report: &StatusReport, colour: bool) -> String {
                 .iter()
                 .map(|one| line("Group:", &group(one, status_report, now_ms))),
         );
+    }
+    for replica in status.groups.iter().flat_map(|one| &one.replica) {
+        if let (Some(volume), false) = (&replica.volume, is_detailed) {
+            out += &line("Volume:", &volume_state(volume));
+        }
     }
     let mirrors: Vec<String> = status
         .groups

@@ -201,6 +201,19 @@ fn groups(page: &mut MetricsWriter, status_report: &StatusReport) {
         "How far the standby's copy of the files may be behind; +Inf if unknown",
         lags,
     );
+    let spaces = || {
+        replicated().filter_map(|(labels, replica)| Some((labels, replica.volume.as_ref()?.space?)))
+    };
+    page.gauge(
+        "systole_volume_size_bytes",
+        "The size of the group's volume, on the active node",
+        spaces().map(|(labels, space)| (labels, space.size_bytes)),
+    );
+    page.gauge(
+        "systole_volume_free_bytes",
+        "The free space of the group's volume, on the active node",
+        spaces().map(|(labels, space)| (labels, space.free_bytes)),
+    );
     let replicas = replicated()
         .filter(|(_, replica)| replica.is_synchronous())
         .map(|(labels, replica)| (labels, u8::from(replica.complete)));

@@ -7,6 +7,7 @@ mod proxy;
 mod route;
 mod site;
 mod template;
+mod volume;
 
 use super::distance;
 use super::files::ClusterFiles;
@@ -20,6 +21,7 @@ use crate::commands::plan::attachments::Attachments;
 use crate::commands::plan::consent::{ChangeOutcome, ConsentArgs, ask};
 use crate::commands::plan::{ChangeKind, NodePlan};
 use crate::commands::setup::keys::KeyType;
+use crate::commands::setup::replica;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use data::DataArgs;
@@ -182,7 +184,8 @@ impl InitArgs {
         ensure!(
             options.is_empty(),
             "this machine has data that the other node would lack after a failover.\n  To replicate them, add: \
-             {options}\n  To go without, add: --database none --mirror none"
+             {options}\n  To go without, add: --database none --mirror none\n  {}",
+            volume::ADVICE
         );
         Ok(())
     }
@@ -286,11 +289,13 @@ fn make_plan(plan: &mut SetupPlan<'_>, mut arguments: InitArgs) -> Result<(NodeP
     };
     let sources = files.sources(&paths.config());
     let node = NodePlan::make(plan.kind, paths, &sources, force)?;
+    let volumes = replica::plan::describe(&node.configuration, paths)?;
     node.print_warnings();
     plan.set_up_node(&node, &files)?;
 
     let attachments = Attachments {
         awaits_replica: plan.awaits_replica(&node.configuration),
+        volumes,
         ..Attachments::collect(&node.configuration, &sources)?
     };
     let invitation = Invitation {

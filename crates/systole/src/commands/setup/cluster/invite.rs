@@ -5,6 +5,7 @@ use super::invitation::Invitation;
 use crate::commands::client::{ClientError, ControlClient, StatusQuery};
 use crate::commands::plan::attachments::Attachments;
 use crate::commands::plan::consent::{ChangeOutcome, ConsentArgs};
+use crate::commands::setup::replica;
 use anyhow::{Context, Result, ensure};
 use std::process::ExitCode;
 use systole_host::machine::{host_facts, running};
@@ -54,6 +55,7 @@ fn invite(paths: &Paths) -> Result<ChangeOutcome> {
         .flat_map(|group| &group.resources);
     let attachments = Attachments {
         awaits_replica: !has_run && resources.any(|resource| resource.replica_script.is_some()),
+        volumes: replica::plan::describe(&configuration, paths)?,
         ..Attachments::collect(&configuration, &sources)?
     };
     let invitation = Invitation {

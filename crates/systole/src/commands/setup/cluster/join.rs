@@ -9,6 +9,7 @@ use crate::commands::check::render;
 use crate::commands::output;
 use crate::commands::plan::consent::{ChangeOutcome, ConsentArgs};
 use crate::commands::plan::{ChangeKind, NodePlan, scripts};
+use crate::commands::setup::replica;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use std::process::ExitCode;
@@ -144,6 +145,7 @@ fn make_plan(
             &files.sources(&directory),
             arguments.force,
         )?;
+        replica::plan::require(&node.configuration, &attachments.volumes)?;
         plan.set_up_node(&node, &files)?;
         Ok(node)
     })?;

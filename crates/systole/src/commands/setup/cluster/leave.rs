@@ -93,12 +93,8 @@ fn leave(arguments: &LeaveArgs, paths: &Paths) -> Result<ChangeOutcome> {
     // Half of these steps would leave the site down, so no signal ends them.
     interrupt::defer()?;
     plan.record.write(paths)?;
-    if plan
-        .status
-        .iter()
-        .flat_map(|status| &status.groups)
-        .any(|group| group.here.runs())
-    {
+    let mut groups = plan.status.iter().flat_map(|status| &status.groups);
+    if !plan.unmounts_volume() && groups.any(|group| group.here.runs()) {
         change::open(
             &paths.run_dir,
             "leave",
@@ -145,6 +141,14 @@ fn has_run(paths: &Paths) -> bool {
 }
 
 impl<'a> LeavePlan<'a> {
+    /// Returns whether the daemon must stop the services, instead of leaving them running.
+    fn unmounts_volume(&self) -> bool {
+        let mut groups = self.status.iter().flat_map(|status| &status.groups);
+        groups.any(|group| {
+            group.here.is_held() && group.replica.as_ref().is_some_and(|it| it.volume.is_some())
+        })
+    }
+
     fn fill(&mut self, node: Option<&'a (Configuration, AuthKeys)>) -> Result<()> {
         let is_configured = self.paths.missing_configuration().is_none();
         if !is_configured && self.record == SetupRecord::default() {
@@ -185,6 +189,7 @@ impl<'a> LeavePlan<'a> {
         self.check_cluster()?;
 
         let mut kept: Vec<GroupId> = Vec::new();
+        let mut copies = Vec::new();
         for group in &configuration.groups {
             let fate = self.fate(group, configuration)?;
             if fate == GroupFate::Kept {
@@ -199,6 +204,14 @@ impl<'a> LeavePlan<'a> {
             };
             let replicas = ReplicaScript::of(group, configuration);
             for script in replicas.filter(|it| scripts::has_protocol_2(&it.path)) {
+                if script.is_volume && fate == GroupFate::Kept {
+                    let script = script.clone();
+                    copies.push(LeaveStep::CopyFromVolume {
+                        script,
+                        group,
+                        keys,
+                    });
+                }
                 self.steps.push(LeaveStep::RemoveReplica {
                     script,
                     group,
@@ -210,6 +223,7 @@ impl<'a> LeavePlan<'a> {
                 self.keep_services(group)?;
             }
         }
+        self.steps.splice(..0, copies);
         self.record.kept_groups = Some(kept);
 
         if let Some(WitnessConfig::Store(StoreLocation::Ssh { login, .. })) = &configuration.witness
@@ -330,7 +344,8 @@ impl<'a> LeavePlan<'a> {
 
     fn keep_services(&mut self, group: &ResourceGroup) -> Result<()> {
         let mut groups = self.status.iter().flat_map(|status| &status.groups);
-        let runs = groups.any(|it| it.group == group.id && it.here.runs());
+        let runs =
+            !self.unmounts_volume() && groups.any(|it| it.group == group.id && it.here.runs());
 
         for resource in &group.resources {
             let is_removable = resource

@@ -67,8 +67,9 @@ pub fn has_current_data(
     Ok(*choose_primary(group, settings, named, paths)? == settings.me)
 }
 
-/// Runs the `remove` action of one replica for `systole leave`. Its output goes to standard error.
+/// Runs `remove` or `copy-out` of one replica for `systole leave`. Its output goes to standard error.
 pub fn release(
+    verb: Verb,
     script: &ReplicaScript,
     group: &ResourceGroup,
     keys: &AuthKeys,
@@ -79,7 +80,7 @@ pub fn release(
         script: script.clone(),
     };
     let status = replica
-        .command(Verb::Remove)?
+        .command(verb)?
         .envs(variables(&secrets::of_signing_key(keys), is_current))
         .stdout(std::io::stderr())
         // A dropped terminal must not end the script while the database is down.
@@ -88,13 +89,7 @@ pub fn release(
         .map_err(|error| replica.spawn_error(error))?;
 
     let word = script.resource.clone();
-    anyhow::ensure!(
-        status.success(),
-        ReplicaError::Script {
-            word,
-            verb: Verb::Remove
-        }
-    );
+    anyhow::ensure!(status.success(), ReplicaError::Script { word, verb });
     Ok(())
 }
 

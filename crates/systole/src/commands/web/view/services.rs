@@ -1,12 +1,13 @@
-//! The rows below a group: its services, its replica and mirror, and its certificates.
+//! The rows below a group: its services, its replica, volume and mirror, and its certificates.
 
 use super::{ViewRow, ViewSeverity};
-use crate::commands::status::StatusReport;
+use crate::commands::status::{StatusReport, volume_durability, volume_space};
+use systole_drivers::replica::verbs::VOLUME_FREE_PERCENT_MIN;
 use systole_protocol::health::{readiness, replica_state};
 use systole_protocol::incident::DAY_MS;
 use systole_protocol::time::{LocalTimestamp, span};
 use systole_protocol::{CertificateExpiry, Finding, FindingKind, ServiceState};
-use systole_types::status::{GroupStatus, MirrorStatus, ReplicationStatus};
+use systole_types::status::{GroupStatus, MirrorStatus, ReplicationStatus, VolumeStatus};
 
 /// A certificate is highlighted this many days before it expires.
 const EXPIRES_SOON_DAYS: u64 = 14;
@@ -19,6 +20,7 @@ pub fn of(group: &GroupStatus, report: &StatusReport, now_ms: u64) -> Vec<ViewRo
     let mut rows: Vec<_> = names.map(|name| service(name, group, report)).collect();
     if let Some(replication) = &group.replica {
         rows.extend(replication.is_synchronous().then(|| replica(replication)));
+        rows.extend(replication.volume.as_ref().map(volume));
         rows.extend(replication.mirror.as_ref().map(mirror));
     }
     let expiries = report
@@ -86,6 +88,19 @@ fn replica(replication: &ReplicationStatus) -> ViewRow {
             ViewSeverity::Degraded,
             replica_state(replication),
         ),
+    }
+}
+
+fn volume(volume: &VolumeStatus) -> ViewRow {
+    let tone = match volume.space {
+        Some(space) if space.free_bytes < space.size_bytes / 100 * VOLUME_FREE_PERCENT_MIN => {
+            ViewSeverity::Degraded
+        }
+        _ => ViewSeverity::Fine,
+    };
+    ViewRow {
+        note: Some(volume_durability(volume)),
+        ..row("Volume", tone, &volume_space(volume))
     }
 }
 

@@ -1,10 +1,14 @@
 //! The part of `systole init` that gives each volume of a Compose project a treatment.
 
 use super::proxy;
+use super::template::list_option;
+use super::volume::{self, VolumeLayout, WriteMode};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use std::path::{Path, PathBuf};
-use systole_drivers::kinds::compose::volumes::{ProjectVolume, Treatment, Untreated, VolumePolicy};
+use systole_drivers::kinds::compose::volumes::{
+    ProjectVolume, Treatment, Untreated, VolumeKind, VolumePolicy,
+};
 use systole_drivers::kinds::compose::{ComposeError, ComposeProject};
 use systole_io::files;
 use systole_protocol::text::clean;
@@ -14,7 +18,7 @@ pub const NONE: &str = "none";
 
 /// The volumes that are not to be mirrored.
 #[derive(Debug, Clone, Default, Args)]
-pub struct VolumeArgs {
+pub struct TreatmentArgs {
     /// A volume or bind mount of a Compose project that has the same data on all nodes
     #[arg(long, value_name = "VOLUME", value_delimiter = ',')]
     shared: Vec<String>,
@@ -23,7 +27,7 @@ pub struct VolumeArgs {
     disposable: Vec<String>,
 }
 
-impl VolumeArgs {
+impl TreatmentArgs {
     /// Returns these choices as command-line options.
     pub fn options(&self) -> impl Iterator<Item = String> {
         let shared = self.shared.iter().map(|name| format!("--shared {name}"));
@@ -34,18 +38,23 @@ impl VolumeArgs {
         )
     }
 
-    /// Prints the volumes of the projects among `services`, and adds their directories to `mirror`.
+    /// Prints the volumes of the projects among `services`, and adds their directories to `layout` or `mirror`.
     /// Returns the settings for haresources.
-    pub fn plan(&self, services: &[String], mirror: &mut Vec<String>) -> Result<Vec<String>> {
+    pub fn plan(
+        &self,
+        services: &[String],
+        mirror: &mut Vec<String>,
+        layout: Option<&mut VolumeLayout>,
+    ) -> Result<Vec<String>> {
         let mut projects = Vec::new();
+        let mut definitions = Vec::new();
         for directory in services
             .iter()
             .filter_map(|service| service.strip_prefix("compose::"))
         {
-            projects.push(
-                examine(Path::new(directory), services)
-                    .with_context(|| format!("cannot adopt {directory}"))?,
-            );
+            let context = || format!("cannot adopt {directory}");
+            projects.push(examine(Path::new(directory), services).with_context(context)?);
+            definitions.push(Path::new(directory).canonicalize().with_context(context)?);
         }
         let mut volumes: Vec<_> = projects.iter().flatten().collect();
         volumes.sort_by_key(|volume| &volume.path);
@@ -61,7 +70,14 @@ impl VolumeArgs {
             return Ok(Vec::new());
         }
 
-        let policy = self.propose(&volumes, mirror);
+        let mut policy = self.chosen(mirror);
+        if let Some(layout) = layout {
+            put_on_volume(&policy, &volumes, &definitions, layout);
+            policy.on_volume = layout.directories();
+        }
+        if !mirror.iter().any(|word| word == NONE) {
+            mirror_the_rest(&mut policy, &volumes);
+        }
         review(&policy, &volumes)?;
         *mirror = policy
             .mirrored
@@ -74,23 +90,52 @@ impl VolumeArgs {
         settings(&policy, &projects)
     }
 
-    /// Mirrors every plain directory without another treatment, unless the user has declined.
-    fn propose(&self, volumes: &[&ProjectVolume], mirror: &[String]) -> VolumePolicy {
-        let (declined, named): (Vec<_>, Vec<_>) = mirror.iter().partition(|word| *word == NONE);
-        let mut policy = VolumePolicy {
-            mirrored: named.into_iter().map(PathBuf::from).collect(),
+    /// Returns the treatments that the command line names.
+    fn chosen(&self, mirror: &[String]) -> VolumePolicy {
+        let named = mirror.iter().filter(|word| *word != NONE);
+        VolumePolicy {
+            mirrored: named.map(PathBuf::from).collect(),
             has_numeric_ids: true,
+            on_volume: Vec::new(),
             shared: self.shared.clone(),
             disposable: self.disposable.clone(),
-        };
-
-        for volume in volumes.iter().filter(|_| declined.is_empty()) {
-            if let Err(Untreated::NotMirrored(path)) = policy.treatment(volume) {
-                policy.mirrored.retain(|inner| !inner.starts_with(&path));
-                policy.mirrored.push(path);
-            }
         }
-        policy
+    }
+}
+
+/// Adds every directory without another treatment, except those with the `definitions` of the projects. The
+/// standby needs these to prepare its containers.
+fn put_on_volume(
+    policy: &VolumePolicy,
+    volumes: &[&ProjectVolume],
+    definitions: &[PathBuf],
+    layout: &mut VolumeLayout,
+) {
+    for volume in volumes {
+        let is_directory = matches!(volume.kind, VolumeKind::Directory | VolumeKind::Database);
+        let is_undecided = match policy.treatment(volume) {
+            Ok(Treatment::Mirrored) => !policy.mirrored.contains(&volume.path),
+            treatment => treatment.is_err(),
+        };
+        let has_definition = definitions.iter().any(|it| it.starts_with(&volume.path));
+        if is_directory && is_undecided && !has_definition {
+            let mode = if volume.is_only_database() {
+                WriteMode::Buffered
+            } else {
+                WriteMode::Sync
+            };
+            layout.add_of_container(&volume.path, mode);
+        }
+    }
+}
+
+/// Mirrors every plain directory without another treatment.
+fn mirror_the_rest(policy: &mut VolumePolicy, volumes: &[&ProjectVolume]) {
+    for volume in volumes {
+        if let Err(Untreated::NotMirrored(path)) = policy.treatment(volume) {
+            policy.mirrored.retain(|inner| !inner.starts_with(&path));
+            policy.mirrored.push(path);
+        }
     }
 }
 
@@ -168,6 +213,12 @@ fn review(policy: &VolumePolicy, volumes: &[&ProjectVolume]) -> Result<()> {
             }
         }
     }
+    let has_database = volumes
+        .iter()
+        .any(|it| policy.treatment(it) == Err(Untreated::Database));
+    if has_database && policy.on_volume.is_empty() {
+        problems += &format!("\n  {}", volume::ADVICE);
+    }
     ensure!(problems.is_empty(), "a failover would lose data:{problems}");
     Ok(())
 }
@@ -179,20 +230,24 @@ fn settings(policy: &VolumePolicy, projects: &[Vec<ProjectVolume>]) -> Result<Ve
             .iter()
             .flatten()
             .filter(|volume| {
-                policy.mirrors(&volume.path) && policy.treatment(volume) != Ok(Treatment::Mirrored)
+                policy.mirrors(&volume.path)
+                    && matches!(
+                        policy.treatment(volume),
+                        Ok(Treatment::Shared | Treatment::Disposable)
+                    )
             })
             // The standby still needs the directory itself, with its owner.
             .map(|volume| format!("{}/*", volume.path.display()));
         lines.push(format!(
             "mirror: numeric-ids=yes{}",
-            option("exclude", excluded)?
+            list_option("exclude", excluded)?
         ));
     }
 
     for (index, volumes) in projects.iter().enumerate() {
         let is_used = |word: &&String| volumes.iter().any(|volume| volume.is_named(word));
-        let options = option("shared", policy.shared.iter().filter(is_used).cloned())?
-            + &option(
+        let options = list_option("shared", policy.shared.iter().filter(is_used).cloned())?
+            + &list_option(
                 "disposable",
                 policy.disposable.iter().filter(is_used).cloned(),
             )?;
@@ -203,21 +258,6 @@ fn settings(policy: &VolumePolicy, projects: &[Vec<ProjectVolume>]) -> Result<Ve
         }
     }
     Ok(lines)
-}
-
-/// Returns ` NAME=VALUE,...`, or nothing if there are no values.
-fn option(name: &str, values: impl Iterator<Item = String>) -> Result<String> {
-    let values: Vec<_> = values.collect();
-    for value in &values {
-        ensure!(
-            !value.contains(|letter: char| letter.is_whitespace() || "#,\\\"'".contains(letter)),
-            "haresources cannot name {value:?}; use a path without spaces, quotes, commas and `#`"
-        );
-    }
-    if values.is_empty() {
-        return Ok(String::new());
-    }
-    Ok(format!(" {name}={}", values.join(",")))
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! The options and questions of `systole init` about the database and the files.
 
-use super::compose::{NONE, VolumeArgs};
+use super::compose::{NONE, TreatmentArgs};
 use super::site::{CERTIFICATES, DatabaseChoice, SiteFinder};
+use super::volume::{self, VolumeArgs, VolumeLayout};
 use anyhow::{Result, ensure};
 use clap::Args;
 use std::path::Path;
@@ -18,16 +19,29 @@ pub struct DataArgs {
     #[arg(long, value_name = "DIRECTORY")]
     mirror: Vec<String>,
     #[command(flatten)]
-    volumes: VolumeArgs,
+    treatments: TreatmentArgs,
+    #[command(flatten)]
+    volume: VolumeArgs,
+    #[arg(skip)]
+    layout: Option<VolumeLayout>,
     /// The `#@` lines that follow from these choices.
     #[arg(skip)]
     pub settings: Vec<String>,
 }
 
 impl DataArgs {
-    /// Adds the volumes of the Compose projects among `services`.
+    /// Chooses the directories of the replicated volume, and adds those of the Compose projects among `services`.
     pub fn plan_volumes(&mut self, services: &[String]) -> Result<()> {
-        self.settings = self.volumes.plan(services, &mut self.mirror)?;
+        let site = SiteFinder(Path::new("/"));
+        self.layout = self
+            .volume
+            .layout(services, self.database, &self.mirror, &site);
+        self.settings = self
+            .treatments
+            .plan(services, &mut self.mirror, self.layout.as_mut())?;
+        if let Some(layout) = &self.layout {
+            self.settings.splice(..0, layout.settings()?);
+        }
         Ok(())
     }
 
@@ -36,13 +50,14 @@ impl DataArgs {
     pub fn undecided(&self, services: &[String], site: &SiteFinder) -> DataArgs {
         let has_replica =
             self.database.is_some() || services.iter().any(|service| is_replica(service));
-        let has_mirror =
-            !self.mirror.is_empty() || services.iter().any(|service| is_mirror(service));
+        let has_mirror = self.layout.is_some()
+            || !self.mirror.is_empty()
+            || services.iter().any(|service| is_mirror(service));
         let listed = services
             .iter()
             .find_map(|service| DatabaseChoice::of_service(service));
         DataArgs {
-            database: if has_replica {
+            database: if has_replica || listed.is_some() && self.layout.is_some() {
                 None
             } else {
                 listed.or_else(|| site.database())
@@ -103,7 +118,8 @@ impl DataArgs {
                     .iter()
                     .map(|directory| format!("--mirror {directory}")),
             )
-            .chain(self.volumes.options())
+            .chain(self.treatments.options())
+            .chain(self.volume.options())
             .collect()
     }
 
@@ -125,6 +141,9 @@ impl DataArgs {
             {
                 data.insert(0, format!("{name}-replica"));
             }
+        }
+        if self.layout.is_some() {
+            data.push(volume::RESOURCE.to_owned());
         }
         let directories: Vec<&str> = self
             .mirror

@@ -4,6 +4,7 @@
 use clap::ValueEnum;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use systole_drivers::kinds::compose::volumes::DATABASE_FILES;
 use systole_io::files;
 
 /// The directories with the web servers' active sites.
@@ -27,6 +28,21 @@ const WEB_SERVERS: [(&str, &str); 3] = [
     ("nginx", "/etc/nginx"),
 ];
 
+/// The services of database servers, with the places where their packages keep the data.
+const DATABASE_DIRECTORIES: [(&[&str], &[&str]); 5] = [
+    (
+        &["mariadb", "mysql", "mysqld"],
+        &["/var/lib/mariadb", "/var/lib/mysql"],
+    ),
+    (&["postgresql"], &["/var/lib/postgresql", "/var/lib/pgsql"]),
+    (&["redis", "redis-server"], &["/var/lib/redis"]),
+    (&["valkey", "valkey-server"], &["/var/lib/valkey"]),
+    (
+        &["mongod", "mongodb"],
+        &["/var/lib/mongodb", "/var/lib/mongo"],
+    ),
+];
+
 /// The value of `--database`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum DatabaseChoice {
@@ -47,17 +63,20 @@ impl DatabaseChoice {
 
     /// Returns the database that a service in haresources runs or replicates.
     pub fn of_service(service: &str) -> Option<DatabaseChoice> {
-        match service
-            .trim_start_matches("systemd:")
-            .split(['.', '@', ':'])
-            .next()?
-            .trim_end_matches("-replica")
-        {
+        match base_name(service).trim_end_matches("-replica") {
             "mariadb" | "mysql" | "mysqld" => Some(DatabaseChoice::Mariadb),
             "postgresql" => Some(DatabaseChoice::Postgresql),
             _ => None,
         }
     }
+}
+
+/// Returns a service's name without its class, type, instance and arguments.
+fn base_name(service: &str) -> &str {
+    let mut parts = service
+        .trim_start_matches("systemd:")
+        .split(['.', '@', ':']);
+    parts.next().unwrap_or_default()
 }
 
 /// The file system of a machine, below the given root directory.
@@ -79,6 +98,23 @@ impl SiteFinder<'_> {
                 .any(is_pid_file)
                 .then_some(DatabaseChoice::Postgresql)
         }
+    }
+
+    /// Returns the usual data directory of a database service, if this machine has it.
+    pub fn database_directory(&self, service: &str) -> Option<&'static Path> {
+        let (_, places) = DATABASE_DIRECTORIES
+            .iter()
+            .find(|(names, _)| names.contains(&base_name(service)))?;
+        places.iter().map(Path::new).find(|path| self.has(path))
+    }
+
+    /// Returns whether a directory belongs to a database server.
+    pub fn is_database(&self, directory: &Path) -> bool {
+        let mut usual = DATABASE_DIRECTORIES.iter().flat_map(|(_, places)| *places);
+        usual.any(|place| directory.starts_with(place))
+            || DATABASE_FILES
+                .iter()
+                .any(|file| self.has(directory.join(file)))
     }
 
     /// Returns the directories of the web sites, with certificates, sessions and the configuration

@@ -120,3 +120,18 @@ impl NewCluster {
         text
     }
 }
+
+/// Returns ` NAME=VALUE,...`, or nothing if there are no values.
+pub fn list_option(name: &str, values: impl Iterator<Item = String>) -> Result<String> {
+    let values: Vec<_> = values.collect();
+    for value in &values {
+        ensure!(
+            !value.contains(|letter: char| letter.is_whitespace() || "#,\\\"'".contains(letter)),
+            "haresources cannot name {value:?}; use a path without spaces, quotes, commas and `#`"
+        );
+    }
+    if values.is_empty() {
+        return Ok(String::new());
+    }
+    Ok(format!(" {name}={}", values.join(",")))
+}

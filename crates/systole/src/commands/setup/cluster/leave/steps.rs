@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use systole_config::{AddressSpec, AuthKeys, ResourceGroup};
 use systole_drivers::kinds::compose::ComposeProject;
 use systole_drivers::network::kernel;
-use systole_drivers::replica::verbs::ReplicaScript;
+use systole_drivers::replica::verbs::{ReplicaScript, Verb};
 use systole_host::machine::manager::ServiceManager;
 use systole_host::machine::units;
 use systole_host::paths::Paths;
@@ -40,6 +40,11 @@ const STATE_FILES: [&str; 9] = [
 
 /// One change to this machine.
 pub enum LeaveStep<'a> {
+    CopyFromVolume {
+        script: ReplicaScript,
+        group: &'a ResourceGroup,
+        keys: &'a AuthKeys,
+    },
     StopDaemon(ServiceManager),
     RemoveReplica {
         script: ReplicaScript,
@@ -56,6 +61,10 @@ pub enum LeaveStep<'a> {
 impl fmt::Display for LeaveStep<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::CopyFromVolume { .. } => write!(
+                f,
+                "copy the volume's directories while the site runs; the services then stop for the last copy"
+            ),
             Self::StopDaemon(_) => write!(
                 f,
                 "disable and stop systoled, which removes the service addresses"
@@ -104,13 +113,18 @@ impl LeaveStep<'_> {
     /// Makes the change.
     pub fn perform(&self, paths: &Paths) -> Result<()> {
         match self {
+            Self::CopyFromVolume {
+                script,
+                group,
+                keys,
+            } => remove::release(Verb::CopyOut, script, group, keys, true),
             Self::StopDaemon(manager) => stop_daemon(*manager),
             Self::RemoveReplica {
                 script,
                 group,
                 keys,
                 is_current,
-            } => remove::release(script, group, keys, *is_current),
+            } => remove::release(Verb::Remove, script, group, keys, *is_current),
             Self::KeepAddress(address) => {
                 let placement = kernel::snapshot()?.locate(address)?;
                 let mut results = Netlink::open()?

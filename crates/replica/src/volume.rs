@@ -1,0 +1,115 @@
+//! The driver of a replicated volume: directories on one DRBD device, mounted at their usual paths
+//! (docs/volume.md).
+//!
+//! The script `drbd` promotes, demotes and reconnects the device. This driver adds what an administrator would
+//! do around it: the `disk` below, a WireGuard `tunnel` to the peer, and the `file_system` above.
+
+mod copy;
+mod directory;
+mod disk;
+mod drbd;
+mod error;
+mod file_system;
+mod finding;
+mod manifest;
+mod move_in;
+mod plan;
+mod remove;
+mod report;
+mod resync;
+mod role;
+mod settings;
+mod setup;
+mod state;
+mod tunnel;
+
+use crate::protocol::{self, Driver, DriverReport, DriverSyncState, Verb, VerbEnvironment};
+use crate::switchover::HandOver;
+pub use drbd::status::DeviceStatus;
+use error::{Result, VolumeError};
+use finding::VolumeFinding;
+pub use manifest::Manifest;
+use state::{Volume, VolumeName};
+use std::process::ExitCode;
+use std::time::Duration;
+
+/// Runs a script action, such as `start`, on the volume with this name.
+pub fn run(name: &str, verb: &str) -> ExitCode {
+    let name = VolumeName(name.to_owned());
+    let request = VerbEnvironment::from_environment();
+    protocol::finish(match Verb::parse(verb) {
+        Some(Verb::Plan) => plan::run(&name, &request),
+        Some(Verb::CopyOut) => remove::copy_out(&name),
+        Some(Verb::Grow) => Volume::open(&name).and_then(|volume| setup::grow(&volume)),
+        Some(Verb::Verify) => Volume::open(&name).and_then(|volume| resync::verify(&volume)),
+        Some(Verb::Stop) if request.is_abort => {
+            Volume::open(&name).and_then(|volume| role::abort_blocked_writes(&volume))
+        }
+        _ => return protocol::dispatch(&name, verb),
+    })
+}
+
+impl Driver for VolumeName {
+    type Error = VolumeError;
+    type Finding = VolumeFinding;
+
+    fn start(&self) -> Result<()> {
+        role::start(Volume::open(self)?)
+    }
+
+    fn stop(&self) -> Result<()> {
+        match Volume::find(self)? {
+            Some(volume) => role::stop(&volume),
+            None => Ok(()),
+        }
+    }
+
+    fn prepare(&self, _request: &VerbEnvironment) -> Result<()> {
+        role::prepare(&Volume::open(self)?)
+    }
+
+    fn catch_up(&self, request: &VerbEnvironment) -> Result<()> {
+        resync::catch_up(&Volume::open(self)?, request.timeout)
+    }
+
+    /// DRBD confirms a write only when the peer has it, so there is nothing to wait for.
+    fn hand_over(&self, _: &VerbEnvironment, _limit: Duration) -> Result<HandOver<VolumeError>> {
+        role::hand_over(&Volume::open(self)?)
+    }
+
+    fn is_primary(&self) -> Result<bool> {
+        role::is_mounted(self)
+    }
+
+    fn fit(&self, request: &VerbEnvironment, report: &mut DriverReport) -> Result<DriverSyncState> {
+        report::fit(&Volume::open(self)?, request, report)
+    }
+
+    fn alone(&self) -> Result<()> {
+        drbd::script(&Volume::open(self)?, Verb::Alone)
+    }
+
+    fn both(&self) -> Result<()> {
+        drbd::script(&Volume::open(self)?, Verb::Both)
+    }
+
+    fn rejoin(&self, request: &VerbEnvironment) -> Result<()> {
+        resync::rejoin(&Volume::open(self)?, request)
+    }
+
+    fn rebuild(&self) -> Result<()> {
+        resync::rebuild(&Volume::open(self)?)
+    }
+
+    fn setup(&self, request: &VerbEnvironment) -> Result<()> {
+        setup::run(self, request)
+    }
+
+    fn remove(&self, request: &VerbEnvironment) -> Result<()> {
+        remove::run(self, request)
+    }
+
+    fn check(&self, request: &VerbEnvironment) -> Result<Vec<VolumeFinding>> {
+        report::check(self, request)
+    }
+}

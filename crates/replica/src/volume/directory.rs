@@ -1,0 +1,137 @@
+//! The directories of the site, and the places where their old contents are kept.
+//!
+//! A parent may belong to the web server's user. If root followed a link that this user has put there, it would
+//! mount the user's files over any directory of the machine.
+
+use super::error::{Result, VolumeError};
+use crate::error::IoContext;
+use crate::{files, mounts};
+use rustix::fs::{CWD, Mode, OFlags, mkdirat, openat};
+use rustix::io::Errno;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::path::{Path, PathBuf};
+
+/// Where old data are kept, if they are on its file system.
+pub const BACKUPS: &str = "/var/backups/systole-volume";
+
+/// An open directory that was reached without a symbolic link.
+#[derive(Debug)]
+pub struct PinnedDirectory(OwnedFd);
+
+impl PinnedDirectory {
+    /// Opens a directory that must exist.
+    pub fn open(path: &Path) -> Result<PinnedDirectory> {
+        PinnedDirectory::walk(path, false)
+    }
+
+    /// Opens a directory, and creates it and its parents if necessary.
+    pub fn create(path: &Path) -> Result<PinnedDirectory> {
+        PinnedDirectory::walk(path, true)
+    }
+
+    fn walk(path: &Path, creates: bool) -> Result<PinnedDirectory> {
+        let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let mut current = openat(CWD, "/", flags, Mode::empty()).context("open", "/")?;
+        for name in path.iter().skip(1) {
+            if creates {
+                match mkdirat(&current, name, Mode::from_raw_mode(0o755)) {
+                    Err(Errno::EXIST) => {}
+                    created => created.context("create", path)?,
+                }
+            }
+            current = match openat(&current, name, flags, Mode::empty()) {
+                Err(Errno::NOENT) => return Err(VolumeError::NoDirectory(path.to_owned())),
+                Err(Errno::LOOP | Errno::NOTDIR) => return Err(VolumeError::Link(path.to_owned())),
+                opened => opened.context("open", path)?,
+            };
+        }
+        Ok(PinnedDirectory(current))
+    }
+
+    /// Returns a path that leads to this very directory while it is open, also for a child process.
+    pub fn path(&self) -> PathBuf {
+        format!("/proc/{}/fd/{}/", std::process::id(), self.0.as_raw_fd()).into()
+    }
+}
+
+/// Turns a directory's path into one file name. A volume's paths have no `=`.
+pub fn flat_name(directory: &Path) -> String {
+    directory
+        .to_string_lossy()
+        .trim_start_matches('/')
+        .replace('/', "=")
+}
+
+/// Reverses [`flat_name`].
+pub fn from_flat_name(name: &str) -> PathBuf {
+    Path::new("/").join(name.replace('=', "/"))
+}
+
+/// Returns an unused path to which `directory` can be renamed, and which no web server can read.
+pub fn new_place_for(directory: &Path, purpose: &str) -> Result<PathBuf> {
+    let mount = mounts::holding(files::parent(directory))?;
+    let base = match &mount {
+        Some(own) if mount != mounts::holding(Path::new(BACKUPS))? => {
+            own.point.join(".systole-volume")
+        }
+        _ => BACKUPS.into(),
+    };
+    let parent = base.join(purpose);
+    files::create_directory(&parent)?;
+    unused(&parent.join(flat_name(directory)))
+}
+
+/// Adds a number to a path that exists.
+pub fn unused(path: &Path) -> Result<PathBuf> {
+    let mut candidate = path.to_owned();
+    let mut number = 1;
+    while files::symlink_metadata(&candidate)?.is_some() {
+        number += 1;
+        candidate = path.with_added_extension(number.to_string());
+    }
+    Ok(candidate)
+}
+
+/// Whether a copy of this size would leave the machine enough of a directory's disk.
+pub fn has_room(directory: &Path, bytes: u64) -> Result<bool> {
+    const RESERVE_BYTES: u64 = 256 << 20;
+    Ok(files::free_bytes(directory)? >= bytes + bytes / 10 + RESERVE_BYTES)
+}
+
+/// Renames a directory durably.
+pub fn rename(from: &Path, to: &Path) -> Result<()> {
+    let source = PinnedDirectory::open(files::parent(from))?;
+    let target = PinnedDirectory::create(files::parent(to))?;
+    rustix::fs::renameat(&source.0, files::name(from), &target.0, files::name(to))
+        .context("rename", from)?;
+    Ok(rustix::fs::fsync(&target.0).context("sync", to)?)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn no_link_is_followed_on_the_way_to_a_mount_point() {
+        let root = tempfile::tempdir().unwrap();
+        let path = |name| root.path().join(name);
+        PinnedDirectory::create(&path("real/uploads")).unwrap();
+        std::os::unix::fs::symlink("real", path("link")).unwrap();
+
+        for name in ["link", "link/uploads", "link/new"] {
+            assert!(matches!(
+                PinnedDirectory::create(&path(name)),
+                Err(VolumeError::Link(_))
+            ));
+        }
+        assert!(!path("real/new").exists());
+    }
+
+    #[test]
+    fn a_flat_name_gives_its_path_back() {
+        let path = Path::new("/var/lib/my-shop_1/.data");
+        assert_eq!(flat_name(path), "var=lib=my-shop_1=.data");
+        assert_eq!(from_flat_name(&flat_name(path)), path);
+    }
+}

@@ -1,0 +1,201 @@
+//! The DRBD resource of a volume: its configuration, and the calls of the script `drbd` and of `drbdadm`.
+
+pub mod status;
+
+use super::error::{Result, VolumeError};
+use super::file_system::FileSystem;
+use super::state::Volume;
+use super::{disk, tunnel};
+use crate::command::{self, ExternalProgram};
+use crate::error::IoContext;
+use crate::files;
+use crate::protocol::{Verb, VerbEnvironment};
+use status::{DeviceStatus, DiskState};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use systole_replication::rejoin::SafeToDiscard;
+use systole_replication::script::variable;
+
+/// DRBD drops a standby that has held up a write for this long.
+const WRITE_STALL_MAX: Duration = Duration::from_secs(3);
+/// This exceeds the time for which the script tries to connect.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(300);
+/// The generation of a disk that has never held data.
+const JUST_CREATED: &str = "0000000000000004:";
+
+/// `systole outdate-peer` finds the volume by this name.
+fn resource(volume: &Volume) -> String {
+    format!("systole-{}", volume.name.0)
+}
+
+fn configuration_path(volume: &Volume) -> PathBuf {
+    format!("/etc/drbd.d/{}.res", resource(volume)).into()
+}
+
+/// Returns the replicated block device.
+pub fn device(volume: &Volume) -> PathBuf {
+    format!("/dev/drbd{}", volume.port()).into()
+}
+
+/// Returns the size of that device, which even a standby knows.
+pub fn size(volume: &Volume) -> Result<u64> {
+    let path = PathBuf::from(format!("/sys/block/drbd{}/size", volume.port()));
+    let sectors = files::read_value(&path, |text| text.trim().parse::<u64>().ok())?;
+    Ok(sectors.ok_or(VolumeError::Down)? * 512)
+}
+
+/// Returns the state of the device, or `None` if it is down.
+pub fn find(volume: &Volume) -> Result<Option<DeviceStatus>> {
+    let table = files::read_optional_text("/proc/drbd")?;
+    Ok(table.and_then(|table| DeviceStatus::parse(&table, volume.port())))
+}
+
+/// Returns the state of a device that must be up.
+pub fn status(volume: &Volume) -> Result<DeviceStatus> {
+    find(volume)?.ok_or(VolumeError::Down)
+}
+
+/// Runs `drbdadm` on the resource.
+pub fn adm(volume: &Volume, words: &[&str]) -> Result<String> {
+    tunnel::create_interface(volume)?;
+    let program = ExternalProgram::privileged("drbdadm").args(words);
+    Ok(program.arg(resource(volume)).output()?)
+}
+
+fn script_call(volume: &Volume, verb: Verb) -> Result<ExternalProgram> {
+    // drbdadm recognises this node by the address of its tunnel.
+    tunnel::create_interface(volume)?;
+    let own = std::env::current_exe().context("find", "systole-replica")?;
+    let script = ExternalProgram::privileged(own.with_file_name("resource.d/drbd"));
+    Ok(script
+        .args([&resource(volume), verb.name()])
+        .env(variable::PEER, &VerbEnvironment::from_environment().peer)
+        .timeout(SCRIPT_TIMEOUT))
+}
+
+/// Runs an action of the script `drbd`, and forbids it to discard local writes.
+pub fn script(volume: &Volume, verb: Verb) -> Result<()> {
+    script_call(volume, verb)?
+        .env(variable::ASIDE, "yes")
+        .output()?;
+    Ok(())
+}
+
+/// Connects to the primary, and discards the writes that only this node has.
+pub fn rejoin(volume: &Volume, _proof: SafeToDiscard) -> Result<()> {
+    script_call(volume, Verb::Rejoin)?.output()?;
+    Ok(())
+}
+
+/// Makes DRBD replace every local block with the peer's.
+pub fn invalidate(volume: &Volume, _proof: SafeToDiscard) -> Result<()> {
+    adm(volume, &["invalidate"]).map(drop)
+}
+
+/// Whether the local disk has never held data.
+pub fn is_new(volume: &Volume) -> Result<bool> {
+    let generations = adm(volume, &["get-gi"])?;
+    Ok(generations
+        .lines()
+        .any(|line| line.starts_with(JUST_CREATED)))
+}
+
+/// Sets whether writes wait for the write grant when the peer is lost. Before the first start, no daemon
+/// could give it.
+pub fn set_fencing(volume: &Volume, is_on: bool) -> Result<()> {
+    let policy = if is_on {
+        "resource-and-stonith"
+    } else {
+        "dont-care"
+    };
+    let program = ExternalProgram::privileged("drbdsetup").arg("disk-options");
+    program
+        .args([volume.port().to_string(), format!("--fencing={policy}")])
+        .output()?;
+    Ok(())
+}
+
+/// Attaches the disk and begins to connect, unless that is done. A disk that has failed under a connected
+/// device stays detached.
+pub fn bring_up(volume: &Volume) -> Result<()> {
+    if let Some(status) = find(volume)? {
+        if status.disk != DiskState::Absent || status.is_connected() || status.is_primary {
+            return Ok(());
+        }
+        take_down(volume)?;
+    }
+
+    load_module("drbd")?;
+    let disk = disk::attach(&disk::locate(&volume.record)?)?;
+    // A rejoin may have been killed while it saved the disk's files.
+    let apart = FileSystem::apart(&volume.name);
+    if !apart.mounts()?.is_empty() {
+        apart.unmount(&disk)?;
+    }
+    write_configuration(volume, &disk)?;
+    adm(volume, &["up"]).map(drop)
+}
+
+/// Disconnects, and releases the disk.
+pub fn take_down(volume: &Volume) -> Result<()> {
+    if find(volume)?.is_some() {
+        let program = ExternalProgram::privileged("drbdsetup");
+        program.args(["down", &resource(volume)]).output()?;
+    }
+    Ok(())
+}
+
+/// Loads a kernel module, unless it is loaded or built in.
+pub fn load_module(module: &'static str) -> Result<()> {
+    if !files::exists(Path::new("/sys/module").join(module))? {
+        let loaded = ExternalProgram::privileged("modprobe").arg(module).output();
+        loaded.or(Err(VolumeError::NoModule(module)))?;
+    }
+    Ok(())
+}
+
+/// Deletes the resource's file.
+pub fn remove_configuration(volume: &Volume) -> Result<()> {
+    Ok(files::remove(&configuration_path(volume))?)
+}
+
+/// Leaves an unchanged file alone, so that a node with a full disk can still take over.
+fn write_configuration(volume: &Volume, disk: &Path) -> Result<()> {
+    let systole = command::find("systole").ok_or(VolumeError::NotInstalled("systole".into()))?;
+    let (own, peer) = tunnel::addresses(volume);
+    let text = format!(
+        r#"# Systole writes this file from haresources, and overwrites any change.
+resource {resource} {{
+    device minor {port};
+    disk "{disk}";
+    meta-disk internal;
+    floating {own}:{port};
+    floating {peer}:{port};
+    handlers {{ fence-peer "{systole} outdate-peer"; }}
+    disk {{
+        fencing resource-and-stonith;
+        on-io-error detach;
+        # A resync keeps little data in flight, and slows down while the site uses the disk.
+        c-plan-ahead 10; c-fill-target 1M; c-min-rate 10M; c-max-rate 1000M;
+    }}
+    net {{
+        protocol C;
+        timeout {timeout_tenths}; ko-count 2; ping-int 3; ping-timeout 30; connect-int 3;
+        after-sb-0pri discard-zero-changes; after-sb-1pri disconnect; after-sb-2pri disconnect;
+        verify-alg sha256;
+    }}
+}}
+"#,
+        resource = resource(volume),
+        port = volume.port(),
+        disk = disk.display(),
+        systole = systole.display(),
+        timeout_tenths = WRITE_STALL_MAX.as_millis() / 100 / 2,
+    );
+
+    let path = configuration_path(volume);
+    if files::read_optional_text(&path)?.as_ref() != Some(&text) {
+        files::write(&path, text, 0o644)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,282 @@
+//! The ext4 file system of a volume, and the mounts that put its directories at their usual paths.
+
+use super::directory::{PinnedDirectory, flat_name, from_flat_name};
+use super::error::{Result, VolumeError};
+use super::manifest::Manifest;
+use super::settings::Durability;
+use super::state::VolumeName;
+use crate::command::{self, ExternalProgram};
+use crate::error::{IoContext, SystemError};
+use crate::files;
+use crate::identity::Process;
+use crate::mounts::{self, Mount};
+use crate::wait::Deadline;
+use rustix::fs::IFlags;
+use rustix::io::Errno;
+use rustix::mount::{MountFlags, UnmountFlags};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use systole_io::process::Runner;
+use systole_replication::rejoin::SafeToDiscard;
+
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The limit for programs that visit the whole file system.
+const LONG_TIMEOUT: Duration = Duration::from_secs(86_400);
+
+/// The two directories at the top of a volume. A directory moves in by a rename between them.
+#[derive(Debug, Clone, Copy)]
+pub enum Area {
+    Arriving,
+    Data,
+}
+
+/// The file system of a volume, at the place where it is mounted as a whole.
+#[derive(Debug, Clone)]
+pub struct FileSystem {
+    pub root: PathBuf,
+    name: String,
+}
+
+/// Creates the file system on a device that holds only zeros.
+pub fn format(device: &Path, _proof: SafeToDiscard) -> Result<()> {
+    // The small defaults for a small device would stay when it grows.
+    let options = [
+        "-qF",
+        "-Tdefault",
+        "-b4096",
+        "-m1",
+        "-eremount-ro",
+        "-Enodiscard,lazy_journal_init=1",
+    ];
+    let mkfs = ExternalProgram::privileged("mkfs.ext4")
+        .args(options)
+        .arg(device);
+    mkfs.timeout(LONG_TIMEOUT).output()?;
+    Ok(())
+}
+
+/// Makes the mounted file system as large as its device.
+pub fn grow(device: &Path) -> Result<()> {
+    ExternalProgram::privileged("resize2fs")
+        .arg(device)
+        .timeout(LONG_TIMEOUT)
+        .output()?;
+    Ok(())
+}
+
+/// Makes the safe repairs that a boot would make. That is quick unless the kernel has recorded an error.
+fn check(device: &Path) -> Result<()> {
+    let mut e2fsck = command::clean("e2fsck");
+    let output = Runner::new(LONG_TIMEOUT)
+        .merge_stderr()
+        .run(e2fsck.arg("-p").arg(device));
+    let output = output.map_err(SystemError::from)?;
+    match output.status.code() {
+        Some(0..=3) => Ok(()),
+        _ => Err(VolumeError::NeedsRepair(
+            String::from_utf8_lossy(&output.stdout).into_owned(),
+        )),
+    }
+}
+
+impl FileSystem {
+    /// Describes the file system, whether it is mounted or not.
+    pub fn of(name: &VolumeName) -> FileSystem {
+        FileSystem::at(name.run_path("mount"), name)
+    }
+
+    /// Describes a mount of the disk below DRBD, which must never pass for the replicated one.
+    pub fn apart(name: &VolumeName) -> FileSystem {
+        FileSystem::at(name.run_path("disk"), name)
+    }
+
+    /// Describes a mount at any place.
+    pub fn at(root: PathBuf, name: &VolumeName) -> FileSystem {
+        FileSystem {
+            root,
+            name: name.0.clone(),
+        }
+    }
+
+    /// Returns the directory of an area.
+    pub fn area(&self, area: Area) -> PathBuf {
+        self.root.join(match area {
+            Area::Arriving => "arriving",
+            Area::Data => "data",
+        })
+    }
+
+    /// Returns where the volume keeps a directory.
+    pub fn path(&self, area: Area, directory: &Path) -> PathBuf {
+        self.area(area).join(flat_name(directory))
+    }
+
+    /// Lists the directories of an area by their usual paths.
+    pub fn list(&self, area: Area) -> Result<BTreeMap<PathBuf, Durability>> {
+        let mut directories = BTreeMap::new();
+        for path in files::list(self.area(area))? {
+            directories.insert(from_flat_name(&files::name(&path)), durability(&path)?);
+        }
+        Ok(directories)
+    }
+
+    /// Returns a manifest with the current directories. Only the owners come from the stored one.
+    pub fn describe(&self) -> Result<Manifest> {
+        Ok(Manifest {
+            name: self.name.clone(),
+            present: self.list(Area::Data)?,
+            arriving: self.list(Area::Arriving)?,
+            owners: Manifest::read(&self.root)?.unwrap_or_default().owners,
+            failure: None,
+        })
+    }
+
+    /// Returns all mounts of the file system. This never waits for its device.
+    pub fn mounts(&self) -> Result<Vec<Mount>> {
+        let mut all = mounts::all()?;
+        let whole = all.iter().find(|mount| mount.point == self.root).cloned();
+        all.retain(|mount| whole.as_ref().is_some_and(|it| it.device == mount.device));
+        Ok(all)
+    }
+
+    /// Checks and mounts the whole file system, unless it is mounted.
+    pub fn mount(&self, device: &Path) -> Result<()> {
+        if !self.mounts()?.is_empty() {
+            return Ok(());
+        }
+        check(device)?;
+        files::create_directory(&self.root)?;
+        let mounted = rustix::mount::mount(device, &self.root, "ext4", MountFlags::NOATIME, None);
+        Ok(mounted.context("mount", device)?)
+    }
+
+    /// Mounts a directory at its usual path. That hides whatever was written there on the standby.
+    pub fn bind(&self, directory: &Path) -> Result<()> {
+        if self.mounts()?.iter().any(|mount| mount.point == directory) {
+            return Ok(());
+        }
+        let target = PinnedDirectory::create(directory)?;
+        let mounted = rustix::mount::mount_bind(self.path(Area::Data, directory), target.path());
+        Ok(mounted.context("mount", directory)?)
+    }
+
+    /// Ends every mount of `device`, and kills the processes that prevent it. The peer must not wait for a
+    /// forgotten shell or a backup.
+    pub fn unmount(&self, device: &Path) -> Result<()> {
+        let Some(number) = device_number(device)? else {
+            return Ok(());
+        };
+        let deadline = Deadline::new("the volume to be unmounted", UNMOUNT_TIMEOUT);
+        loop {
+            let mut all = mounts::all()?;
+            let own: Vec<_> = all
+                .iter()
+                .filter(|it| it.device == number)
+                .cloned()
+                .collect();
+            all.retain(|mount| own.iter().any(|it| mount.point.starts_with(&it.point)));
+            // The whole file system goes last, because the others are recognised by it.
+            all.sort_by_key(|mount| (mount.point != self.root, mount.point.iter().count()));
+            let Some(Mount { point, .. }) = all.pop() else {
+                return Ok(());
+            };
+
+            match rustix::mount::unmount(&point, UnmountFlags::NOFOLLOW) {
+                Err(Errno::BUSY) => {
+                    kill_users(device);
+                    deadline.pause()?;
+                }
+                result => result.context("unmount", &point)?,
+            }
+        }
+    }
+}
+
+fn device_number(device: &Path) -> Result<Option<String>> {
+    use rustix::fs::{major, minor};
+    use std::os::unix::fs::MetadataExt;
+    let found = files::metadata(device)?;
+    Ok(found.map(|it| format!("{}:{}", major(it.rdev()), minor(it.rdev()))))
+}
+
+fn kill_users(device: &Path) {
+    // fuser fails if it finds nobody, and the caller's next attempt shows any other failure.
+    let _ = ExternalProgram::privileged("fuser")
+        .arg("-skm")
+        .arg(device)
+        .output();
+}
+
+/// Ends the mounts of `device` in other namespaces, such as that of a monitoring container.
+pub fn unmount_elsewhere(device: &Path) -> Result<()> {
+    kill_users(device);
+    let number = device_number(device)?;
+    for process in Process::all()? {
+        // The process may have exited. If a mount remains, the demotion fails.
+        let theirs = mounts::read(&process.file("mountinfo")).unwrap_or_default();
+        for mount in theirs
+            .iter()
+            .rev()
+            .filter(|it| Some(&it.device) == number.as_ref())
+        {
+            let _ = ExternalProgram::privileged("umount")
+                .args([
+                    "--lazy",
+                    "--internal-only",
+                    "--no-canonicalize",
+                    "--no-mtab",
+                    "--namespace",
+                ])
+                .args([&process.file("ns/mnt"), &mount.point])
+                .output();
+        }
+    }
+    Ok(())
+}
+
+fn durability(tree: &Path) -> Result<Durability> {
+    let open = File::open(tree).context("open", tree)?;
+    let flags = rustix::fs::ioctl_getflags(open).context("examine", tree)?;
+    Ok(if flags.contains(IFlags::SYNC) {
+        Durability::Sync
+    } else {
+        Durability::Buffered
+    })
+}
+
+/// Sets ext4's attribute for synchronous writes on a tree. New files inherit it.
+pub fn set_durability(tree: &Path, wanted: Durability) -> Result<()> {
+    if durability(tree)? == wanted {
+        return Ok(());
+    }
+    let change = match wanted {
+        Durability::Sync => "+S",
+        Durability::Buffered => "-S",
+    };
+    let below = || {
+        ExternalProgram::privileged("find")
+            .arg(tree)
+            .args([
+                "-ignore_readdir_race",
+                "-mindepth",
+                "1",
+                "-xdev",
+                "-type",
+                "d,f",
+            ])
+            .args(["-exec", "chattr", change, "{}", "+"])
+            .timeout(LONG_TIMEOUT)
+            .output()
+    };
+
+    // The top shows that the work is done, so it comes late. The last round is for files that were created meanwhile.
+    below()?;
+    ExternalProgram::privileged("chattr")
+        .arg(change)
+        .arg(tree)
+        .output()?;
+    below()?;
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! The lasting problems of a volume.
+
+use super::error::VolumeError;
+use crate::protocol::{Bytes, DriverSeverity, Finding};
+use std::path::PathBuf;
+
+/// A problem that `fit` and `check` report.
+#[derive(Debug, thiserror::Error)]
+pub enum VolumeFinding {
+    /// A start on this node would fail, or give the services wrong files.
+    #[error(transparent)]
+    NotReady(#[from] VolumeError),
+    #[error(
+        "the volume is nearly full: {0} are free. Delete files, or enlarge both devices and run: systole replica grow"
+    )]
+    NearlyFull(Bytes),
+    #[error(
+        "the volume has few free inodes. Delete files, or enlarge both devices and run: systole replica grow"
+    )]
+    FewInodes,
+    #[error(
+        "{0} is not on the volume yet. It moves there when you run: systole group restart volume"
+    )]
+    AwaitsRestart(PathBuf),
+    #[error("{0} is not on the volume: {1}. Then run: systole group restart volume")]
+    MoveFailed(PathBuf, String),
+    #[error(
+        "the settings of the volume in haresources are not applied. Run on the active node, then on the standby: systole replica setup"
+    )]
+    NotApplied,
+    #[error("the volume's disk on this node has completed no request for {0} s; see dmesg")]
+    DiskHangs(u64),
+    #[error(
+        "the standby's disk or network keeps holding up writes, so the volume is not replicated for {0} s"
+    )]
+    SlowStandby(u64),
+    #[error(
+        "{0} has holes, so a full disk would break the volume. Run: fallocate --length $(stat -c %s {0}) {0}"
+    )]
+    SparseFile(PathBuf),
+}
+
+impl Finding for VolumeFinding {
+    fn severity(&self) -> DriverSeverity {
+        match self {
+            Self::NotReady(_) | Self::DiskHangs(_) => DriverSeverity::Blocker,
+            _ => DriverSeverity::Risk,
+        }
+    }
+
+    fn is_backlog(&self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,226 @@
+//! The actions `copy-out` and `remove`. They delete no data: each disk stays a plain ext4 file system.
+//!
+//! The node with the current data gets them back as plain directories. Those for which it has no room stay on
+//! the disk, and /etc/fstab mounts them.
+
+use super::copy::{self, Pass};
+use super::directory::{self, PinnedDirectory};
+use super::drbd::status::DiskState;
+use super::error::{Result, VolumeError};
+use super::file_system::{Area, FileSystem};
+use super::manifest::Manifest;
+use super::state::{Stage, Transfer, Volume, VolumeName};
+use super::{disk, drbd, role, tunnel};
+use crate::command::ExternalProgram;
+use crate::files;
+use crate::protocol::{VerbEnvironment, print};
+use std::path::{Path, PathBuf};
+
+const FSTAB: &str = "/etc/fstab";
+
+/// Copies the directories of a mounted volume while the site runs, so that `remove` is quick.
+pub fn copy_out(name: &VolumeName) -> Result<()> {
+    let Some(manifest) = name.recall::<Manifest>()? else {
+        return Ok(());
+    };
+    let mut volume = Volume::open(name)?;
+    for directory in manifest.present.keys() {
+        copy_directory(&mut volume, &FileSystem::of(name), directory, Pass::InUse)?;
+    }
+    Ok(())
+}
+
+/// Returns the place of the copy, or `None` if there is no room for one.
+fn copy_directory(
+    volume: &mut Volume,
+    file_system: &FileSystem,
+    directory: &Path,
+    pass: Pass,
+) -> Result<Option<PathBuf>> {
+    let source = file_system.path(Area::Data, directory);
+    let mut transfer = match volume.record.leaving.get(directory) {
+        Some(transfer) if files::exists(&transfer.place)? => transfer.clone(),
+        _ => {
+            let place = directory::new_place_for(directory, "leaving")?;
+            if !directory::has_room(files::parent(&place), copy::size(&source)?)? {
+                return Ok(None);
+            }
+            files::create_directory(&place)?;
+            Transfer {
+                place,
+                copied_at: 0,
+            }
+        }
+    };
+
+    print(format_args!(
+        "Copying {} from the volume.",
+        directory.display()
+    ));
+    volume
+        .record
+        .leaving
+        .insert(directory.to_owned(), transfer.clone());
+    volume.save()?;
+    transfer.copied_at = copy::pass(&source, &transfer.place, transfer.copied_at, pass)?;
+    volume
+        .record
+        .leaving
+        .insert(directory.to_owned(), transfer.clone());
+    volume.save()?;
+    Ok(Some(transfer.place))
+}
+
+/// Undoes the setup.
+pub fn run(name: &VolumeName, request: &VerbEnvironment) -> Result<()> {
+    let _lock = name.lock()?;
+    let Some(mut volume) = Volume::find(name)? else {
+        return Ok(());
+    };
+    let needs_data = request.is_current && volume.record.stage == Stage::Member;
+    if !volume.record.is_removed {
+        end_replication(&mut volume, needs_data)?;
+    }
+    drbd::remove_configuration(&volume)?;
+    tunnel::remove(&volume)?;
+
+    // An interrupted move has set these originals aside, and may not have put the copy in their place.
+    for (directory, transfer) in &volume.record.arriving {
+        if files::exists(&transfer.place)? {
+            put_in_place(&transfer.place, directory)?;
+        }
+    }
+
+    match disk::locate(&volume.record) {
+        Ok(device) => release_disk(&mut volume, &device, needs_data)?,
+        Err(VolumeError::DiskMissing(_)) if !needs_data => {}
+        Err(error) => return Err(error),
+    }
+    volume.delete_record()
+}
+
+fn end_replication(volume: &mut Volume, needs_data: bool) -> Result<()> {
+    if needs_data
+        && drbd::find(volume)?
+            .is_some_and(|it| !matches!(it.disk, DiskState::UpToDate | DiskState::Consistent))
+    {
+        return Err(VolumeError::NotCurrent);
+    }
+    role::stop(volume)?;
+    drbd::take_down(volume)?;
+
+    // From here on, a missing copy is one that has been put in place.
+    volume
+        .record
+        .leaving
+        .retain(|_, transfer| files::may_exist(&transfer.place));
+    if let Ok(device) = disk::locate(&volume.record) {
+        volume.record.settings.device = device;
+    }
+    volume.record.is_removed = true;
+    volume.save()
+}
+
+fn release_disk(volume: &mut Volume, device: &Path, needs_data: bool) -> Result<()> {
+    if disk::id(device)?.is_some() {
+        disk::release(device)?;
+    }
+    let mut staying = Vec::new();
+    if needs_data {
+        staying = restore_directories(volume, &disk::attach(device)?)?;
+    }
+    disk::detach(device)?;
+    if !staying.is_empty() {
+        return mount_at_boot(volume, device, &staying);
+    }
+
+    let device = device.display();
+    print(format_args!(
+        "{device} keeps its copy of the volume, as ext4. To use it for something else, run: wipefs -a {device}"
+    ));
+    Ok(())
+}
+
+/// Returns the directories that must stay on the disk.
+fn restore_directories(volume: &mut Volume, device: &Path) -> Result<Vec<PathBuf>> {
+    let file_system = FileSystem::apart(&volume.name);
+    file_system.unmount(device)?;
+    file_system.mount(device)?;
+
+    let mut staying = Vec::new();
+    for directory in file_system.list(Area::Data)?.into_keys() {
+        let transfer = volume.record.leaving.get(&directory);
+        if transfer.is_some_and(|transfer| !files::may_exist(&transfer.place)) {
+            continue;
+        }
+        match copy_directory(
+            volume,
+            &file_system,
+            &directory,
+            Pass::AtRest { deadline: None },
+        )? {
+            Some(copy) => put_in_place(&copy, &directory)?,
+            None => staying.push(directory),
+        }
+    }
+    file_system.unmount(device)?;
+    Ok(staying)
+}
+
+/// Replaces a mount point with a tree, and keeps whatever was hidden below the mount.
+fn put_in_place(tree: &Path, directory: &Path) -> Result<()> {
+    if !files::list(directory)?.is_empty() {
+        let place = directory::new_place_for(directory, "hidden")?;
+        directory::rename(directory, &place)?;
+        print(format_args!(
+            "The files that the volume had hidden are in {}.",
+            place.display()
+        ));
+    }
+    directory::rename(tree, directory)
+}
+
+fn mount_at_boot(volume: &Volume, device: &Path, directories: &[PathBuf]) -> Result<()> {
+    let source = match disk::uuid_of(device, "ext4")? {
+        Some(uuid) if !device.is_file() => format!("UUID={uuid}"),
+        _ => device.display().to_string(),
+    };
+    // The private parent keeps users from directories that their usual parents would protect.
+    let parent = PathBuf::from(format!("/mnt/volume-{}", volume.name.0));
+    files::create_directory(&parent)?;
+    let file_system = FileSystem::at(parent.join("mount"), &volume.name);
+
+    let root = &file_system.root;
+    let mut entries = vec![(
+        root,
+        format!("{source} {} ext4 noatime 0 2", root.display()),
+    )];
+    for directory in directories {
+        let inner = file_system.path(Area::Data, directory);
+        entries.push((
+            directory,
+            format!("{} {} none bind 0 0", inner.display(), directory.display()),
+        ));
+    }
+
+    files::touch(Path::new(FSTAB))?;
+    for (point, line) in entries {
+        PinnedDirectory::create(point)?;
+        files::edit_lines(Path::new(FSTAB), |lines| {
+            lines.retain(|old| old != line.as_bytes());
+            lines.push(line.into_bytes());
+        })?;
+        ExternalProgram::privileged("mount")
+            .arg("--target")
+            .arg(point)
+            .output()?;
+    }
+    for directory in directories {
+        print(format_args!(
+            "There is no room for a copy of {}, so it stays on {}, and {FSTAB} mounts it.",
+            directory.display(),
+            device.display()
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,266 @@
+//! The actions `fit` and `check`. The daemon calls `fit` regularly on both nodes, so it also keeps the tunnel
+//! and the device up.
+
+use super::directory::PinnedDirectory;
+use super::drbd::status::{DeviceStatus, DiskState, Link};
+use super::error::{Result, VolumeError};
+use super::file_system::FileSystem;
+use super::finding::VolumeFinding;
+use super::manifest::{self, Manifest};
+use super::settings::VolumeSettings;
+use super::state::{RunFile, Stage, Volume, VolumeName, uptime};
+use super::{disk, drbd, plan, tunnel};
+use crate::error::IoContext;
+use crate::protocol::{self, Bytes, DriverReport, DriverSyncState, VerbEnvironment};
+use serde::{Deserialize, Serialize};
+use std::time::{Duration, Instant};
+use systole_replication::volume::VOLUME_FREE_PERCENT_MIN;
+
+/// How long `fit` waits for a change of a volume that is in sync, and how often it looks.
+const WAIT: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(250);
+/// How often a standby checks that it could use the volume's files.
+const AUDIT_PERIOD: Duration = Duration::from_secs(30);
+const DISK_HUNG_AFTER: Duration = Duration::from_secs(15);
+/// A standby that is dropped this often within `BACKOFF` stays disconnected for that long. Each attempt
+/// would pause the site's writes again.
+const DROPS_MAX: usize = 3;
+const BACKOFF: Duration = Duration::from_secs(60);
+
+/// What `fit` remembers between calls. The times are seconds since the boot.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct History {
+    was_replicating: bool,
+    drops: Vec<u64>,
+    backoff_until: u64,
+    /// The last [`DeviceStatus::busy_at_kb`], and since when it is unchanged.
+    busy: Option<(u64, u64)>,
+    audit_due: u64,
+}
+
+impl RunFile for History {
+    const NAME: &str = "history";
+}
+
+impl History {
+    fn record(&mut self, status: &DeviceStatus, now: u64) {
+        self.drops.retain(|at| at + BACKOFF.as_secs() > now);
+        if self.was_replicating && status.is_primary && !status.is_connected() {
+            self.drops.push(now);
+        }
+        self.was_replicating = status.is_primary && status.is_connected();
+        if self.drops.len() >= DROPS_MAX {
+            self.drops.clear();
+            self.backoff_until = now + BACKOFF.as_secs();
+        }
+
+        if self.busy.map(|(kb, _)| kb) != status.busy_at_kb || status.is_suspended {
+            self.busy = status.busy_at_kb.map(|kb| (kb, now));
+        }
+    }
+}
+
+/// Returns the state of the replication, and fills in the report.
+pub fn fit(
+    volume: &Volume,
+    request: &VerbEnvironment,
+    report: &mut DriverReport,
+) -> Result<DriverSyncState> {
+    report.is_origin = volume.record.stage == Stage::Origin;
+    if request.was_in_sync {
+        wait_for_change(volume)?;
+    }
+
+    let before = volume.name.recall::<History>()?.unwrap_or_default();
+    let mut history = before.clone();
+    let repair = keep_up(volume, request, &mut history);
+    let Some(status) = drbd::find(volume)? else {
+        return repair.and(Err(VolumeError::Down));
+    };
+    report.is_primary = status.is_primary;
+    report.position = position(&status);
+    if let (Link::Resyncing, false, Some(progress)) =
+        (status.link, status.is_primary, status.progress())
+    {
+        protocol::step(format_args!("copying the volume, {progress}"));
+    }
+
+    // No problem of these checks may hide the state of the replication.
+    let mut findings = Vec::from_iter(repair.err().map(VolumeFinding::from));
+    findings.extend(device_findings(&status, &history));
+    let audited = audit(volume, request, &status, &mut history);
+    findings.extend(audited.unwrap_or_else(|error| vec![error.into()]));
+    findings.extend(measure(volume, report).unwrap_or_else(|error| Some(error.into())));
+    if history != before {
+        findings.extend(
+            volume
+                .name
+                .remember(&history)
+                .err()
+                .map(VolumeFinding::from),
+        );
+    }
+    report.add(findings);
+    Ok(status.sync_state())
+}
+
+fn wait_for_change(volume: &Volume) -> Result<()> {
+    let begun = Instant::now();
+    while begun.elapsed() < WAIT && drbd::find(volume)?.is_some_and(|it| it.is_in_sync()) {
+        std::thread::sleep(POLL);
+    }
+    Ok(())
+}
+
+fn keep_up(volume: &Volume, request: &VerbEnvironment, history: &mut History) -> Result<()> {
+    let is_connected = drbd::find(volume)?.is_some_and(|status| status.is_connected());
+    let Some(_lock) = volume.name.try_lock()? else {
+        return Ok(());
+    };
+    let tunnel = tunnel::maintain(volume, request, is_connected);
+    drbd::bring_up(volume)?;
+
+    let (status, now) = (drbd::status(volume)?, uptime());
+    history.record(&status, now);
+    // DRBD stops connecting after it has refused the peer. A standby leaves that to `rejoin`.
+    let backs_off = now < history.backoff_until;
+    match status.link {
+        _ if !status.is_primary || status.is_suspended => {}
+        Link::StandAlone if !backs_off => _ = drbd::adm(volume, &["connect"])?,
+        Link::Connecting if backs_off => _ = drbd::adm(volume, &["disconnect", "--force"])?,
+        _ => {}
+    }
+    tunnel
+}
+
+/// DRBD compares the disks when they connect, so a position only has to tell current data from others.
+fn position(status: &DeviceStatus) -> Option<(u32, u64)> {
+    match status.disk {
+        _ if status.is_primary || !status.is_connected() => None,
+        DiskState::UpToDate => Some((1, 1)),
+        DiskState::Absent | DiskState::Inconsistent | DiskState::Outdated => Some((1, 0)),
+        DiskState::Consistent | DiskState::Unknown => None,
+    }
+}
+
+fn device_findings(status: &DeviceStatus, history: &History) -> Vec<VolumeFinding> {
+    let mut findings = Vec::new();
+    if status.disk == DiskState::Absent {
+        findings.push(VolumeError::DiskFailed.into());
+    }
+    if status.is_in_sync() && status.link == Link::Established && status.out_of_sync_kb > 0 {
+        findings.push(VolumeError::Differs(status.out_of_sync_kb).into());
+    }
+
+    let (now, limit) = (uptime(), DISK_HUNG_AFTER.as_secs());
+    if history.busy.is_some_and(|(_, since)| now >= since + limit) {
+        findings.push(VolumeFinding::DiskHangs(limit));
+    }
+    if now < history.backoff_until && !status.is_connected() {
+        findings.push(VolumeFinding::SlowStandby(BACKOFF.as_secs()));
+    }
+    findings
+}
+
+/// Compares haresources and this node with what the volume holds.
+fn audit(
+    volume: &Volume,
+    request: &VerbEnvironment,
+    status: &DeviceStatus,
+    history: &mut History,
+) -> Result<Vec<VolumeFinding>> {
+    let settings = VolumeSettings::from_environment(&request.node)?;
+    let mounted = volume.name.recall::<Manifest>()?;
+    let mut findings = setup_findings(volume, &settings, mounted.as_ref())?;
+
+    if let Some(manifest) = &mounted
+        && let Some(directory) = manifest.arriving.keys().next().cloned()
+    {
+        findings.push(match manifest.failure.clone() {
+            Some(cause) => VolumeFinding::MoveFailed(directory, cause),
+            None => VolumeFinding::AwaitsRestart(directory),
+        });
+    }
+    if status.is_peer_primary && status.is_in_sync() && uptime() >= history.audit_due {
+        require_usable_files(volume)?;
+        history.audit_due = uptime() + AUDIT_PERIOD.as_secs();
+    }
+    Ok(findings)
+}
+
+fn setup_findings(
+    volume: &Volume,
+    settings: &VolumeSettings,
+    mounted: Option<&Manifest>,
+) -> Result<Vec<VolumeFinding>> {
+    let mut findings = Vec::new();
+    let holds_others = mounted.is_some_and(|it| it.directories() != settings.directories);
+    if holds_others || *settings != volume.record.settings {
+        findings.push(VolumeFinding::NotApplied);
+    }
+    if disk::is_sparse(&settings.device)? {
+        findings.push(VolumeFinding::SparseFile(settings.device.clone()));
+    }
+    Ok(findings)
+}
+
+/// Checks on a standby that a start would give its services their files.
+pub fn require_usable_files(volume: &Volume) -> Result<()> {
+    plan::require_programs()?;
+    let manifest = Manifest::read_below(&disk::locate(&volume.record)?)?;
+    for directory in manifest.present.keys() {
+        PinnedDirectory::create(directory)?;
+    }
+    manifest::require_same_owners(&manifest.owners)
+}
+
+/// ext4 answers this from memory, even while writes are blocked.
+fn measure(volume: &Volume, report: &mut DriverReport) -> Result<Option<VolumeFinding>> {
+    let file_system = FileSystem::of(&volume.name);
+    if file_system.mounts()?.is_empty() {
+        return Ok(None);
+    }
+    let root = &file_system.root;
+    let space = rustix::fs::statvfs(root).context("measure the free space of", root)?;
+    let free = space.f_bavail * space.f_frsize;
+    report.space = Some((free, space.f_blocks * space.f_frsize));
+
+    let is_low = |free: u64, total: u64| free < total / 100 * VOLUME_FREE_PERCENT_MIN;
+    if is_low(space.f_bavail, space.f_blocks) {
+        return Ok(Some(VolumeFinding::NearlyFull(Bytes(free))));
+    }
+    Ok(is_low(space.f_ffree, space.f_files).then_some(VolumeFinding::FewInodes))
+}
+
+/// Returns the findings of `systole check`. Only root can read the volume's state.
+pub fn check(name: &VolumeName, request: &VerbEnvironment) -> Result<Vec<VolumeFinding>> {
+    plan::require_programs()?;
+    if !rustix::process::geteuid().is_root() {
+        return Ok(Vec::new());
+    }
+    let settings = VolumeSettings::from_environment(&request.node)?;
+    setup_findings(
+        &Volume::open(name)?,
+        &settings,
+        name.recall::<Manifest>()?.as_ref(),
+    )
+}
+
+#[cfg(test)]
+#[test]
+fn only_repeated_drops_within_a_minute_keep_a_standby_disconnected() {
+    let backoff_after = |drops: &[u64]| {
+        let mut history = History::default();
+        for now in drops {
+            for link in ["SyncSource", "WFConnection", "WFConnection"] {
+                let table =
+                    format!("1: cs:{link} ro:Primary/- ds:UpToDate/- C r\ndw:0 dr:0 lo:0 oos:0");
+                history.record(&DeviceStatus::parse(&table, 1)?, *now);
+            }
+        }
+        Some(history.backoff_until)
+    };
+    assert_eq!(backoff_after(&[10, 20]), Some(0));
+    assert_eq!(backoff_after(&[10, 50, 90, 130]), Some(0));
+    assert_eq!(backoff_after(&[10, 20, 30]), Some(90));
+}

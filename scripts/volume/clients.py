@@ -1,0 +1,127 @@
+"""Clients of the lab's shop. They write to both nodes at all times, and record what either has acknowledged."""
+
+import http.client
+import itertools
+import socket
+import subprocess
+import threading
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from lab import Lab, wait_for
+
+HOSTS = {"alpha": "192.168.1.10", "beta": "192.168.1.11"}
+TIMEOUT = 20
+CONNECT_TIMEOUT = 3
+# Every write contains this, so that a capture can be searched for it.
+MARK = "readable-data"
+
+
+@dataclass
+class Write:
+    kind: str
+    node: str
+    name: str
+    at: float
+
+
+def sql(host: str, statements: str) -> list[str]:
+    """Returns the rows of the statements that have succeeded."""
+    target = f"host={host} user=postgres password=secret connect_timeout={TIMEOUT} tcp_user_timeout=3000 keepalives_idle=1 keepalives_interval=1"
+    command = ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", target]
+    socket.create_connection((host, 5432), CONNECT_TIMEOUT).close()
+    return subprocess.run(command, input=statements, capture_output=True, text=True, check=False).stdout.split()
+
+
+def redis(host: str, command: str) -> list[str]:
+    with socket.create_connection((host, 6379), CONNECT_TIMEOUT) as connection:
+        connection.settimeout(TIMEOUT)
+        connection.sendall(f"{command}\r\nQUIT\r\n".encode())
+        return connection.makefile().read().split()
+
+
+def request(host: str, path: str, body: str | None = None) -> tuple[int, str]:
+    connection = http.client.HTTPConnection(host, timeout=CONNECT_TIMEOUT)
+    try:
+        connection.connect()
+        connection.sock.settimeout(TIMEOUT)
+        connection.request("POST" if body else "GET", path, body)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+    finally:
+        connection.close()
+
+
+class Clients:
+    def __init__(self, lab: Lab) -> None:
+        self.lab = lab
+        self.writes: list[Write] = []
+        # Two nodes that write at once give their list the same length twice.
+        self.list_lengths: list[int] = []
+        self._ending = threading.Event()
+        self._writers = {"row": self._insert, "key": self._push, "upload": self._upload}
+        self._threads = [threading.Thread(target=self._keep_writing, args=each, daemon=True) for each in itertools.product(self._writers, HOSTS)]
+
+    def __enter__(self) -> "Clients":
+        with self.lab.network():
+            for thread in self._threads:
+                thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._ending.set()
+        for thread in self._threads:
+            thread.join(TIMEOUT)
+
+    def _insert(self, host: str, name: str) -> Iterator[str]:
+        inserts = "".join(f"INSERT INTO orders VALUES ('{name}-{number}') RETURNING name;" for number in range(20))
+        yield from sql(host, "CREATE TABLE IF NOT EXISTS orders (name text);" + inserts)
+
+    def _push(self, host: str, name: str) -> Iterator[str]:
+        for number in range(10):
+            reply = redis(host, f"RPUSH orders {name}-{number}")
+            if reply and reply[0].startswith(":"):
+                self.list_lengths.append(int(reply[0][1:]))
+                yield f"{name}-{number}"
+
+    def _upload(self, host: str, name: str) -> Iterator[str]:
+        if request(host, f"/cgi-bin/upload?{name}", f"{name}\n")[0] == 201:
+            yield name
+
+    def _keep_writing(self, kind: str, node: str) -> None:
+        writer: Callable[[str, str], Iterator[str]] = self._writers[kind]
+        while not self._ending.wait(2 if kind == "row" else 0.7):
+            try:
+                for name in writer(HOSTS[node], f"{MARK}-{uuid.uuid4().hex}"):
+                    self.writes.append(Write(kind, node, name, time.monotonic()))
+            except (OSError, http.client.HTTPException):
+                pass
+
+    def wait_served(self, node: str | None = None) -> None:
+        """Waits until a new write of each kind has been acknowledged."""
+        known = len(self.writes)
+
+        def kinds() -> set[str]:
+            return {write.kind for write in self.writes[known:] if node in (None, write.node)}
+
+        wait_for(f"writes on {node or 'a node'}", lambda: len(kinds()) == len(self._writers))
+
+    def longest_pause(self, since: float) -> float:
+        times = [since] + [write.at for write in self.writes if write.kind == "key" and write.at > since]
+        return max((after - before for before, after in itertools.pairwise(times)), default=0)
+
+    def verify(self, node: str) -> str:
+        """Checks that the node has every acknowledged write, and returns their numbers."""
+        writes, lengths = list(self.writes), list(self.list_lengths)
+        with self.lab.network():
+            found = {
+                "row": set(sql(HOSTS[node], "SELECT name FROM orders")),
+                "key": set(redis(HOSTS[node], "LRANGE orders 0 -1")),
+                "upload": set(self.lab.run(node, "cd /srv/shop/uploads; cat -- readable-* | tr -d '\\0'").output.split()),
+            }
+        lost = [write for write in writes if write.name not in found[write.kind]]
+        assert not lost, f"{len(lost)} acknowledged writes are missing on {node}: {lost[:5]}"
+        assert len(set(lengths)) == len(lengths), "two nodes have written at the same time"
+        return ", ".join(f"{sum(write.kind == kind for write in writes)} {kind}s" for kind in found)
