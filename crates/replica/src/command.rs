@@ -65,7 +65,8 @@ impl ExternalProgram {
         ExternalProgram::new(path.as_ref(), command)
     }
 
-    fn new(path: &Path, command: Command) -> ExternalProgram {
+    /// Wraps a command that ends up running the program at `path`.
+    pub fn new(path: &Path, command: Command) -> ExternalProgram {
         ExternalProgram {
             name: crate::files::name(path),
             command,

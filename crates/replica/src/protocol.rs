@@ -77,6 +77,8 @@ pub struct VerbEnvironment {
     pub overridden: bool,
     /// This node has every commit.
     pub is_current: bool,
+    /// That is only assumed, because this is the home node.
+    pub is_unsure: bool,
     /// A `stop` comes before those of the group's services, which wait for blocked writes.
     pub is_abort: bool,
     /// The time that `catch-up` may take.
@@ -131,7 +133,8 @@ impl VerbEnvironment {
                 .collect(),
             was_in_sync: get(variable::FIT) == "complete",
             overridden: get(variable::ASIDE) == "yes",
-            is_current: get(variable::CURRENT) == "yes",
+            is_current: matches!(get(variable::CURRENT).as_str(), "yes" | "assumed"),
+            is_unsure: get(variable::CURRENT) == "assumed",
             is_abort: get(variable::ABORT) == "yes",
             timeout: get(variable::TIMEOUT)
                 .parse()

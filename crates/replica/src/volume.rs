@@ -40,7 +40,7 @@ pub fn run(name: &str, verb: &str) -> ExitCode {
     protocol::finish(match Verb::parse(verb) {
         Some(Verb::Plan) => plan::run(&name, &request),
         Some(Verb::CopyOut) => remove::copy_out(&name),
-        Some(Verb::Grow) => Volume::open(&name).and_then(|volume| setup::grow(&volume)),
+        Some(Verb::Grow) => Volume::open(&name).and_then(setup::grow),
         Some(Verb::Verify) => Volume::open(&name).and_then(|volume| resync::verify(&volume)),
         Some(Verb::Stop) if request.is_abort => {
             Volume::open(&name).and_then(|volume| role::abort_blocked_writes(&volume))

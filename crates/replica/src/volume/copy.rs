@@ -2,7 +2,7 @@
 
 use super::directory::PinnedDirectory;
 use super::error::{Result, VolumeError};
-use crate::command::{self, ExternalProgram};
+use crate::command::ExternalProgram;
 use crate::error::{IoContext, SystemError};
 use crate::files;
 use crate::protocol::{Bytes, StepProgress};
@@ -47,7 +47,7 @@ pub fn pass(from: &Path, to: &Path, since: u64, kind: Pass) -> Result<u64> {
     // If the clock was set back, the times prove nothing.
     let since = if since > begun { 0 } else { since };
     remove_changed(&source.path(), &target.path(), since)?;
-    rsync(&source.path(), &target.path(), kind)?;
+    rsync(&source, &target.path(), kind)?;
     flush(to)?;
     Ok(begun)
 }
@@ -72,7 +72,7 @@ fn remove_changed(source: &Path, copy: &Path, since: u64) -> Result<()> {
     Ok(())
 }
 
-fn rsync(from: &Path, to: &Path, kind: Pass) -> Result<()> {
+fn rsync(from: &PinnedDirectory, to: &Path, kind: Pass) -> Result<()> {
     let (niceness, limit) = match kind {
         Pass::InUse => ("19", Duration::MAX),
         Pass::AtRest { deadline: None } => ("0", Duration::MAX),
@@ -80,9 +80,10 @@ fn rsync(from: &Path, to: &Path, kind: Pass) -> Result<()> {
             deadline: Some(end),
         } => ("0", end.saturating_duration_since(Instant::now())),
     };
-    let mut rsync = command::clean("nice");
+    let mut rsync = from.command_without_links();
     rsync
         .args([
+            "nice",
             "-n",
             niceness,
             "rsync",
@@ -98,14 +99,15 @@ fn rsync(from: &Path, to: &Path, kind: Pass) -> Result<()> {
             "--modify-window=-1",
             "--info=progress2",
         ])
-        .args([from, to]);
+        .arg("./")
+        .arg(to);
 
     let mut progress = StepProgress::new("copying");
     let mut first_error = None;
     let follow = |line: &str| {
         match describe_progress(line) {
             Some(text) => progress.update(&text),
-            None if line.starts_with("rsync") => _ = first_error.get_or_insert(line.to_owned()),
+            None if line.contains(": ") => _ = first_error.get_or_insert(line.to_owned()),
             None => {}
         }
         ControlFlow::Continue(())

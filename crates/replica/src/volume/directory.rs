@@ -5,14 +5,21 @@
 
 use super::error::{Result, VolumeError};
 use crate::error::IoContext;
-use crate::{files, mounts};
+use crate::{command, files, mounts};
 use rustix::fs::{CWD, Mode, OFlags, mkdirat, openat};
 use rustix::io::Errno;
+use std::collections::VecDeque;
+use std::fs::Metadata;
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Where old data are kept, if they are on its file system.
 pub const BACKUPS: &str = "/var/backups/systole-volume";
+
+/// The entries of a tree that [`top_entries`] returns.
+const ENTRIES_MAX: usize = 10_000;
 
 /// An open directory that was reached without a symbolic link.
 #[derive(Debug)]
@@ -48,10 +55,38 @@ impl PinnedDirectory {
         Ok(PinnedDirectory(current))
     }
 
+    /// Prepares a command whose arguments name a program. It runs in this directory, and the kernel follows no
+    /// link below it, not even one that replaces a directory while the program works.
+    pub fn command_without_links(&self) -> Command {
+        let script = r#"mount -nc --bind . /mnt; mount -no remount,bind,nosymfollow /mnt; cd /mnt; exec "$@""#;
+        let mut unshare = command::clean("unshare");
+        unshare
+            .args(["--mount", "--propagation=slave", "sh", "-ec", script, "sh"])
+            .current_dir(self.path());
+        unshare
+    }
+
     /// Returns a path that leads to this very directory while it is open, also for a child process.
     pub fn path(&self) -> PathBuf {
         format!("/proc/{}/fd/{}/", std::process::id(), self.0.as_raw_fd()).into()
     }
+}
+
+/// Returns a directory and the entries that are nearest to it.
+pub fn top_entries(root: &Path) -> Result<Vec<(PathBuf, Metadata)>> {
+    let mut pending = VecDeque::from([root.to_owned()]);
+    let mut entries = Vec::new();
+    while let Some(path) = pending.pop_front() {
+        let Some(found) = files::symlink_metadata(&path)? else {
+            continue;
+        };
+        let room = ENTRIES_MAX.saturating_sub(entries.len() + pending.len());
+        if found.is_dir() && room > 0 {
+            pending.extend(files::list(&path)?.into_iter().take(room));
+        }
+        entries.push((path, found));
+    }
+    Ok(entries)
 }
 
 /// Turns a directory's path into one file name. A volume's paths have no `=`.
@@ -76,6 +111,11 @@ pub fn new_place_for(directory: &Path, purpose: &str) -> Result<PathBuf> {
         }
         _ => BACKUPS.into(),
     };
+    for path in [files::parent(&base), &base] {
+        if files::metadata(path)?.is_some_and(|it| it.uid() != 0 || it.mode() & 0o022 != 0) {
+            return Err(VolumeError::UnsafePlace(path.to_owned()));
+        }
+    }
     let parent = base.join(purpose);
     files::create_directory(&parent)?;
     unused(&parent.join(flat_name(directory)))

@@ -20,6 +20,8 @@ use systole_replication::script::variable;
 const WRITE_STALL_MAX: Duration = Duration::from_secs(3);
 /// This exceeds the time for which the script tries to connect.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(300);
+/// DRBD's port inside the tunnel. Only root can listen on it.
+const TCP_PORT: u16 = 694;
 /// The generation of a disk that has never held data.
 const JUST_CREATED: &str = "0000000000000004:";
 
@@ -169,8 +171,8 @@ resource {resource} {{
     device minor {port};
     disk "{disk}";
     meta-disk internal;
-    floating {own}:{port};
-    floating {peer}:{port};
+    floating {own}:{TCP_PORT};
+    floating {peer}:{TCP_PORT};
     handlers {{ fence-peer "{systole} outdate-peer"; }}
     disk {{
         fencing resource-and-stonith;

@@ -98,6 +98,14 @@ pub enum VolumeError {
     )]
     MountPoint(PathBuf),
     #[error(
+        "{link} leads to {target}, which a failover would leave behind. Put that directory on the volume too."
+    )]
+    LeavesVolume { link: PathBuf, target: PathBuf },
+    #[error(
+        "other users could replace the files that are set aside in {0}. Run: chown root {0}; chmod go-w {0}"
+    )]
+    UnsafePlace(PathBuf),
+    #[error(
         "{0} is on the volume and is not empty. Keep it in haresources, or first move its files elsewhere."
     )]
     StillHasFiles(PathBuf),
@@ -157,8 +165,7 @@ pub enum VolumeError {
     Refused,
     #[error("this needs both nodes, with the volume in sync. See: systole status")]
     NotInSync,
-    #[error("run this on the node that runs the group.")]
-    NotActive,
+
     #[error(
         "the volume stays at {0}, the size of the smaller device. First enlarge the device on both nodes."
     )]

@@ -141,6 +141,12 @@ impl FileSystem {
         Ok(all)
     }
 
+    /// Makes this process a user of the mounted file system. A stop then kills it, instead of leaving it to work
+    /// in the empty mount point.
+    pub fn hold(&self) -> Result<PinnedDirectory> {
+        PinnedDirectory::open(&self.area(Area::Arriving))
+    }
+
     /// Checks and mounts the whole file system, unless it is mounted.
     pub fn mount(&self, device: &Path) -> Result<()> {
         if !self.mounts()?.is_empty() {
@@ -255,9 +261,10 @@ pub fn set_durability(tree: &Path, wanted: Durability) -> Result<()> {
         Durability::Sync => "+S",
         Durability::Buffered => "-S",
     };
+    let pinned = PinnedDirectory::open(tree)?;
     let below = || {
-        ExternalProgram::privileged("find")
-            .arg(tree)
+        ExternalProgram::new(Path::new("chattr"), pinned.command_without_links())
+            .args(["find", "."])
             .args([
                 "-ignore_readdir_race",
                 "-mindepth",

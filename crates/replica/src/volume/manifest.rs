@@ -3,6 +3,7 @@
 //! A standby cannot mount the volume, so it reads this file from the disk below DRBD. That is reliable because
 //! the file keeps its size and its blocks: reading it needs nothing from the journal.
 
+use super::directory::top_entries;
 use super::error::{Result, VolumeError};
 use super::settings::{Durability, VolumeSettings};
 use super::state::RunFile;
@@ -11,7 +12,7 @@ use crate::error::IoContext;
 use crate::files;
 use crate::mirror::{owners::look_up, wire::OwnerKind};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
@@ -19,8 +20,6 @@ use std::path::{Path, PathBuf};
 
 const FILE: &str = "manifest";
 const FILE_BYTES: usize = 32 << 10;
-/// The entries of a directory that are searched for owners, from the top down.
-const SEARCHED_MAX: usize = 10_000;
 /// The most owners that are compared. Those of services have the lowest IDs.
 const OWNERS_MAX: usize = 32;
 
@@ -98,12 +97,12 @@ impl Manifest {
             .collect()
     }
 
-    /// Fails unless every directory has moved in.
-    pub fn require_complete(&self) -> Result<()> {
-        match self.arriving.keys().next() {
-            Some(directory) => Err(VolumeError::NotMovedIn(directory.clone())),
-            None => Ok(()),
-        }
+    /// Returns a directory of `settings` that has not moved in.
+    pub fn first_missing<'a>(&self, settings: &'a VolumeSettings) -> Option<&'a PathBuf> {
+        settings
+            .directories
+            .keys()
+            .find(|directory| !self.present.contains_key(*directory))
     }
 }
 
@@ -111,9 +110,14 @@ impl Manifest {
 pub fn find_owners(settings: &VolumeSettings) -> Result<Vec<Owner>> {
     let mut ids = BTreeSet::new();
     for directory in settings.directories.keys() {
-        let is_docker_volume = directory.ends_with("_data");
-        if !settings.numeric_ids && !is_docker_volume {
-            collect_ids(directory, &mut ids)?;
+        if settings.is_of_container(directory) {
+            continue;
+        }
+        for (_, found) in top_entries(directory)? {
+            ids.extend([
+                (found.uid(), OwnerKind::User),
+                (found.gid(), OwnerKind::Group),
+            ]);
         }
     }
 
@@ -124,27 +128,6 @@ pub fn find_owners(settings: &VolumeSettings) -> Result<Vec<Owner>> {
         }
     }
     Ok(owners)
-}
-
-fn collect_ids(root: &Path, ids: &mut BTreeSet<(u32, OwnerKind)>) -> Result<()> {
-    let mut pending = VecDeque::from([root.to_owned()]);
-    let mut budget = SEARCHED_MAX;
-    while let Some(path) = pending.pop_front() {
-        let Some(found) = files::symlink_metadata(&path)? else {
-            continue;
-        };
-        ids.extend([
-            (found.uid(), OwnerKind::User),
-            (found.gid(), OwnerKind::Group),
-        ]);
-        if found.is_dir() && budget > 0 {
-            let mut entries = files::list(&path)?;
-            entries.truncate(budget);
-            budget -= entries.len();
-            pending.extend(entries);
-        }
-    }
-    Ok(())
 }
 
 fn account(kind: OwnerKind, name_or_id: &str) -> Result<Option<(String, u32)>> {

@@ -16,7 +16,7 @@ use crate::protocol::{Bytes, print};
 use crate::{files, mounts};
 use rustix::mount::UnmountFlags;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// The site goes on with the originals if the last copy takes longer. This is below the timeout of a start.
@@ -26,6 +26,12 @@ const LAST_COPY_MAX: Duration = Duration::from_secs(480);
 pub fn prepare(volume: &mut Volume, file_system: &FileSystem) -> Result<Manifest> {
     drop_unlisted(volume, file_system)?;
     let present = file_system.list(Area::Data)?;
+    for directory in volume.record.settings.directories.clone().into_keys() {
+        if !present.contains_key(&directory) {
+            announce(volume, file_system, directory)?;
+        }
+    }
+
     for (directory, durability) in volume.record.settings.directories.clone() {
         let mut area = Area::Data;
         if !present.contains_key(&directory) {
@@ -75,19 +81,29 @@ fn drop_unlisted(volume: &mut Volume, file_system: &FileSystem) -> Result<()> {
     Ok(())
 }
 
+/// Records a new directory before any is copied, so that a start after an interruption misses none.
+fn announce(volume: &mut Volume, file_system: &FileSystem, directory: PathBuf) -> Result<()> {
+    let target = file_system.path(Area::Arriving, &directory);
+    if !volume.record.arriving.contains_key(&directory) {
+        let place = directory::new_place_for(&directory, "originals")?;
+        volume
+            .record
+            .arriving
+            .insert(directory, Transfer::new(place));
+        volume.save()?;
+    }
+    PinnedDirectory::create(&target).map(drop)
+}
+
 fn copy_in_use(volume: &mut Volume, file_system: &FileSystem, directory: &Path) -> Result<()> {
     let mut transfer = match volume.record.arriving.get(directory) {
-        Some(transfer) if files::exists(&transfer.place)? => return Ok(()),
-        Some(transfer) => transfer.clone(),
-        None => Transfer {
-            place: directory::new_place_for(directory, "originals")?,
-            copied_at: 0,
-        },
+        Some(transfer) if !files::exists(&transfer.place)? => transfer.clone(),
+        _ => return Ok(()),
     };
     let target = file_system.path(Area::Arriving, directory);
     let size = copy::size(directory)?;
     let free = files::free_bytes(&file_system.root)?;
-    if size > free && !files::exists(&target)? {
+    if size > free && files::list(&target)?.is_empty() {
         return Err(VolumeError::NoRoom {
             needed: Bytes(size),
             free: Bytes(free),
@@ -101,11 +117,6 @@ fn copy_in_use(volume: &mut Volume, file_system: &FileSystem, directory: &Path) 
     ));
     // The second pass takes what has changed during the first, which shortens the stop.
     for _ in 0..2 {
-        volume
-            .record
-            .arriving
-            .insert(directory.to_owned(), transfer.clone());
-        volume.save()?;
         transfer.copied_at = copy::pass(directory, &target, transfer.copied_at, Pass::InUse)?;
     }
     print(format_args!(

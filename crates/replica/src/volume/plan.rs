@@ -1,9 +1,9 @@
 //! The action `plan`: tests whether this node can have the volume, and changes nothing.
 
-use super::directory::{BACKUPS, PinnedDirectory};
+use super::directory::{self, BACKUPS, PinnedDirectory};
 use super::error::{Result, VolumeError};
 use super::manifest::{self, Manifest, Owner};
-use super::settings::VolumeSettings;
+use super::settings::{Durability, VolumeSettings};
 use super::state::{RECORDS, Volume, VolumeName};
 use super::{copy, disk, drbd, tunnel};
 use crate::error::IoContext;
@@ -18,13 +18,14 @@ use systole_replication::script::variable;
 use systole_replication::volume::{DiskContent, DiskPlan, plan_disk};
 
 /// The programs that a volume needs, with their Debian packages.
-const PROGRAMS: [(&str, &str); 9] = [
+const PROGRAMS: [(&str, &str); 10] = [
     ("debugfs", "e2fsprogs"),
     ("drbdadm", "drbd-utils"),
     ("find", "findutils"),
     ("fuser", "psmisc"),
     ("ip", "iproute2"),
     ("modprobe", "kmod"),
+    ("nft", "nftables"),
     ("rsync", "rsync"),
     ("wg", "wireguard-tools"),
     ("wipefs", "util-linux"),
@@ -59,6 +60,9 @@ pub fn run(name: &VolumeName, request: &VerbEnvironment) -> Result<()> {
     }
     for directory in settings.directories.keys() {
         check_directory(directory, &settings, request.is_current)?;
+        if request.is_current {
+            require_whole_database(directory, &settings)?;
+        }
     }
 
     let existing = Volume::find(name)?;
@@ -116,6 +120,26 @@ fn check_directory(directory: &Path, settings: &VolumeSettings, has_originals: b
         Err(VolumeError::NoDirectory(_)) if !has_originals => Ok(()),
         result => result.map(drop),
     }
+}
+
+/// Fails if a database keeps a part, such as its log or a tablespace, behind a link that leaves the volume. A
+/// container resolves its links in its own root, where they lead to another of its mounts.
+fn require_whole_database(directory: &Path, settings: &VolumeSettings) -> Result<()> {
+    let is_buffered = settings.directories.get(directory) == Some(&Durability::Buffered);
+    if !is_buffered || settings.is_of_container(directory) {
+        return Ok(());
+    }
+    for (link, found) in directory::top_entries(directory)? {
+        if found.is_symlink()
+            && let Ok(target) = link.canonicalize()
+            && target.is_dir()
+            && !target.starts_with("/usr")
+            && !settings.directories.keys().any(|it| target.starts_with(it))
+        {
+            return Err(VolumeError::LeavesVolume { link, target });
+        }
+    }
+    Ok(())
 }
 
 fn requirements(

@@ -14,6 +14,7 @@ use super::{disk, drbd, role, tunnel};
 use crate::command::ExternalProgram;
 use crate::files;
 use crate::protocol::{VerbEnvironment, print};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 const FSTAB: &str = "/etc/fstab";
@@ -24,6 +25,7 @@ pub fn copy_out(name: &VolumeName) -> Result<()> {
         return Ok(());
     };
     let mut volume = Volume::open(name)?;
+    let _user = FileSystem::of(name).hold()?;
     for directory in manifest.present.keys() {
         copy_directory(&mut volume, &FileSystem::of(name), directory, Pass::InUse)?;
     }
@@ -46,10 +48,7 @@ fn copy_directory(
                 return Ok(None);
             }
             files::create_directory(&place)?;
-            Transfer {
-                place,
-                copied_at: 0,
-            }
+            Transfer::new(place)
         }
     };
 
@@ -63,12 +62,19 @@ fn copy_directory(
         .insert(directory.to_owned(), transfer.clone());
     volume.save()?;
     transfer.copied_at = copy::pass(&source, &transfer.place, transfer.copied_at, pass)?;
+    if pass != Pass::InUse {
+        transfer.inode = inode(&transfer.place)?;
+    }
     volume
         .record
         .leaving
         .insert(directory.to_owned(), transfer.clone());
     volume.save()?;
     Ok(Some(transfer.place))
+}
+
+fn inode(path: &Path) -> Result<Option<u64>> {
+    Ok(files::symlink_metadata(path)?.map(|found| found.ino()))
 }
 
 /// Undoes the setup.
@@ -100,20 +106,18 @@ pub fn run(name: &VolumeName, request: &VerbEnvironment) -> Result<()> {
 }
 
 fn end_replication(volume: &mut Volume, needs_data: bool) -> Result<()> {
-    if needs_data
-        && drbd::find(volume)?
-            .is_some_and(|it| !matches!(it.disk, DiskState::UpToDate | DiskState::Consistent))
-    {
-        return Err(VolumeError::NotCurrent);
+    if needs_data {
+        drbd::bring_up(volume)?;
+        if !matches!(
+            drbd::status(volume)?.disk,
+            DiskState::UpToDate | DiskState::Consistent
+        ) {
+            return Err(VolumeError::NotCurrent);
+        }
     }
     role::stop(volume)?;
     drbd::take_down(volume)?;
 
-    // From here on, a missing copy is one that has been put in place.
-    volume
-        .record
-        .leaving
-        .retain(|_, transfer| files::may_exist(&transfer.place));
     if let Ok(device) = disk::locate(&volume.record) {
         volume.record.settings.device = device;
     }
@@ -150,7 +154,8 @@ fn restore_directories(volume: &mut Volume, device: &Path) -> Result<Vec<PathBuf
     let mut staying = Vec::new();
     for directory in file_system.list(Area::Data)?.into_keys() {
         let transfer = volume.record.leaving.get(&directory);
-        if transfer.is_some_and(|transfer| !files::may_exist(&transfer.place)) {
+        let finished = transfer.and_then(|transfer| transfer.inode);
+        if finished.is_some() && finished == inode(&directory)? {
             continue;
         }
         match copy_directory(
@@ -158,9 +163,16 @@ fn restore_directories(volume: &mut Volume, device: &Path) -> Result<Vec<PathBuf
             &file_system,
             &directory,
             Pass::AtRest { deadline: None },
-        )? {
-            Some(copy) => put_in_place(&copy, &directory)?,
-            None => staying.push(directory),
+        ) {
+            Ok(Some(copy)) => put_in_place(&copy, &directory)?,
+            Ok(None) => staying.push(directory),
+            Err(error) => {
+                print(error);
+                if let Some(partial) = volume.record.leaving.remove(&directory) {
+                    files::remove(&partial.place)?;
+                }
+                staying.push(directory);
+            }
         }
     }
     file_system.unmount(device)?;

@@ -36,6 +36,9 @@ struct History {
     /// The last [`DeviceStatus::busy_at_kb`], and since when it is unchanged.
     busy: Option<(u64, u64)>,
     audit_due: u64,
+    /// The last audit has found a directory that only the peer can move in.
+    lacks_directory: bool,
+    filter_check_due: u64,
 }
 
 impl RunFile for History {
@@ -100,6 +103,7 @@ pub fn fit(
                 .map(VolumeFinding::from),
         );
     }
+    report.is_incomplete = history.lacks_directory && status.disk != DiskState::Inconsistent;
     report.add(findings);
     Ok(status.sync_state())
 }
@@ -122,6 +126,11 @@ fn keep_up(volume: &Volume, request: &VerbEnvironment, history: &mut History) ->
 
     let (status, now) = (drbd::status(volume)?, uptime());
     history.record(&status, now);
+    if now >= history.filter_check_due {
+        tunnel::protect(volume)?;
+        history.filter_check_due = now + WAIT.as_secs();
+    }
+
     // DRBD stops connecting after it has refused the peer. A standby leaves that to `rejoin`.
     let backs_off = now < history.backoff_until;
     match status.link {
@@ -181,8 +190,11 @@ fn audit(
             None => VolumeFinding::AwaitsRestart(directory),
         });
     }
-    if status.is_peer_primary && status.is_in_sync() && uptime() >= history.audit_due {
-        require_usable_files(volume)?;
+    let is_due = status.is_peer_primary && status.is_in_sync() && uptime() >= history.audit_due;
+    if is_due || history.lacks_directory {
+        let result = require_usable_files(volume);
+        history.lacks_directory = matches!(result, Err(VolumeError::NotMovedIn(_)));
+        result?;
         history.audit_due = uptime() + AUDIT_PERIOD.as_secs();
     }
     Ok(findings)
@@ -208,6 +220,12 @@ fn setup_findings(
 pub fn require_usable_files(volume: &Volume) -> Result<()> {
     plan::require_programs()?;
     let manifest = Manifest::read_below(&disk::locate(&volume.record)?)?;
+    if let Some(directory) = manifest.first_missing(&volume.record.settings)
+        && manifest.arriving.contains_key(directory)
+        && !volume.record.arriving.contains_key(directory)
+    {
+        return Err(VolumeError::NotMovedIn(directory.clone()));
+    }
     for directory in manifest.present.keys() {
         PinnedDirectory::create(directory)?;
     }

@@ -126,8 +126,9 @@ fn demote(volume: &Volume) -> Result<()> {
 
 /// Checks on the active node that the peer would get all directories.
 pub fn prepare(volume: &Volume) -> Result<()> {
-    match volume.name.recall::<Manifest>()? {
-        Some(manifest) => manifest.require_complete(),
+    let mounted = volume.name.recall::<Manifest>()?;
+    match mounted.and_then(|it| it.first_missing(&volume.record.settings)) {
+        Some(directory) => Err(VolumeError::NotMovedIn(directory.clone())),
         None => Ok(()),
     }
 }

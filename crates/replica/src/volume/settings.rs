@@ -3,7 +3,7 @@
 use super::error::{Result, VolumeError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// When a write to a directory has reached both disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +27,12 @@ pub struct VolumeSettings {
 }
 
 impl VolumeSettings {
+    /// Whether the names of this host say nothing about a directory's owners and links.
+    pub fn is_of_container(&self, directory: &Path) -> bool {
+        let is_docker_volume = directory.ends_with("_data");
+        self.numeric_ids || is_docker_volume
+    }
+
     /// Reads the settings, which the configuration's parser has checked.
     pub fn from_environment(node: &str) -> Result<VolumeSettings> {
         let get = |name| std::env::var(name).unwrap_or_default();

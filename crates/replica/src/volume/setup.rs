@@ -17,6 +17,7 @@ use std::time::Duration;
 use systole_replication::rejoin::SafeToDiscard;
 use systole_replication::volume::{DiskPlan, FirstContact, may_format, plan_disk};
 
+const UNSURE: &str = "The group runs nowhere, so the peer may have newer files. The volume will get those of this node.";
 const POLL: Duration = Duration::from_secs(1);
 
 /// Creates the volume, joins the peer's, or applies changed settings.
@@ -25,7 +26,7 @@ pub fn run(name: &VolumeName, request: &VerbEnvironment) -> Result<()> {
         return Err(VolumeError::NoSecret);
     }
     let settings = VolumeSettings::from_environment(&request.node)?;
-    let _lock = name.lock()?;
+    let lock = name.lock()?;
     if name.recall::<Manifest>()?.is_some() {
         return change_mounted(Volume::open(name)?, settings);
     }
@@ -33,19 +34,12 @@ pub fn run(name: &VolumeName, request: &VerbEnvironment) -> Result<()> {
     let mut volume = prepare_disk(name, settings, request)?;
     tunnel::maintain(&volume, request, false)?;
     drbd::bring_up(&volume)?;
-    let status = wait_for_peer(&volume, request)?;
-
-    let contact = FirstContact {
-        has_originals: request.is_current,
-        is_new: drbd::is_new(&volume)?,
-        peer_has_data: status.peer_disk != DiskState::Inconsistent,
-        was_formatting: volume.record.stage == Stage::Formatting,
-    };
-    if let Some(proof) = may_format(contact) {
-        create(&mut volume, proof)?;
+    if matches!(volume.record.stage, Stage::Joining | Stage::Formatting) {
+        meet_peer(&mut volume, request)?;
     }
-    if volume.record.stage != Stage::Origin {
-        volume.enter(Stage::Member)?;
+    if volume.record.stage == Stage::Member {
+        // A failover must not wait for this command.
+        drop(lock);
         return follow(&volume, request);
     }
 
@@ -59,6 +53,29 @@ pub fn run(name: &VolumeName, request: &VerbEnvironment) -> Result<()> {
     Ok(())
 }
 
+/// Creates the file system if the pair is new, and this node has the site.
+fn meet_peer(volume: &mut Volume, request: &VerbEnvironment) -> Result<()> {
+    let is_new = drbd::is_new(volume)?;
+    let was_formatting = volume.record.stage == Stage::Formatting;
+    if !is_new && !was_formatting {
+        return volume.enter(Stage::Member);
+    }
+
+    let peer_disk = wait_for_peer(volume, request)?.peer_disk;
+    let peer_has_data = peer_disk != DiskState::Inconsistent;
+    let contact = FirstContact {
+        has_originals: request.is_current,
+        is_new,
+        peer_has_data,
+        was_formatting,
+    };
+    match may_format(contact) {
+        Some(_) if request.is_unsure && !ask(UNSURE)? => Err(VolumeError::Cancelled),
+        Some(proof) => create(volume, proof),
+        None => volume.enter(Stage::Member),
+    }
+}
+
 fn change_mounted(mut volume: Volume, settings: VolumeSettings) -> Result<()> {
     let before = &volume.record.settings;
     if (&before.device, before.port) != (&settings.device, settings.port) {
@@ -66,6 +83,7 @@ fn change_mounted(mut volume: Volume, settings: VolumeSettings) -> Result<()> {
     }
     volume.record.settings = settings;
     let file_system = FileSystem::of(&volume.name);
+    let _user = file_system.hold()?;
     let manifest = move_in::prepare(&mut volume, &file_system)?;
     volume.name.remember(&manifest)?;
     if !manifest.arriving.is_empty() {
@@ -204,13 +222,13 @@ fn create(volume: &mut Volume, proof: SafeToDiscard) -> Result<()> {
     volume.enter(Stage::Origin)
 }
 
-/// Promotes a volume that no daemon has started yet, for the time of `work`.
+/// Promotes a volume whose group runs nowhere, for the time of `work`.
 fn as_primary(
     volume: &mut Volume,
     work: impl FnOnce(&mut Volume, &FileSystem) -> Result<()>,
 ) -> Result<()> {
     role::stop(volume)?;
-    drbd::set_fencing(volume, false)?;
+    drbd::set_fencing(volume, volume.record.stage == Stage::Member)?;
     drbd::adm(volume, &["primary"])?;
     let file_system = FileSystem::of(&volume.name);
     let result = work(volume, &file_system);
@@ -232,7 +250,7 @@ fn follow(volume: &Volume, request: &VerbEnvironment) -> Result<()> {
         if status.disk == DiskState::Absent {
             return Err(VolumeError::DiskFailed);
         }
-        if status.disk == DiskState::UpToDate
+        if matches!(status.disk, DiskState::UpToDate | DiskState::Consistent)
             && let Ok(manifest) = Manifest::read_below(&disk)
             && !manifest.directories().is_empty()
         {
@@ -250,20 +268,29 @@ fn follow(volume: &Volume, request: &VerbEnvironment) -> Result<()> {
 }
 
 /// Makes the volume use all of the two devices.
-pub fn grow(volume: &Volume) -> Result<()> {
-    let status = drbd::status(volume)?;
+pub fn grow(mut volume: Volume) -> Result<()> {
+    let status = drbd::status(&volume)?;
     disk::attach(&disk::locate(&volume.record)?)?;
     if status.is_peer_primary {
         print("This node is ready. Run the same command on the active node.");
         return Ok(());
     }
-    if !role::is_mounted(&volume.name)? {
-        return Err(VolumeError::NotActive);
-    }
     if !status.is_in_sync() {
         return Err(VolumeError::NotInSync);
     }
 
+    let _lock = volume.name.lock()?;
+    if role::is_mounted(&volume.name)? {
+        return resize(&volume);
+    }
+    // A database may be unable to start on a full volume.
+    as_primary(&mut volume, |volume, file_system| {
+        file_system.mount(&drbd::device(volume))?;
+        resize(volume)
+    })
+}
+
+fn resize(volume: &Volume) -> Result<()> {
     let root = FileSystem::of(&volume.name).root;
     let measure = || {
         rustix::fs::statvfs(&root)

@@ -88,6 +88,19 @@ pub struct Transfer {
     pub place: PathBuf,
     /// The Unix time at which the last complete pass began.
     pub copied_at: u64,
+    /// The inode of a finished copy from the volume, which shows whether it has been put in place.
+    pub inode: Option<u64>,
+}
+
+impl Transfer {
+    /// Describes a transfer before its first pass.
+    pub fn new(place: PathBuf) -> Transfer {
+        Transfer {
+            place,
+            copied_at: 0,
+            inode: None,
+        }
+    }
 }
 
 /// The result of the last setup on this node.

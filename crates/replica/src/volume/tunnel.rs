@@ -1,6 +1,7 @@
 //! The WireGuard tunnel that carries DRBD, which does not encrypt. Its keys derive from the cluster's key.
 
 mod choice;
+mod filter;
 
 use super::error::{Result, VolumeError};
 use super::state::{RunFile, Volume, uptime};
@@ -61,6 +62,7 @@ pub fn create_interface(volume: &Volume) -> Result<()> {
     }
 
     let name = interface(volume.port());
+    filter::install(&name, (own, peer))?;
     let mut commands = Vec::new();
     if !exists(volume.port())? {
         volume.name.forget::<TunnelSearch>()?;
@@ -76,9 +78,19 @@ pub fn create_interface(volume: &Volume) -> Result<()> {
     ip(&commands)
 }
 
+/// Restores the packet filter if a firewall has flushed it.
+pub fn protect(volume: &Volume) -> Result<()> {
+    let name = interface(volume.port());
+    if !filter::is_installed(&name) {
+        filter::install(&name, addresses(volume))?;
+    }
+    Ok(())
+}
+
 /// Deletes the interface with its keys.
 pub fn remove(volume: &Volume) -> Result<()> {
     if exists(volume.port())? {
+        filter::remove(&interface(volume.port()))?;
         let route = format!("unreachable {} metric 9999", addresses(volume).1);
         ip(&[
             format!("route replace {route}"),

@@ -73,21 +73,34 @@ pub fn run(arguments: &LeaveArgs, paths: &Paths) -> ExitCode {
 fn leave(arguments: &LeaveArgs, paths: &Paths) -> Result<ChangeOutcome> {
     let manager = service_manager(paths)?;
     let node = node_configuration(paths).map_err(unchanged)?;
-    let mut plan = LeavePlan {
-        arguments,
-        paths,
-        manager,
-        record: SetupRecord::read(paths)?,
-        status: None,
-        steps: Vec::new(),
-        notes: vec!["This machine is a plain server.".to_owned()],
+    let make_plan = || -> Result<LeavePlan<'_>> {
+        let mut plan = LeavePlan {
+            arguments,
+            paths,
+            manager,
+            record: SetupRecord::read(paths)?,
+            status: None,
+            steps: Vec::new(),
+            notes: vec!["This machine is a plain server.".to_owned()],
+        };
+        plan.fill(node.as_ref()).map_err(unchanged)?;
+        Ok(plan)
     };
-    plan.fill(node.as_ref()).map_err(unchanged)?;
+    let mut plan = make_plan()?;
 
     let lines: Vec<String> = plan.steps.iter().map(LeaveStep::to_string).collect();
     let stops = running::pid(&paths.run_dir).is_some() || node.is_some();
     if let Some(dry_run) = arguments.consent.review(&lines, stops).map_err(unchanged)? {
         return Ok(dry_run);
+    }
+
+    // The copies can take hours, in which the cluster may change.
+    if plan.steps.iter().any(LeaveStep::is_preparation) {
+        for step in plan.steps.iter().filter(|step| step.is_preparation()) {
+            step.perform(paths).map_err(unchanged)?;
+        }
+        plan = make_plan()?;
+        plan.steps.retain(|step| !step.is_preparation());
     }
 
     // Half of these steps would leave the site down, so no signal ends them.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use systole_config::Configuration;
 use systole_drivers::replica::verbs::{Verb, variable};
 use systole_host::paths::Paths;
+use systole_host::state::accepted;
 use systole_io::process;
 use systole_protocol::text::clean;
 
@@ -56,12 +57,15 @@ impl ConfiguredReplica<'_> {
         };
         // A new volume may have become the first resource, which names the group.
         let is_member = |key: &str| self.group.resources.iter().any(|it| it.word == key);
-        let is_here = match groups.iter().find(|group| is_member(&group.key)) {
-            Some(group) if group.here.is_held() => true,
-            Some(group) if !group.active_nodes.is_empty() => false,
-            _ => self.group.home == configuration.core.me,
+        let has_run = accepted::text(&paths.state_dir, "ha.cf").is_some();
+        let answer = match groups.iter().find(|group| is_member(&group.key)) {
+            Some(group) if group.here.is_held() => "yes",
+            Some(group) if !group.active_nodes.is_empty() => "no",
+            _ if self.group.home != configuration.core.me => "no",
+            _ if has_run => "assumed",
+            _ => "yes",
         };
-        Ok((variable::CURRENT, if is_here { "yes" } else { "no" }))
+        Ok((variable::CURRENT, answer))
     }
 
     /// Runs the action `plan`. It has no timeout, because it measures the directories.

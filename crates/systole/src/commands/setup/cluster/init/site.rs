@@ -5,6 +5,7 @@ use clap::ValueEnum;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use systole_drivers::kinds::compose::volumes::DATABASE_FILES;
+use systole_host::machine::manager::query_systemd;
 use systole_io::files;
 
 /// The directories with the web servers' active sites.
@@ -100,8 +101,24 @@ impl SiteFinder<'_> {
         }
     }
 
-    /// Returns the usual data directory of a database service, if this machine has it.
-    pub fn database_directory(&self, service: &str) -> Option<&'static Path> {
+    /// Returns the data directory of a database service. Most servers work in theirs, wherever it is.
+    pub fn database_directory(&self, service: &str) -> Option<PathBuf> {
+        let working = self
+            .working_directory(service)
+            .filter(|path| self.is_database(path));
+        working.or_else(|| self.usual_directory(service).map(Path::to_owned))
+    }
+
+    fn working_directory(&self, service: &str) -> Option<PathBuf> {
+        if service.contains("::") || !self.has("/run/systemd/system") {
+            return None;
+        }
+        let unit = service.trim_start_matches("systemd:");
+        let pid = query_systemd(&["show", "--value", "--property=MainPID", "--", unit]).ok()?;
+        std::fs::read_link(format!("/proc/{}/cwd", pid.trim())).ok()
+    }
+
+    fn usual_directory(&self, service: &str) -> Option<&'static Path> {
         let (_, places) = DATABASE_DIRECTORIES
             .iter()
             .find(|(names, _)| names.contains(&base_name(service)))?;

@@ -93,7 +93,7 @@ impl VolumeArgs {
             let has_driver =
                 replicated.is_some() && DatabaseChoice::of_service(service) == replicated;
             if let Some(path) = site.database_directory(service).filter(|_| !has_driver) {
-                layout.add(path, WriteMode::Buffered);
+                layout.add(&path, WriteMode::Buffered);
             }
         }
 

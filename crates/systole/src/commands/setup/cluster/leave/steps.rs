@@ -110,6 +110,11 @@ impl fmt::Display for LeaveStep<'_> {
 }
 
 impl LeaveStep<'_> {
+    /// Returns whether the step leaves the cluster as it is.
+    pub fn is_preparation(&self) -> bool {
+        matches!(self, Self::CopyFromVolume { .. })
+    }
+
     /// Makes the change.
     pub fn perform(&self, paths: &Paths) -> Result<()> {
         match self {
