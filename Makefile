@@ -21,7 +21,7 @@ PROGRAMS = --package systole --package systoled
 PROGRAM = $(or $(SYSTOLE_PROGRAM),$${CARGO_TARGET_DIR:-target}/release/systole)
 
 # The parts of make test-long.
-LONG_CHECKS = advisories fuzz-replay arm test-deb upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-rented release test-release test-arm \
+LONG_CHECKS = advisories fuzz-replay arm test-deb upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-volume test-rented release test-release test-arm \
 	test-power-cuts chaos chaos-data chaos-site chaos-compose stalls interop test-keepalived soak sim sim-supervisor mutants fuzz \
 	$(if $(wildcard /sys/fs/cgroup/cpu/cpu.rt_runtime_us),test-cgroup-v1)
 
@@ -111,10 +111,15 @@ uninstall: ## stop the daemon and undo make install; the configuration is kept
 	packaging/install.sh uninstall
 
 ## Development
-.PHONY: test-full test-rented test-long coverage bless pictures recording release
+.PHONY: test-full test-volume-power-cut test-rented test-long coverage bless pictures recording release
 
 test-full: setup-test-full ## run all other tests with real daemons, and pairs with the two newest releases
 	$(RUN_TESTS)
+
+# Naming a test selects the same library features as make test, so that this reuses its build.
+test-volume-power-cut: setup-volume ## cut the power of a node with a replicated volume, in two QEMU guests
+	scripts/rust.sh build --locked --workspace --bins --test executable
+	$(SUDO) scripts/volume/scenarios.py $${CARGO_TARGET_DIR:-target}/debug power_cut
 
 test-rented: setup-test-full ## type the guide "Two rented servers" on routed nodes, and behind NAT
 	$(RUN_TESTS)
@@ -165,7 +170,7 @@ deny: cargo-deny ## check the licences, duplicates and sources of dependencies
 	cargo deny --locked check --hide-inclusion-graph licenses bans sources
 
 ## Parts of make test-long
-.PHONY: advisories fuzz-replay fuzz arm test-arm test-deb test-release upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-power-cuts interop test-keepalived soak stalls chaos chaos-data chaos-site chaos-compose sim mutants test-cgroup-v1
+.PHONY: advisories fuzz-replay fuzz arm test-arm test-deb test-release upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-volume test-power-cuts interop test-keepalived soak stalls chaos chaos-data chaos-site chaos-compose sim mutants test-cgroup-v1
 
 advisories: cargo-deny ## check dependencies for known vulnerabilities (downloads the advisory database)
 	cargo deny --locked check advisories
@@ -223,6 +228,10 @@ test-newest: setup-test-full setup-test-release ## type the guides with the newe
 
 test-drbd: setup-drbd programs ## test DRBD in two QEMU guests: scenarios, then random faults (option: CHAOS_MINUTES=60)
 	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(SUDO) scripts/drbd/test.sh
+
+test-volume: setup-test-full setup-volume $(if $(SYSTOLE_PROGRAM),,programs) ## test the replicated volume in two QEMU guests (options: ONLY=guide FAULTS=30 SOAK_MINUTES=15)
+	$(SUDO) scripts/volume/image.sh --mysql
+	$(SUDO) scripts/volume/scenarios.py $$(dirname $(PROGRAM)) $(ONLY)
 
 interop: setup-test ## run the remaining scenarios against Debian's Heartbeat (an hour)
 	$(RUN_TESTS)

@@ -15,6 +15,7 @@ pub mod postgresql;
 pub mod replica_script;
 pub mod sealed;
 pub mod serial;
+pub mod volume;
 pub mod web_server;
 
 // These files are included by path, because their crates would add the whole daemon to every

@@ -55,13 +55,14 @@ def request(host: str, path: str, body: str | None = None) -> tuple[int, str]:
 
 
 class Clients:
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: Lab, kinds: tuple[str, ...]) -> None:
         self.lab = lab
         self.writes: list[Write] = []
         # Two nodes that write at once give their list the same length twice.
         self.list_lengths: list[int] = []
         self._ending = threading.Event()
-        self._writers = {"row": self._insert, "key": self._push, "upload": self._upload}
+        writers = {"row": self._insert, "key": self._push, "upload": self._upload}
+        self._writers = {kind: writers[kind] for kind in kinds}
         self._threads = [threading.Thread(target=self._keep_writing, args=each, daemon=True) for each in itertools.product(self._writers, HOSTS)]
 
     def __enter__(self) -> "Clients":
@@ -80,7 +81,7 @@ class Clients:
         yield from sql(host, "CREATE TABLE IF NOT EXISTS orders (name text);" + inserts)
 
     def _push(self, host: str, name: str) -> Iterator[str]:
-        for number in range(10):
+        for number in range(3):
             reply = redis(host, f"RPUSH orders {name}-{number}")
             if reply and reply[0].startswith(":"):
                 self.list_lengths.append(int(reply[0][1:]))
@@ -115,12 +116,13 @@ class Clients:
     def verify(self, node: str) -> str:
         """Checks that the node has every acknowledged write, and returns their numbers."""
         writes, lengths = list(self.writes), list(self.list_lengths)
+        readers: dict[str, Callable[[], list[str]]] = {
+            "row": lambda: sql(HOSTS[node], "SELECT name FROM orders"),
+            "key": lambda: redis(HOSTS[node], "LRANGE orders 0 -1"),
+            "upload": lambda: self.lab.run(node, "cd /srv/shop/uploads; grep -ah . -- readable-*").output.split(),
+        }
         with self.lab.network():
-            found = {
-                "row": set(sql(HOSTS[node], "SELECT name FROM orders")),
-                "key": set(redis(HOSTS[node], "LRANGE orders 0 -1")),
-                "upload": set(self.lab.run(node, "cd /srv/shop/uploads; cat -- readable-* | tr -d '\\0'").output.split()),
-            }
+            found = {kind: set(readers[kind]()) for kind in self._writers}
         lost = [write for write in writes if write.name not in found[write.kind]]
         assert not lost, f"{len(lost)} acknowledged writes are missing on {node}: {lost[:5]}"
         assert len(set(lengths)) == len(lengths), "two nodes have written at the same time"

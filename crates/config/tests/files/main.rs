@@ -20,4 +20,5 @@ mod repeated;
 mod replicas;
 mod tokens;
 mod tutorial;
+mod volumes;
 mod warnings;

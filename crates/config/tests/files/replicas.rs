@@ -15,13 +15,15 @@ pub fn parse_group(more: &str, line: &str) -> ParseResult {
             format!("/usr/lib/systole/resource.d/{name}").into(),
         )
     };
-    facts.catalogue.shipped = ["drbd", "drbddisk", "mirror", "postgresql-replica"]
+    facts.catalogue.shipped = ["drbd", "drbddisk", "mirror", "postgresql-replica", "volume"]
         .map(shipped)
         .into();
-    facts.catalogue.replica_scripts = ["drbd", "mirror", "postgresql-replica"]
+    facts.catalogue.replica_scripts = ["drbd", "mirror", "postgresql-replica", "volume"]
         .map(|name| shipped(name).1)
         .into();
-    facts.catalogue.reporting = [shipped("mirror").1, shipped("postgresql-replica").1].into();
+    facts.catalogue.reporting = ["mirror", "postgresql-replica", "volume"]
+        .map(|name| shipped(name).1)
+        .into();
     facts.catalogue.mirrors = [shipped("mirror").1].into();
     facts
         .catalogue

@@ -2,7 +2,7 @@
 //! `status`.
 
 use super::output::{ScriptAnswer, StepReader};
-use super::secrets;
+use super::secrets::{self, SecretUse};
 use crate::agent::capture::OutputCapture;
 use crate::agent::environment::ScriptEnvironment;
 use crate::agent::process::{CallError, OutputTap, ProcessLock, ProgramCall, describe_exit};
@@ -11,7 +11,7 @@ use crate::task::Locked;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
-use systole_config::{Configuration, LinkConfig, ResourceGroup};
+use systole_config::{AuthKeys, Configuration, LinkConfig, ResourceGroup};
 use systole_host::machine::scripts;
 use systole_protocol::text::clean;
 pub use systole_replication::script::{Verb, variable};
@@ -142,6 +142,19 @@ impl ReplicaScript {
         self
     }
 
+    fn secret_use(&self) -> SecretUse {
+        if self.is_volume {
+            SecretUse::Tunnel
+        } else {
+            SecretUse::Passwords
+        }
+    }
+
+    /// Returns the script's secret for the signing key.
+    pub fn secret(&self, keys: &AuthKeys) -> String {
+        secrets::of_signing_key(keys, self.secret_use())
+    }
+
     /// Returns the command line, for the log.
     pub fn command(&self, verb: Verb) -> String {
         [
@@ -199,7 +212,8 @@ impl ReplicaScript {
                 Verb::Fit | Verb::Rejoin | Verb::Prepare | Verb::CatchUp
             )
         {
-            call.environment.extend(secrets::variables(state_dir).await);
+            call.environment
+                .extend(secrets::variables(state_dir, self.secret_use()).await);
         }
 
         let finished = match call.run_tapped(process_lock, tap).await {

@@ -38,7 +38,6 @@ struct History {
     audit_due: u64,
     /// The last audit has found a directory that only the peer can move in.
     lacks_directory: bool,
-    filter_check_due: u64,
 }
 
 impl RunFile for History {
@@ -119,17 +118,13 @@ fn wait_for_change(volume: &Volume) -> Result<()> {
 fn keep_up(volume: &Volume, request: &VerbEnvironment, history: &mut History) -> Result<()> {
     let is_connected = drbd::find(volume)?.is_some_and(|status| status.is_connected());
     let Some(_lock) = volume.name.try_lock()? else {
-        return Ok(());
+        return tunnel::protect(volume);
     };
     let tunnel = tunnel::maintain(volume, request, is_connected);
     drbd::bring_up(volume)?;
 
     let (status, now) = (drbd::status(volume)?, uptime());
     history.record(&status, now);
-    if now >= history.filter_check_due {
-        tunnel::protect(volume)?;
-        history.filter_check_due = now + WAIT.as_secs();
-    }
 
     // DRBD stops connecting after it has refused the peer. A standby leaves that to `rejoin`.
     let backs_off = now < history.backoff_until;

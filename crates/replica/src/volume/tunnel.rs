@@ -16,6 +16,14 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 /// Leaves room for WireGuard's headers even in a provider's private network, whose MTU can be 1400.
 const MTU: u16 = 1320;
+const FILTER_CHECK_SECONDS: u64 = 5;
+
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+struct FilterCheckDue(u64);
+
+impl RunFile for FilterCheckDue {
+    const NAME: &str = "filter";
+}
 
 impl RunFile for TunnelSearch {
     const NAME: &str = "tunnel";
@@ -80,11 +88,21 @@ pub fn create_interface(volume: &Volume) -> Result<()> {
 
 /// Restores the packet filter if a firewall has flushed it.
 pub fn protect(volume: &Volume) -> Result<()> {
+    let now = uptime();
+    if volume
+        .name
+        .recall()?
+        .is_some_and(|FilterCheckDue(at)| now < at)
+    {
+        return Ok(());
+    }
     let name = interface(volume.port());
     if !filter::is_installed(&name) {
         filter::install(&name, addresses(volume))?;
     }
-    Ok(())
+    volume
+        .name
+        .remember(&FilterCheckDue(now + FILTER_CHECK_SECONDS))
 }
 
 /// Deletes the interface with its keys.
@@ -110,6 +128,7 @@ fn ip(commands: &[String]) -> Result<()> {
 /// Keeps the keys current, and looks for the peer while DRBD is not connected.
 pub fn maintain(volume: &Volume, request: &VerbEnvironment, is_connected: bool) -> Result<()> {
     create_interface(volume)?;
+    protect(volume)?;
     let before = volume.name.recall::<TunnelSearch>()?;
     if request.secret.is_empty() {
         return before.map(drop).ok_or(VolumeError::NoSecret);

@@ -1,7 +1,7 @@
 //! Single courses of events that the random seeds reach too rarely.
 
 use super::haresources::{me, resource};
-use super::machine::Machine;
+use super::machine::{Change, Machine};
 use crate::groups::{
     Action, ChangeReview, Execution, FailureResponse, GroupHandle, JobProcedure, NodeConfiguration,
     Reply, SavedState, Supervisor,
@@ -75,6 +75,15 @@ impl Node {
         kind: JobKind,
         mut meanwhile: impl FnMut(&mut Supervisor, &Action),
     ) -> JobOutcome {
+        self.run_disturbed(kind, |supervisor, action, _| meanwhile(supervisor, action))
+    }
+
+    /// Like `run_with`, but `meanwhile` can change the machine too.
+    fn run_disturbed(
+        &mut self,
+        kind: JobKind,
+        mut meanwhile: impl FnMut(&mut Supervisor, &Action, &mut Machine),
+    ) -> JobOutcome {
         let supervisor = &mut self.supervisor;
         let job = Job {
             id: JobId(0),
@@ -93,7 +102,7 @@ impl Node {
         loop {
             match execution.advance(supervisor, reply, Moment(0)) {
                 Break(action) => {
-                    meanwhile(supervisor, &action);
+                    meanwhile(supervisor, &action, &mut self.machine);
                     reply = Some(self.machine.perform(&action, supervisor));
                 }
                 Continue(outcome) => return outcome,
@@ -367,4 +376,52 @@ fn group_is_not_monitored_while_the_replacement_of_a_failed_addition_restarts_it
         assert!(!matches!(action, Action::Monitor(_)));
     });
     assert_eq!(node.machine.running.len(), 3);
+}
+
+const VOLUME: &str = "volume-replica";
+
+/// Returns the starts and stops of services in a start job. Somebody else starts `stray` during the mount.
+fn start_with_volume(running: &[&str], stray: Option<&str>, stuck: Option<&str>) -> String {
+    let mut machine = Machine::default();
+    machine
+        .running
+        .extend(running.iter().map(ToString::to_string));
+    machine.failing_stops.extend(stuck.map(str::to_owned));
+    let mut node = Node::start(&[VOLUME, "db", "app"], SavedState::default(), machine);
+
+    let mut steps = Vec::new();
+    node.run_disturbed(
+        JobKind::Start,
+        |supervisor, action, machine| match Change::of(action, supervisor) {
+            Some(Change::Start(words)) if words == [VOLUME] => {
+                machine.running.extend(stray.map(str::to_owned));
+                steps.push("mount".to_owned());
+            }
+            Some(Change::Start(words)) if words != [ADDRESS] => {
+                steps.push(format!("+{}", words[0]))
+            }
+            Some(Change::Stop(words)) => steps.push(format!("-{}", words[0])),
+            _ => {}
+        },
+    );
+    steps.join(" ")
+}
+
+#[test]
+fn service_that_was_started_without_its_volume_is_never_adopted() {
+    assert_eq!(start_with_volume(&[], None, None), "mount +db +app");
+    assert_eq!(
+        start_with_volume(&["db", "app"], None, None),
+        "-app -db mount +db +app"
+    );
+    assert_eq!(
+        start_with_volume(&[], Some("db"), None),
+        "mount -db +db +app"
+    );
+    assert!(!start_with_volume(&["db"], None, Some("db")).contains("mount"));
+}
+
+#[test]
+fn services_on_a_mounted_volume_keep_running() {
+    assert_eq!(start_with_volume(&[VOLUME, "db"], None, None), "+app");
 }

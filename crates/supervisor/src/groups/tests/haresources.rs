@@ -65,11 +65,14 @@ pub fn resource(word: &str) -> Resource {
     };
 
     let check = CheckSpec::Proc(word.to_owned());
-    let options = ServiceOptions {
+    let mut options = ServiceOptions {
         warm: is_warm(word).then_some(true),
         check: word.starts_with("checked").then_some(check),
         ..ServiceOptions::default()
     };
+    options.volume.device = word
+        .starts_with("volume")
+        .then(|| vec!["/dev/sdb".to_owned()]);
     Resource {
         word: word.to_owned(),
         kind,

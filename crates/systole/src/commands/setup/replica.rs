@@ -12,9 +12,8 @@ use crate::commands::output;
 use clap::{Args, Subcommand};
 use std::process::{Command, ExitCode};
 use std::time::Duration;
-use systole_config::{Configuration, Diagnostic, FileKind, ResourceGroup, Severity};
+use systole_config::{AuthKeys, Configuration, Diagnostic, FileKind, ResourceGroup, Severity};
 use systole_drivers::agent::trusted;
-use systole_drivers::replica::secrets;
 use systole_drivers::replica::verbs::{ReplicaScript, Verb, variable};
 use systole_host::machine::{host_facts, running, scripts};
 use systole_host::paths::Paths;
@@ -174,10 +173,10 @@ fn execute(command: &ReplicaCommand, paths: &Paths) -> Result<(), ReplicaError> 
     | ReplicaCommand::Grow { copy }
     | ReplicaCommand::Remove { copy, .. }) = command;
     let mut replicas = select(&configuration, copy.as_deref())?;
-    let secret = secrets::of_signing_key(&keys);
+
     match command {
         ReplicaCommand::Setup { start, .. } => {
-            setup(&replicas, &configuration, &secret, paths)?;
+            setup(&replicas, &configuration, &keys, paths)?;
             if *start {
                 cluster::start::after_replica_setup(paths).map_err(ReplicaError::Start)?;
             } else if running::pid(&paths.run_dir).is_none() {
@@ -186,7 +185,8 @@ fn execute(command: &ReplicaCommand, paths: &Paths) -> Result<(), ReplicaError> 
             Ok(())
         }
         ReplicaCommand::Rebuild { .. } => {
-            rebuild::run(only(&replicas, Verb::Rebuild)?, &secret, paths)
+            let replica = only(&replicas, Verb::Rebuild)?;
+            rebuild::run(replica, &replica.script.secret(&keys), paths)
         }
         ReplicaCommand::Verify { .. } => verify(&replicas),
         ReplicaCommand::Grow { .. } => {
@@ -201,7 +201,7 @@ fn execute(command: &ReplicaCommand, paths: &Paths) -> Result<(), ReplicaError> 
             copy.as_deref(),
             &configuration.core,
             primary.as_deref(),
-            &secret,
+            &keys,
             paths,
         ),
     }
@@ -349,12 +349,12 @@ fn verify(replicas: &[ConfiguredReplica]) -> Result<(), ReplicaError> {
 fn setup(
     replicas: &[ConfiguredReplica],
     configuration: &Configuration,
-    secret: &str,
+    keys: &AuthKeys,
     paths: &Paths,
 ) -> Result<(), ReplicaError> {
     let mut steps = Vec::new();
     for replica in replicas {
-        let mut variables = vec![(variable::SECRET, secret)];
+        let mut variables = Vec::new();
         if replica.script.is_volume {
             variables.push(replica.has_data(configuration, paths)?);
             replica.plan(&variables)?;
@@ -369,6 +369,8 @@ fn setup(
         println!("{}", witness::set_up(paths).map_err(ReplicaError::Witness)?);
     }
     for (replica, variables) in steps {
+        let secret = replica.script.secret(keys);
+        let variables = [&variables[..], &[(variable::SECRET, &secret)]].concat();
         replica.run(Verb::Setup, &variables)?;
         for lines in replica.check() {
             println!("warning: {}", lines.join("\n  "));

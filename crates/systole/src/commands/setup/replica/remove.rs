@@ -8,7 +8,6 @@ use super::{ConfiguredReplica, ReplicaError, names};
 use crate::commands::client::{ClientError, ControlClient};
 use std::os::unix::process::CommandExt;
 use systole_config::{AuthKeys, ResourceGroup};
-use systole_drivers::replica::secrets;
 use systole_drivers::replica::verbs::{ReplicaScript, Verb, variable};
 use systole_host::paths::Paths;
 use systole_host::state::grants;
@@ -23,7 +22,7 @@ pub(super) fn run(
     selection: Option<&str>,
     settings: &ClusterSettings,
     named: Option<&str>,
-    secret: &str,
+    keys: &AuthKeys,
     paths: &Paths,
 ) -> Result<(), ReplicaError> {
     match ControlClient::of(paths).reach() {
@@ -36,7 +35,10 @@ pub(super) fn run(
     };
     let primary = choose_primary(first.group, settings, named, paths)?;
     for replica in replicas {
-        replica.run(Verb::Remove, &variables(secret, *primary == settings.me))?;
+        replica.run(
+            Verb::Remove,
+            &variables(&replica.script.secret(keys), *primary == settings.me),
+        )?;
     }
 
     // Without the selection, the command would remove the peer's other replicas too.
@@ -81,7 +83,7 @@ pub fn release(
     };
     let status = replica
         .command(verb)?
-        .envs(variables(&secrets::of_signing_key(keys), is_current))
+        .envs(variables(&script.secret(keys), is_current))
         .stdout(std::io::stderr())
         // A dropped terminal must not end the script while the database is down.
         .process_group(0)

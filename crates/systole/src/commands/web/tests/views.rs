@@ -4,7 +4,7 @@ use super::{report_of, samples};
 use crate::commands::web::view::{self, ViewSeverity};
 use systole_types::ClusterStatus;
 use systole_types::readiness::{FencePoll, FenceTestResult, SafeguardCheck};
-use systole_types::status::GroupStatus;
+use systole_types::status::{GroupStatus, VolumeSpace, VolumeStatus};
 
 #[test]
 fn the_headline_names_what_stands_worst_among_fifty_groups() {
@@ -126,4 +126,38 @@ fn the_page_shows_roles_services_lags_and_certificates() {
         ["running", "2000 kB behind", "lag 1.5 s"]
     );
     assert_eq!(parts[3]["tone"], "down");
+}
+
+#[test]
+fn status_page_and_metrics_show_the_space_of_a_volume() {
+    let mut status = samples::status();
+    status.groups[0]
+        .replica
+        .insert(samples::stale_replica())
+        .volume = Some(VolumeStatus {
+        sync: vec!["/var/www".into()],
+        buffered: vec!["/var/lib/mysql".into()],
+        space: Some(VolumeSpace {
+            size_bytes: 20 << 30,
+            free_bytes: 1 << 20,
+        }),
+    });
+    let report = report_of(status);
+
+    let page = serde_json::json!(view::of(&report, &Default::default())).to_string();
+    for text in [
+        page,
+        crate::commands::status::render_for_top(&report, false),
+    ] {
+        assert!(text.contains("1 MB of 20 GB free"), "{text}");
+        assert!(text.contains("without fsync in /var/lib/mysql"), "{text}");
+    }
+    let metrics = crate::commands::web::metrics::text(&report);
+    let free = metrics
+        .lines()
+        .find(|line| line.starts_with("systole_volume_free_bytes{"));
+    assert!(
+        free.is_some_and(|line| line.ends_with(" 1048576")),
+        "{metrics}"
+    );
 }

@@ -1,0 +1,88 @@
+"""Scenarios that take long by design: the soak of a volume in a file, and the rates of commits."""
+
+import os
+import re
+import time
+
+import sites
+from lab import both
+from pair import Pair, log, other
+
+# Files in tmpfs take the memory, and dirty pages on the volume are then all that the kernel can reclaim.
+PRESSURE = r"""mkdir -p /run/hog; mount -t tmpfs -o size=4G hog /run/hog
+    fallocate -l $(awk '/MemAvailable/ { print $2 - 70000 }' /proc/meminfo)K /run/hog/memory
+    fallocate -l $(df --output=avail /var/lib/images | tail -1)K /var/lib/images/filler; cat /dev/zero >/var/lib/images/rest; true"""
+
+
+def file_soak(pair: Pair) -> None:
+    """A volume in a file survives SOAK_MINUTES (default 15) of resyncs, with little memory and a full disk."""
+    image = "/var/lib/images/site.img"
+    for machine in pair.lab.machines.values():
+        machine.qmp("block_resize", device="vdb", size=400 << 20)
+    both(lambda node: pair.run(node, f"mkfs.ext4 -qb4096 /dev/vdb; mount -m /dev/vdb /var/lib/images; fallocate -l 256M {image}"))
+    pair.create(sites.HOST_ARGUMENTS.replace("/dev/vdb", image))
+    both(lambda node: pair.run(node, PRESSURE))
+
+    end = time.monotonic() + 60 * float(os.environ.get("SOAK_MINUTES", 15))
+    with sites.host_clients(pair) as clients:
+        while time.monotonic() < end:
+            active = pair.active()
+            pair.run(other(active), "drbdadm invalidate systole-data")
+            write = "fstrim /var/lib/redis; yes $RANDOM | dd of=/var/lib/redis/large bs=1M count=150 iflag=fullblock"
+            pair.run(active, write)
+            digest = pair.run(active, "cksum /var/lib/redis/large")
+            pair.wait_fine()
+            pair.switch_over()
+            assert pair.run(other(active), "cksum /var/lib/redis/large") == digest
+            clients.wait_served(other(active))
+            log(clients.verify(other(active)))
+
+    for text in both(lambda node: pair.run(node, "dmesg; grep -E '^pgscan_(kswapd|direct) ' /proc/vmstat")):
+        assert not re.search(r"blocked for more than|I/O error|Out of memory|EXT4-fs error|allocation error", text), text
+        log(" ".join(text.split()[-4:]))
+
+
+def commits_per_second(pair: Pair) -> float:
+    """Runs eight clients outside the guests, each with one insert in a transaction."""
+    login = "--no-defaults --skip-ssl -h 192.168.1.10 -u bench -psecret"
+    slap = f"mariadb-slap {login} --create-schema=bench --concurrency=8 --query='INSERT INTO t VALUES (NULL)' --number-of-queries="
+    pair.lab.client(slap + "400")
+    output = pair.lab.client(slap + "1200 --iterations=3").output
+    return 1200 / float(re.findall(r"Average number of seconds .*: ([\d.]+)", output)[0])
+
+
+def compare(pair: Pair, unit: str, client: str, arguments: str) -> None:
+    plugin = "WITH mysql_native_password" if unit == "mysql-server" else ""
+    statements = f"""CREATE DATABASE bench; CREATE TABLE bench.t (id serial); CREATE USER bench IDENTIFIED {plugin} BY 'secret';
+        GRANT ALL ON bench.* TO bench"""
+    pair.run("alpha", f'systemctl start {unit}; {client} -e "{statements}"')
+    single = commits_per_second(pair)
+    pair.create(f"{unit} {arguments}")
+    paired = commits_per_second(pair)
+    assert pair.group("alpha")["copy"]["complete"]
+    log(f"{unit} {arguments}: {paired:.0f} commits/s, {paired / single:.0%} of one server's {single:.0f}")
+
+    count = f"{client} -Ne 'SELECT count(*) FROM bench.t'"
+    rows = pair.run("alpha", count)
+    pair.wait_fine()
+    pair.run("alpha", "systole standby")
+    assert pair.run("beta", count) == rows
+
+
+def mysql_on_volume(pair: Pair) -> None:
+    both(lambda node: pair.run(node, "echo mysql-native-password=on >>/opt/mysql/my.cnf"))
+    compare(pair, "mysql-server", "/opt/mysql/bin/mysql --no-defaults -S /run/mysql-server/mysqld.sock", "--volume /dev/vdb")
+
+
+def compare_mariadb(pair: Pair, arguments: str) -> None:
+    both(lambda node: pair.run(node, r"printf '[mysqld]\nbind-address=0.0.0.0\nskip-name-resolve\n' >/etc/mysql/mariadb.conf.d/60-bench.cnf"))
+    compare(pair, "mariadb", "mariadb", arguments)
+
+
+def mariadb_on_volume(pair: Pair) -> None:
+    compare_mariadb(pair, "--volume /dev/vdb")
+
+
+def mariadb_with_driver(pair: Pair) -> None:
+    """The uploads are on a volume beside the driver."""
+    compare_mariadb(pair, "--database mariadb --volume /dev/vdb --on-volume /srv/shop/uploads")

@@ -1,0 +1,113 @@
+"""Scenarios for the refusals and the everyday tasks of docs/volume.md."""
+
+import sites
+from lab import NODES, both, wait_for
+from pair import ADDRESS, SETUP, WITNESS, Pair, log
+
+HARESOURCES = "/etc/ha.d/haresources"
+
+
+def refusals(pair: Pair) -> None:
+    """A wrong device, a missing module and differing owners are refused before anything changes."""
+    init = f"systole init beta {ADDRESS} {sites.HOST_ARGUMENTS} {WITNESS}"
+    for device, cause in ("/dev/sdz", "does not exist"), ("/dev/null", "not a disk"), ("/dev/vda", "in use"), ("/dev/vdc", "too small"):
+        pair.refuses("alpha", init.replace("/dev/vdb", device), cause)
+    pair.refuses("alpha", f"{init} --on-volume /etc", "files of this machine")
+    pair.run("alpha", "test ! -e /etc/ha.d/ha.cf")
+    pair.type("alpha", init)
+
+    for damage, cause, repair in (
+        ("echo 'install drbd /bin/false' >/etc/modprobe.d/x.conf", "cannot load the module drbd", "rm /etc/modprobe.d/x.conf"),
+        ("cp /etc/passwd /tmp; sed -i 's/^redis:x:[0-9]*/redis:x:777/' /etc/passwd", "it has 777", "cp /tmp/passwd /etc"),
+        ("mkfs.ext4 -q /dev/vdb", "signature of ext4", "wipefs -a /dev/vdb"),
+    ):
+        pair.run("beta", damage)
+        pair.refuses("beta", pair.join(), cause)
+        pair.run("beta", f"test ! -e /etc/ha.d/ha.cf && {repair}")
+
+    pair.type("beta", "systole join")
+    before = pair.run("beta", "head -c 1M /dev/vdb | md5sum")
+    pair.refuses("beta", SETUP, "nothing was overwritten")
+    assert pair.run("beta", "head -c 1M /dev/vdb | md5sum") == before
+
+
+def upkeep(pair: Pair) -> None:
+    """A key rotation, a comparison, a rebuild and a larger disk lose no write."""
+    with sites.host_clients(pair) as clients:
+        clients.wait_served("alpha")
+        keys = "wg show systole7788 preshared-keys | cut -f2"
+        old = pair.run("alpha", keys)
+        pair.run("alpha", "systole keys rotate")
+        wait_for("the tunnel's new key", lambda: old != pair.run("alpha", keys) == pair.run("beta", keys), interval=1)
+
+        pair.run("beta", "systole replica verify")
+        pair.run("beta", "dd if=/dev/urandom of=/dev/vdb bs=4k count=1 seek=20000 oflag=direct")
+        pair.refuses("beta", "systole replica verify", "4 kB differ")
+        assert "% done" in pair.run("beta", "systole replica rebuild volume")
+        pair.wait_fine()
+
+        pair.refuses("alpha", "systole replica grow", "First enlarge")
+        size = pair.group("alpha")["copy"]["volume"]["space"]["size_bytes"]
+        for machine in pair.lab.machines.values():
+            machine.qmp("block_resize", device="vdb", size=machine.disks[1].stat().st_size + (32 << 20))
+        for node in "beta", "alpha":
+            pair.run(node, "systole replica grow")
+        wait_for("the new size", lambda: pair.group("alpha")["copy"]["volume"]["space"]["size_bytes"] > size, interval=1)
+        pair.wait_fine()
+        pair.switch_over()
+    log(clients.verify("beta"))
+
+
+def new_directory(pair: Pair) -> None:
+    """A directory stays where it is while a program outside the group writes to it."""
+    pair.run("alpha", "mkdir /srv/mail; echo hello >/srv/mail/inbox; systemd-run -u writer sh -c 'sleep 1d >>/srv/mail/inbox'")
+    for node in NODES:
+        pair.run(node, f"sed -i 's| sync=| sync=/srv/mail,|' {HARESOURCES}; systole replica setup")
+    for node in NODES:
+        pair.run(node, "systole reload --restart")
+    pair.run("alpha", "systole group restart volume")
+    pair.wait_status("alpha", "being used by writer.service")
+    pair.refuses("alpha", "systole standby", "has not moved to the volume")
+
+    pair.run("alpha", "systemctl stop writer; echo world >>/srv/mail/inbox; systole group restart volume")
+    pair.wait_fine()
+    # A private namespace, as of a monitoring container, keeps a copy of every mount.
+    pair.run("alpha", "systemd-run unshare --mount sleep 1d; systemd-run --working-directory=/srv/mail sleep 1d")
+    pair.switch_over()
+    assert pair.run("beta", "cat /srv/mail/inbox").split() == ["hello", "world"]
+
+
+def added_to_running_pair(pair: Pair) -> None:
+    """The volume gets the files of the active node, even if that is not the home node."""
+    pair.type("alpha", f"systole init beta {ADDRESS} apache2 {WITNESS}")
+    pair.start_witness()
+    pair.run("beta", pair.join())
+    pair.wait_fine()
+    pair.switch_over()
+    for node in NODES:
+        pair.run(node, f"hostname >/srv/shop/uploads/origin; sed -i 's/ apache2/ volume::data&/' {HARESOURCES}")
+        pair.run(node, f"echo '#@ volume: device=/dev/vdb sync=/srv/shop/uploads' >>{HARESOURCES}")
+
+    pair.set_up_replicas("systole replica setup")
+    for node in NODES:
+        pair.run(node, "systole reload --restart")
+    pair.wait_fine()
+    pair.switch_over()
+    assert pair.run("alpha", "cat /srv/shop/uploads/origin") == "beta"
+
+
+def leave(pair: Pair) -> None:
+    """The site goes on with its current data. A directory without room for its copy stays on the disk."""
+    pair.run("alpha", "head -c 30M /dev/urandom >/var/lib/redis/large; fallocate -l $(($(df -m --output=avail / | tail -1) - 280))M /filler")
+    with sites.host_clients(pair) as clients:
+        clients.wait_served("alpha")
+        for node in "beta", "alpha":
+            pair.run(node, "systole leave")
+        clients.wait_served("alpha")
+    both(lambda node: pair.run(node, "! grep cs: /proc/drbd && ! ip link show systole7788 && blkid -p /dev/vdb | grep ext4"))
+
+    pair.run("alpha", "sync")
+    with pair.powered_off("alpha"):
+        pass
+    pair.run("alpha", "mountpoint /var/lib/redis && ! mountpoint /srv/shop/uploads")
+    log(clients.verify("alpha"))
