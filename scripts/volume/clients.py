@@ -1,5 +1,6 @@
 """Clients of the lab's shop. They write to both nodes at all times, and record what either has acknowledged."""
 
+import contextlib
 import http.client
 import itertools
 import socket
@@ -27,12 +28,14 @@ class Write:
     at: float
 
 
-def sql(host: str, statements: str) -> list[str]:
-    """Returns the rows of the statements that have succeeded."""
+def psql(host: str) -> list[str]:
     target = f"host={host} user=postgres password=secret connect_timeout={TIMEOUT} tcp_user_timeout=3000 keepalives_idle=1 keepalives_interval=1"
-    command = ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", target]
-    socket.create_connection((host, 5432), CONNECT_TIMEOUT).close()
-    return subprocess.run(command, input=statements, capture_output=True, text=True, check=False).stdout.split()
+    return ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", target]
+
+
+def new_names() -> Iterator[str]:
+    while True:
+        yield f"{MARK}-{uuid.uuid4().hex}"
 
 
 def redis(host: str, command: str) -> list[str]:
@@ -76,29 +79,41 @@ class Clients:
         for thread in self._threads:
             thread.join(TIMEOUT)
 
-    def _insert(self, host: str, name: str) -> Iterator[str]:
-        inserts = "".join(f"INSERT INTO orders VALUES ('{name}-{number}') RETURNING name;" for number in range(20))
-        yield from sql(host, "CREATE TABLE IF NOT EXISTS orders (name text);" + inserts)
+    def _insert(self, host: str) -> Iterator[str]:
+        with subprocess.Popen(psql(host), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as session:
+            assert session.stdin and session.stdout
+            print("CREATE TABLE IF NOT EXISTS orders (name text);", file=session.stdin)
+            for name in new_names():
+                # psql echoes only after the commit.
+                print(f"INSERT INTO orders VALUES ('{name}');\n\\echo done", file=session.stdin, flush=True)
+                if not session.stdout.readline():
+                    return
+                yield name
 
-    def _push(self, host: str, name: str) -> Iterator[str]:
-        for number in range(3):
-            reply = redis(host, f"RPUSH orders {name}-{number}")
-            if reply and reply[0].startswith(":"):
-                self.list_lengths.append(int(reply[0][1:]))
-                yield f"{name}-{number}"
+    def _push(self, host: str) -> Iterator[str]:
+        with socket.create_connection((host, 6379), CONNECT_TIMEOUT) as connection, connection.makefile() as replies:
+            connection.settimeout(TIMEOUT)
+            for name in new_names():
+                connection.sendall(f"RPUSH orders {name}\r\n".encode())
+                if not (reply := replies.readline()).startswith(":"):
+                    return
+                self.list_lengths.append(int(reply[1:]))
+                yield name
 
-    def _upload(self, host: str, name: str) -> Iterator[str]:
-        if request(host, f"/cgi-bin/upload?{name}", f"{name}\n")[0] == 201:
+    def _upload(self, host: str) -> Iterator[str]:
+        for name in new_names():
+            if request(host, f"/cgi-bin/upload?{name}", f"{name}\n")[0] != 201:
+                return
             yield name
 
     def _keep_writing(self, kind: str, node: str) -> None:
-        writer: Callable[[str, str], Iterator[str]] = self._writers[kind]
-        while not self._ending.wait(2 if kind == "row" else 0.7):
-            try:
-                for name in writer(HOSTS[node], f"{MARK}-{uuid.uuid4().hex}"):
+        while not self._ending.wait(2):
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                for name in self._writers[kind](HOSTS[node]):
                     self.writes.append(Write(kind, node, name, time.monotonic()))
-            except (OSError, http.client.HTTPException):
-                pass
+                    # Faster clients would take all of an emulated processor.
+                    if self._ending.wait(2 if kind == "upload" else 0.5):
+                        return
 
     def wait_served(self, node: str | None = None) -> None:
         """Waits until a new write of each kind has been acknowledged."""
@@ -117,7 +132,7 @@ class Clients:
         """Checks that the node has every acknowledged write, and returns their numbers."""
         writes, lengths = list(self.writes), list(self.list_lengths)
         readers: dict[str, Callable[[], list[str]]] = {
-            "row": lambda: sql(HOSTS[node], "SELECT name FROM orders"),
+            "row": lambda: subprocess.check_output([*psql(HOSTS[node]), "-c", "SELECT name FROM orders"], text=True).split(),
             "key": lambda: redis(HOSTS[node], "LRANGE orders 0 -1"),
             "upload": lambda: self.lab.run(node, "cd /srv/shop/uploads; grep -ah . -- readable-*").output.split(),
         }

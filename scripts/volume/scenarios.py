@@ -78,7 +78,7 @@ class Runner:
             print(f"FAILED volume: {scenario.__name__}\n{traceback.format_exc(limit=-3)}", flush=True)
         for node in NODES:
             with contextlib.suppress(LabError):
-                state = "systole status; cat /proc/drbd; journalctl --no-pager -u systoled -n 25"
+                state = "systole status; cat /proc/drbd; journalctl --no-pager -u systoled -n 15"
                 print(self.lab.run(node, state, check=False, timeout=60).output, flush=True)
         return False
 

@@ -37,7 +37,11 @@ def upkeep(pair: Pair) -> None:
         clients.wait_served("alpha")
         keys = "wg show systole7788 preshared-keys | cut -f2"
         old = pair.run("alpha", keys)
-        pair.run("alpha", "systole keys rotate")
+        new_key = pair.run("alpha", "systole keygen | awk '$2 == \"sealed\" { print $3 }'")
+        for edit in f"$a 2 sealed {new_key}", "s/^auth 1/auth 2/", "/^1 /d":
+            for node in NODES:
+                pair.run(node, f"sed -i '{edit}' /etc/ha.d/authkeys; systole reload")
+            pair.start_witness()
         wait_for("the tunnel's new key", lambda: old != pair.run("alpha", keys) == pair.run("beta", keys), interval=1)
 
         pair.run("beta", "systole replica verify")

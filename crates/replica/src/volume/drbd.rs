@@ -110,9 +110,17 @@ pub fn set_fencing(volume: &Volume, is_on: bool) -> Result<()> {
     } else {
         "dont-care"
     };
-    let program = ExternalProgram::privileged("drbdsetup").arg("disk-options");
-    program
-        .args([volume.port().to_string(), format!("--fencing={policy}")])
+    on_device(volume, "disk-options", &format!("--fencing={policy}"))
+}
+
+/// Begins to compare the two disks. Without a position, DRBD would continue an interrupted comparison.
+pub fn begin_comparison(volume: &Volume) -> Result<()> {
+    on_device(volume, "verify", "--start=0")
+}
+
+fn on_device(volume: &Volume, command: &str, option: &str) -> Result<()> {
+    ExternalProgram::privileged("drbdsetup")
+        .args([command, &volume.port().to_string(), option])
         .output()?;
     Ok(())
 }

@@ -138,7 +138,7 @@ pub fn verify(volume: &Volume) -> Result<()> {
         return Err(VolumeError::NotInSync);
     }
     if status.link != Link::Verifying {
-        drbd::adm(volume, &["verify", "--start=0"])?;
+        drbd::begin_comparison(volume)?;
     }
 
     let mut progress = StepProgress::new("comparing the disks");
