@@ -115,3 +115,16 @@ def leave(pair: Pair) -> None:
         pass
     pair.run("alpha", "mountpoint /var/lib/redis && ! mountpoint /srv/shop/uploads")
     log(clients.verify("alpha"))
+
+
+def later_changes(pair: Pair) -> None:
+    """The status reports a new owner whose ID differs, and a mount that a move would remove."""
+    pair.run("beta", "useradd -u 1501 deploy")
+    pair.run("alpha", "useradd -u 1500 deploy; cd /srv/shop/uploads; install -d -o deploy site; mount -m --bind site /srv/sftp")
+    pair.wait_status("alpha", "the mount /srv/sftp depends on the volume")
+    pair.wait_status("beta", "it has 1501")
+
+    pair.run("beta", "usermod -u 1500 deploy")
+    pair.run("alpha", "umount /srv/sftp; cd /var/lib/redis; modprobe loop; mkfs.ext4 -q image 4M; mount -m -o loop image /srv/image")
+    pair.wait_fine()
+    pair.switch_over()

@@ -13,6 +13,7 @@ mod file_system;
 mod finding;
 mod manifest;
 mod move_in;
+mod owners;
 mod plan;
 mod remove;
 mod report;
@@ -44,6 +45,9 @@ pub fn run(name: &str, verb: &str) -> ExitCode {
         Some(Verb::Verify) => Volume::open(&name).and_then(|volume| resync::verify(&volume)),
         Some(Verb::Stop) if request.is_abort => {
             Volume::open(&name).and_then(|volume| role::abort_blocked_writes(&volume))
+        }
+        None if verb == report::UPDATE_OWNERS => {
+            Volume::open(&name).and_then(|volume| report::update_owners(&volume))
         }
         _ => return protocol::dispatch(&name, verb),
     })

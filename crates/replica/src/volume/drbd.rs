@@ -186,7 +186,7 @@ resource {resource} {{
         fencing resource-and-stonith;
         on-io-error detach;
         # A resync keeps little data in flight, and slows down while the site uses the disk.
-        c-plan-ahead 10; c-fill-target 1M; c-min-rate 10M; c-max-rate 1000M;
+        c-plan-ahead 10; c-fill-target 1M; c-min-rate 4M; c-max-rate 1000M;
     }}
     net {{
         protocol C;

@@ -124,7 +124,7 @@ pub enum VolumeError {
     NotMovedIn(PathBuf),
     #[error(
         "files on the volume belong to the {kind} {name} with the ID {id}, but on this node {here}. Make the IDs \
-         agree (see volume.md)."
+         agree (see volume.md), or, after a renaming, run `systole replica setup` on the active node."
     )]
     OtherOwner {
         kind: &'static str,

@@ -11,11 +11,12 @@ use crate::files;
 use crate::identity::Process;
 use crate::mounts::{self, Mount};
 use crate::wait::Deadline;
-use rustix::fs::IFlags;
+use rustix::fs::{IFlags, major, minor};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags};
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use systole_io::process::Runner;
@@ -171,27 +172,38 @@ impl FileSystem {
     /// Ends every mount of `device`, and kills the processes that prevent it. The peer must not wait for a
     /// forgotten shell or a backup.
     pub fn unmount(&self, device: &Path) -> Result<()> {
-        let Some(number) = device_number(device)? else {
-            return Ok(());
-        };
         let deadline = Deadline::new("the volume to be unmounted", UNMOUNT_TIMEOUT);
         loop {
-            let mut all = mounts::all()?;
-            let own: Vec<_> = all
-                .iter()
-                .filter(|it| it.device == number)
-                .cloned()
-                .collect();
-            all.retain(|mount| own.iter().any(|it| mount.point.starts_with(&it.point)));
+            let mut all = dependent_mounts(device)?;
             // The whole file system goes last, because the others are recognised by it.
             all.sort_by_key(|mount| (mount.point != self.root, mount.point.iter().count()));
-            let Some(Mount { point, .. }) = all.pop() else {
+            let Some(Mount {
+                point,
+                device: number,
+                ..
+            }) = all.pop()
+            else {
                 return Ok(());
             };
 
             match rustix::mount::unmount(&point, UnmountFlags::NOFOLLOW) {
                 Err(Errno::BUSY) => {
                     kill_users(device);
+                    // A file system that is mounted inside the volume has users of its own.
+                    if device_number(device)? != Some(number) {
+                        let _ = rustix::mount::unmount(
+                            &point,
+                            UnmountFlags::DETACH | UnmountFlags::NOFOLLOW,
+                        );
+                    }
+                    for image in images_on(device)? {
+                        self.unmount(&image)?;
+                        // The unmount may have detached it already.
+                        let _ = ExternalProgram::privileged("losetup")
+                            .arg("--detach")
+                            .arg(image)
+                            .output();
+                    }
                     deadline.pause()?;
                 }
                 result => result.context("unmount", &point)?,
@@ -200,9 +212,38 @@ impl FileSystem {
     }
 }
 
+/// Returns the mounts of a device, and those of other file systems inside them.
+pub fn dependent_mounts(device: &Path) -> Result<Vec<Mount>> {
+    let number = device_number(device)?;
+    let mut points = Vec::new();
+    let mut dependent = Vec::new();
+    for mount in mounts::all()? {
+        if Some(&mount.device) == number.as_ref() {
+            points.push(mount.point.clone());
+        }
+        if points.iter().any(|point| mount.point.starts_with(point)) {
+            dependent.push(mount);
+        }
+    }
+    Ok(dependent)
+}
+
+/// Returns the loop devices whose files are on a device. The kernel holds them open, so no process is to blame.
+fn images_on(device: &Path) -> Result<Vec<PathBuf>> {
+    let number = device_number(device)?;
+    let table = ExternalProgram::privileged("losetup")
+        .args(["--list", "--noheadings", "--output=NAME,BACK-MAJ:MIN"])
+        .output()?;
+    let mut images = Vec::new();
+    for (name, holder) in table.lines().filter_map(|line| line.split_once(' ')) {
+        if Some(holder.trim()) == number.as_deref() {
+            images.push(name.into());
+        }
+    }
+    Ok(images)
+}
+
 fn device_number(device: &Path) -> Result<Option<String>> {
-    use rustix::fs::{major, minor};
-    use std::os::unix::fs::MetadataExt;
     let found = files::metadata(device)?;
     Ok(found.map(|it| format!("{}:{}", major(it.rdev()), minor(it.rdev()))))
 }

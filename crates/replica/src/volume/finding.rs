@@ -1,7 +1,7 @@
 //! The lasting problems of a volume.
 
 use super::error::VolumeError;
-use crate::protocol::{Bytes, DriverSeverity, Finding};
+use crate::protocol::{Bytes, DriverSeverity, Finding, RiskKey};
 use std::path::PathBuf;
 
 /// A problem that `fit` and `check` report.
@@ -38,6 +38,10 @@ pub enum VolumeFinding {
         "{0} has holes, so a full disk would break the volume. Run: fallocate --length $(stat -c %s {0}) {0}"
     )]
     SparseFile(PathBuf),
+    #[error(
+        "the mount {0} depends on the volume, so a move removes it. Add its mount unit to the group, after the volume, and accept this"
+    )]
+    ForeignMount(PathBuf),
 }
 
 impl Finding for VolumeFinding {
@@ -46,6 +50,10 @@ impl Finding for VolumeFinding {
             Self::NotReady(_) | Self::DiskHangs(_) => DriverSeverity::Blocker,
             _ => DriverSeverity::Risk,
         }
+    }
+
+    fn key(&self) -> Option<RiskKey<'_>> {
+        matches!(self, Self::ForeignMount(_)).then_some(RiskKey::Setting("mounts"))
     }
 
     fn is_backlog(&self) -> bool {

@@ -8,7 +8,8 @@ use super::copy::{self, Pass};
 use super::directory::{self, PinnedDirectory};
 use super::error::{Result, VolumeError};
 use super::file_system::{self, Area, FileSystem};
-use super::manifest::{self, Manifest};
+use super::manifest::Manifest;
+use super::owners;
 use super::state::{Transfer, Volume};
 use crate::error::IoContext;
 use crate::identity::Process;
@@ -42,7 +43,7 @@ pub fn prepare(volume: &mut Volume, file_system: &FileSystem) -> Result<Manifest
     }
 
     let manifest = Manifest {
-        owners: manifest::find_owners(&volume.record.settings)?,
+        owners: owners::find_owners(&volume.record.settings, &[])?,
         ..file_system.describe()?
     };
     manifest.write(&file_system.root)?;

@@ -2,7 +2,8 @@
 
 use super::directory::{self, BACKUPS, PinnedDirectory};
 use super::error::{Result, VolumeError};
-use super::manifest::{self, Manifest, Owner};
+use super::manifest::Manifest;
+use super::owners::{self, Owner};
 use super::settings::{Durability, VolumeSettings};
 use super::state::{RECORDS, Volume, VolumeName};
 use super::{copy, disk, drbd, tunnel};
@@ -67,7 +68,7 @@ pub fn run(name: &VolumeName, request: &VerbEnvironment) -> Result<()> {
 
     let existing = Volume::find(name)?;
     let requirements = requirements(existing.as_ref(), &settings, request)?;
-    manifest::require_same_owners(&requirements.owners)?;
+    owners::require_same_owners(&requirements.owners)?;
     if !is_own_disk(existing.as_ref(), &settings)? {
         check_new_device(
             name,
@@ -154,7 +155,7 @@ fn requirements(
         return Ok(Requirements::default());
     }
 
-    let owners = manifest::find_owners(settings)?;
+    let owners = owners::find_owners(settings, &[])?;
     if let Some(volume) = existing
         && volume.name.recall::<Manifest>()?.is_some()
     {

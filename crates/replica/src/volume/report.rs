@@ -4,28 +4,35 @@
 use super::directory::PinnedDirectory;
 use super::drbd::status::{DeviceStatus, DiskState, Link};
 use super::error::{Result, VolumeError};
-use super::file_system::FileSystem;
+use super::file_system::{self, FileSystem};
 use super::finding::VolumeFinding;
-use super::manifest::{self, Manifest};
+use super::manifest::Manifest;
+use super::owners;
 use super::settings::VolumeSettings;
 use super::state::{RunFile, Stage, Volume, VolumeName, uptime};
-use super::{disk, drbd, plan, tunnel};
+use super::{disk, drbd, plan, role, tunnel};
+use crate::command::ExternalProgram;
 use crate::error::IoContext;
+use crate::files;
 use crate::protocol::{self, Bytes, DriverReport, DriverSyncState, VerbEnvironment};
 use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use systole_replication::volume::VOLUME_FREE_PERCENT_MIN;
 
 /// How long `fit` waits for a change of a volume that is in sync, and how often it looks.
 const WAIT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(250);
-/// How often a standby checks that it could use the volume's files.
+/// How often a node checks that it can use the volume's files.
 const AUDIT_PERIOD: Duration = Duration::from_secs(30);
 const DISK_HUNG_AFTER: Duration = Duration::from_secs(15);
 /// A standby that is dropped this often within `BACKOFF` stays disconnected for that long. Each attempt
 /// would pause the site's writes again.
 const DROPS_MAX: usize = 3;
 const BACKOFF: Duration = Duration::from_secs(60);
+
+/// The action with which `fit` runs [`update_owners`].
+pub const UPDATE_OWNERS: &str = "update-owners";
 
 /// What `fit` remembers between calls. The times are seconds since the boot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +43,7 @@ struct History {
     /// The last [`DeviceStatus::busy_at_kb`], and since when it is unchanged.
     busy: Option<(u64, u64)>,
     audit_due: u64,
+    owners_due: u64,
     /// The last audit has found a directory that only the peer can move in.
     lacks_directory: bool,
 }
@@ -185,6 +193,11 @@ fn audit(
             None => VolumeFinding::AwaitsRestart(directory),
         });
     }
+    if let Some(manifest) = &mounted {
+        findings.extend(foreign_mount(volume, manifest)?.map(VolumeFinding::ForeignMount));
+        audit_owners(volume, manifest, status, history)?;
+    }
+
     let is_due = status.is_peer_primary && status.is_in_sync() && uptime() >= history.audit_due;
     if is_due || history.lacks_directory {
         let result = require_usable_files(volume);
@@ -193,6 +206,59 @@ fn audit(
         history.audit_due = uptime() + AUDIT_PERIOD.as_secs();
     }
     Ok(findings)
+}
+
+fn audit_owners(
+    volume: &Volume,
+    manifest: &Manifest,
+    status: &DeviceStatus,
+    history: &mut History,
+) -> Result<()> {
+    let now = uptime();
+    if now >= history.owners_due && !status.is_suspended && !volume.record.settings.numeric_ids {
+        history.owners_due = now + AUDIT_PERIOD.as_secs();
+        // Reading the volume can block, which `fit` must not.
+        let own = std::env::current_exe().context("find", "systole-replica")?;
+        ExternalProgram::privileged(own)
+            .args(["volume", &volume.name.0, UPDATE_OWNERS])
+            .spawn()?;
+    }
+    if now >= history.audit_due {
+        owners::require_same_owners(&manifest.owners)?;
+        history.audit_due = now + AUDIT_PERIOD.as_secs();
+    }
+    Ok(())
+}
+
+/// Brings the owners in the manifest of a mounted volume up to date.
+pub fn update_owners(volume: &Volume) -> Result<()> {
+    let _only_one = files::lock(&volume.name.run_path("owners.lock"))?;
+    let file_system = FileSystem::of(&volume.name);
+    let _user = file_system.hold()?;
+    let known = file_system.describe()?.owners;
+    let owners = owners::find_owners(&volume.record.settings, &known)?;
+
+    if owners != known
+        && let Some(_lock) = volume.name.try_lock()?
+        && matches!(role::is_mounted(&volume.name), Ok(true))
+        && let Some(mounted) = volume.name.recall::<Manifest>()?
+    {
+        let manifest = Manifest { owners, ..mounted };
+        manifest.write(&file_system.root)?;
+        volume.name.remember(&manifest)?;
+    }
+    Ok(())
+}
+
+/// Returns a mount that depends on the volume, but that no start of it would make.
+fn foreign_mount(volume: &Volume, manifest: &Manifest) -> Result<Option<PathBuf>> {
+    let root = FileSystem::of(&volume.name).root;
+    let mounts = file_system::dependent_mounts(&drbd::device(volume))?.into_iter();
+    // Docker mounts its own volumes whenever a container needs them.
+    let is_foreign = |point: &PathBuf| {
+        *point != root && !manifest.present.contains_key(point) && !point.ends_with("_data")
+    };
+    Ok(mounts.map(|mount| mount.point).find(is_foreign))
 }
 
 fn setup_findings(
@@ -224,7 +290,7 @@ pub fn require_usable_files(volume: &Volume) -> Result<()> {
     for directory in manifest.present.keys() {
         PinnedDirectory::create(directory)?;
     }
-    manifest::require_same_owners(&manifest.owners)
+    owners::require_same_owners(&manifest.owners)
 }
 
 /// ext4 answers this from memory, even while writes are blocked.

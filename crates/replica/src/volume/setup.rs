@@ -4,7 +4,8 @@ use super::directory::PinnedDirectory;
 use super::drbd::status::{DeviceStatus, DiskState};
 use super::error::{Result, VolumeError};
 use super::file_system::{self, FileSystem};
-use super::manifest::{self, Manifest};
+use super::manifest::Manifest;
+use super::owners;
 use super::settings::VolumeSettings;
 use super::state::{NodeRecord, Stage, Volume, VolumeName};
 use super::{disk, drbd, move_in, plan, resync, role, tunnel};
@@ -259,7 +260,7 @@ fn follow(volume: &Volume, request: &VerbEnvironment) -> Result<()> {
         std::thread::sleep(POLL);
     };
 
-    manifest::require_same_owners(&manifest.owners)?;
+    owners::require_same_owners(&manifest.owners)?;
     for directory in volume.record.settings.directories.keys() {
         PinnedDirectory::create(directory)?;
     }
