@@ -154,3 +154,15 @@ def accepted_loss(pair: Pair) -> None:
     assert pair.run("alpha", "cat /var/backups/systole-volume/diverged-data/*uploads/late") == "only here"
     pair.run("alpha", "rm -r /var/backups/systole-volume/diverged-data")
     pair.wait_fine()
+
+
+def file_system_error(pair: Pair) -> None:
+    """An error makes ext4 refuse all writes. The volume is named as the cause, and is repaired."""
+    with sites.host_clients(pair) as clients:
+        clients.wait_served()
+        active = pair.active()
+        pair.run(active, "echo test >/sys/fs/ext4/drbd7788/trigger_fs_error")
+        wait_for("the cause", lambda: "read-only after an error" in pair.run(active, "journalctl -u systoled"), interval=2)
+        clients.wait_served()
+        pair.wait_fine()
+    log(clients.verify(pair.active()))

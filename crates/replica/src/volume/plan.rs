@@ -39,6 +39,7 @@ const NEEDED_ON_STANDBY: [&str; 5] = [
     "/var/lib/docker/containers",
     "/var/log/journal",
 ];
+const ROOT_HOME: &str = "/root";
 /// The room for the file system's own structures, in addition to a tenth of the data.
 const RESERVE_BYTES: u64 = 64 << 20;
 
@@ -107,11 +108,13 @@ fn require_kernel() -> Result<()> {
 
 fn check_directory(directory: &Path, settings: &VolumeSettings, has_originals: bool) -> Result<()> {
     let touches = |other: &Path| directory.starts_with(other) || other.starts_with(directory);
-    let mut reserved = MACHINE_DIRECTORIES
-        .iter()
-        .chain(&NEEDED_ON_STANDBY)
-        .map(Path::new);
-    if reserved.any(touches) || touches(&settings.device) {
+    // A Compose file that root runs may keep its data below `~`.
+    let of_machine = MACHINE_DIRECTORIES.iter().filter(|it| **it != ROOT_HOME);
+    let mut reserved = of_machine.chain(&NEEDED_ON_STANDBY).map(Path::new);
+    if reserved.any(touches)
+        || touches(&Path::new(ROOT_HOME).join(".ssh"))
+        || touches(&settings.device)
+    {
         return Err(VolumeError::MachineFiles(directory.to_owned()));
     }
     if let Some(point) = mounts::foreign_points_in(directory)?.pop() {

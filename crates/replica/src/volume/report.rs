@@ -194,6 +194,7 @@ fn audit(
         });
     }
     if let Some(manifest) = &mounted {
+        role::is_mounted(&volume.name)?;
         findings.extend(foreign_mount(volume, manifest)?.map(VolumeFinding::ForeignMount));
         audit_owners(volume, manifest, status, history)?;
     }

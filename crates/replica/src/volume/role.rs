@@ -4,17 +4,38 @@ use super::drbd::status::DiskState;
 use super::error::{Result, VolumeError};
 use super::file_system::{self, FileSystem};
 use super::manifest::Manifest;
-use super::state::{Stage, Volume, VolumeName};
+use super::state::{RunFile, Stage, Volume, VolumeName};
 use super::{drbd, move_in};
 use crate::error::IoContext;
+use crate::files;
 use crate::protocol::{Verb, print};
 use crate::switchover::HandOver;
 use crate::wait::Deadline;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(200);
 const DEMOTION_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The number of errors that ext4 has recorded. After a new one it refuses all writes, but some kernels still
+/// list its mounts as writable.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Serialize, Deserialize)]
+struct ErrorCount(u64);
+
+impl RunFile for ErrorCount {
+    const NAME: &str = "errors";
+}
+
+fn error_count(volume: &Volume) -> Result<ErrorCount> {
+    let path = format!(
+        "/sys/fs/ext4/{}/errors_count",
+        files::name(&drbd::device(volume))
+    );
+    let count = files::read_value(Path::new(&path), |text| text.trim().parse().ok())?;
+    count.map(ErrorCount).ok_or(VolumeError::Down)
+}
 
 /// Promotes the device, and mounts every directory.
 pub fn start(mut volume: Volume) -> Result<()> {
@@ -43,6 +64,7 @@ pub fn start(mut volume: Volume) -> Result<()> {
     if Manifest::read(&file_system.root)?.as_ref() != Some(&manifest) {
         manifest.write(&file_system.root)?;
     }
+    volume.name.remember(&error_count(&volume)?)?;
     volume.name.remember(&manifest)
 }
 
@@ -54,13 +76,18 @@ pub fn is_mounted(name: &VolumeName) -> Result<bool> {
         return require_stopped(name).map(|()| false);
     };
 
-    if mounts.iter().any(|mount| mount.is_read_only) {
-        return Err(VolumeError::ReadOnly);
-    }
     for directory in manifest.present.keys().chain([&file_system.root]) {
         if mounts.iter().all(|mount| mount.point != *directory) {
             return Err(VolumeError::NotMounted(directory.clone()));
         }
+    }
+
+    let errors = error_count(&Volume::open(name)?)?;
+    let has_new_error = name
+        .recall::<ErrorCount>()?
+        .is_some_and(|at_start| errors > at_start);
+    if has_new_error || mounts.iter().any(|mount| mount.is_read_only) {
+        return Err(VolumeError::ReadOnly);
     }
     Ok(true)
 }
