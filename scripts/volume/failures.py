@@ -166,3 +166,16 @@ def file_system_error(pair: Pair) -> None:
         clients.wait_served()
         pair.wait_fine()
     log(clients.verify(pair.active()))
+
+
+def shutdown(pair: Pair) -> None:
+    """The active node hands over when it is shut down, and rejoins at its next boot."""
+    with sites.host_clients(pair) as clients:
+        clients.wait_served()
+        active, begun = pair.active(), time.monotonic()
+        pair.run(active, "systemd-run systemctl poweroff")
+        wait_for("the shutdown", lambda: not pair.lab.machines[active].is_on())
+        clients.wait_served(other(active))
+        pair.lab.power_on(active)
+        pair.wait_fine()
+    log(f"paused {clients.longest_pause(begun):.0f} s; {clients.verify(other(active))}")

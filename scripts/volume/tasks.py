@@ -118,9 +118,12 @@ def leave(pair: Pair) -> None:
 
 
 def later_changes(pair: Pair) -> None:
-    """The status reports a new owner whose ID differs, and a mount that a move would remove."""
+    """The status reports a new owner whose ID differs, a link out of the volume, and a mount that a move would remove."""
     pair.run("beta", "useradd -u 1501 deploy")
     pair.run("alpha", "useradd -u 1500 deploy; cd /srv/shop/uploads; install -d -o deploy site; mount -m --bind site /srv/sftp")
+    pair.run("alpha", "ln -s /opt /srv/shop/uploads/media")
+    pair.wait_status("alpha", "media links to a directory outside")
+    pair.run("alpha", "rm /srv/shop/uploads/media")
     pair.wait_status("alpha", "the mount /srv/sftp depends on the volume")
     pair.wait_status("beta", "it has 1501")
 

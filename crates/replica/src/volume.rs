@@ -22,6 +22,7 @@ mod role;
 mod settings;
 mod setup;
 mod state;
+mod survey;
 mod tunnel;
 
 use crate::protocol::{self, Driver, DriverReport, DriverSyncState, Verb, VerbEnvironment};
@@ -46,9 +47,7 @@ pub fn run(name: &str, verb: &str) -> ExitCode {
         Some(Verb::Stop) if request.is_abort => {
             Volume::open(&name).and_then(|volume| role::abort_blocked_writes(&volume))
         }
-        None if verb == report::UPDATE_OWNERS => {
-            Volume::open(&name).and_then(|volume| report::update_owners(&volume))
-        }
+        None if verb == survey::VERB => Volume::open(&name).and_then(|volume| survey::run(&volume)),
         _ => return protocol::dispatch(&name, verb),
     })
 }

@@ -70,13 +70,13 @@ pub fn may_format(contact: FirstContact) -> Option<SafeToDiscard> {
 pub enum Replacement {
     /// The peer has the write grant, so writes that only this node has were never confirmed.
     Rejoin,
-    /// The administrator has promoted the peer, although this node may have confirmed writes that it lacks.
+    /// The administrator has promoted the peer, although this node may have committed writes that it lacks.
     AfterForcedTakeover { are_files_saved: bool },
     /// The administrator asks for a new copy.
     Rebuild { has_complete_primary: bool },
 }
 
-/// Allows a replacement if every confirmed write exists elsewhere.
+/// Allows a replacement if every committed write exists elsewhere.
 pub fn may_replace(reason: Replacement) -> Option<SafeToDiscard> {
     let exists_elsewhere = match reason {
         Replacement::Rejoin => true,
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_copy_of_a_confirmed_write_is_not_replaced() {
+    fn the_only_copy_of_a_committed_write_is_not_replaced() {
         let forced = |are_files_saved| Replacement::AfterForcedTakeover { are_files_saved };
         let rebuild = |has_complete_primary| Replacement::Rebuild {
             has_complete_primary,

@@ -153,17 +153,21 @@ pub(super) fn resource(
         );
         return None;
     }
+    // For other resources, the settings of a volume are unknown words, which `#@?` skips.
+    let is_volume = name.split([':', '#']).next() == Some("volume");
+    let settings = || {
+        table::names(SettingScope::Resource)
+            .filter(|setting| is_volume || !volume::NAMES.contains(setting))
+    };
     for word in rest {
         let (key, value) = word.text.split_once('=').unwrap_or((&word.text, ""));
-        if table::find(SettingScope::Resource, key).is_none() {
-            let known: Vec<String> = table::names(SettingScope::Resource)
-                .map(|name| format!("{name}="))
-                .collect();
+        if !settings().any(|known| known == key) {
+            let known: Vec<String> = settings().map(|name| format!("{name}=")).collect();
             let diagnostic = unknown(source, word, optional).note(format!(
                 "valid settings for a resource: {}",
                 known.join(", ")
             ));
-            found.push(match nearest(key, table::names(SettingScope::Resource)) {
+            found.push(match nearest(key, settings()) {
                 Some(near) if !optional => diagnostic.label(format!("did you mean `{near}=`?")),
                 _ => diagnostic,
             });

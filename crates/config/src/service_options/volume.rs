@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 use std::path::{Component, Path, PathBuf};
 
+/// The settings that only a volume has.
+pub(crate) const NAMES: [&str; 4] = ["device", "sync", "buffered", "port"];
 /// The UDP port of a volume's tunnel, unless `port=` sets another.
 pub const DEFAULT_PORT: u16 = 7788;
 /// The tunnel's link-local addresses follow from the port. Higher ports would reach those that

@@ -50,6 +50,7 @@ fn nodes_compare_the_directories_but_a_new_one_keeps_the_write_grant() {
 fn volume_that_cannot_work_is_refused() {
     let second = "dracofeu volume::mail\n#@ volume: device=/dev/sdc sync=/var/mail";
     assert!(parse("volume::data", &format!("{second} port=7789")).is_ok());
+    assert!(parse("volume::data mariadb", "#@? mariadb: port=80").is_ok());
 
     for (line, more, cause) in [
         ("volume::/dev/sdb", "", "needs a name"),
@@ -80,11 +81,7 @@ fn volume_that_cannot_work_is_refused() {
         ),
         ("mariadb volume::data", "", "starts first"),
         ("volume::data mariadb", "#@ mariadb: warm=yes", "it is warm"),
-        (
-            "volume::data mariadb",
-            "#@ mariadb: sync=/srv",
-            "only to a volume",
-        ),
+        ("volume::data mariadb", "#@ mariadb: sync=/srv", "unknown"),
     ] {
         let error = parse(line, more).err().unwrap_or_default();
         assert!(error.contains(cause), "{line} {more}: {error}");

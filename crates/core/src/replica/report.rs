@@ -113,8 +113,8 @@ pub(crate) fn why_grant_is_pending(cluster: &Cluster, index: usize) -> Option<St
     }
     if !matches!(cluster.grant_store, GrantPersistence::Written) {
         return Some(
-            "cannot save the permission to write without the replica: check that the state directory is \
-             writable and not full"
+            "the permission to write without the replica is not saved yet; if that lasts, check that the state \
+             directory is writable and not full"
                 .to_owned(),
         );
     }

@@ -4,6 +4,9 @@ use super::{ActionFailure, AgentAction, ServiceAgent};
 use crate::kinds::delegate;
 use std::time::Duration;
 
+/// The start of a volume may have to check its whole file system, and the peer's would begin that again.
+const VOLUME_START: Duration = Duration::from_secs(6 * 3600);
+
 /// The timeout of each action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ActionTimeouts {
@@ -61,7 +64,12 @@ impl ServiceAgent {
             self.defaults.timeout,
         );
         let stated = delegate!(self.kind, declared_timeouts(defaults).await);
-        stated.with_overrides(self.options.start, self.options.stop, self.options.timeout)
+        let of_volume = (!self.options.volume.is_empty()).then_some(VOLUME_START);
+        stated.with_overrides(
+            self.options.start.or(of_volume),
+            self.options.stop,
+            self.options.timeout,
+        )
     }
 
     /// Returns the configured interval between health checks, if any.

@@ -4,6 +4,7 @@
 //! mount the user's files over any directory of the machine.
 
 use super::error::{Result, VolumeError};
+use super::settings::VolumeSettings;
 use crate::error::IoContext;
 use crate::{command, files, mounts};
 use rustix::fs::{CWD, Mode, OFlags, mkdirat, openat};
@@ -87,6 +88,26 @@ pub fn top_entries(root: &Path) -> Result<Vec<(PathBuf, Metadata)>> {
         entries.push((path, found));
     }
     Ok(entries)
+}
+
+/// Returns a link to a directory that is not on the volume. A container resolves its links in its own root,
+/// where they lead to another of its mounts.
+pub fn link_out_of(directory: &Path, settings: &VolumeSettings) -> Result<Option<PathBuf>> {
+    const ON_EVERY_NODE: [&str; 5] = ["/etc", "/run", "/tmp", "/usr", "/var/log"];
+    if settings.is_of_container(directory) {
+        return Ok(None);
+    }
+    for (link, found) in top_entries(directory)? {
+        if found.is_symlink()
+            && let Ok(target) = link.canonicalize()
+            && target.is_dir()
+            && !ON_EVERY_NODE.iter().any(|it| target.starts_with(it))
+            && !settings.directories.keys().any(|it| target.starts_with(it))
+        {
+            return Ok(Some(link));
+        }
+    }
+    Ok(None)
 }
 
 /// Turns a directory's path into one file name. A volume's paths have no `=`.

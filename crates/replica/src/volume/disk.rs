@@ -207,6 +207,7 @@ pub fn attach(device: &Path) -> Result<PathBuf> {
     if !device.is_file() {
         return Ok(device.to_owned());
     }
+    load_module("loop")?;
     // Writing through the page cache needs memory, and can deadlock a node that writes in order to free some.
     let options = [
         "--find",
@@ -247,5 +248,14 @@ pub fn release(device: &Path) -> Result<()> {
         .args(options)
         .arg(device)
         .output()?;
+    Ok(())
+}
+
+/// Loads a kernel module, unless it is loaded or built in.
+pub fn load_module(module: &'static str) -> Result<()> {
+    if !files::exists(Path::new("/sys/module").join(module))? {
+        let loaded = ExternalProgram::privileged("modprobe").arg(module).output();
+        loaded.or(Err(VolumeError::NoModule(module)))?;
+    }
     Ok(())
 }

@@ -135,7 +135,7 @@ pub fn bring_up(volume: &Volume) -> Result<()> {
         take_down(volume)?;
     }
 
-    load_module("drbd")?;
+    disk::load_module("drbd")?;
     let disk = disk::attach(&disk::locate(&volume.record)?)?;
     // A rejoin may have been killed while it saved the disk's files.
     let apart = FileSystem::apart(&volume.name);
@@ -151,15 +151,6 @@ pub fn take_down(volume: &Volume) -> Result<()> {
     if find(volume)?.is_some() {
         let program = ExternalProgram::privileged("drbdsetup");
         program.args(["down", &resource(volume)]).output()?;
-    }
-    Ok(())
-}
-
-/// Loads a kernel module, unless it is loaded or built in.
-pub fn load_module(module: &'static str) -> Result<()> {
-    if !files::exists(Path::new("/sys/module").join(module))? {
-        let loaded = ExternalProgram::privileged("modprobe").arg(module).output();
-        loaded.or(Err(VolumeError::NoModule(module)))?;
     }
     Ok(())
 }

@@ -98,9 +98,9 @@ pub enum VolumeError {
     )]
     MountPoint(PathBuf),
     #[error(
-        "{link} leads to {target}, which a failover would leave behind. Put that directory on the volume too."
+        "{0} links to a directory that a failover would leave behind. Put that directory on the volume too."
     )]
-    LeavesVolume { link: PathBuf, target: PathBuf },
+    LeavesVolume(PathBuf),
     #[error(
         "other users could replace the files that are set aside in {0}. Run: chown root {0}; chmod go-w {0}"
     )]

@@ -42,6 +42,10 @@ pub enum VolumeFinding {
         "the mount {0} depends on the volume, so a move removes it. Add its mount unit to the group, after the volume, and accept this"
     )]
     ForeignMount(PathBuf),
+    #[error(
+        "{0} links to a directory outside the volume. Put that on the volume too, or accept this if the peer has it"
+    )]
+    LeavingLink(String),
 }
 
 impl Finding for VolumeFinding {
@@ -53,7 +57,11 @@ impl Finding for VolumeFinding {
     }
 
     fn key(&self) -> Option<RiskKey<'_>> {
-        matches!(self, Self::ForeignMount(_)).then_some(RiskKey::Setting("mounts"))
+        match self {
+            Self::ForeignMount(_) => Some(RiskKey::Setting("mounts")),
+            Self::LeavingLink(_) => Some(RiskKey::Setting("links")),
+            _ => None,
+        }
     }
 
     fn is_backlog(&self) -> bool {

@@ -20,7 +20,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// The site goes on with the originals if the last copy takes longer. This is below the timeout of a start.
+/// The site goes on with the originals if the last copy takes longer.
 const LAST_COPY_MAX: Duration = Duration::from_secs(480);
 
 /// Makes a mounted volume hold what its settings say, and returns its new manifest.
@@ -117,11 +117,14 @@ fn copy_in_use(volume: &mut Volume, file_system: &FileSystem, directory: &Path) 
         Bytes(size)
     ));
     // The second pass takes what has changed during the first, which shortens the stop.
+    let mut last_pass = Instant::now();
     for _ in 0..2 {
+        last_pass = Instant::now();
         transfer.copied_at = copy::pass(directory, &target, transfer.copied_at, Pass::InUse)?;
     }
     print(format_args!(
-        "Its originals will be kept in {}.",
+        "At this load, its last copy will stop the services for about {} s. The originals will be kept in {}.",
+        last_pass.elapsed().as_secs() + 1,
         transfer.place.display()
     ));
     volume

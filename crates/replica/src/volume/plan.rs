@@ -96,8 +96,8 @@ pub fn require_programs() -> Result<()> {
 }
 
 fn require_kernel() -> Result<()> {
-    drbd::load_module("drbd")?;
-    drbd::load_module("wireguard")?;
+    disk::load_module("drbd")?;
+    disk::load_module("wireguard")?;
     let table = files::read_text("/proc/drbd")?;
     let version = table.split_whitespace().nth(1).unwrap_or_default();
     if !version.starts_with("8.4.") {
@@ -126,22 +126,12 @@ fn check_directory(directory: &Path, settings: &VolumeSettings, has_originals: b
     }
 }
 
-/// Fails if a database keeps a part, such as its log or a tablespace, behind a link that leaves the volume. A
-/// container resolves its links in its own root, where they lead to another of its mounts.
+/// Fails if a database keeps a part, such as its log or a tablespace, outside the volume.
 fn require_whole_database(directory: &Path, settings: &VolumeSettings) -> Result<()> {
-    let is_buffered = settings.directories.get(directory) == Some(&Durability::Buffered);
-    if !is_buffered || settings.is_of_container(directory) {
-        return Ok(());
-    }
-    for (link, found) in directory::top_entries(directory)? {
-        if found.is_symlink()
-            && let Ok(target) = link.canonicalize()
-            && target.is_dir()
-            && !target.starts_with("/usr")
-            && !settings.directories.keys().any(|it| target.starts_with(it))
-        {
-            return Err(VolumeError::LeavesVolume { link, target });
-        }
+    if settings.directories.get(directory) == Some(&Durability::Buffered)
+        && let Some(link) = directory::link_out_of(directory, settings)?
+    {
+        return Err(VolumeError::LeavesVolume(link));
     }
     Ok(())
 }

@@ -10,10 +10,9 @@ use super::manifest::Manifest;
 use super::owners;
 use super::settings::VolumeSettings;
 use super::state::{RunFile, Stage, Volume, VolumeName, uptime};
+use super::survey::{self, LeavingLink};
 use super::{disk, drbd, plan, role, tunnel};
-use crate::command::ExternalProgram;
 use crate::error::IoContext;
-use crate::files;
 use crate::protocol::{self, Bytes, DriverReport, DriverSyncState, VerbEnvironment};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -31,9 +30,6 @@ const DISK_HUNG_AFTER: Duration = Duration::from_secs(15);
 const DROPS_MAX: usize = 3;
 const BACKOFF: Duration = Duration::from_secs(60);
 
-/// The action with which `fit` runs [`update_owners`].
-pub const UPDATE_OWNERS: &str = "update-owners";
-
 /// What `fit` remembers between calls. The times are seconds since the boot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct History {
@@ -43,7 +39,7 @@ struct History {
     /// The last [`DeviceStatus::busy_at_kb`], and since when it is unchanged.
     busy: Option<(u64, u64)>,
     audit_due: u64,
-    owners_due: u64,
+    survey_due: u64,
     /// The last audit has found a directory that only the peer can move in.
     lacks_directory: bool,
 }
@@ -196,6 +192,9 @@ fn audit(
     if let Some(manifest) = &mounted {
         role::is_mounted(&volume.name)?;
         findings.extend(foreign_mount(volume, manifest)?.map(VolumeFinding::ForeignMount));
+        if let Some(LeavingLink(link)) = volume.name.recall()? {
+            findings.push(VolumeFinding::LeavingLink(link));
+        }
         audit_owners(volume, manifest, status, history)?;
     }
 
@@ -216,37 +215,13 @@ fn audit_owners(
     history: &mut History,
 ) -> Result<()> {
     let now = uptime();
-    if now >= history.owners_due && !status.is_suspended && !volume.record.settings.numeric_ids {
-        history.owners_due = now + AUDIT_PERIOD.as_secs();
-        // Reading the volume can block, which `fit` must not.
-        let own = std::env::current_exe().context("find", "systole-replica")?;
-        ExternalProgram::privileged(own)
-            .args(["volume", &volume.name.0, UPDATE_OWNERS])
-            .spawn()?;
+    if now >= history.survey_due && !status.is_suspended && !volume.record.settings.numeric_ids {
+        history.survey_due = now + AUDIT_PERIOD.as_secs();
+        survey::begin(volume)?;
     }
     if now >= history.audit_due {
         owners::require_same_owners(&manifest.owners)?;
         history.audit_due = now + AUDIT_PERIOD.as_secs();
-    }
-    Ok(())
-}
-
-/// Brings the owners in the manifest of a mounted volume up to date.
-pub fn update_owners(volume: &Volume) -> Result<()> {
-    let _only_one = files::lock(&volume.name.run_path("owners.lock"))?;
-    let file_system = FileSystem::of(&volume.name);
-    let _user = file_system.hold()?;
-    let known = file_system.describe()?.owners;
-    let owners = owners::find_owners(&volume.record.settings, &known)?;
-
-    if owners != known
-        && let Some(_lock) = volume.name.try_lock()?
-        && matches!(role::is_mounted(&volume.name), Ok(true))
-        && let Some(mounted) = volume.name.recall::<Manifest>()?
-    {
-        let manifest = Manifest { owners, ..mounted };
-        manifest.write(&file_system.root)?;
-        volume.name.remember(&manifest)?;
     }
     Ok(())
 }

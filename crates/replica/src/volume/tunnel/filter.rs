@@ -1,6 +1,6 @@
 //! The packet filter that keeps everybody but the peer's DRBD away from this node's.
 //!
-//! A disconnected DRBD takes whoever connects for its peer, and lets them read and write every block. Linux
+//! A disconnected DRBD takes any client for its peer, and lets it read and write every block. Linux
 //! accepts packets for the tunnel's address on any interface, and from any local user. DRBD's own password
 //! would not help against these users, because its tools pass it on a command line.
 

@@ -213,9 +213,10 @@ fn review(policy: &VolumePolicy, volumes: &[&ProjectVolume]) -> Result<()> {
             }
         }
     }
-    let has_database = volumes
-        .iter()
-        .any(|it| policy.treatment(it) == Err(Untreated::Database));
+    let has_database = volumes.iter().any(|it| {
+        policy.treatment(it).is_err()
+            && (it.kind == VolumeKind::Database || it.database_file.is_some())
+    });
     if has_database && policy.on_volume.is_empty() {
         problems += &format!("\n  {}", volume::ADVICE);
     }
