@@ -64,7 +64,7 @@ enum Command {
     /// `systole join`. Running services keep running. At a terminal, it asks for missing arguments.
     ///
     /// Exit status: 0 success, 1 refused or failed.
-    Init(init::InitArgs),
+    Init(Box<init::InitArgs>),
     /// Join a cluster as a node or as its witness
     ///
     /// Reads the line from `systole init` or `systole invite` on standard input, sets this machine

@@ -16,6 +16,7 @@ use crate::identity::Process;
 use crate::protocol::{Bytes, print};
 use crate::{files, mounts};
 use rustix::mount::UnmountFlags;
+use std::collections::btree_map::Entry;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -85,12 +86,9 @@ fn drop_unlisted(volume: &mut Volume, file_system: &FileSystem) -> Result<()> {
 /// Records a new directory before any is copied, so that a start after an interruption misses none.
 fn announce(volume: &mut Volume, file_system: &FileSystem, directory: PathBuf) -> Result<()> {
     let target = file_system.path(Area::Arriving, &directory);
-    if !volume.record.arriving.contains_key(&directory) {
-        let place = directory::new_place_for(&directory, "originals")?;
-        volume
-            .record
-            .arriving
-            .insert(directory, Transfer::new(place));
+    if let Entry::Vacant(entry) = volume.record.arriving.entry(directory) {
+        let place = directory::new_place_for(entry.key(), "originals")?;
+        entry.insert(Transfer::new(place));
         volume.save()?;
     }
     PinnedDirectory::create(&target).map(drop)

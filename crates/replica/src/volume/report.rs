@@ -32,6 +32,7 @@ const BACKOFF: Duration = Duration::from_secs(60);
 
 /// What `fit` remembers between calls. The times are seconds since the boot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 struct History {
     was_replicating: bool,
     drops: Vec<u64>,
