@@ -12,11 +12,17 @@ from pair import Pair, guide_commands, log, other
 
 def host_pair(pair: Pair) -> None:
     """A busy site moves onto the volume, and loses nothing."""
+    # Like a database, this file changes after the first copy, but keeps its size and its time.
+    table = "/var/lib/redis/table"
+    write = f"echo changed | dd of={table} bs=1M seek=1 conv=notrunc; touch -r /etc/passwd {table}; cp {table} /tmp"
+    pair.run("alpha", f"head -c 2M /dev/urandom >{table}; touch -r /etc/passwd {table}")
+    pair.run("alpha", f"systemd-run -p PartOf=redis-server.service -p After=redis-server.service -rp 'ExecStop=sh -c \"{write}\"' true")
     with sites.host_clients(pair) as clients:
         clients.wait_served("alpha")
         pair.create(sites.HOST_ARGUMENTS)
         clients.wait_served("alpha")
     log(clients.verify("alpha"))
+    pair.run("alpha", f"cmp {table} /tmp/table")
     assert pair.run("alpha", "journalctl -u redis-server | grep -c Stopping") == "1"
     pair.run("alpha", "ls /var/backups/systole-volume/originals/srv=shop=uploads/readable-*")
 

@@ -8,8 +8,10 @@ import sites
 from lab import both
 from pair import Pair, log, other
 
-# Files in tmpfs take the memory, and dirty pages on the volume are then all that the kernel can reclaim.
+# Files in tmpfs take the memory, and dirty pages on the volume are then all that the kernel can reclaim. With kswapd held back,
+# the writers must reclaim them themselves, which is when a loop device can deadlock.
 PRESSURE = r"""mkdir -p /run/hog; mount -t tmpfs -o size=4G hog /run/hog
+    chrt --idle --pid 0 "$(pgrep kswapd)"
     fallocate -l $(awk '/MemAvailable/ { print $2 - 70000 }' /proc/meminfo)K /run/hog/memory
     fallocate -l $(df --output=avail /var/lib/images | tail -1)K /var/lib/images/filler; cat /dev/zero >/var/lib/images/rest; true"""
 
@@ -40,6 +42,7 @@ def file_soak(pair: Pair) -> None:
     for text in both(lambda node: pair.run(node, "dmesg; grep -E '^pgscan_(kswapd|direct) ' /proc/vmstat")):
         assert not re.search(r"blocked for more than|I/O error|Out of memory|EXT4-fs error|allocation error", text), text
         log(" ".join(text.split()[-4:]))
+        assert int(text.split()[-1]) > 0, "the memory pressure has caused no direct reclaim"
 
 
 def commits_per_second(pair: Pair) -> float:

@@ -2,6 +2,7 @@
 
 use super::directory::PinnedDirectory;
 use super::error::{Result, VolumeError};
+use super::patch;
 use crate::command::ExternalProgram;
 use crate::error::{IoContext, SystemError};
 use crate::files;
@@ -27,6 +28,15 @@ pub enum Pass {
     AtRest { deadline: Option<Instant> },
 }
 
+impl Pass {
+    fn deadline(self) -> Option<Instant> {
+        match self {
+            Pass::InUse => None,
+            Pass::AtRest { deadline } => deadline,
+        }
+    }
+}
+
 /// Makes `to` a copy of `from`. `since` is the result of the previous complete pass, or 0.
 ///
 /// A write through a memory map, or in the instant of a pass, can leave a file's size and time as that pass
@@ -46,14 +56,15 @@ pub fn pass(from: &Path, to: &Path, since: u64, kind: Pass) -> Result<u64> {
 
     // If the clock was set back, the times prove nothing.
     let since = if since > begun { 0 } else { since };
-    remove_changed(&source.path(), &target.path(), since)?;
+    renew_changed(&source.path(), &target.path(), since, kind.deadline())?;
     rsync(&source, &target.path(), kind)?;
     flush(to)?;
     Ok(begun)
 }
 
-/// Deletes the copies of changed files. That also keeps a large file from needing room for two versions.
-fn remove_changed(source: &Path, copy: &Path, since: u64) -> Result<()> {
+/// Updates the copies of large changed files, and deletes those of the others. So no file needs room for two
+/// versions.
+fn renew_changed(source: &Path, copy: &Path, since: u64, deadline: Option<Instant>) -> Result<()> {
     let mut pending = vec![PathBuf::new()];
     while let Some(directory) = pending.pop() {
         for copied in files::list(copy.join(&directory))? {
@@ -61,10 +72,25 @@ fn remove_changed(source: &Path, copy: &Path, since: u64) -> Result<()> {
             let Some(original) = files::symlink_metadata(source.join(&relative))? else {
                 continue;
             };
-            let is_directory = files::symlink_metadata(&copied)?.is_some_and(|it| it.is_dir());
-            if is_directory && original.is_dir() {
-                pending.push(relative);
-            } else if !is_directory && original.ctime().unsigned_abs() >= since {
+            let Some(found) = files::symlink_metadata(&copied)? else {
+                continue;
+            };
+            if found.is_dir() {
+                if original.is_dir() {
+                    pending.push(relative);
+                }
+                continue;
+            }
+            if original.ctime().unsigned_abs() < since {
+                continue;
+            }
+            if deadline.is_some_and(|end| Instant::now() >= end) {
+                return Err(VolumeError::CopyTooLong);
+            }
+
+            // If an update fails, rsync copies the whole file, or reports the cause.
+            let is_large = original.len().min(found.len()) >= patch::SIZE_MIN;
+            if !is_large || patch::update(source, copy, &relative, deadline).is_err() {
                 systole_io::files::remove(&copied)?;
             }
         }
@@ -73,12 +99,10 @@ fn remove_changed(source: &Path, copy: &Path, since: u64) -> Result<()> {
 }
 
 fn rsync(from: &PinnedDirectory, to: &Path, kind: Pass) -> Result<()> {
-    let (niceness, limit) = match kind {
-        Pass::InUse => ("19", Duration::MAX),
-        Pass::AtRest { deadline: None } => ("0", Duration::MAX),
-        Pass::AtRest {
-            deadline: Some(end),
-        } => ("0", end.saturating_duration_since(Instant::now())),
+    let niceness = if kind == Pass::InUse { "19" } else { "0" };
+    let limit = match kind.deadline() {
+        Some(end) => end.saturating_duration_since(Instant::now()),
+        None => Duration::MAX,
     };
     let mut rsync = from.command_without_links();
     rsync
@@ -200,9 +224,9 @@ mod tests {
             .ctime()
             .unsigned_abs();
 
-        remove_changed(&path("site"), &path("copy"), changed_at + 1).unwrap();
+        renew_changed(&path("site"), &path("copy"), changed_at + 1, None).unwrap();
         assert!(path("copy/db/file").exists());
-        remove_changed(&path("site"), &path("copy"), changed_at).unwrap();
+        renew_changed(&path("site"), &path("copy"), changed_at, None).unwrap();
         assert!(!path("copy/db/file").exists());
         assert!(path("outside/file").exists() && path("site/db/file").exists());
     }

@@ -43,6 +43,10 @@ pub enum VolumeFinding {
     )]
     ForeignMount(PathBuf),
     #[error(
+        "{0} is exported by NFS, which blocks a move unless nfs-server is in the group. Add it after the volume, and accept this"
+    )]
+    Exported(PathBuf),
+    #[error(
         "{0} links to a directory outside the volume. Put that on the volume too, or accept this if the peer has it"
     )]
     LeavingLink(String),
@@ -59,6 +63,7 @@ impl Finding for VolumeFinding {
     fn key(&self) -> Option<RiskKey<'_>> {
         match self {
             Self::ForeignMount(_) => Some(RiskKey::Setting("mounts")),
+            Self::Exported(_) => Some(RiskKey::Setting("exports")),
             Self::LeavingLink(_) => Some(RiskKey::Setting("links")),
             _ => None,
         }

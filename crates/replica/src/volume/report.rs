@@ -11,7 +11,7 @@ use super::owners;
 use super::settings::VolumeSettings;
 use super::state::{RunFile, Stage, Volume, VolumeName, uptime};
 use super::survey::{self, LeavingLink};
-use super::{disk, drbd, plan, role, tunnel};
+use super::{disk, drbd, exports, plan, role, tunnel};
 use crate::error::IoContext;
 use crate::protocol::{self, Bytes, DriverReport, DriverSyncState, VerbEnvironment};
 use serde::{Deserialize, Serialize};
@@ -193,6 +193,8 @@ fn audit(
     if let Some(manifest) = &mounted {
         role::is_mounted(&volume.name)?;
         findings.extend(foreign_mount(volume, manifest)?.map(VolumeFinding::ForeignMount));
+        findings
+            .extend(exports::first_exported(manifest.present.keys())?.map(VolumeFinding::Exported));
         if let Some(LeavingLink(link)) = volume.name.recall()? {
             findings.push(VolumeFinding::LeavingLink(link));
         }
