@@ -7,8 +7,8 @@
 //! `verification` repeats those probes after a move. See network/client_probe.rs for the packets.
 //!
 //! Each node also checks itself: regularly in `preflight`, and before a switchover in `fresh`.
-//! `scheduler` repeats the other checks: `request`, `inventory`, `forwarding`, `waiting` and `maintenance`. A
-//! failed check becomes a finding, from which `report` derives the readiness that the peers see.
+//! `periodic` lists all checks that `scheduler` repeats. A failed check becomes a finding, from which `report`
+//! derives the readiness that the peers see.
 
 mod address;
 pub mod boot;
@@ -21,9 +21,11 @@ mod forwarding;
 mod fresh;
 mod inventory;
 mod maintenance;
+mod names;
 mod node;
 mod notes;
 mod parts;
+mod periodic;
 mod preflight;
 mod probing;
 mod report;
@@ -72,18 +74,21 @@ use systole_types::status::GroupStatus;
 use systole_types::{ClusterStatus, Event, GroupId, Job, JobId, JobKind, NodeName};
 pub use tasks::ReadinessTasks;
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 pub use verification::ClientsNotServed;
 use verification::MoveBaseline;
 
 const ROUND: FixedTimer = FixedTimer::new("readiness-round", service::ROUND);
+/// A standby checks itself, and the active node lists its ports, once in this many rounds.
+const HEALTHY_ROUNDS: u32 = 4;
 
 /// A handle to the results of service probes and standby checks. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Readiness {
     me: NodeName,
     node: Arc<NodeChecks>,
+    config_tests: Arc<Semaphore>,
     groups: Locked<BTreeMap<GroupId, CheckedGroup>>,
     found: watch::Sender<OpenFindings>,
     evidence: Locked<ReadinessEvidence>,
@@ -152,6 +157,7 @@ impl Readiness {
         let readiness = Readiness {
             me: startup.configuration.core.me.clone(),
             node: Arc::new(NodeChecks::new(found.clone(), reports.clone())),
+            config_tests: Arc::new(Semaphore::new(preflight::CONFIG_TESTS)),
             groups: Locked::default(),
             profiles: request::ProfileExchange::new(startup, peers.clone()),
             inventories: Inventories::open(&startup.state_dir, reports.clone()),

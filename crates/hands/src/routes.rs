@@ -1,12 +1,10 @@
 //! Keeps each `route=` pointing to its group's active node, and reports when that would fail.
 //!
-//! `worker` runs the rules of `systole_supervisor::route`, `publication` proves that a claim would
-//! reach clients, and `names` resolves names as a client would. The service probe in `readiness`
-//! connects through the route.
+//! `worker` runs the rules of `systole_supervisor::route`, and `publication` proves that a claim would
+//! reach clients. `readiness` resolves the names and connects through the route, as a client would.
 
 mod forwarding;
 mod location;
-mod names;
 mod publication;
 mod repair;
 mod state;
@@ -14,11 +12,11 @@ mod tasks;
 mod worker;
 
 pub use repair::PortResults;
+pub(crate) use state::GroupRoute;
 pub use state::{RouteArrival, RouteMoveError};
 pub use tasks::RouteTasks;
 
 use crate::findings::OpenFindings;
-use state::GroupRoute;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use systole_config::Configuration;
@@ -88,7 +86,8 @@ impl ClientRoutes {
             .collect()
     }
 
-    fn of(&self, group: GroupId) -> Option<Arc<GroupRoute>> {
+    /// Returns the route of a group.
+    pub(crate) fn of(&self, group: GroupId) -> Option<Arc<GroupRoute>> {
         self.routes.lock().get(&group).cloned()
     }
 

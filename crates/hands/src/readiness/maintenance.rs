@@ -4,7 +4,7 @@
 //! its failures lead to notifications and repairs.
 
 use super::address::symptom;
-use super::scheduler::{CheckTurn, PeriodicCheck};
+use super::scheduler::{CheckSummary, CheckTurn, PeriodicCheck};
 use super::{ROUND, Readiness};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -34,8 +34,11 @@ impl PeriodicCheck for MaintenanceProbe {
         ROUND.get() * PERIOD_ROUNDS
     }
 
-    fn unverified(&self) -> Option<String> {
-        self.0.clone()
+    fn summary(&self) -> CheckSummary {
+        CheckSummary {
+            unverified: self.0.clone(),
+            checked_at: None,
+        }
     }
 }
 

@@ -2,15 +2,10 @@
 //! never delays a failover.
 
 use super::address::ServiceAddress;
-use super::forwarding::ForwardingCheck;
-use super::inventory::InventoryCheck;
-use super::maintenance::MaintenanceProbe;
-use super::preflight::PreflightSchedule;
+use super::periodic::{PeriodicChecks, steady_service};
 use super::probing::{ProbePath, ProbeResponses};
-use super::request::ProfileCheck;
-use super::scheduler::{CheckSubject, Scheduler};
-use super::waiting::{self, WaitingCheck};
-use super::{ROUND, Readiness, ReadinessEvidence, is_maintained};
+use super::scheduler::CheckRound;
+use super::{HEALTHY_ROUNDS, ROUND, Readiness, ReadinessEvidence};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,8 +26,6 @@ use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// A standby checks itself, and the active node lists its ports, once in this many rounds.
-const HEALTHY_ROUNDS: u32 = 4;
 /// An address is probed once in this many rounds, which stays below `ufw limit` (six connections in
 /// 30 s).
 const PROBE_ROUNDS: u64 = 3;
@@ -91,12 +84,7 @@ pub struct ProbeRounds {
     /// The number of the round in which the groups last changed.
     configured_in: u64,
     listeners: ListeningSockets,
-    checks: PreflightSchedule,
-    profiles: Scheduler<ProfileCheck>,
-    inventories: Scheduler<InventoryCheck>,
-    forwarding: Scheduler<ForwardingCheck>,
-    waiting: Scheduler<WaitingCheck>,
-    maintenance: Scheduler<MaintenanceProbe>,
+    checks: PeriodicChecks,
     /// The requests to the witness that await their replies.
     witness_probes: JoinSet<()>,
 }
@@ -109,12 +97,7 @@ impl ProbeRounds {
         heart: Sender<HeartRequest>,
     ) -> ProbeRounds {
         ProbeRounds {
-            checks: PreflightSchedule::new(readiness.clone()),
-            profiles: Scheduler::default(),
-            inventories: Scheduler::default(),
-            forwarding: Scheduler::default(),
-            waiting: Scheduler::default(),
-            maintenance: Scheduler::default(),
+            checks: PeriodicChecks::default(),
             readiness,
             configured: ProbedGroups::default(),
             heart,
@@ -153,17 +136,7 @@ impl ProbeRounds {
             self.began = Instant::now();
         }
 
-        self.checks.configure(self.length * HEALTHY_ROUNDS);
-        for (id, runner) in &self.configured.runners {
-            if !groups.has(runner) {
-                self.checks.retire(*id, groups.runners.contains_key(id));
-            }
-        }
-        self.profiles.retain(|runner| groups.has(runner));
-        self.inventories.retain(|runner| groups.has(runner));
-        self.forwarding.retain(|runner| groups.has(runner));
-        self.waiting.retain(|runner| groups.has(runner));
-        self.maintenance.retain(|runner| groups.has(runner));
+        self.checks.configure(&groups.runners);
         self.configured = groups;
     }
 
@@ -178,9 +151,7 @@ impl ProbeRounds {
         };
 
         self.follow(&status);
-        self.readiness.exchange_facts(&status);
-        self.checks.start_due(&status, &self.groups(&status), false);
-        self.start_periodic_checks(&status);
+        self.start_checks(&status, false);
         self.readiness.log_all_clear(&status);
         if self.readiness.peers.nodes.is_empty() {
             return;
@@ -247,53 +218,16 @@ impl ProbeRounds {
             .collect()
     }
 
-    /// Starts the due checks of the groups that this node may run.
-    fn start_periodic_checks(&mut self, status: &ClusterStatus) {
-        let readiness = &self.readiness;
-        readiness.profiles.set_listeners(status);
-
-        let (mut profiled, mut compared, mut forwarded) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut listening, mut maintained) = (Vec::new(), Vec::new());
-        for (group, runner) in self.groups(status) {
-            let may_run_here = group.only_on.is_empty() || group.only_on.contains(&status.node);
-            if !may_run_here {
-                continue;
-            }
-            let subject = |active: Option<&NodeName>| CheckSubject {
-                runner: Arc::clone(&runner),
-                active: active.cloned(),
-            };
-            let active = steady_service(group, status).map(|(active, _)| active);
-            if waiting::applies_to(&runner) {
-                listening.push(subject(active));
-            }
-            if is_maintained(group, status) {
-                maintained.push(subject(group.active_nodes.first()));
-                continue;
-            }
-
-            if readiness.profiles.has_group(runner.id) {
-                profiled.push(subject(None));
-            }
-            if runner.forwarded_route().is_some() {
-                forwarded.push(subject(active));
-            }
-            if active.is_some() && readiness.inventories.has_group(runner.id) {
-                compared.push(subject(active));
-            }
-        }
-
-        self.profiles.round(readiness, self.number, profiled);
-        self.inventories.round(readiness, self.number, compared);
-        self.forwarding.round(readiness, self.number, forwarded);
-        self.waiting.round(readiness, self.number, listening);
-        self.maintenance.round(readiness, self.number, maintained);
-
-        let unverified = self
-            .maintenance
-            .unverified()
-            .chain(self.waiting.unverified());
-        readiness.evidence.lock().unverified = unverified.collect();
+    fn start_checks(&mut self, status: &ClusterStatus, is_early: bool) {
+        let round = CheckRound {
+            number: self.number,
+            length: self.length,
+            is_early,
+        };
+        self.readiness.exchange_facts(status);
+        let groups = self.groups(status);
+        self.checks
+            .start_due(&self.readiness, round, status, &groups);
     }
 
     /// Runs this node's first checks as soon as each group allows it, until they have finished or
@@ -305,8 +239,7 @@ impl ProbeRounds {
             && Instant::now() + pause < deadline
         {
             if let Some(status) = self.status().await {
-                self.readiness.exchange_facts(&status);
-                self.checks.start_due(&status, &self.groups(&status), true);
+                self.start_checks(&status, true);
             }
             sleep(pause).await;
         }
@@ -569,23 +502,6 @@ fn active_node<'a>(status: &'a ClusterStatus, name: &NodeName) -> Option<&'a Nod
         .nodes
         .iter()
         .find(|node| node.name == *name && node.state == NodeState::Active)
-}
-
-/// Returns the group's active node and how long the group has run there. Returns `None` in
-/// maintenance, or without exactly one active node.
-fn steady_service<'a>(
-    group: &'a GroupStatus,
-    status: &ClusterStatus,
-) -> Option<(&'a NodeName, Duration)> {
-    if group.active_nodes.len() != 1 || is_maintained(group, status) {
-        return None;
-    }
-    let period = group.period.as_ref()?;
-    let active = period
-        .on
-        .as_ref()
-        .filter(|node| group.serving(&status.node).any(|serving| serving == *node))?;
-    Some((active, Duration::from_millis(period.for_ms)))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Reports a service that leaves its clients waiting. The kernel answers the probes for a hung process, but
 //! the connections then stay in its queue. That shows for any protocol, and needs no request.
 
-use super::scheduler::{CheckTurn, PeriodicCheck};
+use super::scheduler::{CheckSummary, CheckTurn, PeriodicCheck};
 use super::{ROUND, Readiness};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -69,11 +69,13 @@ impl PeriodicCheck for WaitingCheck {
         Duration::ZERO
     }
 
-    fn unverified(&self) -> Option<String> {
-        let error = self.error.as_ref()?;
-        Some(format!(
-            "that the services accept their connections, which needs the kernel module tcp_diag: {error}"
-        ))
+    fn summary(&self) -> CheckSummary {
+        let what =
+            "that the services accept their connections, which needs the kernel module tcp_diag";
+        CheckSummary {
+            unverified: self.error.as_ref().map(|error| format!("{what}: {error}")),
+            checked_at: None,
+        }
     }
 }
 
@@ -202,9 +204,14 @@ mod tests {
         let mut check = WaitingCheck::default();
         let error = io::ErrorKind::NotFound.into();
         assert_eq!(check.record(Err(error), Instant::now()), None);
-        assert!(check.unverified().is_some_and(|it| it.contains("tcp_diag")));
+        assert!(
+            check
+                .summary()
+                .unverified
+                .is_some_and(|it| it.contains("tcp_diag"))
+        );
 
         check.record(Ok(BTreeSet::new()), Instant::now());
-        assert_eq!(check.unverified(), None);
+        assert_eq!(check.summary().unverified, None);
     }
 }

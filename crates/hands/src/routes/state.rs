@@ -60,7 +60,7 @@ pub enum RouteArrival {
 
 /// One route, shared by its tasks.
 #[derive(Debug)]
-pub(super) struct GroupRoute {
+pub(crate) struct GroupRoute {
     pub group: GroupId,
     key: String,
     /// The names or addresses that clients use, or else the group's name.

@@ -1,7 +1,7 @@
 //! Keeps the tasks of each route running, and replaces only those that a reload affects.
 
 use super::state::GroupRoute;
-use super::{ClientRoutes, forwarding, names, publication, worker};
+use super::{ClientRoutes, forwarding, publication, worker};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ struct RunningRoute {
     runner: Arc<GroupRunner>,
     /// The tasks that talk to the provider. An edit of the group's services does not interrupt them.
     _of_provider: [Task; 3],
-    of_services: [Task; 2],
+    of_services: Task,
 }
 
 impl RouteTasks {
@@ -87,12 +87,12 @@ impl RouteTasks {
         }
     }
 
-    fn start_for_services(&self, route: &Arc<GroupRoute>, runner: &Arc<GroupRunner>) -> [Task; 2] {
-        let (heart, peers) = (self.heart.clone(), self.peers.clone());
-        [
-            Task::spawn(names::watch(route.clone(), heart)),
-            Task::spawn(forwarding::exchange(route.clone(), runner.clone(), peers)),
-        ]
+    fn start_for_services(&self, route: &Arc<GroupRoute>, runner: &Arc<GroupRunner>) -> Task {
+        Task::spawn(forwarding::exchange(
+            route.clone(),
+            runner.clone(),
+            self.peers.clone(),
+        ))
     }
 }
 

@@ -45,7 +45,7 @@ impl PeriodicCheck for ProfileCheck {
     async fn run(&mut self, turn: &CheckTurn) -> Duration {
         let runner = &*turn.subject.runner;
         if is_serving(runner) {
-            self.learn_and_share(&turn.readiness, runner, turn.round)
+            self.learn_and_share(&turn.readiness, runner, turn.round.number)
                 .await;
             return Duration::ZERO;
         }
@@ -53,7 +53,8 @@ impl PeriodicCheck for ProfileCheck {
         self.learn_at = 0;
         self.was_healthy = false;
         if !runner.is_held() {
-            self.compare(&turn.readiness, runner, turn.round).await;
+            self.compare(&turn.readiness, runner, turn.round.number)
+                .await;
         }
         Duration::ZERO
     }
