@@ -301,8 +301,8 @@ bench-routes: setup-test-full ## measure the delays and the API requests of a ro
 	cargo build --locked --workspace
 	cargo test --locked --workspace --test daemons $(AS_ROOT) -- --ignored --nocapture --test-threads 4 routes::benchmark::
 
-bench-site: setup-test-full setup-site ## measure the lag and the cost of mirrored directories
-	cargo test --locked --release --package systole-replica --test mirror $(AS_ROOT) -- --ignored --nocapture --test-threads 1 benchmark::
+bench-site: setup-test-full setup-site $(if $(SYSTOLE_PROGRAM),,programs) ## measure the lag and the cost of mirrored directories (option: ONLY=fifty)
+	SYSTOLE_PROGRAM=$$(realpath $(PROGRAM)) cargo test --locked --workspace --test mirror $(AS_ROOT) -- --ignored --nocapture --test-threads 1 benchmark::$(ONLY)
 
 bench-lab: setup-test-full setup-failover setup-twin ## measure failover, witness and commit timings on an idle machine (option: ONLY=NAME)
 	$(RUN_TESTS)

@@ -193,6 +193,9 @@ impl Machine {
 }
 
 fn driver() -> PathBuf {
+    if let Some(measured) = std::env::var_os("SYSTOLE_PROGRAM") {
+        return Path::new(&measured).with_file_name("systole-replica");
+    }
     std::env::current_exe()
         .unwrap()
         .parent()

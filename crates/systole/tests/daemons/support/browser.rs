@@ -128,15 +128,15 @@ impl Browser {
         self.devtools("Emulation.setEmulatedMedia", &link_config);
     }
 
-    /// Returns a PNG of the part of the page that is visible without scrolling.
+    /// Returns a PNG of the sections that are wholly visible without scrolling.
     pub fn screenshot(&self) -> Vec<u8> {
-        STANDARD
-            .decode(
-                self.devtools("Page.captureScreenshot", &json!({}))["data"]
-                    .as_str()
-                    .unwrap(),
-            )
-            .unwrap()
+        let clip = self.run(
+        "const ends = [...document.querySelectorAll('header, section')].map((it) => it.getBoundingClientRect().bottom);
+        const last = Math.max(0, ...ends.filter((end) => end <= innerHeight));
+        return { x: 0, y: scrollY, width: innerWidth, height: last ? last + 12 : innerHeight, scale: 1 }",
+    );
+        let reply = self.devtools("Page.captureScreenshot", &json!({ "clip": clip }));
+        STANDARD.decode(reply["data"].as_str().unwrap()).unwrap()
     }
 
     /// The accessibility tree, in the order in which a screen reader reads it.
