@@ -86,7 +86,7 @@ pub const EXTENSIONS: &[Extension] = &[
         "#@ fastdead auto",
         "fast failure detection. `auto` declares a node dead before `deadtime` if it stops answering pings, if a \
          direct cable to it loses carrier and it answers nothing, or if it has lost its service addresses. It also \
-         shortens the timeout after a week of punctual heartbeats. `off` always waits for `deadtime`. A duration \
+         shortens the timeout after a day of punctual heartbeats. `off` always waits for `deadtime`. A duration \
          sets the shortest timeout allowed",
     ),
     ha_cf(
