@@ -36,6 +36,7 @@ pub enum ServiceOutage {
 /// Waits until a member fails, and returns its index and the reason. A standby monitors only warm
 /// members. Never returns if nothing is monitored.
 pub async fn group(runner: &Arc<GroupRunner>) -> (usize, ServiceOutage) {
+    runner.memory().unanswered_since.clear();
     let mut members = JoinSet::new();
     for at in runner.monitored_members() {
         let runner = Arc::clone(runner);
@@ -85,8 +86,19 @@ async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> Servic
             OutageCause::StoppedByUpgrade => {
                 return ServiceOutage::Stopped(format!("{why}, during a package upgrade"));
             }
-            OutageCause::Failure => return ServiceOutage::Failed(why),
+            OutageCause::Failure => {
+                report_unanswered_time(runner, agent);
+                return ServiceOutage::Failed(why);
+            }
         }
+    }
+}
+
+/// Clients have waited for as long as it took to confirm the failure.
+fn report_unanswered_time(runner: &GroupRunner, agent: &ServiceAgent) {
+    let since = runner.memory().unanswered_since.values().min().copied();
+    if let Some(since) = since {
+        runner.report_interruption(agent, InterruptionKind::Unanswered, since.elapsed());
     }
 }
 

@@ -102,6 +102,8 @@ pub enum InterruptionKind {
     Crash,
     /// No port of a service address answered the probes.
     Unreachable,
+    /// A service has failed, after a health check of its group had been waiting or failing for this long.
+    Unanswered,
 }
 
 /// An interruption of a service that Systole did not request. It may be over.

@@ -33,6 +33,8 @@ pub struct RunnerState {
     pub passed_check: BTreeSet<usize>,
     /// Members that have failed by their health check, and not passed it since.
     pub failed_check: BTreeSet<usize>,
+    /// When the first health check began that a working member has not passed.
+    pub unanswered_since: BTreeMap<usize, tokio::time::Instant>,
     /// When each member's last start action ran, in clock ticks since boot. Its processes were
     /// created then.
     pub start_ticks: BTreeMap<usize, RangeInclusive<u64>>,

@@ -40,7 +40,16 @@ pub(super) async fn poll(runner: &GroupRunner, at: usize, agent: &ServiceAgent) 
     };
 
     loop {
+        // A check that is still shown as failing is the only one that outlasts the pause.
+        if poller.excused.is_none() {
+            runner.memory().unanswered_since.remove(&at);
+        }
         sleep(poller.monitor.take_pause()).await;
+        if poller.monitor.has_passed() {
+            let now = tokio::time::Instant::now();
+            runner.memory().unanswered_since.entry(at).or_insert(now);
+        }
+
         if let Some(failure) = poller.check().await {
             runner.memory().failed_check.insert(at);
             return failure;

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use systole_protocol::health::availability::{
     GroupAvailability, availability, is_cut_off, why_down,
 };
@@ -10,6 +11,9 @@ use systole_types::api::output::GroupChange;
 use systole_types::status::GroupStatus;
 use systole_types::switchover::MoveStage;
 use systole_types::{ClaimState, ClusterStatus, Event, Fitness, NodeName, NodeState};
+
+/// A stop within this time after a failed health check is the response to it.
+const RESPONSE_MS: u64 = 5_000;
 
 /// The state of the client's request to a group that has just started on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +68,8 @@ pub struct OutageWatch {
     pub new_groups: BTreeSet<String>,
     served_by: BTreeMap<String, NodeName>,
     last_heartbeat: BTreeMap<NodeName, u64>,
+    /// The time in which the last failure of each group was being confirmed.
+    unanswered: BTreeMap<String, Range<u64>>,
 }
 
 /// Returns the node that has the group's services and addresses up.
@@ -104,6 +110,7 @@ impl OutageWatch {
         self.open.remove(key);
         self.new_groups.remove(key);
         self.served_by.remove(key);
+        self.unanswered.remove(key);
     }
 
     /// Notes the beginning of an interruption, which may be over before the next status.
@@ -144,7 +151,16 @@ impl OutageWatch {
         self.begin(key, at_ms).is_local = true;
     }
 
+    /// Notes a time without answers, which counts if the group is then stopped or restarted.
+    pub fn record_unanswered(&mut self, key: &str, time_ms: Range<u64>) {
+        self.unanswered.insert(key.to_owned(), time_ms);
+    }
+
     fn begin(&mut self, key: &str, now_ms: u64) -> &mut OpenOutage {
+        let first_sign_ms = match self.unanswered.remove(key) {
+            Some(time) if now_ms.abs_diff(time.end) < RESPONSE_MS => time.start.min(now_ms),
+            _ => now_ms,
+        };
         let last_sign = self
             .served_by
             .get(key)
@@ -152,7 +168,7 @@ impl OutageWatch {
         self.open
             .entry(key.to_owned())
             .or_insert_with(|| OpenOutage {
-                began_ms: last_sign.copied().unwrap_or(now_ms),
+                began_ms: last_sign.copied().unwrap_or(first_sign_ms),
                 noticed_ms: now_ms,
                 ..OpenOutage::default()
             })

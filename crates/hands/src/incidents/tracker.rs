@@ -178,12 +178,16 @@ impl IncidentTracker {
             return;
         }
         let began_ms = now_ms.saturating_sub(ms(stop.length));
-        self.outages.begin_here(&stop.key, began_ms);
+        if stop.kind == InterruptionKind::Unanswered {
+            self.outages.record_unanswered(&stop.key, began_ms..now_ms);
+        } else {
+            self.outages.begin_here(&stop.key, began_ms);
+        }
 
         let service = clean(&stop.service, TEXT_MAX);
         let symptom = match stop.kind {
-            // The probe's finding is its symptom.
-            InterruptionKind::Unreachable => return,
+            // The probe's finding, or the failure that follows, is the symptom.
+            InterruptionKind::Unreachable | InterruptionKind::Unanswered => return,
             InterruptionKind::Stop => {
                 Symptom::new(ProblemCause::ServiceStopped(service), String::new())
             }

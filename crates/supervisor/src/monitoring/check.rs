@@ -80,6 +80,11 @@ impl CheckMonitor {
         now >= self.began + self.start_grace
     }
 
+    /// Returns whether any check has passed.
+    pub fn has_passed(&self) -> bool {
+        self.evidence.has_passed()
+    }
+
     /// Records a check that has passed. Later failures get no grace, unless the service is restarted.
     pub fn passed(&mut self, now: Moment) {
         self.evidence

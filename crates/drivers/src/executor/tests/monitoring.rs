@@ -1,7 +1,7 @@
 //! Tests of monitoring scripts by their status.
 use super::*;
-use crate::work::TaskReport;
-use systole_config::service_options::MonitorInterval;
+use crate::work::{InterruptionKind, TaskReport};
+use systole_config::service_options::{CheckSpec, MonitorInterval};
 
 #[test]
 fn a_service_that_dies_right_after_its_restart_has_failed_again() {
@@ -85,5 +85,31 @@ fn failure_is_reported_once_and_restarts_later_members() {
         fixture.note("Failed a: ").await;
         assert_eq!(fixture.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(!agents.is_on("a") && !agents.is_on("b") && !agents.is_on("c"));
+    });
+}
+
+#[test]
+fn time_of_the_failed_checks_is_reported_before_the_failure() {
+    in_private_network(|| async {
+        let agents = ScriptedAgents::new();
+        let passes_once = "#!/bin/sh\nmkdir \"$0.passed\" || { sleep 0.2; exit 1; }\n";
+        write_script(&agents.path("check"), passes_once);
+        let mut web = agents.agent("web", "");
+        web.options.monitor = Some(MonitorInterval::Every(Duration::from_millis(100)));
+        web.options.timeout = Some(LONG);
+        web.options.check = Some(CheckSpec::Cmd(agents.path("check")));
+        let mut fixture = ExecutorFixture::new(vec![vec![web]], &default_options());
+        assert_eq!(fixture.work(0, JobKind::Start).await, JobOutcome::Done);
+
+        let interruption = loop {
+            match fixture.reports.recv().await.unwrap() {
+                TaskReport::Interrupted(interruption) => break interruption,
+                TaskReport::Input(Input::ResourceFailed { why, .. }) => panic!("no time: {why}"),
+                _ => {}
+            }
+        };
+        assert_eq!(interruption.kind, InterruptionKind::Unanswered);
+        assert!(interruption.length >= Duration::from_millis(400));
+        assert!(fixture.executor.release_everything().await);
     });
 }

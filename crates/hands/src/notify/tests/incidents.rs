@@ -649,3 +649,26 @@ fn outage_that_only_the_probe_sees_is_measured_unless_it_is_known() {
         41_000
     );
 }
+
+#[test]
+fn outage_of_a_hung_service_includes_the_checks_that_led_to_its_restart() {
+    for (seconds_until_restart, counts) in [(1, true), (60, false)] {
+        let unanswered = ServiceInterruption {
+            key: KEY.into(),
+            service: "apache2".into(),
+            length: Duration::from_secs(20),
+            kind: InterruptionKind::Unanswered,
+        };
+        let mut pair = Pair::new();
+        let now_ms = pair.now_ms;
+        pair.nodes[ALPHA]
+            .tracker
+            .record_interruption(now_ms, &unanswered);
+        assert_eq!(pair.pass(seconds_until_restart), NOTHING);
+
+        pair.emit(ALPHA, group(GroupChange::Restarting, "it hangs"));
+        pair.pass(200);
+        let downtime_ms = pair.nodes[ALPHA].tracker.log.downtime_ms(0, u64::MAX);
+        assert_eq!(downtime_ms > 20_000, counts, "{downtime_ms}");
+    }
+}
