@@ -23,6 +23,7 @@ def host_pair(pair: Pair) -> None:
         clients.wait_served("alpha")
     log(clients.verify("alpha"))
     pair.run("alpha", f"cmp {table} /tmp/table")
+    assert pair.run("alpha", "lsattr -l /srv/shop/uploads | grep -v Synchronous || true") == ""
     assert pair.run("alpha", "journalctl -u redis-server | grep -c Stopping") == "1"
     pair.run("alpha", "ls /var/backups/systole-volume/originals/srv=shop=uploads/readable-*")
 

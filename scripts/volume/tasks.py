@@ -131,3 +131,22 @@ def later_changes(pair: Pair) -> None:
     pair.run("alpha", "umount /srv/sftp; cd /var/lib/redis; modprobe loop; mkfs.ext4 -q image 4M; mount -m -o loop image /srv/image")
     pair.wait_fine()
     pair.switch_over()
+
+
+def repeated_setup(pair: Pair) -> None:
+    """Neither a repeated setup nor the last copy waits for the disks after each small write."""
+    pair.type("alpha", f"systole init beta {ADDRESS} {sites.HOST_ARGUMENTS} {WITNESS}")
+    pair.type("beta", "systole join")
+    pair.run("alpha", "cd /srv/shop/uploads; mkdir album; for n in {1..500}; do echo $n >album/$n; done")
+    pair.set_up_replicas("systole replica setup")
+
+    flushes = "awk '{ print $16 }' /sys/block/vdb/stat"
+    before = int(pair.run("alpha", flushes))
+    pair.run("alpha", "cd /srv/shop/uploads; head -c 2M /dev/urandom >early; systole replica setup; cp early album/late")
+    both(lambda node: pair.run(node, "systemctl start systoled"))
+    pair.wait_fine()
+    count = int(pair.run("alpha", flushes)) - before
+    assert 0 < count < 500, f"{count} flushes"
+
+    pair.switch_over()
+    assert pair.run("beta", "cd /srv/shop/uploads; cmp early album/late && lsattr -Rl . | grep -c Synchronous") == "503"

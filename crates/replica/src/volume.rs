@@ -8,6 +8,7 @@ mod copy;
 mod directory;
 mod disk;
 mod drbd;
+mod durability;
 mod error;
 mod exports;
 mod file_system;

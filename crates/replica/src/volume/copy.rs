@@ -122,9 +122,12 @@ fn rsync(from: &PinnedDirectory, to: &Path, kind: Pass) -> Result<()> {
             "--delete-before",
             "--modify-window=-1",
             "--info=progress2",
-        ])
-        .arg("./")
-        .arg(to);
+        ]);
+    if kind == Pass::InUse {
+        // A busy file has changed again since its update, and can wait for the next pass.
+        rsync.arg("--ignore-existing");
+    }
+    rsync.arg("./").arg(to);
 
     let mut progress = StepProgress::new("copying");
     let mut first_error = None;
@@ -178,7 +181,8 @@ fn describe_progress(line: &str) -> Option<String> {
     ))
 }
 
-fn flush(directory: &Path) -> Result<()> {
+/// Writes everything of the file system that holds a directory to its disk.
+pub fn flush(directory: &Path) -> Result<()> {
     let open = File::open(directory).context("open", directory)?;
     Ok(rustix::fs::syncfs(open).context("sync", directory)?)
 }

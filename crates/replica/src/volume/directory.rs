@@ -7,10 +7,10 @@ use super::error::{Result, VolumeError};
 use super::settings::VolumeSettings;
 use crate::error::IoContext;
 use crate::{command, files, mounts};
-use rustix::fs::{CWD, Mode, OFlags, mkdirat, openat};
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, mkdirat, openat, openat2};
 use rustix::io::Errno;
 use std::collections::VecDeque;
-use std::fs::Metadata;
+use std::fs::{File, Metadata};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -71,6 +71,19 @@ impl PinnedDirectory {
     pub fn path(&self) -> PathBuf {
         format!("/proc/{}/fd/{}/", std::process::id(), self.0.as_raw_fd()).into()
     }
+}
+
+/// Opens a file of a tree whose owner can replace any part of `name` with a link or a pipe at any moment.
+pub fn open_below(tree: &Path, name: &Path, access: OFlags) -> rustix::io::Result<File> {
+    let top = openat(
+        CWD,
+        tree,
+        OFlags::DIRECTORY | OFlags::CLOEXEC,
+        Mode::empty(),
+    )?;
+    let flags = access | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let limits = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
+    Ok(openat2(top, name, flags, Mode::empty(), limits)?.into())
 }
 
 /// Returns a directory and the entries that are nearest to it.

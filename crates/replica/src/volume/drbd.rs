@@ -184,6 +184,8 @@ resource {resource} {{
         timeout {timeout_tenths}; ko-count 2; ping-int 3; ping-timeout 30; connect-int 3;
         after-sb-0pri discard-zero-changes; after-sb-1pri disconnect; after-sb-2pri disconnect;
         verify-alg sha256;
+        # After a crash, DRBD resyncs gigabytes of recently used blocks, of which few differ.
+        csums-alg sha256; csums-after-crash-only yes;
     }}
 }}
 "#,

@@ -1,6 +1,7 @@
 //! The ext4 file system of a volume, and the mounts that put its directories at their usual paths.
 
 use super::directory::{PinnedDirectory, flat_name, from_flat_name};
+use super::durability;
 use super::error::{Result, VolumeError};
 use super::manifest::Manifest;
 use super::settings::Durability;
@@ -11,11 +12,10 @@ use crate::files;
 use crate::identity::Process;
 use crate::mounts::{self, Mount};
 use crate::wait::Deadline;
-use rustix::fs::{IFlags, major, minor};
+use rustix::fs::{major, minor};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags};
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -118,7 +118,7 @@ impl FileSystem {
     pub fn list(&self, area: Area) -> Result<BTreeMap<PathBuf, Durability>> {
         let mut directories = BTreeMap::new();
         for path in files::list(self.area(area))? {
-            directories.insert(from_flat_name(&files::name(&path)), durability(&path)?);
+            directories.insert(from_flat_name(&files::name(&path)), durability::of(&path)?);
         }
         Ok(directories)
     }
@@ -280,51 +280,5 @@ pub fn unmount_elsewhere(device: &Path) -> Result<()> {
                 .output();
         }
     }
-    Ok(())
-}
-
-fn durability(tree: &Path) -> Result<Durability> {
-    let open = File::open(tree).context("open", tree)?;
-    let flags = rustix::fs::ioctl_getflags(open).context("examine", tree)?;
-    Ok(if flags.contains(IFlags::SYNC) {
-        Durability::Sync
-    } else {
-        Durability::Buffered
-    })
-}
-
-/// Sets ext4's attribute for synchronous writes on a tree. New files inherit it.
-pub fn set_durability(tree: &Path, wanted: Durability) -> Result<()> {
-    if durability(tree)? == wanted {
-        return Ok(());
-    }
-    let change = match wanted {
-        Durability::Sync => "+S",
-        Durability::Buffered => "-S",
-    };
-    let pinned = PinnedDirectory::open(tree)?;
-    let below = || {
-        ExternalProgram::new(Path::new("chattr"), pinned.command_without_links())
-            .args(["find", "."])
-            .args([
-                "-ignore_readdir_race",
-                "-mindepth",
-                "1",
-                "-xdev",
-                "-type",
-                "d,f",
-            ])
-            .args(["-exec", "chattr", change, "{}", "+"])
-            .timeout(LONG_TIMEOUT)
-            .output()
-    };
-
-    // The top shows that the work is done, so it comes late. The last round is for files that were created meanwhile.
-    below()?;
-    ExternalProgram::privileged("chattr")
-        .arg(change)
-        .arg(tree)
-        .output()?;
-    below()?;
     Ok(())
 }

@@ -7,10 +7,11 @@
 use super::copy::{self, Pass};
 use super::directory::{self, PinnedDirectory};
 use super::error::{Result, VolumeError};
-use super::file_system::{self, Area, FileSystem};
+use super::file_system::{Area, FileSystem};
 use super::manifest::Manifest;
-use super::owners;
+use super::settings::Durability;
 use super::state::{Transfer, Volume};
+use super::{durability, owners};
 use crate::error::IoContext;
 use crate::identity::Process;
 use crate::protocol::{Bytes, print};
@@ -34,13 +35,12 @@ pub fn prepare(volume: &mut Volume, file_system: &FileSystem) -> Result<Manifest
         }
     }
 
-    for (directory, durability) in volume.record.settings.directories.clone() {
-        let mut area = Area::Data;
-        if !present.contains_key(&directory) {
-            area = Area::Arriving;
-            copy_in_use(volume, file_system, &directory)?;
+    for (directory, wanted) in volume.record.settings.directories.clone() {
+        if present.contains_key(&directory) {
+            durability::change(&file_system.path(Area::Data, &directory), wanted)?;
+        } else {
+            copy_in_use(volume, file_system, &directory, wanted)?;
         }
-        file_system::set_durability(&file_system.path(area, &directory), durability)?;
     }
 
     let manifest = Manifest {
@@ -94,7 +94,12 @@ fn announce(volume: &mut Volume, file_system: &FileSystem, directory: PathBuf) -
     PinnedDirectory::create(&target).map(drop)
 }
 
-fn copy_in_use(volume: &mut Volume, file_system: &FileSystem, directory: &Path) -> Result<()> {
+fn copy_in_use(
+    volume: &mut Volume,
+    file_system: &FileSystem,
+    directory: &Path,
+    wanted: Durability,
+) -> Result<()> {
     let mut transfer = match volume.record.arriving.get(directory) {
         Some(transfer) if !files::exists(&transfer.place)? => transfer.clone(),
         _ => return Ok(()),
@@ -118,7 +123,7 @@ fn copy_in_use(volume: &mut Volume, file_system: &FileSystem, directory: &Path) 
     let mut last_pass = Instant::now();
     for _ in 0..2 {
         last_pass = Instant::now();
-        transfer.copied_at = copy::pass(directory, &target, transfer.copied_at, Pass::InUse)?;
+        transfer.copied_at = copy_buffered(directory, &target, &transfer, wanted, Pass::InUse)?;
     }
     print(format_args!(
         "At this load, its last copy will stop the services for about {} s. The originals will be kept in {}.",
@@ -132,29 +137,51 @@ fn copy_in_use(volume: &mut Volume, file_system: &FileSystem, directory: &Path) 
     volume.save()
 }
 
+fn copy_buffered(
+    directory: &Path,
+    target: &Path,
+    transfer: &Transfer,
+    wanted: Durability,
+    kind: Pass,
+) -> Result<u64> {
+    durability::mark(target, Durability::Buffered)?;
+    let result = copy::pass(directory, target, transfer.copied_at, kind);
+    durability::mark(target, wanted)?;
+    result
+}
+
+/// Makes the finished copy the one that counts.
+fn set_originals_aside(directory: &Path, copied: &Path, place: &Path) -> Result<()> {
+    durability::set_below(copied, durability::of(copied)?)?;
+    copy::flush(copied)?;
+    directory::rename(directory, place)
+}
+
 /// Finishes the move of the arriving directories. Returns why some stay with their originals, which must not
 /// keep the site down.
 pub fn finish(volume: &mut Volume, file_system: &FileSystem) -> Result<Option<VolumeError>> {
     let mut transfers = Vec::new();
-    for directory in file_system.list(Area::Arriving)?.into_keys() {
+    for (directory, marked) in file_system.list(Area::Arriving)? {
+        let listed = volume.record.settings.directories.get(&directory).copied();
         if let Some(transfer) = volume.record.arriving.get(&directory) {
-            transfers.push((directory, transfer.clone()));
-        } else if volume.record.settings.directories.contains_key(&directory) {
+            transfers.push((directory, transfer.clone(), listed.unwrap_or(marked)));
+        } else if listed.is_some() {
             return Err(VolumeError::NotMovedIn(directory));
         }
     }
 
     let deadline = Some(Instant::now() + LAST_COPY_MAX);
     let mut failure = None;
-    for (directory, transfer) in &transfers {
+    for (directory, transfer, wanted) in &transfers {
         let copied = file_system.path(Area::Arriving, directory);
         if failure.is_none() && !files::exists(&transfer.place)? {
             failure = require_unused(directory)
                 .and_then(|()| {
-                    copy::pass(
+                    copy_buffered(
                         directory,
                         &copied,
-                        transfer.copied_at,
+                        transfer,
+                        *wanted,
                         Pass::AtRest { deadline },
                     )
                 })
@@ -162,13 +189,13 @@ pub fn finish(volume: &mut Volume, file_system: &FileSystem) -> Result<Option<Vo
         }
     }
 
-    for (directory, transfer) in &transfers {
+    for (directory, transfer, _) in &transfers {
+        let copied = file_system.path(Area::Arriving, directory);
         if failure.is_none() && !files::exists(&transfer.place)? {
-            failure = directory::rename(directory, &transfer.place).err();
+            failure = set_originals_aside(directory, &copied, &transfer.place).err();
         }
         if files::exists(&transfer.place)? {
             create_mount_point(directory, &transfer.place)?;
-            let copied = file_system.path(Area::Arriving, directory);
             directory::rename(&copied, &file_system.path(Area::Data, directory))?;
             volume.record.arriving.remove(directory);
         }

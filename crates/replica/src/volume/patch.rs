@@ -1,9 +1,9 @@
 //! Updates the copy of a large file in place. A database changes few of its blocks, and reading two local disks
 //! is much faster than sending the whole file to the peer again.
 
+use super::directory::open_below;
 use crate::protocol::StepProgress;
-use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
-use std::fs::File;
+use rustix::fs::OFlags;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
@@ -21,8 +21,8 @@ pub fn update(
     name: &Path,
     deadline: Option<Instant>,
 ) -> io::Result<usize> {
-    let original = open(source, name, OFlags::RDONLY)?;
-    let copied = open(copy, name, OFlags::RDWR)?;
+    let original = open_below(source, name, OFlags::RDONLY)?;
+    let copied = open_below(copy, name, OFlags::RDWR)?;
     let model = original.metadata()?;
     // Another name of the copy may belong to a file that has not changed.
     if !model.is_file() || copied.metadata()?.nlink() != 1 {
@@ -53,13 +53,6 @@ pub fn update(
     // With the same size and time, rsync only corrects the attributes.
     copied.set_modified(model.modified()?)?;
     Ok(written)
-}
-
-/// The tree's owner can replace any part of the name with a link or a pipe at any moment.
-fn open(tree: &Path, name: &Path, access: OFlags) -> io::Result<File> {
-    let flags = access | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let limits = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-    Ok(openat2(File::open(tree)?, name, flags, Mode::empty(), limits)?.into())
 }
 
 #[cfg(test)]

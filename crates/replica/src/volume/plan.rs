@@ -19,10 +19,9 @@ use systole_replication::script::variable;
 use systole_replication::volume::{DiskContent, DiskPlan, plan_disk};
 
 /// The programs that a volume needs, with their Debian packages.
-const PROGRAMS: [(&str, &str); 10] = [
+const PROGRAMS: [(&str, &str); 9] = [
     ("debugfs", "e2fsprogs"),
     ("drbdadm", "drbd-utils"),
-    ("find", "findutils"),
     ("fuser", "psmisc"),
     ("ip", "iproute2"),
     ("modprobe", "kmod"),
