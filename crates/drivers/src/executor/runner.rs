@@ -33,7 +33,7 @@ pub struct RunnerState {
     pub passed_check: BTreeSet<usize>,
     /// Members that have failed by their health check, and not passed it since.
     pub failed_check: BTreeSet<usize>,
-    /// When the first health check began that a working member has not passed.
+    /// When the first health check began that a member has failed, or has left waiting for long.
     pub unanswered_since: BTreeMap<usize, tokio::time::Instant>,
     /// When each member's last start action ran, in clock ticks since boot. Its processes were
     /// created then.

@@ -37,18 +37,14 @@ pub(super) async fn poll(runner: &GroupRunner, at: usize, agent: &ServiceAgent) 
             shown: None,
         },
         excused: None,
+        is_still_failing: false,
     };
 
     loop {
-        // A check that is still shown as failing is the only one that outlasts the pause.
-        if poller.excused.is_none() {
+        if !std::mem::take(&mut poller.is_still_failing) {
             runner.memory().unanswered_since.remove(&at);
         }
         sleep(poller.monitor.take_pause()).await;
-        if poller.monitor.has_passed() {
-            let now = tokio::time::Instant::now();
-            runner.memory().unanswered_since.entry(at).or_insert(now);
-        }
 
         if let Some(failure) = poller.check().await {
             runner.memory().failed_check.insert(at);
@@ -67,6 +63,8 @@ struct CheckPoller<'a> {
     note: UncheckedNote<'a>,
     /// Shows the service as degraded while its failing check is excused.
     excused: Option<ActivityGuard<'a>>,
+    /// The last check has failed, and was excused.
+    is_still_failing: bool,
 }
 
 impl CheckPoller<'_> {
@@ -80,6 +78,7 @@ impl CheckPoller<'_> {
             return self.check_without_request(why).await;
         };
 
+        let began = Instant::now();
         let Some(why) = check_once(runner, at, agent, &check).await else {
             self.record_pass(&check);
             return None;
@@ -89,6 +88,10 @@ impl CheckPoller<'_> {
         let (current, _) = runner.health_check(at, agent).await?;
         if current != check {
             return None;
+        }
+
+        if self.monitor.has_passed() {
+            runner.memory().unanswered_since.entry(at).or_insert(began);
         }
 
         let failed = FailedCheck {
@@ -162,6 +165,7 @@ impl CheckPoller<'_> {
     }
 
     fn show_excused(&mut self, why: &HealthCheckError, excuse: &str) {
+        self.is_still_failing = true;
         if self.excused.is_none() {
             let state = ServiceActivity::Degraded(format!("{why}. {excuse}"));
             self.excused = Some(self.runner.under_way(self.at, self.agent, state));
@@ -232,13 +236,16 @@ async fn show_silence(
     agent: &ServiceAgent,
     check: &ServiceHealthCheck,
 ) -> Infallible {
-    let slow = server::SLOW.get();
+    let (began, slow) = (Instant::now(), server::SLOW.get());
     sleep(slow).await;
     let why = format!(
         "no answer from {check} for more than {} s; check the web server's load and log",
         slow.as_secs()
     );
     let has_answered = runner.memory().passed_check.contains(&at);
+    if has_answered {
+        runner.memory().unanswered_since.entry(at).or_insert(began);
+    }
     let _shown = has_answered.then(|| runner.under_way(at, agent, ServiceActivity::Degraded(why)));
     std::future::pending().await
 }

@@ -93,7 +93,8 @@ fn time_of_the_failed_checks_is_reported_before_the_failure() {
     in_private_network(|| async {
         let agents = ScriptedAgents::new();
         // The wait for the first response uses up one pass.
-        let passes_twice = "#!/bin/sh\nmkdir \"$0.1\" || mkdir \"$0.2\" || { sleep 0.2; exit 1; }\n";
+        let passes_twice =
+            "#!/bin/sh\nmkdir \"$0.1\" || mkdir \"$0.2\" || { sleep 0.2; exit 1; }\n";
         write_script(&agents.path("check"), passes_twice);
         let mut web = agents.agent("web", "");
         web.options.monitor = Some(MonitorInterval::Every(Duration::from_millis(100)));
