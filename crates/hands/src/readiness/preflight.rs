@@ -49,7 +49,9 @@ struct CheckRun {
 }
 
 impl PeriodicCheck for PreflightCheck {
-    const RUNNING_MAX: usize = 8;
+    /// Groups that wait for a slow configuration test must not hold up the quick checks of the others.
+    const RUNNING_MAX: usize = usize::MAX;
+    const STARTING_MAX: usize = 8;
     const YIELDS_TO_JOBS: bool = true;
 
     fn after_edit() -> PreflightCheck {
@@ -93,6 +95,15 @@ impl PeriodicCheck for PreflightCheck {
         }
         if self.are_services_due(role, runner) {
             self.check_services(readiness, runner, role).await;
+        }
+
+        // The status must not lack this check until the next round.
+        if let (GroupRole::Standby, Some(run)) = (role, self.quick) {
+            readiness
+                .evidence
+                .lock()
+                .standby_checked
+                .get_or_insert(run.at);
         }
 
         let is_confirmed =

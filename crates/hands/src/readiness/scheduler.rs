@@ -14,6 +14,8 @@ use tokio::time::Instant;
 pub trait PeriodicCheck: Default + Send + 'static {
     /// The most groups for which it runs at the same time.
     const RUNNING_MAX: usize;
+    /// The most groups for which it begins in one round.
+    const STARTING_MAX: usize = Self::RUNNING_MAX;
     /// It runs programs of the services. So any job for the group cancels it, and never waits for it.
     const YIELDS_TO_JOBS: bool = false;
 
@@ -27,7 +29,7 @@ pub trait PeriodicCheck: Default + Send + 'static {
         Self::default()
     }
 
-    /// Returns whether a run for this group counts towards `RUNNING_MAX`.
+    /// Returns whether a run for this group counts towards those limits.
     fn is_costly(_runner: &GroupRunner) -> bool {
         true
     }
@@ -170,6 +172,7 @@ impl<C: PeriodicCheck> Scheduler<C> {
             }
         }
 
+        free = free.min(C::STARTING_MAX);
         due.sort_by_key(|(_, state, _)| state.due);
         for (group, mut state, cost) in due {
             if cost > free {
