@@ -81,7 +81,10 @@ fn renew_changed(source: &Path, copy: &Path, since: u64, deadline: Option<Instan
                 }
                 continue;
             }
-            if original.ctime().unsigned_abs() < since {
+            // The files of a directory that has been swapped in keep their times.
+            let is_alike =
+                original.len() == found.len() && original.modified().ok() == found.modified().ok();
+            if is_alike && original.ctime().unsigned_abs() < since {
                 continue;
             }
             if deadline.is_some_and(|end| Instant::now() >= end) {
@@ -219,7 +222,8 @@ mod tests {
         let path = |name: &str| root.path().join(name);
         for directory in ["site/db", "site/link", "copy/db", "outside"] {
             fs::create_dir_all(path(directory)).unwrap();
-            fs::write(path(directory).join("file"), "data").unwrap();
+            let file = File::create(path(directory).join("file")).unwrap();
+            file.set_modified(UNIX_EPOCH).unwrap();
         }
         std::os::unix::fs::symlink("../outside", path("copy/link")).unwrap();
         let changed_at = path("site/db/file")

@@ -4,7 +4,7 @@
 //! small write of a copy would otherwise wait for both disks.
 
 use super::directory::open_below;
-use super::error::Result;
+use super::error::{Result, VolumeError};
 use super::settings::Durability;
 use crate::error::IoContext;
 use crate::files;
@@ -12,6 +12,7 @@ use rustix::fs::{IFlags, OFlags, ioctl_getflags, ioctl_setflags};
 use rustix::io::Errno;
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 /// Returns the durability that a tree's top shows.
 pub fn of(tree: &Path) -> Result<Durability> {
@@ -37,16 +38,19 @@ pub fn change(tree: &Path, wanted: Durability) -> Result<()> {
         return Ok(());
     }
     // The top shows that the work is done, so it comes late. The last round is for files that were created meanwhile.
-    set_below(tree, wanted)?;
+    set_below(tree, wanted, None)?;
     mark(tree, wanted)?;
-    set_below(tree, wanted)
+    set_below(tree, wanted, None)
 }
 
 /// Changes all files and directories of a tree, except its top.
-pub fn set_below(tree: &Path, wanted: Durability) -> Result<()> {
+pub fn set_below(tree: &Path, wanted: Durability, deadline: Option<Instant>) -> Result<()> {
     let mut pending = vec![PathBuf::new()];
     while let Some(directory) = pending.pop() {
         for path in files::list(tree.join(&directory))? {
+            if deadline.is_some_and(|end| Instant::now() >= end) {
+                return Err(VolumeError::CopyTooLong);
+            }
             let Some(found) = files::symlink_metadata(&path)? else {
                 continue;
             };

@@ -126,7 +126,7 @@ fn copy_in_use(
         transfer.copied_at = copy_buffered(directory, &target, &transfer, wanted, Pass::InUse)?;
     }
     print(format_args!(
-        "At this load, its last copy will stop the services for about {} s. The originals will be kept in {}.",
+        "At this load, its last copy adds about {} s to the restart of the services. The originals will be kept in {}.",
         last_pass.elapsed().as_secs() + 1,
         transfer.place.display()
     ));
@@ -150,11 +150,23 @@ fn copy_buffered(
     result
 }
 
-/// Makes the finished copy the one that counts.
-fn set_originals_aside(directory: &Path, copied: &Path, place: &Path) -> Result<()> {
-    durability::set_below(copied, durability::of(copied)?)?;
-    copy::flush(copied)?;
-    directory::rename(directory, place)
+fn copy_at_rest(
+    directory: &Path,
+    target: &Path,
+    transfer: &Transfer,
+    wanted: Durability,
+    deadline: Option<Instant>,
+) -> Result<()> {
+    require_unused(directory)?;
+    copy_buffered(
+        directory,
+        target,
+        transfer,
+        wanted,
+        Pass::AtRest { deadline },
+    )?;
+    durability::set_below(target, wanted, deadline)?;
+    copy::flush(target)
 }
 
 /// Finishes the move of the arriving directories. Returns why some stay with their originals, which must not
@@ -175,27 +187,19 @@ pub fn finish(volume: &mut Volume, file_system: &FileSystem) -> Result<Option<Vo
     for (directory, transfer, wanted) in &transfers {
         let copied = file_system.path(Area::Arriving, directory);
         if failure.is_none() && !files::exists(&transfer.place)? {
-            failure = require_unused(directory)
-                .and_then(|()| {
-                    copy_buffered(
-                        directory,
-                        &copied,
-                        transfer,
-                        *wanted,
-                        Pass::AtRest { deadline },
-                    )
-                })
-                .err();
+            failure = copy_at_rest(directory, &copied, transfer, *wanted, deadline).err();
         }
     }
 
-    for (directory, transfer, _) in &transfers {
+    for (directory, transfer, wanted) in &transfers {
         let copied = file_system.path(Area::Arriving, directory);
         if failure.is_none() && !files::exists(&transfer.place)? {
-            failure = set_originals_aside(directory, &copied, &transfer.place).err();
+            failure = directory::rename(directory, &transfer.place).err();
         }
         if files::exists(&transfer.place)? {
             create_mount_point(directory, &transfer.place)?;
+            // The settings may have changed after a crash at this point.
+            durability::change(&copied, *wanted)?;
             directory::rename(&copied, &file_system.path(Area::Data, directory))?;
             volume.record.arriving.remove(directory);
         }
