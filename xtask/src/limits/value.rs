@@ -6,11 +6,16 @@ use anyhow::{Context, Result, bail};
 const TIME_UNITS: [(u64, &str); 3] = [(3_600_000, "h"), (60_000, "min"), (1000, "s")];
 const SIZE_UNITS: [(u64, &str); 3] = [(1 << 20, "MiB"), (1 << 10, "KiB"), (1, "bytes")];
 
-/// Formats an integer expression, or a `Duration` of one. `unit` is that of a plain integer.
+/// Formats an integer expression, or a `Duration` or `FixedTimer` of one. `unit` is that of a plain integer.
 ///
 /// # Errors
 /// The expression has more than literals, `*` and `<<`, or the unit does not suit it.
 pub fn format(expression: &str, unit: Option<&str>) -> Result<String> {
+    if let Some(arguments) = expression.strip_prefix("FixedTimer::new(")
+        && let Some((_name, duration)) = arguments.split_once(',')
+    {
+        return format(duration.trim(), unit);
+    }
     let Some(call) = expression.strip_prefix("Duration::from_") else {
         return with_unit(integer(expression)?, unit);
     };
@@ -70,6 +75,11 @@ mod tests {
             ("Duration::from_secs(90)", None, "90 s"),
             ("Duration::from_millis(3150)", None, "3.15 s"),
             ("Duration::from_millis(50)", None, "0.05 s"),
+            (
+                "FixedTimer::new(\"a\", Duration::from_secs(60))",
+                None,
+                "1 min",
+            ),
             ("900_000", Some("ms"), "15 min"),
             ("1 << 18", Some("bytes"), "256 KiB"),
             ("4000", Some("bytes"), "4000 bytes"),
