@@ -15,8 +15,8 @@ def host_pair(pair: Pair) -> None:
     # Like a database, this file changes after the first copy, but keeps its size and its time.
     table = "/var/lib/redis/table"
     write = f"echo changed | dd of={table} bs=1M seek=1 conv=notrunc; touch -r /etc/passwd {table}; cp {table} /tmp"
-    pair.run("alpha", f"head -c 2M /dev/urandom >{table}; touch -r /etc/passwd {table}")
-    pair.run("alpha", f"systemd-run -p PartOf=redis-server.service -p After=redis-server.service -rp 'ExecStop=sh -c \"{write}\"' true")
+    pair.run("alpha", f"head -c 2M /dev/urandom >{table}; touch -r /etc/passwd {table}; echo '{write}' >/tmp/write")
+    pair.run("alpha", "systemd-run -p PartOf=redis-server.service -p After=redis-server.service -rp 'ExecStop=sh /tmp/write' true")
     with sites.host_clients(pair) as clients:
         clients.wait_served("alpha")
         pair.create(sites.HOST_ARGUMENTS)

@@ -36,7 +36,8 @@ FOLLOWERS: dict[Scenario, list[Scenario]] = {
     boot: [sites.start_host_site, large_disks],
     sites.start_host_site: [failures.host_pair, tasks.refusals, tasks.repeated_setup, tasks.added_to_running_pair, loads.file_soak],
     failures.host_pair: [failures.power_cut, failures.hung_standby, failures.isolated_primary, failures.accepted_loss]
-    + [failures.shutdown, failures.file_system_error, tasks.upkeep, tasks.new_directory, tasks.later_changes, tasks.leave],
+    + [failures.shutdown, failures.file_system_error, tasks.upkeep, tasks.new_directory]
+    + [tasks.later_changes, tasks.small_replacement, tasks.leave],
     large_disks: [sites.start_project, loads.mysql_on_volume, loads.mariadb_on_volume, loads.mariadb_with_driver],
     sites.start_project: [failures.guide],
     failures.guide: [failures.chaos],

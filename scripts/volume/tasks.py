@@ -118,12 +118,15 @@ def leave(pair: Pair) -> None:
 
 
 def later_changes(pair: Pair) -> None:
-    """The status reports a new owner whose ID differs, a link out of the volume, and a mount that a move would remove."""
+    """The status reports a new owner whose ID differs, a link out of the volume, an export, and a mount that a move would remove."""
     pair.run("beta", "useradd -u 1501 deploy")
     pair.run("alpha", "useradd -u 1500 deploy; cd /srv/shop/uploads; install -d -o deploy site; mount -m --bind site /srv/sftp")
     pair.run("alpha", "ln -s /opt /srv/shop/uploads/media")
     pair.wait_status("alpha", "media links to a directory outside")
     pair.run("alpha", "rm /srv/shop/uploads/media")
+    pair.run("alpha", r"mkdir -p /var/lib/nfs; printf '/srv/shop/uploads\t*(rw)\n' >/var/lib/nfs/etab")
+    pair.wait_status("alpha", "is exported by NFS")
+    pair.run("alpha", "rm /var/lib/nfs/etab")
     pair.wait_status("alpha", "the mount /srv/sftp depends on the volume")
     pair.wait_status("beta", "it has 1501")
 
@@ -150,3 +153,15 @@ def repeated_setup(pair: Pair) -> None:
 
     pair.switch_over()
     assert pair.run("beta", "cd /srv/shop/uploads; cmp early album/late && lsattr -Rl . | grep -c Synchronous") == "503"
+
+
+def small_replacement(pair: Pair) -> None:
+    """A standby that knows the volume's size refuses a smaller disk. Any other names that cause."""
+    pair.run("beta", f"sed -i 's|device=/dev/vdb|&,beta=/dev/vdc|' {HARESOURCES}")
+    pair.refuses("beta", "systole replica setup", "/dev/vdc is too small")
+    assert "UpToDate/UpToDate" in pair.run("beta", "cat /proc/drbd")
+
+    pair.run("beta", "systemctl stop systoled; drbdadm down systole-data; setsid systole replica setup &>/tmp/small.log &")
+    wait_for("the advice", lambda: "too small" in pair.run("beta", "cat /tmp/small.log || true"), interval=2)
+    with sites.host_clients(pair) as clients:
+        clients.wait_served("alpha")

@@ -176,8 +176,9 @@ resource {resource} {{
     disk {{
         fencing resource-and-stonith;
         on-io-error detach;
-        # A resync keeps little data in flight, and slows down while the site uses the disk.
-        c-plan-ahead 10; c-fill-target 1M; c-min-rate 4M; c-max-rate 1000M;
+        # The site's writes queue behind a resync. So that keeps only 0.1 s of data in flight, however slow the
+        # network is, and slows down while the site uses the disk.
+        c-plan-ahead 10; c-fill-target 0; c-delay-target 1; c-min-rate 4M; c-max-rate 1000M;
     }}
     net {{
         protocol C;

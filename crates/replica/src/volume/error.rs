@@ -156,7 +156,7 @@ pub enum VolumeError {
     )]
     DiskFailed,
     #[error(
-        "the volume cannot reach the peer. On both nodes, allow UDP port {port} and all input on {interface}."
+        "the volume cannot reach the peer. On both nodes, allow UDP port {port} and all input on {interface}. A new disk may also be too small; see dmesg on the peer."
     )]
     Unreachable { port: u16, interface: String },
     #[error(

@@ -144,17 +144,23 @@ fn requirements(
         return serde_json::from_str(&text).or(Err(VolumeError::BadRequirements));
     }
     if !request.is_current {
-        return Ok(Requirements::default());
+        // A standby that gets a new disk still knows the size, unless it has booted without the old one.
+        let device_bytes = match existing {
+            Some(volume) if drbd::find(volume)?.is_some() => size_with_metadata(volume)?,
+            _ => 0,
+        };
+        return Ok(Requirements {
+            device_bytes,
+            owners: Vec::new(),
+        });
     }
 
     let owners = owners::find_owners(settings, &[])?;
     if let Some(volume) = existing
         && volume.name.recall::<Manifest>()?.is_some()
     {
-        // DRBD's metadata have a bit for each block.
-        let size = drbd::size(volume)?;
         return Ok(Requirements {
-            device_bytes: size + size / (8 * 4096),
+            device_bytes: size_with_metadata(volume)?,
             owners,
         });
     }
@@ -167,6 +173,12 @@ fn requirements(
         device_bytes: data + data / 10 + RESERVE_BYTES,
         owners,
     })
+}
+
+/// DRBD's metadata have a bit for each block.
+fn size_with_metadata(volume: &Volume) -> Result<u64> {
+    let size = drbd::size(volume)?;
+    Ok(size + size / (8 * 4096))
 }
 
 /// Whether an earlier setup on this node has prepared the configured device.

@@ -242,6 +242,7 @@ fn as_primary(
 fn follow(volume: &Volume, request: &VerbEnvironment) -> Result<()> {
     print(format_args!("Receiving the volume from {}.", request.peer));
     let disk = disk::locate(&volume.record)?;
+    let mut disconnected_for = Duration::ZERO;
     let manifest = loop {
         let status = drbd::status(volume)?;
         tunnel::maintain(volume, request, status.is_connected())?;
@@ -250,6 +251,13 @@ fn follow(volume: &Volume, request: &VerbEnvironment) -> Result<()> {
         }
         if status.disk == DiskState::Absent {
             return Err(VolumeError::DiskFailed);
+        }
+        // Only the peer learns why it has refused a disk, and it keeps trying.
+        if !status.is_connected() {
+            disconnected_for += POLL;
+        }
+        if disconnected_for > resync::CONNECT_TIMEOUT {
+            return Err(tunnel::unreachable(volume));
         }
         if matches!(status.disk, DiskState::UpToDate | DiskState::Consistent)
             && let Ok(manifest) = Manifest::read_below(&disk)
