@@ -151,9 +151,11 @@ pub fn hand_over(mirror: &Mirror, limit: Duration) -> Result<HandOver<MirrorErro
     let Some(started) = mirror.get(Fact::Source) else {
         return Ok(HandOver::Complete);
     };
+    // Only a pass that has seen the request is a final one, so the time is taken after the request is visible.
+    let is_requested = mirror.set(Fact::Stopping, now() + 1).is_ok();
     // A pass that began earlier in this millisecond does not count.
     let asked = now() + 1;
-    if mirror.set(Fact::Stopping, asked).is_ok() {
+    if is_requested && mirror.set(Fact::Stopping, asked).is_ok() {
         let is_gone = || since(mirror.get(Fact::Heard).unwrap_or_default().max(started)) > SILENCE;
         wait::within(limit, || !awaits_final_pass(mirror) || is_gone());
     }
