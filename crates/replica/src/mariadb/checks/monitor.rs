@@ -117,10 +117,14 @@ pub fn fit(
             .is_ok()
             .then(|| MariaSession::local(instance, HEALTH_CHECK_TIMEOUT))
             .transpose()?;
-        report.position = Some((
-            TIMELINE,
-            relay::history(instance, session.as_mut())?.sequence(identity),
-        ));
+        // A position that still advances would make this node seem behind once the primary has stopped.
+        let advances = session
+            .as_mut()
+            .is_some_and(|it| matches!(receives_commits(instance, identity, it), Ok(true)));
+        if !advances {
+            let history = relay::history(instance, session.as_mut())?;
+            report.position = Some((TIMELINE, history.sequence(identity)));
+        }
     }
     match observed {
         Ok((state, findings)) => {
@@ -139,6 +143,23 @@ pub fn fit(
         }
         Err(error) => Err(error),
     }
+}
+
+/// Returns whether a running primary sends its commits to this replica. After an upgrade it does, although
+/// the replica is due for a rejoin.
+fn receives_commits(
+    instance: &MariaInstance,
+    identity: u32,
+    local: &mut MariaSession,
+) -> Result<bool> {
+    let Some(upstream) = Upstream::observe(local)? else {
+        return Ok(false);
+    };
+    if !ServerObservation::take(local)?.replicates(&upstream) {
+        return Ok(false);
+    }
+    let host = gate::primary_host(instance, &upstream)?;
+    Ok(MariaPeer::at(instance, &host, HEALTH_CHECK_TIMEOUT)?.identity == identity)
 }
 
 /// With `linger`, repeats `look` for up to `WATCH` while the replica stays in sync without a

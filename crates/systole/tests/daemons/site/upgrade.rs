@@ -2,7 +2,7 @@
 //! the guide of a release is typed with the current package.
 
 use super::audit::Audit;
-use super::fixture::{WebSite, section_of, wait_for_posts};
+use super::fixture::{WebSite, section_of, wait, wait_for_posts};
 use super::server::Server;
 use crate::upgrade::manual::ReleasedManual;
 use std::path::Path;
@@ -83,6 +83,10 @@ fn upgrade_site(commit: &str) {
     let [alpha, beta] = &site.servers;
 
     upgrade(beta);
+    wait("a report without a position that would be outdated", || {
+        let (_, report) = beta.attempt("/usr/lib/systole/resource.d/mariadb-replica fit 2>&1");
+        report.contains("identity:") && !report.contains("position:")
+    });
     for (source, target) in [(alpha, 1), (beta, 0)] {
         site.wait_until_fine();
         source.sh("systole standby");
