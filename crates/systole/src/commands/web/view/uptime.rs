@@ -81,7 +81,7 @@ pub fn recent_outage(log: &IncidentLog, now_ms: u64) -> Option<String> {
     let last = outages.max_by_key(|record| record.began_ms)?;
     Some(format!(
         "At {}, {}",
-        LocalTimestamp::at(last.began_ms).time(),
+        LocalTimestamp::at(last.outage.as_ref()?.began_ms).time(),
         last.summary
     ))
 }
@@ -194,7 +194,7 @@ fn outage_is_split_at_midnight_and_unobserved_days_do_not_count() {
 fn banner_names_a_failover_until_an_hour_after_its_incident() {
     use systole_protocol::incident::RecordedOutage;
     let failover = IncidentRecord {
-        began_ms: DAY_MS,
+        began_ms: DAY_MS - 5000,
         ended_ms: None,
         planned: false,
         summary: "shop moved to beta (outage 0.6 s)".to_owned(),
@@ -214,7 +214,11 @@ fn banner_names_a_failover_until_an_hour_after_its_incident() {
         )
     };
 
-    assert!(banner(failover.clone()).is_some_and(|text| text.ends_with(&failover.summary)));
+    let time = LocalTimestamp::at(DAY_MS);
+    assert_eq!(
+        banner(failover.clone()),
+        Some(format!("At {}, {}", time.time(), failover.summary))
+    );
     let ended_ms = Some(DAY_MS + 1000);
     assert_eq!(
         banner(IncidentRecord {
