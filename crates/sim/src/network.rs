@@ -6,6 +6,7 @@ pub(crate) mod decode_cache;
 pub(crate) mod environment;
 pub(crate) mod frame;
 mod host_probe;
+pub(crate) mod length_cache;
 pub(crate) mod ping_nodes;
 pub(crate) mod rejected;
 pub(crate) mod serial;
@@ -118,8 +119,16 @@ pub(crate) fn attacker_keys() -> KeyRing {
 
 impl SimWorld {
     pub(crate) fn wire(&mut self, from: usize, to: usize, link: usize) -> &mut LinkDirection {
-        let count = self.nodes.len();
-        &mut self.wires[(from * count + to) * self.links.len() + link]
+        let index = self.wire_index(from, to, link);
+        &mut self.wires[index]
+    }
+
+    pub(crate) fn direction(&self, from: usize, to: usize, link: usize) -> &LinkDirection {
+        &self.wires[self.wire_index(from, to, link)]
+    }
+
+    fn wire_index(&self, from: usize, to: usize, link: usize) -> usize {
+        (from * self.nodes.len() + to) * self.links.len() + link
     }
 
     /// Cuts or restores one direction of one link between two nodes.
@@ -409,10 +418,15 @@ impl SimWorld {
         frame: &InFlightFrame,
         at: u64,
     ) {
-        let keys = self.keys_of(to);
         match self.links[link].1 {
             SimLinkKind::Lan => {
-                match self.reader.read(frame, &keys, self.nodes[to].wrong_key > 0) {
+                let is_wrong = self.nodes[to].wrong_key > 0;
+                let keys = if is_wrong {
+                    &self.wrong_keys
+                } else {
+                    &self.keys
+                };
+                match self.reader.read(frame, keys, is_wrong) {
                     Ok(message) => {
                         self.nodes[to].known_sources.learn(from, &message.from);
                         self.receive_message(to, link, message, at);
@@ -429,6 +443,7 @@ impl SimWorld {
                     return self.receive_message(to, link, intact.clone(), at);
                 }
                 node.streams[link].push(frame.bytes());
+                let keys = self.keys_of(to);
                 while let Some(found) = self.nodes[to].streams[link].next(&keys) {
                     match found.and_then(message::decode) {
                         Ok(read) => self.receive_message(to, link, read.into_inner().0, at),

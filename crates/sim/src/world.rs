@@ -19,6 +19,7 @@ use crate::fault::InjectedCounts;
 use crate::network::decode_cache::DecodeCache;
 use crate::network::environment::NodeEnvironment;
 use crate::network::frame::MessageShape;
+use crate::network::length_cache::MeasuredMessage;
 use crate::network::ping_nodes::SimPingNode;
 use crate::network::rejected::KnownSources;
 use crate::network::{
@@ -102,6 +103,8 @@ pub struct SimWorld {
     pub(crate) durations: Option<SeededRandom>,
     /// The cached length on a serial link of each kind of message, by its structure.
     pub(crate) lengths: Vec<(MessageShape, usize)>,
+    /// The last heartbeat of each node whose exact length was computed.
+    pub(crate) measured: Vec<Option<MeasuredMessage>>,
     /// Whether invariants are checked. If not, the simulation continues whatever happens.
     pub checks_invariants: bool,
     /// The number of start jobs so far.
@@ -191,6 +194,7 @@ impl SimWorld {
             idle: IdleTracker::default(),
             durations: None,
             lengths: Vec::new(),
+            measured: vec![None; count],
             checks_invariants: true,
             starts: 0,
             stops: 0,

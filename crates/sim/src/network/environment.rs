@@ -175,9 +175,10 @@ impl SimWorld {
     }
 
     /// Do both machines run, and do frames pass both ways on that link?
-    pub(crate) fn hosts_connected(&mut self, index: usize, other: usize, link: usize) -> bool {
+    pub(crate) fn hosts_connected(&self, index: usize, other: usize, link: usize) -> bool {
         let both = self.is_reached(index, link) && self.is_reached(other, link);
-        both && self.wire(index, other, link).cut == 0 && self.wire(other, index, link).cut == 0
+        both && self.direction(index, other, link).cut == 0
+            && self.direction(other, index, link).cut == 0
     }
 
     fn is_there(&mut self, index: usize, other: usize, span_ms: u64) -> bool {

@@ -2,6 +2,7 @@
 //! every message would take half of a run's time, and yield the same message.
 
 use crate::network::SimLinkKind;
+use crate::network::length_cache::MeasuredMessage;
 use crate::world::SimWorld;
 use std::mem::{Discriminant, discriminant};
 use std::sync::{Arc, OnceLock};
@@ -75,8 +76,8 @@ impl InFlightFrame {
 
 impl LazyFrame {
     fn encode(&self, encoding: SimEncoding) -> Arc<[u8]> {
-        // Encoding cannot fail here: this message, or in a rehearsal one with the same structure,
-        // was already encoded to compute its length.
+        // Encoding cannot fail here: this message, or one with the same structure, was already
+        // encoded to compute its length.
         let frame = message::encode(&self.message, &self.stamp).unwrap_or_default();
         encode_frame(&frame, &self.keys, encoding)
     }
@@ -132,17 +133,19 @@ impl SimWorld {
         let keys = self.keys_of(from);
         let text_len = if self.rehearses {
             self.length_of_shape(message, &stamp)?
-        } else {
+        } else if message
+            .sequence
+            .is_none_or(|number| number.0 % ENCODED_EVERY == 0)
+        {
             let frame = message::encode(message, &stamp)?;
-            if message
-                .sequence
-                .is_none_or(|number| number.0 % ENCODED_EVERY == 0)
-            {
-                let [net, text] = [SimEncoding::Net, SimEncoding::Text]
-                    .map(|encoding| InFlightFrame::Bytes(encode_frame(&frame, &keys, encoding)));
-                return Ok((net, text));
+            let net = InFlightFrame::Bytes(encode_frame(&frame, &keys, SimEncoding::Net));
+            if !self.has_serial_link() {
+                return Ok((net, Vec::new().into()));
             }
-            self.empty_frame_len + text_weight(&frame)
+            let text = InFlightFrame::Bytes(encode_frame(&frame, &keys, SimEncoding::Text));
+            return Ok((net, text));
+        } else {
+            self.exact_length(from, message, &stamp)?
         };
         let wrong = self.nodes[from].wrong_key > 0;
         let lazy = LazyFrame {
@@ -160,6 +163,34 @@ impl SimWorld {
         ))
     }
 
+    fn has_serial_link(&self) -> bool {
+        self.links.iter().any(|(_, kind)| *kind != SimLinkKind::Lan)
+    }
+
+    /// Returns the length of a message on a serial link, or why it cannot be encoded.
+    fn exact_length(
+        &mut self,
+        from: usize,
+        message: &Message,
+        stamp: &MessageStamp,
+    ) -> Result<usize, message::EncodeError> {
+        let measure = || {
+            message::encode(message, stamp).map(|frame| self.empty_frame_len + text_weight(&frame))
+        };
+        if let Some(known) = &mut self.measured[from]
+            && let Some(length) = known.length_of(message, stamp)
+        {
+            debug_assert_eq!(measure(), Ok(length));
+            return Ok(length);
+        }
+
+        let length = measure()?;
+        if matches!(message.body, MessageBody::Status { .. }) {
+            self.measured[from] = Some(MeasuredMessage::new(message, stamp, length));
+        }
+        Ok(length)
+    }
+
     /// Estimates a frame's length from the first message with the same structure, which is exact
     /// enough for `systole rehearse`.
     fn length_of_shape(
@@ -171,11 +202,7 @@ impl SimWorld {
         if let Some((_, length)) = self.lengths.iter().find(|(known, _)| *known == shape) {
             return Ok(*length);
         }
-        let serial = self
-            .links
-            .iter()
-            .any(|(_, link_kind)| *link_kind != SimLinkKind::Lan);
-        let length = if serial {
+        let length = if self.has_serial_link() {
             self.empty_frame_len + text_weight(&message::encode(message, stamp)?)
         } else {
             0

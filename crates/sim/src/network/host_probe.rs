@@ -94,28 +94,28 @@ impl SimWorld {
     /// next ping may go unanswered.
     pub(crate) fn resume_host_probes(&mut self) {
         for (index, other) in pairs(self.nodes.len()) {
-            let Some(mut host_probe) = self.nodes[index].environment.host_probes[other]
-                .take_if(|host_probe| host_probe.step == SimProbeStep::Rest)
-            else {
-                continue;
-            };
-            if !self.is_calm()
-                || !host_probe
-                    .links
-                    .iter()
-                    .any(|link| self.hosts_connected(index, other, *link))
+            if self.may_miss_skipped_probe(index, other)
+                && let Some(host_probe) = &mut self.nodes[index].environment.host_probes[other]
             {
                 let period = nanos(host_probe.schedule.pause());
                 host_probe.answered_at += (self.now - host_probe.answered_at) / period * period;
                 host_probe.step = SimProbeStep::Request;
                 host_probe.next = host_probe.answered_at + period;
-                self.push(
+                self.queue.push(
                     host_probe.next,
                     ScheduledEvent::HostProbe { node: index, other },
                 );
             }
-            self.nodes[index].environment.host_probes[other] = Some(host_probe);
         }
+    }
+
+    fn may_miss_skipped_probe(&self, index: usize, other: usize) -> bool {
+        let Some(host_probe) = &self.nodes[index].environment.host_probes[other] else {
+            return false;
+        };
+        let is_connected = |link: &usize| self.hosts_connected(index, other, *link);
+        host_probe.step == SimProbeStep::Rest
+            && !(self.is_calm() && host_probe.links.iter().any(is_connected))
     }
 
     /// Returns the interval at which node `index` pings `other`, if the result cannot change until
