@@ -53,8 +53,11 @@ CHAOS_SEED =
 # With 0, the pair has a witness instead of a serial link.
 export CHAOS_SERIAL = 1
 
-# The number of seeds in make sim. Of the exhaustive cases, it runs one in every SIM_STRIDE.
+# The number of seeds of each kind in make sim, and the first one. Data seeds are slow, so it runs a fifth as many.
 SIM_SEEDS = 20000
+SIM_FROM = 0
+SIM_KINDS = plain data harmless bystander moves host-probe ready outage changes scopes
+# Of the exhaustive cases (scopes), it runs one in every SIM_STRIDE.
 SIM_STRIDE = 50
 SIMULATOR = cargo run --locked --profile sim --package systole-seeds --
 
@@ -261,17 +264,16 @@ chaos-compose: CHAOS_MINUTES = 15
 chaos-compose: setup-test-full ## test a Compose project with MariaDB on the host, and under random faults (option: CHAOS_MINUTES=15)
 	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(RUN_TESTS)
 
-sim: ## simulate clusters with random faults and check the invariants (half an hour; shorter: SIM_SEEDS=1000)
-	$(SIMULATOR) hunt --seeds $(SIM_SEEDS) --jobs 2
-	$(SIMULATOR) hunt --data --seeds $$(($(SIM_SEEDS) / 5)) --jobs 2
-	$(SIMULATOR) hunt --harmless --seeds $(SIM_SEEDS) --jobs 2
-	$(SIMULATOR) hunt --bystander --seeds $(SIM_SEEDS) --jobs 2
-	$(SIMULATOR) hunt --moves --seeds $(SIM_SEEDS) --jobs 2
-	$(SIMULATOR) hunt --host-probe --seeds $(SIM_SEEDS) --jobs 2
-	$(SIMULATOR) hunt --ready --seeds $(SIM_SEEDS) --jobs 2
-	$(SIMULATOR) hunt --outage --seeds $(SIM_SEEDS) --jobs 2
-	$(SIMULATOR) hunt --changes --seeds $(SIM_SEEDS) --jobs 2
-	$(SIMULATOR) scopes --stride $(SIM_STRIDE) --jobs 2
+sim: ## simulate clusters with random faults and check the invariants (options: SIM_SEEDS=1000 SIM_FROM=500000 SIM_KINDS=data)
+	@failed=; for kind in $(SIM_KINDS); do \
+		case $$kind in \
+		scopes) arguments="scopes --stride $(SIM_STRIDE)";; \
+		data) arguments="check --data --from $(SIM_FROM) --seeds $$(($(SIM_SEEDS) / 5))";; \
+		*) arguments="check --$$kind --from $(SIM_FROM) --seeds $(SIM_SEEDS)";; \
+		esac; \
+		$(SIMULATOR) $$arguments --jobs $$(nproc) || failed="$$failed $$kind"; \
+	done; \
+	if [ -n "$$failed" ]; then echo "failed: make sim, in$$failed"; exit 1; fi
 
 sim-supervisor: ## simulate the supervisor with random jobs, edits and restarts (option: SIM_SEEDS=1000)
 	SUPERVISOR_SEEDS=$(SIM_SEEDS) cargo test --locked --package systole-supervisor --lib random_jobs

@@ -61,4 +61,8 @@ jobs:
       - if: github.event_name == 'push' || github.event_name == 'pull_request'
         run: .ci/run
       - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: make test-long
+        # Each run simulates seeds that no earlier run had. A repeated attempt keeps its run's number.
+        run: |
+          first=$((GITHUB_RUN_NUMBER * 1000000))
+          echo "To repeat the simulations: make sim SIM_FROM=$first" | tee -a "$GITHUB_STEP_SUMMARY"
+          make test-long SIM_FROM="$first"

@@ -1,9 +1,11 @@
 //! Runs many random simulations, one per seed, on several threads until one fails or all have
 //! passed.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant};
 use systole_sim::clock::SECOND;
 use systole_sim::fault::{InjectedCounts, SimFaultKind};
@@ -27,14 +29,14 @@ pub struct HuntResults {
 }
 
 /// The parameters of a search for seeds whose simulation fails.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct HuntOptions {
     /// The function that runs one seed.
     pub run: fn(u64, bool) -> RunReport,
-    /// The first seed.
-    pub from: u64,
-    /// The number of seeds.
-    pub seeds: u64,
+    /// The consecutive seeds to run.
+    pub range: Range<u64>,
+    /// Further seeds, which run first unless they are in the range.
+    pub extra: BTreeSet<u64>,
     /// The number of threads.
     pub jobs: usize,
     /// No further seed is started after this time.
@@ -55,26 +57,40 @@ pub enum HuntUpdate<'a> {
 /// The interval between progress reports.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
+thread_local! {
+    static RUNNING_SEED: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// Returns the seed that this thread simulates for a search, so that a panic can name it.
+pub fn running_seed() -> Option<u64> {
+    RUNNING_SEED.get()
+}
+
 /// Runs the seeds, and reports progress and failures to the callback.
 pub fn hunt(options: &HuntOptions, on_update: impl Fn(HuntUpdate<'_>)) -> HuntResults {
     let begun = Instant::now();
-    let next = AtomicU64::new(options.from);
-    let end = AtomicU64::new(options.from.saturating_add(options.seeds));
+    let extra = options
+        .extra
+        .iter()
+        .filter(|seed| !options.range.contains(seed));
+    let pending = Mutex::new(extra.copied().chain(options.range.clone()));
+    let stops = AtomicBool::new(false);
+    let next_seed = || {
+        let is_late = options.limit.is_some_and(|limit| begun.elapsed() > limit);
+        if is_late || stops.load(Ordering::Relaxed) {
+            return None;
+        }
+        pending.lock().ok()?.next()
+    };
     let (sender, reports) = mpsc::channel::<RunReport>();
     let mut results = HuntResults::default();
     std::thread::scope(|scope| {
         for _ in 0..options.jobs.max(1) {
             let sender = sender.clone();
-            let next = &next;
-            let end = &end;
             scope.spawn(move || {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    let late = options.limit.is_some_and(|limit| begun.elapsed() > limit);
-                    if seed >= end.load(Ordering::Relaxed)
-                        || late
-                        || sender.send((options.run)(seed, false)).is_err()
-                    {
+                while let Some(seed) = next_seed() {
+                    RUNNING_SEED.set(Some(seed));
+                    if sender.send((options.run)(seed, false)).is_err() {
                         return;
                     }
                 }
@@ -90,7 +106,7 @@ pub fn hunt(options: &HuntOptions, on_update: impl Fn(HuntUpdate<'_>)) -> HuntRe
             if let Some(violation) = report.violation {
                 on_update(HuntUpdate::Failed(report.seed, &violation));
                 if !options.all {
-                    end.fetch_min(report.seed, Ordering::Relaxed);
+                    stops.store(true, Ordering::Relaxed);
                 }
                 results.failed.insert(report.seed, violation);
             }

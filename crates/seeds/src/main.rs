@@ -1,40 +1,32 @@
 //! The simulator's command line.
 //!
-//! `run` simulates one seed, `hunt` searches for a failing one, `shrink` minimises a failure,
-//! `scopes` searches small situations exhaustively, and `figure` measures the simulator's speed.
+//! `run` simulates one seed, `hunt` searches for a failing one, `check` judges one kind for
+//! `make sim`, `shrink` minimises a failure, `scopes` searches small situations exhaustively, and
+//! `figure` measures the simulator's speed.
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use systole_seeds::hunt::{HuntOptions, HuntUpdate, hunt, progress_line};
+use systole_seeds::hunt::{
+    HuntOptions, HuntResults, HuntUpdate, hunt, progress_line, running_seed,
+};
+use systole_seeds::kind::{PLAIN, SeedKind};
+use systole_seeds::regressions::regression_seeds;
 use systole_seeds::scope::{FailedCase, ScopeSituation, explore};
 
 const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [KIND]
        systole-sim hunt [--seeds N] [--from SEED] [--jobs J] [--seconds S] [--all] [KIND]
+       systole-sim check [--seeds N] [--from SEED] [--jobs J] [KIND]
        systole-sim shrink --seed N
        systole-sim scopes [--stride N] [--jobs J]
        systole-sim figure
        systole-sim record SEED NODE DIR
        systole-sim replay FILE
-KIND is one of --harmless, --bystander, --moves, --host-probe, --data, --ready, --outage and --changes";
+KIND is one of --plain (the default), --harmless, --bystander, --moves, --host-probe, --data, --ready, --outage and --changes";
 /// The number of trace lines shown for a failed seed without `--verbose`.
 const LAST_LINES: usize = 40;
-
-type Run = fn(u64, bool) -> systole_sim::RunReport;
-/// The command-line options that select a special kind of random simulation, and the function that
-/// runs each.
-const KINDS: [(&str, Run); 8] = [
-    ("--changes", systole_seeds::run::run_changes),
-    ("--moves", systole_seeds::run::run_move),
-    ("--bystander", systole_seeds::run::run_bystander),
-    ("--harmless", systole_seeds::run::run_harmless),
-    ("--host-probe", systole_seeds::run::run_host_probe),
-    ("--data", systole_seeds::run::run_data),
-    ("--ready", systole_seeds::run::run_ready),
-    ("--outage", systole_seeds::run::run_interruption),
-];
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -59,21 +51,22 @@ fn main() -> ExitCode {
     let known: &[&str] = match command.as_str() {
         "run" | "shrink" => &["--seed"],
         "hunt" => &["--seeds", "--from", "--jobs", "--seconds"],
+        "check" => &["--seeds", "--from", "--jobs"],
         "scopes" => &["--stride", "--jobs"],
         _ => &[],
     };
     let is_flag = |option: &&str| match (command.as_str(), *option) {
         ("run", "--verbose") | ("hunt", "--all") => true,
-        ("run" | "hunt", _) => KINDS.iter().any(|(flag, _)| flag == option),
+        ("run" | "hunt" | "check", _) => kind_of(option).is_some(),
         _ => false,
     };
     let flagged = |flag: &str| options.iter().any(|o| o == flag);
     let verbose = flagged("--verbose");
     let all = flagged("--all");
-    let run = KINDS
+    let kind = options
         .iter()
-        .find(|(flag, _)| flagged(flag))
-        .map_or(systole_seeds::run::run as Run, |(_, run)| *run);
+        .find_map(|option| kind_of(option))
+        .unwrap_or(&PLAIN);
     let options: Vec<&str> = options
         .iter()
         .map(String::as_str)
@@ -88,21 +81,26 @@ fn main() -> ExitCode {
     };
     let value = |name: &str| values.get(name).copied();
     match (command.as_str(), value("--seed")) {
-        ("run", Some(seed)) => print_report(&run(seed, true), verbose),
+        ("run", Some(seed)) => print_report(&(kind.run)(seed, true), verbose),
         ("figure", _) => figure(),
         ("shrink", Some(seed)) => shorten(seed),
-        ("hunt", _) => {
+        ("hunt" | "check", _) => {
             let jobs = usize::try_from(value("--jobs").unwrap_or(1)).unwrap_or(1);
             let limit = value("--seconds").map(Duration::from_secs);
             let seeds = value("--seeds").unwrap_or(if limit.is_some() { u64::MAX } else { 1000 });
-            search(&HuntOptions {
-                run,
-                from: value("--from").unwrap_or(0),
-                seeds,
+            let from = value("--from").unwrap_or(0);
+            let options = HuntOptions {
+                run: kind.run,
+                range: from..from.saturating_add(seeds),
+                extra: BTreeSet::new(),
                 jobs,
                 limit,
                 all,
-            })
+            };
+            if command == "check" {
+                return check(kind, options);
+            }
+            exit_code(search(kind, &options).failed.is_empty())
         }
         ("scopes", _) => {
             let number = |name: &str| {
@@ -116,6 +114,18 @@ fn main() -> ExitCode {
             eprintln!("{USAGE}");
             ExitCode::from(2)
         }
+    }
+}
+
+fn kind_of(option: &str) -> Option<&'static SeedKind> {
+    SeedKind::named(option.strip_prefix("--")?)
+}
+
+fn exit_code(has_passed: bool) -> ExitCode {
+    if has_passed {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     }
 }
 
@@ -186,11 +196,7 @@ fn scopes(stride: usize, jobs: usize) -> ExitCode {
         situations.len(),
         cases.into_inner()
     );
-    if failed.into_inner() {
-        ExitCode::FAILURE
-    } else {
-        ExitCode::SUCCESS
-    }
+    exit_code(!failed.into_inner())
 }
 
 fn print_report(report: &systole_sim::RunReport, verbose: bool) -> ExitCode {
@@ -239,18 +245,63 @@ fn shorten(seed: u64) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn search(options: &HuntOptions) -> ExitCode {
+/// Runs the seeds, and prints their failures and statistics.
+fn search(kind: &SeedKind, options: &HuntOptions) -> HuntResults {
+    let print_panic = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        print_panic(panic);
+        if let Some(seed) = running_seed() {
+            eprintln!("seed {seed}: the simulation panicked");
+        }
+    }));
+
     let results = hunt(options, |update| match update {
         HuntUpdate::Progress(results, taken) => eprintln!("{}", progress_line(results, taken)),
         HuntUpdate::Failed(seed, violation) => println!("seed {seed}: {violation}"),
     });
     println!("faults: {}", results.injected);
     println!("{}", results.totals);
-    let Some((seed, _)) = results.failed.first_key_value() else {
-        return ExitCode::SUCCESS;
+    if let Some((seed, _)) = results.failed.first_key_value() {
+        println!(
+            "to see it: systole-sim run --{} --seed {seed} --verbose",
+            kind.name
+        );
+        if kind.name == PLAIN.name {
+            println!("to shorten it: systole-sim shrink --seed {seed}");
+        }
+    }
+    results
+}
+
+/// Runs the whole range and the seeds that once failed. Fails if an invariant is violated, or if
+/// one that the kind is meant to check never applied.
+fn check(kind: &SeedKind, mut options: HuntOptions) -> ExitCode {
+    let name = kind.name;
+    options.all = true;
+    options.extra = match regression_seeds(kind) {
+        Ok(seeds) => seeds,
+        Err(word) => {
+            eprintln!("systole-sim: invalid word in regressions.txt: {word}");
+            return ExitCode::from(2);
+        }
     };
     println!(
-        "to see it: systole-sim run --seed {seed} --verbose; shortened: systole-sim shrink --seed {seed}"
+        "{name}: {} seeds from {}, and {} that once failed",
+        options.range.end - options.range.start,
+        options.range.start,
+        options.extra.len()
     );
-    ExitCode::FAILURE
+
+    let results = search(kind, &options);
+    // `.ci/run` repeats everything from `FAILED` to the empty line.
+    if !results.failed.is_empty() {
+        let seeds: Vec<String> = results.failed.keys().map(u64::to_string).collect();
+        println!("FAILED {name} {}", seeds.join(" "));
+    }
+    let unapplied = kind.unapplied(&results.totals.applied);
+    if !unapplied.is_empty() {
+        println!("FAILED {name}: these invariants never applied: {unapplied:?}");
+    }
+    println!();
+    exit_code(results.failed.is_empty() && unapplied.is_empty())
 }

@@ -25,3 +25,12 @@ fn a_misspelt_kind_is_refused_instead_of_running_the_default() -> Result<()> {
     assert_eq!(output.status.code(), Some(2), "{output:?}");
     Ok(())
 }
+
+#[test]
+fn a_check_runs_its_range_and_names_the_first_seed() -> Result<()> {
+    let output = simulator(&["check", "--harmless", "--seeds", "2", "--from", "7"])?;
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.starts_with("harmless: 2 seeds from 7,"), "{report}");
+    assert!(output.status.success(), "{report}");
+    Ok(())
+}
