@@ -133,6 +133,11 @@ impl TestPair {
     pub fn up(&mut self) {
         self.alpha.start();
         self.beta.start();
+        // If beta starts later than `initdead`, alpha serves without it. Beta is then active, and
+        // answers status requests, before it has inspected its resources and can take a group.
+        self.wait("beta to inspect its resources", |pair| {
+            Ok(pair.beta.status().hands)
+        });
         self.wait_until_serving("alpha");
         self.wait_until_both_active();
     }
