@@ -20,11 +20,13 @@ pub enum Rules {
     /// Version 0.6 withdraws the addresses of a node that hears its peer but is not heard. It also
     /// corrects some cases in which two faults, or a fault and a move, coincide.
     OneWayLoss,
+    /// Version 0.7 closes races in which a node acted on evidence that was late or incomplete.
+    LateEvidence,
 }
 
 impl Rules {
     /// The rules of this version.
-    pub const CURRENT: Rules = Rules::OneWayLoss;
+    pub const CURRENT: Rules = Rules::LateEvidence;
 
     /// Returns whether these rules have all that `version` introduced.
     pub fn include(self, version: Rules) -> bool {
