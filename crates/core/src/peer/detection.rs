@@ -168,11 +168,17 @@ impl Cluster {
             peer.next_heartbeat_request(self)
                 .is_some_and(|at| self.clock.due(at))
         });
-        let Some(node) = due.map(|peer| peer.name.clone()) else {
+        let Some(peer) = due else {
             return;
         };
+        let node = peer.name.clone();
+        let is_transmitted = !peer.may_drop_request(self);
         if let Some(peer) = self.peers.get_mut(&node) {
-            peer.contact.requests.note(self.clock.now);
+            let requests = &mut peer.contact.requests;
+            requests.note(self.clock.now);
+            if is_transmitted {
+                requests.first_transmitted.get_or_insert(self.clock.now);
+            }
         }
         self.send_to(&node, MessageBody::ReqNodes);
         // Run the rules again immediately, because failure detection depends on the number of
@@ -327,6 +333,15 @@ impl Peer {
         self.signs(cluster.context(), &cluster.quorum)
             .ok()?
             .find_map(|(sign, read)| Some((read.probe_arp_at?, sign.probe_time(&cluster.settings))))
+    }
+
+    /// Whether a serial link may still be busy with our last heartbeat, which may itself have waited
+    /// for the one before it.
+    fn may_drop_request(&self, cluster: &Cluster) -> bool {
+        let Some(lag) = self.links.serial_lag() else {
+            return false;
+        };
+        cluster.clock.now.since(cluster.sender.last_sent_at) < cluster.serial_beat_time(lag) * 2
     }
 
     fn next_heartbeat_request(&self, cluster: &Cluster) -> Option<Moment> {

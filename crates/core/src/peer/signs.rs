@@ -155,14 +155,22 @@ impl Peer {
     /// How long the peer has to answer a heartbeat request. A serial link must carry three frames:
     /// our queued heartbeat, the request and the reply.
     pub(super) fn answer_time(&self) -> Duration {
-        let serial_links = self
-            .links
-            .states
-            .iter()
-            .filter(|(link, link_state)| link_state.up && is_serial(link));
-        serial_links
-            .map(|(_, link_state)| SERIAL_LATENCY.max(link_state.lag * 3))
-            .fold(HOST_CHECK_TIME, Duration::max)
+        match self.links.serial_lag() {
+            Some(lag) => SERIAL_LATENCY.max(lag * 3),
+            None => HOST_CHECK_TIME,
+        }
+    }
+
+    /// The time by which a live peer is heard, if heartbeats are requested from `since` on. A busy
+    /// serial link drops requests, and then only the peer's next regular heartbeat is certain.
+    fn answer_due(&self, cx: RuleContext<'_>, since: Moment) -> Moment {
+        if !cx.settings.rules.include(Rules::LateEvidence) || self.links.serial_lag().is_none() {
+            return since + self.answer_time();
+        }
+
+        let regular = self.contact.silence.reaches(cx.keepalive());
+        let requested = self.contact.requests.first_transmitted.unwrap_or(regular);
+        requested.min(regular).max(since) + self.answer_time()
     }
 
     /// The carrier loss since the peer's last message, if any.
@@ -337,7 +345,7 @@ fn host_probe(
     let end = outage
         .silence
         .reaches(peer.host_probe_timeout(outage.protocol, floor))
-        .max(outage.noticed + peer.answer_time());
+        .max(peer.answer_due(cx, outage.noticed));
     let Some(withdrawn) = peer.withdrawal_time(cx.settings, quorum, outage.protocol) else {
         return Some(suspected);
     };

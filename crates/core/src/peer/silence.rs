@@ -8,7 +8,7 @@ use crate::small_map::SmallMap;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use systole_types::api::network::HostCheckResult;
-use systole_types::names::{LinkName, Sequence};
+use systole_types::names::{LinkName, Sequence, is_serial};
 use systole_types::probe_schedule::HostProbeProtocol;
 use systole_types::time::Moment;
 
@@ -58,6 +58,9 @@ pub(crate) struct HeartbeatRequests {
     /// When the latest request was sent.
     pub(crate) at: Moment,
     first: Moment,
+    /// When the first request was sent that no serial link has dropped for being busy.
+    #[serde(default)]
+    pub(super) first_transmitted: Option<Moment>,
 }
 
 impl HeartbeatRequests {
@@ -72,6 +75,7 @@ impl HeartbeatRequests {
             count: self.count.saturating_add(1),
             at: now,
             first: self.first().unwrap_or(now),
+            ..*self
         };
     }
 }
@@ -167,6 +171,15 @@ impl PeerLinks {
             behind.awaited = behind.awaited.or(number.zip(Some(now)));
         }
         comes_up
+    }
+
+    /// The delay of the slowest serial link that is up.
+    pub(super) fn serial_lag(&self) -> Option<Duration> {
+        self.states
+            .iter()
+            .filter(|(link, link_state)| link_state.up && is_serial(link))
+            .map(|(_, link_state)| link_state.lag)
+            .max()
     }
 
     /// Forgets the sequence numbers seen on each link, because a restarted peer may begin at any
