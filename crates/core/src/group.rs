@@ -12,6 +12,7 @@ mod crashes;
 mod edits;
 mod effects;
 mod leftovers;
+mod pin;
 pub(crate) mod placement;
 pub(crate) mod reachability;
 mod reboot;

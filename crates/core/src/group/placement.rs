@@ -483,7 +483,7 @@ fn failback_delay(group: &ManagedGroup, home: &Peer, cluster: &Cluster) -> Durat
 }
 
 /// Returns the group's home node, unless that is this node.
-fn home_peer<'a>(group: &ManagedGroup, cluster: &'a Cluster) -> Option<&'a Peer> {
+pub(super) fn home_peer<'a>(group: &ManagedGroup, cluster: &'a Cluster) -> Option<&'a Peer> {
     cluster.peers.get(group.settings.home()?)
 }
 

@@ -26,6 +26,7 @@ impl Cluster {
         for index in 0..self.groups.len() {
             self.reconcile_reboot(index);
             self.watch_home(index);
+            self.watch_pin(index);
             self.age_failures(index);
             self.watch_reach(index);
             self.recheck_deferred_failure(index);
@@ -337,11 +338,14 @@ impl Cluster {
                 let silent = silent.map(|p| (p.name.clone(), p.incarnation.generation));
                 let timeline = start_decision(self, index, &proof);
                 let hold = ActiveGroup {
-                    failback_pending: due && !sent,
+                    failback_pending: due,
                     taken_from: silent,
                     ..ActiveGroup::default()
                 };
                 let step = self.groups[index].take(proof, highest, hold, now);
+                if sent {
+                    self.cancel_failback(index);
+                }
                 self.groups[index].explanation.decision = timeline;
                 self.apply_step(index, step);
                 self.forget_unstopped(id);

@@ -71,6 +71,10 @@ pub(crate) struct ActiveGroup {
     /// The group runs here because its home node could not run it, so it fails back when that node
     /// recovers.
     pub(crate) failback_pending: bool,
+    /// Our last message before an operator put the group here, until the home node acknowledges a
+    /// later one (pin.rs).
+    #[serde(default)]
+    pub(super) pinned_after: Option<(Generation, Sequence)>,
     /// Set while the interface of a service address has no carrier.
     pub(crate) carrier_loss: Option<ServiceCarrierLoss>,
     /// A peer that runs the group at the same time.

@@ -160,9 +160,8 @@ impl Cluster {
     /// more ping nodes.
     fn pin_group(&mut self, index: usize) {
         self.cancel_preparation(index);
-        let home_lives = placement::is_home_alive(&self.groups[index], self);
-        if let Some(hold) = self.groups[index].hold_mut() {
-            hold.failback_pending &= !home_lives;
+        if self.groups[index].hold().is_some() {
+            self.cancel_failback(index);
             self.accept_reach(index);
         }
     }

@@ -7,7 +7,7 @@ use crate::clock::CoreClock;
 use crate::cluster::{Cluster, RuleContext};
 use crate::node::FAST_INTERVAL;
 use crate::peer::candidate::JUMP_MAX;
-use crate::peer::{Peer, PeerPresence, PendingIncarnation, SequencePosition, detection};
+use crate::peer::{Peer, PeerPresence, PendingIncarnation, SequencePosition};
 use std::time::Duration;
 use systole_types::api::output::{Event, Output};
 use systole_types::message::{Message, MessageBody};
@@ -260,7 +260,9 @@ impl Cluster {
         };
         peer.begin_incarnation(generation, self.sender.last_sequence, self.clock.now);
         if !announced {
-            detection::mark_for_failback(&mut self.groups, from);
+            for group in &mut self.groups {
+                group.note_peer_restart(from);
+            }
         }
         if restarted && heard_before {
             self.emit(Event::PeerRestarted {
