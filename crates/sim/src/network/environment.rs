@@ -185,9 +185,14 @@ impl SimWorld {
         let lans = (0..self.links.len())
             .filter(|link| self.links[*link].1 == SimLinkKind::Lan)
             .collect::<Vec<_>>();
-        lans.into_iter()
+        if !lans
+            .into_iter()
             .any(|link| self.hosts_connected(index, other, link))
-            && self.answered_within(span_ms * MS, HOST_PROBES)
+        {
+            self.note_host_unreachable(index, other);
+            return false;
+        }
+        self.answered_within(span_ms * MS, HOST_PROBES)
     }
 
     pub(crate) fn end_host_check(&mut self, index: usize, other: usize, answered: bool) {

@@ -240,6 +240,14 @@ impl SimWorld {
         }
     }
 
+    /// Records that a check of a peer's host has found it unreachable. Pings slow down once they go
+    /// unanswered, so they may all have missed that.
+    pub(super) fn note_host_unreachable(&mut self, index: usize, other: usize) {
+        if let Some(host_probe) = &mut self.nodes[index].environment.host_probes[other] {
+            host_probe.reached_since = None;
+        }
+    }
+
     /// Checks invariant S5 (no peer is declared dead too early) when a node starts a group because
     /// its pings of the peer's machine went unanswered.
     pub(crate) fn check_host_probe(&mut self, index: usize, group: GroupId) {
