@@ -2,10 +2,14 @@
 
 use super::{Invariant, InvariantOracle};
 use crate::run::nanos;
+use systole_types::GroupId;
 
 /// Once two nodes in a split brain can communicate, one of them must begin to stop the group within
 /// this time.
 const RESOLUTION_NS: u64 = 500_000_000;
+/// The limit while the winner's raised epoch is on its way. On a serial link, that heartbeat and the
+/// acknowledgement that allowed it each wait behind another.
+const CONTESTED_RESOLUTION_NS: u64 = 1_500_000_000;
 
 /// A node that really has a group's address, whatever its daemon believes.
 #[derive(Debug, Clone, Copy)]
@@ -30,10 +34,19 @@ impl InvariantOracle {
         self.cloned_at[node].is_some_and(|at| now - at <= 2 * dead)
     }
 
+    /// Returns whether `from` has sent a higher epoch than `to` has received. Until it arrives, `to`
+    /// cannot know that it has lost the group.
+    fn is_epoch_in_transit(&self, group: GroupId, from: usize, to: usize) -> bool {
+        let sent = self.claims[from].own_claim(group);
+        let received = self.claims[to].peer_claim(from, group);
+        sent.zip(received)
+            .is_some_and(|(sent, received)| sent.epoch > received.epoch)
+    }
+
     /// Records that two nodes hold a group. `apart` means that they may be unable to communicate.
     pub(crate) fn doubled(
         &mut self,
-        group: usize,
+        (group, id): (usize, GroupId),
         one: &ActiveNode,
         other: &ActiveNode,
         apart: bool,
@@ -68,7 +81,14 @@ impl InvariantOracle {
             self.applied
                 .count_if(Invariant::S2, split_brain.connected_at.is_none());
             let connected_at = *split_brain.connected_at.get_or_insert(now);
-            if now - connected_at > RESOLUTION_NS {
+            let limit = if self.is_epoch_in_transit(id, nodes.0, nodes.1)
+                || self.is_epoch_in_transit(id, nodes.1, nodes.0)
+            {
+                CONTESTED_RESOLUTION_NS
+            } else {
+                RESOLUTION_NS
+            };
+            if now - connected_at > limit {
                 let what = format!(
                     "group {group} stays in split brain although both nodes receive each other's heartbeats"
                 );

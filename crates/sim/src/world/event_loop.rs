@@ -140,7 +140,9 @@ impl SimWorld {
                     || self.receives_from_clone(first.node, second.node)
                     || self.receives_from_clone(second.node, first.node)
                     || self.conditions != NetworkConditions::default();
-                self.oracle.doubled(group, &first, &second, apart, self.now);
+                let id = self.plan.groups()[group].id;
+                self.oracle
+                    .doubled((group, id), &first, &second, apart, self.now);
             } else {
                 self.oracle.single(group);
             }
