@@ -101,8 +101,6 @@ pub struct InvariantOracle {
     pub(crate) handed_over: BTreeMap<usize, bool>,
     /// The groups whose last stop was an operator's.
     pub(crate) stopped_by_operator: BTreeSet<GroupId>,
-    /// When an operator last requested a move.
-    pub(crate) move_requested_at: u64,
     pub(crate) claims: Vec<claims::ClaimHistory>,
     pub(crate) observations: Vec<observations::NodeObservations>,
     /// The number of status requests that this invariant checker has sent to nodes.
@@ -139,7 +137,6 @@ impl InvariantOracle {
             placed: BTreeMap::new(),
             handed_over: BTreeMap::new(),
             stopped_by_operator: BTreeSet::new(),
-            move_requested_at: 0,
             claims: vec![claims::ClaimHistory::default(); nodes],
             observations: vec![observations::NodeObservations::default(); nodes],
             statuses: 0,

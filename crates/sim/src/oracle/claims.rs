@@ -269,6 +269,7 @@ impl SimWorld {
             self.check_host_probe(index, *group);
         }
         self.note_handover(event);
+        self.note_presence(index, event);
         self.note_cut_off(event);
         match event {
             // The invariants do not apply to a legacy peer.
@@ -279,10 +280,7 @@ impl SimWorld {
             }
             Event::MoveRefused { group, .. } => self.check_refused_move(index, *group),
             Event::PeerDead { node, .. } => self.check_death(index, node),
-            Event::PeerRestarted { node, .. } => {
-                self.note_incarnation(node, index);
-                self.note_restart(node, index);
-            }
+            Event::PeerRestarted { node, .. } => self.note_incarnation(node, index),
             Event::LinkDead { node, link } => self.check_link(index, node, link),
             Event::Group {
                 group,
@@ -405,9 +403,7 @@ impl SimWorld {
         // A node that was stalled while the home node was down cannot notice that outage if the
         // home node returns with the same generation (start counter).
         let was_stalled = |cut: u64| self.nodes[index].away_at.is_some_and(|at| at >= cut);
-        if self.answers[home].lost_at.is_some_and(was_stalled) {
-            return;
-        }
+        let missed_boot = self.answers[home].lost_at.is_some_and(was_stalled);
         self.oracle.applied.count(Invariant::S10);
         let uptime = self.now - self.nodes[home].booted_at;
         // Both clocks may be wrong by a percent.
@@ -416,7 +412,7 @@ impl SimWorld {
             "although auto_failback is off".to_owned()
         } else if self.is_placed_by_hand(index, group, home) {
             "although an operator has sent it there".to_owned()
-        } else if uptime < needed && !self.nodes[home].legacy {
+        } else if uptime < needed && !missed_boot && !self.nodes[home].legacy {
             format!("{} ms after it was booted", uptime / MS)
         } else {
             return;

@@ -3,11 +3,13 @@
 
 use super::numbers::SequenceMap;
 use super::placement::announcements::UnannouncedAddress;
+use super::placement::manual::RequestedMove;
 use super::placement::unserved::ObservedFailedStops;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use systole_types::{
-    Beat, Generation, GroupId, HostCheckResult, JobId, LeaderState, Message, MessageBody, Sequence,
+    Beat, Generation, GroupId, HostCheckResult, JobId, LeaderState, Message, MessageBody, NodeName,
+    Sequence,
 };
 
 /// What the invariant checker has observed of a node since its daemon started. Keys are indexes of
@@ -46,8 +48,10 @@ pub(crate) struct NodeObservations {
     pub(crate) fenced_at: Option<u64>,
     /// When each peer was last declared dead.
     pub(super) deaths: BTreeMap<usize, u64>,
-    /// When the node last learned that each peer has restarted.
-    pub(super) restarts: BTreeMap<usize, u64>,
+    /// Since when the node has regarded each live peer as alive.
+    pub(super) alive_since: BTreeMap<NodeName, u64>,
+    /// When the node last raised its generation without a restart.
+    pub(super) generation_raised_at: Option<u64>,
     /// The groups that the node has reported as stopping.
     pub(super) releasing: BTreeSet<GroupId>,
     /// Groups that could not be stopped, and since when.
@@ -71,7 +75,7 @@ pub(crate) struct NodeObservations {
     /// The groups that each pending command requests on this node.
     pub(super) asked: BTreeMap<u64, BTreeSet<usize>>,
     /// The groups that each pending command is meant to move.
-    pub(super) moves: BTreeMap<u64, BTreeSet<usize>>,
+    pub(super) moves: BTreeMap<u64, RequestedMove>,
     /// The groups whose move to this node was refused, and has not been requested again.
     pub(super) refused: BTreeSet<usize>,
     /// The groups that the previous daemon left running, with the expiry of their addresses on the

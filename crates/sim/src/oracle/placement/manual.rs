@@ -7,14 +7,20 @@ use crate::world::SimWorld;
 use std::collections::BTreeSet;
 use systole_types::api::output::GroupChange;
 use systole_types::{
-    ClusterRequest, ClusterResponse, Event, GroupCause, GroupId, NodeName, RequestId, StartCause,
-    StopCause,
+    ClusterRequest, ClusterResponse, Event, GroupCause, GroupId, RequestId, StartCause, StopCause,
 };
 
 /// The node to which an operator moved a group, and from when that holds.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ManualPlacement {
     node: usize,
+    at: u64,
+}
+
+/// The groups that a pending command is meant to move, and when it was given.
+#[derive(Debug, Clone)]
+pub(crate) struct RequestedMove {
+    pub(super) groups: BTreeSet<usize>,
     at: u64,
 }
 
@@ -42,10 +48,11 @@ impl SimWorld {
         let groups: BTreeSet<usize> = (0..node.resources.len())
             .filter(|group| is_meant(*group))
             .collect();
-        if !groups.is_empty() {
-            self.oracle.move_requested_at = self.now;
-        }
-        self.oracle.observations[index].moves.insert(id.0, groups);
+        let request = RequestedMove {
+            groups,
+            at: self.now,
+        };
+        self.oracle.observations[index].moves.insert(id.0, request);
     }
 
     /// Records whether a group stops for an operator.
@@ -57,10 +64,18 @@ impl SimWorld {
         }
     }
 
-    /// Records that the node `by` has learned of a peer's restart.
-    pub(crate) fn note_restart(&mut self, of: &NodeName, by: usize) {
-        if let Some(of) = self.nodes.iter().position(|node| node.name == *of) {
-            self.oracle.observations[by].restarts.insert(of, self.now);
+    /// Records the events after which a running node looks as if it had failed.
+    pub(crate) fn note_presence(&mut self, index: usize, event: &Event) {
+        let observed = &mut self.oracle.observations[index];
+        match event {
+            Event::PeerState { node, .. } => {
+                observed.alive_since.entry(node.clone()).or_insert(self.now);
+            }
+            Event::PeerDead { node, .. } | Event::PeerLeft { node } => {
+                observed.alive_since.remove(node);
+            }
+            Event::GenerationRaised { .. } => observed.generation_raised_at = Some(self.now),
+            _ => {}
         }
     }
 
@@ -97,11 +112,13 @@ impl SimWorld {
 
     /// Records where the groups run when a move is reported as done.
     pub(crate) fn note_moved(&mut self, index: usize, id: RequestId, answer: &ClusterResponse) {
-        let groups = self.oracle.observations[index].moves.remove(&id.0);
+        let Some(request) = self.oracle.observations[index].moves.remove(&id.0) else {
+            return;
+        };
         if !matches!(answer, ClusterResponse::Done { .. }) {
             return;
         }
-        for group in groups.into_iter().flatten() {
+        for group in request.groups {
             let mut active_nodes =
                 (0..self.nodes.len()).filter(|node| self.nodes[*node].resources[group].holds);
             // Count the group as moved by the operator only if its new node knows of the command.
@@ -129,7 +146,7 @@ impl SimWorld {
                     self.nodes[node].resources[group].held_since
                 };
                 // The home node may have failed while the command was running.
-                let at = at.min(self.oracle.move_requested_at);
+                let at = at.min(request.at);
                 self.oracle
                     .placed
                     .insert(group, ManualPlacement { node, at });
@@ -143,12 +160,21 @@ impl SimWorld {
             return false;
         };
         let was_there = |node: usize| self.nodes[node].booted_at < at;
-        // If this node declared the home node dead, or has learned of its restart since the command,
-        // treat the home node as having failed, even if it kept running.
-        let observed = &self.oracle.observations[index];
-        let restarted = observed.restarts.get(&home);
-        let died =
-            observed.deaths.contains_key(&home) || restarted.is_some_and(|learned| *learned >= at);
-        node == index && was_there(index) && was_there(home) && !died
+        node == index
+            && was_there(index)
+            && was_there(home)
+            && !self.seems_to_have_failed(home, index, at)
+    }
+
+    /// Returns whether the node `observer` cannot know that `home` has been running since `since`.
+    /// It has missed that node's heartbeats, or may have received a new generation in its name.
+    fn seems_to_have_failed(&self, home: usize, observer: usize, since: u64) -> bool {
+        let oracle = &self.oracle;
+        let name = &self.nodes[home].name;
+        let alive_since = oracle.observations[observer].alive_since.get(name);
+        alive_since.is_none_or(|at| *at >= since)
+            || oracle.observations[home].generation_raised_at >= Some(since)
+            || oracle.forged_at[observer] >= Some(since)
+            || oracle.cloned_at[home] >= Some(since)
     }
 }

@@ -75,7 +75,7 @@ impl SimWorld {
         let groups = self.oracle.observations[index]
             .moves
             .get(&id.0)
-            .cloned()
+            .map(|request| request.groups.clone())
             .unwrap_or_default();
         // A partly refused command has moved its other groups.
         let all_stopped = groups
