@@ -19,6 +19,7 @@ use systole_types::api::input::RejectReason;
 use systole_types::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
 use systole_types::message::beat::{Claim, ClaimState, Fitness};
 use systole_types::names::{GroupId, LinkName, NodeName, Sequence};
+use systole_types::settings::rules::Rules;
 use systole_types::status::TimeoutReason;
 use systole_types::time::Moment;
 use systole_types::vote::QuorumRule;
@@ -140,6 +141,12 @@ pub(crate) fn examine(cluster: &Cluster, index: usize) -> Result<SafeToTake, Sta
             _,
         ) => peer::is_fenced(cluster, silent)?,
         (StartEvidence::Rejected { node, .. }, _) => peer::is_fenced(cluster, node)?,
+        // An order to take over does not say that the peer is off. Only `takeover --now` does.
+        (StartEvidence::Forced { node, .. }, _)
+            if cluster.settings.rules.include(Rules::LateEvidence) =>
+        {
+            peer::is_fenced(cluster, node)?
+        }
         _ => {}
     }
     Ok(safe)

@@ -63,6 +63,11 @@ impl Cluster {
                     for (group, _) in &request.groups {
                         self.groups[*group].order = None;
                     }
+                    if took_nothing(self, &request) {
+                        for peer in self.peers.values_mut() {
+                            peer.fencing.drop_assumption();
+                        }
+                    }
                     let answer = if was_undone(self, &request) {
                         ClusterResponse::Undone { why }
                     } else {
@@ -76,8 +81,24 @@ impl Cluster {
                 }
             }
         }
+
+        if self.requests.pending.is_empty() {
+            for peer in self.peers.values_mut() {
+                peer.fencing.keep_assumption();
+            }
+        }
         refused
     }
+}
+
+/// Returns whether a takeover has ended before any of its groups began to start.
+fn took_nothing(cluster: &Cluster, request: &PendingMove) -> bool {
+    cluster.settings.rules.include(Rules::LateEvidence)
+        && request.direction == MoveDirection::Here
+        && request
+            .groups
+            .iter()
+            .all(|(index, epoch)| cluster.groups[*index].epochs.known == *epoch)
 }
 
 fn progress(cluster: &Cluster, request: &PendingMove) -> MoveProgress {

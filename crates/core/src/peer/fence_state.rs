@@ -11,6 +11,9 @@ pub(crate) struct PeerFencing {
     /// a message since, which invalidates the result.
     pub(crate) pending: Option<(bool, bool)>,
     pub(crate) fenced_at: Option<Moment>,
+    /// Whether the peer counts as off only because of a `takeover --now` that may yet be refused.
+    #[serde(default)]
+    is_provisional: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -33,7 +36,25 @@ impl PeerFencing {
         matches!(self.attempt, FenceProgress::Off)
     }
 
+    pub(super) fn assume_off(&mut self) {
+        self.is_provisional |= !self.is_off();
+        self.attempt = FenceProgress::Off;
+    }
+
+    /// Lets the operator's confirmation stand until the peer is heard again.
+    pub(crate) fn keep_assumption(&mut self) {
+        self.is_provisional = false;
+    }
+
+    /// Forgets the confirmation of a refused command, so that a later failover fences the peer.
+    pub(crate) fn drop_assumption(&mut self) {
+        if std::mem::take(&mut self.is_provisional) {
+            self.attempt = FenceProgress::None;
+        }
+    }
+
     pub(super) fn record_contact(&mut self) {
+        self.is_provisional = false;
         self.attempt = FenceProgress::None;
         if let Some((_, heard)) = &mut self.pending {
             *heard = true;

@@ -32,7 +32,7 @@ impl Cluster {
         self.peers
             .values_mut()
             .filter(|peer| !peer.is_alive())
-            .for_each(|peer| peer.fencing.attempt = FenceProgress::Off);
+            .for_each(|peer| peer.fencing.assume_off());
     }
 
     /// Lifts the fencing rate limit for all live peers. Returns how many were rate-limited.
@@ -106,6 +106,9 @@ impl Cluster {
             fencing.attempt,
             FenceProgress::Failed { .. } | FenceProgress::Off
         );
+        if !heard && off.is_ok() {
+            fencing.keep_assumption();
+        }
         if !heard && !fencing.is_off() {
             fencing.attempt = off.clone().map_or_else(
                 |why| FenceProgress::Failed { at: now, why },
