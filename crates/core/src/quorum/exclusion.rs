@@ -28,7 +28,7 @@ impl QuorumState {
     }
 
     pub(super) fn exclusion_request(&self, cx: RuleContext<'_>) -> Option<ExclusionRequest> {
-        if self.has_yielded() {
+        if self.has_yielded() || self.lets_standby_go_first(cx) {
             return None;
         }
         let wants = cx

@@ -32,8 +32,14 @@ const CUT_OFF_AFTER: Duration = Duration::from_millis(3500);
 pub(super) struct PortCheck {
     pub(super) since: Moment,
     /// The time at which a primary asks for the write grant without a result, so that commits
-    /// resume within deadtime.
+    /// resume within deadtime. It waits longer only while it expects an offer.
     grant_at: Moment,
+    /// The send time of the latest request that the witness has answered.
+    #[serde(default)]
+    answered: Option<Moment>,
+    /// The witness's longest response time during this check.
+    #[serde(default)]
+    pub(super) round_trip: Duration,
     /// This node held a group when the check began.
     pub(super) was_active: bool,
     probing_since: Option<Moment>,
@@ -56,6 +62,15 @@ pub(super) enum PortState {
 impl PortCheck {
     fn is_open(&self) -> bool {
         !matches!(self.state, PortState::Works | PortState::NoNeighbours)
+    }
+
+    fn measure_witness(&mut self, answered: Option<Moment>, now: Moment) {
+        if let Some(sent_at) = answered
+            && answered != self.answered
+        {
+            self.answered = answered;
+            self.round_trip = self.round_trip.max(now.since(sent_at));
+        }
     }
 
     /// The time after which the host's state is the result of a probe. The active node trusts the
@@ -122,6 +137,7 @@ impl QuorumState {
         let Some(check) = self.port_check.as_mut().filter(|check| check.is_open()) else {
             return;
         };
+        check.measure_witness(self.witness.answered, cx.clock.now);
 
         // A standby probes only on request, so that nothing competes with the ARP probes of a
         // failover.
@@ -172,6 +188,8 @@ impl QuorumState {
             since: cx.clock.now,
             // The rest of deadtime is for noticing the failure, and for getting the grant.
             grant_at: failed_at + (cx.deadtime() * 4 / 5).saturating_sub(HOST_CHECK_FIRST),
+            answered: self.witness.answered,
+            round_trip: Duration::ZERO,
             was_active: cx.groups.iter().any(|group| group.hold().is_some()),
             probing_since: None,
             state: PortState::Unknown,
@@ -202,7 +220,7 @@ impl QuorumState {
         // With a second link, the nodes compare their neighbours directly.
         let is_moving =
             cx.network.is_local_node_cut_off(peer, group) && peer.would_take(group.settings.id);
-        is_moving || self.has_offer(cx) || !cx.clock.due(check.grant_at)
+        is_moving || self.has_offer(cx) || !cx.clock.due(check.grant_at) || self.expects_offer(cx)
     }
 }
 

@@ -13,6 +13,7 @@ use crate::node::service_links;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use systole_types::api::network::{EntryOrigin, NewStoreEntry};
+use systole_types::settings::rules::Rules;
 use systole_types::time::Moment;
 use systole_types::vote::ReachSignal;
 
@@ -21,6 +22,12 @@ const SIGNAL_LIFETIME: Duration = Duration::from_secs(5);
 /// The number of deadtimes that the standby gets to take over, before this node competes for the
 /// groups again.
 const YIELD_DEADTIMES: u32 = 3;
+/// The time that a standby needs to poll the witness and probe its neighbours, once it misses a
+/// heartbeat.
+const OFFER_TIME: Duration = Duration::from_secs(4);
+/// The number of round trips to the witness that an offer may take. Each of its four steps waits for
+/// the request in progress, and in a store it competes with the renewals of the lease.
+const OFFER_ROUND_TRIPS: u32 = 16;
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct YieldState {
@@ -54,6 +61,46 @@ impl QuorumState {
     pub(super) fn has_yielded(&self) -> bool {
         self.port_check
             .is_some_and(|check| check.yielding.yielded_at.is_some())
+    }
+
+    /// Whether this node reaches no neighbour, and the offer of a live standby may still be on its
+    /// way.
+    pub(super) fn expects_offer(&self, cx: RuleContext<'_>) -> bool {
+        let Some(check) = self.port_check else {
+            return false;
+        };
+        if !self.waits_for_standby(cx) {
+            return false;
+        }
+
+        let timing = &cx.settings.timing;
+        let in_transit = check.round_trip.min(timing.witness_timeout()) * OFFER_ROUND_TRIPS;
+        let timeout = timing.suspicion_timeout() + OFFER_TIME + in_transit;
+        !cx.clock.due(check.since + timeout)
+    }
+
+    /// Whether a former primary that reaches the witness but no neighbour asks for no vote yet. A slow
+    /// witness can cost it the lease before an offer arrives. If it then won the vote, it would take
+    /// the write grant, and the group could no longer move.
+    pub(super) fn lets_standby_go_first(&self, cx: RuleContext<'_>) -> bool {
+        let Some(check) = self.port_check else {
+            return false;
+        };
+        if !self.waits_for_standby(cx) || self.witness.answered < Some(check.since) {
+            return false;
+        }
+
+        let is_replicated = cx.groups.iter().any(|group| group.replica.is_some());
+        let can_wait = cx
+            .groups
+            .iter()
+            .all(|group| group.is_free() && !group.may_have_grant() && !group.is_ordered_here());
+        let until = check.since + cx.deadtime() * YIELD_DEADTIMES;
+        is_replicated && can_wait && (self.expects_offer(cx) || !cx.clock.due(until))
+    }
+
+    fn waits_for_standby(&self, cx: RuleContext<'_>) -> bool {
+        cx.settings.rules.include(Rules::LateEvidence) && self.signal() == Some(ReachSignal::CutOff)
     }
 
     /// Whether to poll the witness for an offer. After a deadtime, the renewals of the lease are
