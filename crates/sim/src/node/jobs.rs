@@ -112,6 +112,15 @@ impl SimWorld {
             .for_each(SimResource::lose_address);
         let clock_now = node.clock.shows(self.now).0;
         let found = self.start_supervisor(index);
+        // The operator does not add an address back once the daemon has found its group stopped.
+        for (group, resource) in self
+            .plan
+            .groups()
+            .iter()
+            .zip(&mut self.nodes[index].resources)
+        {
+            resource.taken_away &= !found.contains(&(group.id, GroupCondition::Stopped));
+        }
         let watch = &mut self.oracle.observations[index];
         let until = |condition: &GroupCondition| match condition {
             GroupCondition::Lasts { for_s }
