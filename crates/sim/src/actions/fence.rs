@@ -160,9 +160,22 @@ impl SimWorld {
         );
     }
 
+    /// Returns whether an operator's `takeover --now` replaces the fence. Once it has started a
+    /// group, the node cannot know better until it hears its peers again.
+    pub(crate) fn is_fence_waived(&self, index: usize, group: usize) -> bool {
+        let data = &self.data[group];
+        let mut peers = (0..self.nodes.len()).filter(|other| *other != index);
+        data.is_forced()
+            || peers.any(|other| self.oracle.last_heard(index, other) < data.forced_start_at)
+    }
+
     /// Checks invariant D2: a node must not start an unreplicated group that still runs on a peer
     /// which it could fence.
     pub(crate) fn check_fenced(&mut self, index: usize, group: usize) {
+        for data in self.data.iter_mut().filter(|data| data.is_forced()) {
+            data.forced_start_at = Some(self.now);
+        }
+
         let fenced = |other: &usize| {
             self.nodes[index]
                 .settings
@@ -172,7 +185,8 @@ impl SimWorld {
         let runs =
             |other: &usize| self.nodes[*other].resources[group].found == GroupCondition::Running;
         let first = self.nodes[index].resources[group].found == GroupCondition::Stopped;
-        let excused = self.plan.groups()[group].replica.is_some() || self.data[group].is_excused();
+        let excused =
+            self.plan.groups()[group].replica.is_some() || self.is_fence_waived(index, group);
         self.oracle.applied.count_if(
             Invariant::D2,
             first && !excused && !self.nodes[index].settings.fenced.is_empty(),

@@ -9,7 +9,9 @@ use systole_replication::markers::{DataMarker, MarkerSet};
 use systole_replication::rejoin::{
     Conclusion, Database, LocalState, LogRelation, OldData, Outcome, RejoinPlanner, Step,
 };
-use systole_types::grant::{ReplicaInstruction, ReplicaObservation, ReplicaRole, SyncState};
+use systole_types::grant::{
+    GrantRequest, ReplicaInstruction, ReplicaObservation, ReplicaRole, SyncState,
+};
 use systole_types::replication::{DataState, LogPosition, ReplicaFacts};
 use systole_types::{GroupCondition, GroupId, Input, RequestId};
 
@@ -26,6 +28,10 @@ pub(crate) struct ReplicatedData {
     pub(crate) excused: bool,
     /// The nodes that have lost their state directory. Data loss is excused only if both have.
     pub(crate) forgot: [bool; 2],
+    /// When a forced takeover that concerned this group last started any group.
+    pub(crate) forced_start_at: Option<u64>,
+    /// The highest term of the write grant that a node has stored or asked the witness for.
+    highest_term: u64,
     /// True if a primary has ever lacked a committed write, even where `excused` tolerates that.
     pub(crate) lost: bool,
 }
@@ -42,6 +48,11 @@ impl ReplicatedData {
     /// Returns whether a lost write or an unfenced start would not be Systole's fault.
     pub(crate) fn is_excused(&self) -> bool {
         self.excused || self.forced.is_some()
+    }
+
+    /// Returns whether a `takeover --now` of this group is in progress.
+    pub(crate) fn is_forced(&self) -> bool {
+        matches!(self.forced, Some(ForcedTakeover::Pending(_)))
     }
 
     /// Returns whether the records of the write grant may be wrong through no fault of Systole.
@@ -152,7 +163,40 @@ impl SimWorld {
         self.check_invariants()
     }
 
-    /// Stops checking for data loss, because the core cannot prevent it from here on.
+    /// Ends the excuse of lost or restored records once the replicas are in sync, and both nodes
+    /// store and announce the highest term that has ever existed.
+    fn track_grant_records(&mut self, group: usize) {
+        let Some(replica) = self.plan.groups()[group].replica else {
+            return;
+        };
+        let records = [0, 1].map(|node| self.nodes[node].disk.grants.get(&replica.id).copied());
+        let data = &mut self.data[group];
+        for record in records.iter().flatten() {
+            let requested = u64::from(record.request == GrantRequest::Arbiter);
+            data.highest_term = data.highest_term.max(record.term.number + requested);
+        }
+        if !data.excused && data.forgot == [false; 2] {
+            return;
+        }
+
+        let [Some(record), Some(other)] = records else {
+            return;
+        };
+        if record != other || record.term.number < data.highest_term {
+            return;
+        }
+        let is_announced = (0..2).all(|node| {
+            let beat = self.oracle.observations[node].beat.as_ref();
+            self.nodes[node].runs()
+                && beat.is_some_and(|beat| beat.grants.iter().any(|it| it.term == record.term))
+        });
+        if is_announced && self.is_in_sync(group) && !self.witness.is_forked() {
+            self.data[group].excused = false;
+            self.data[group].forgot = [false; 2];
+        }
+    }
+
+    /// Stops checking for data loss, which the core cannot prevent until its records are current.
     pub(crate) fn excuse_data(&mut self) {
         self.data.iter_mut().for_each(|data| data.excused = true);
     }
@@ -287,6 +331,7 @@ impl SimWorld {
             {
                 self.data[group].forced = None;
             }
+            self.track_grant_records(group);
         }
         let pause = self.random.below(150) + 20;
         self.push(self.now + pause * MS, ScheduledEvent::Replication);

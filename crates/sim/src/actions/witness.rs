@@ -93,6 +93,14 @@ impl SimWitness {
         self.misled && self.cache.is_some()
     }
 
+    /// Returns the identity under which the witness issues write grants.
+    pub(crate) fn grant_identity(&self) -> Option<u32> {
+        match &self.machine {
+            Some(machine) => machine.grants.as_ref().map(|grants| grants.identity),
+            None => Some(self.incarnations as u32),
+        }
+    }
+
     /// Returns whether the witness has been free of faults from the time `since` until now.
     pub(crate) fn is_healthy_since(&self, since: u64) -> bool {
         self.faults == WitnessFaultCounts::default()

@@ -11,6 +11,8 @@ const FENCING: u64 = 7 * SECOND;
 const PROMOTION: u64 = SECOND;
 /// The time for which a database waits for its peer's log position, on a slow clock.
 const COMPARISON: u64 = 31 * SECOND;
+/// The time in which a request to the witness times out and is repeated.
+const WITNESS_RETRY: u64 = 12 * SECOND;
 
 impl SimWorld {
     /// Returns the time that replicas add to a handover.
@@ -102,8 +104,9 @@ impl SimWorld {
                 false
             }
             (WriteGrant::Both(GrantArbiter::Fence), Some(peer)) => self.could_fence(index, peer),
-            (WriteGrant::Both(GrantArbiter::Witness(_)), Some(_)) => {
-                self.witness.fault_changed_at.is_none() && self.has_witness_since(index, self.now)
+            (WriteGrant::Both(GrantArbiter::Witness(identity)), Some(_)) => {
+                self.witness.grant_identity() == Some(identity)
+                    && self.has_witness_since(index, self.now.saturating_sub(WITNESS_RETRY))
             }
         }
     }
