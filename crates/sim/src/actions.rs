@@ -393,6 +393,7 @@ fn agent_fault_counter(resource: &mut SimResource, agent_fault: SimAgentFault) -
         SimAgentFault::StopFails => &mut faults.stop_fails,
         SimAgentFault::Hangs => &mut faults.hangs,
         SimAgentFault::Slow => &mut faults.slow,
+        SimAgentFault::Overloaded => &mut faults.overloaded,
         SimAgentFault::StartLies => &mut faults.start_lies,
         SimAgentFault::StatusLies => &mut faults.status_lies,
         SimAgentFault::Dies => &mut faults.dies,

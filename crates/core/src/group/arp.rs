@@ -2,7 +2,7 @@
 //!
 //! Probing starts when a peer is suspected, and the round ends about when the peer is declared
 //! dead, so it does not delay the failover. It continues for as long as a host answers. See
-//! safety.rs for how the result is used.
+//! safety.rs and suspension.rs for how the result is used.
 
 pub(crate) mod state;
 
@@ -22,6 +22,12 @@ use systole_types::time::{Moment, ms};
 /// The longest duration of a round of three probes. Below this limit, a round takes a quarter of
 /// the failure timeout.
 const ROUND_MAX: Duration = Duration::from_millis(600);
+/// The time that a peer gets to remove the addresses of a suspended group before they are probed. An
+/// answered probe would cost two more rounds.
+const REMOVAL_DELAY: Duration = Duration::from_millis(50);
+/// The duration of a round for a suspended group, whose clients are waiting.
+const REMOVAL_ROUND: Duration = Duration::from_millis(150);
+
 /// Returns how long a round of ARP probes lasts, and how long before the failure timeout `limit`
 /// probing begins.
 fn spans(limit: Duration) -> (Duration, Duration) {
@@ -115,7 +121,12 @@ impl Cluster {
         let now = self.clock.now;
         let rounds = probe_schedule(self);
         for index in 0..self.groups.len() {
-            let since = suspected_since(self, index, rounds).filter(|at| self.clock.due(*at));
+            let (since, span) = if self.awaits_address_removal(index) {
+                (removal_expected_at(self, index), REMOVAL_ROUND)
+            } else {
+                (suspected_since(self, index, rounds), rounds.span)
+            };
+            let since = since.filter(|at| self.clock.due(*at));
             let Some(group) = self.groups.get_mut(index) else {
                 continue;
             };
@@ -128,11 +139,11 @@ impl Cluster {
                 continue;
             }
             group.arp.since = group.arp.since.or(Some(now));
-            if self.clock.due(group.arp.next_at(rounds.span, now)) {
+            if self.clock.due(group.arp.next_at(span, now)) {
                 group.arp.round_started = Some(now);
                 self.outbox.push(Output::Question(NetworkRequest::Probe {
                     group: group.settings.id,
-                    span_ms: ms(rounds.span),
+                    span_ms: ms(span),
                 }));
             }
         }
@@ -144,11 +155,12 @@ impl Cluster {
         let Some(index) = self.index_of(group) else {
             return;
         };
+        let awaits_removal = self.awaits_address_removal(index);
         let group = &mut self.groups[index];
         if group.arp.round_started.take().is_none() || std::mem::take(&mut group.arp.outdated) {
             return;
         }
-        let held = group.claim_state().runs();
+        let held = group.claim_state().runs() && !awaits_removal;
         let was_there = matches!(group.arp.answer, Some((_, ArpProbeResult::Answered { .. })));
         let falls = arp == ArpProbeResult::Silent && was_there && !held && !group.arp.fell_silent;
         group.arp.fell_silent = falls;
@@ -216,6 +228,16 @@ fn probe_schedule(cluster: &Cluster) -> ProbeSchedule {
         span,
         first: FirstRound::Before(before, early),
     }
+}
+
+/// Returns when to probe whether the peer has removed a suspended group's addresses, or `None` if no
+/// probe is possible.
+fn removal_expected_at(cluster: &Cluster, index: usize) -> Option<Moment> {
+    let group = &cluster.groups[index];
+    if cluster.network.arp_probe_mode(group) == ArpProbeMode::Off || !cluster.incarnation.hands.up {
+        return None;
+    }
+    Some(group.others.stopping_since? + REMOVAL_DELAY)
 }
 
 /// Returns the time from which the group's addresses should be probed, or `None` if no probe is

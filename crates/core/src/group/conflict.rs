@@ -25,7 +25,7 @@ const HEARD_WITHIN: Duration = Duration::from_millis(300);
 /// If both nodes have a group for this long, a split brain is reported, whatever state each of them
 /// announces.
 const REPORTED_AFTER: Duration = Duration::from_secs(1);
-/// The time within which the loser of a conflict removes its service addresses.
+/// The time within which the loser of a conflict usually removes its service addresses.
 const REMOVED_WITHIN: Duration = Duration::from_millis(200);
 
 impl Cluster {
@@ -172,8 +172,7 @@ impl Cluster {
             Some(_) if we_keep => self.clock.due(conflict.since + REPORTED_AFTER),
             _ => conflict.both_served,
         };
-        if conflict.stage == ConflictStage::Raised && peer.has_removed_addresses(&self.clock, group)
-        {
+        if conflict.stage == ConflictStage::Raised && peer.had_time_to_release(&self.clock, group) {
             conflict.stage = ConflictStage::Closed;
             self.announce(index);
         }
@@ -250,7 +249,8 @@ impl ManagedGroup {
 }
 
 impl Peer {
-    pub(super) fn has_removed_addresses(&self, clock: &CoreClock, group: &ManagedGroup) -> bool {
+    /// Returns whether the peer has probably removed the group's addresses. A busy peer takes longer.
+    pub(super) fn had_time_to_release(&self, clock: &CoreClock, group: &ManagedGroup) -> bool {
         match self.claim(group.settings.id).map(|claim| claim.state) {
             Some(ClaimState::Stopping) => group
                 .others

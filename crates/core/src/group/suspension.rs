@@ -8,10 +8,11 @@ use crate::cluster::{Cluster, RuleContext};
 use crate::group::placement::ActivePlacement;
 use crate::group::{Interruption, ManagedGroup, StopReason};
 use std::time::Duration;
-use systole_types::api::network::ArpProbeMode;
+use systole_types::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
 use systole_types::api::output::{Event, Output};
-use systole_types::message::beat::Fitness;
+use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::Sequence;
+use systole_types::settings::rules::Rules;
 use systole_types::time::Moment;
 
 /// After a stall or carrier loss has ended, the peer gets this long to confirm that it has not
@@ -82,7 +83,7 @@ impl Cluster {
                 stop
             }
             _ if self.clock.stalls.draining => ActivePlacement::Stay,
-            _ if fitness != Fitness::NoCarrier && group.may_resume(self, suspension) => {
+            _ if fitness != Fitness::NoCarrier && self.may_resume(index, suspension) => {
                 if let Some(hold) = self.groups[index].hold_mut() {
                     hold.suspension = None;
                 }
@@ -104,12 +105,77 @@ impl Cluster {
                 }
                 ActivePlacement::Stay
             }
+            // The peer has given way, so stopping here too would only prolong the outage.
+            _ if fitness != Fitness::NoCarrier
+                && self.awaits_address_removal(index)
+                && !self.is_removal_overdue(suspension) =>
+            {
+                ActivePlacement::Stay
+            }
             _ if self.clock.due(suspension.until) => stop,
             _ => ActivePlacement::Stay,
         }
     }
 
+    /// Returns whether a suspended group may get its addresses back. A peer that has none of them,
+    /// and has acknowledged that we run the group, cannot start it without declaring us dead again.
+    fn may_resume(&self, index: usize, suspension: Suspension) -> bool {
+        let cx = self.context();
+        let group = &self.groups[index];
+        let Some(peer) = cx
+            .partner()
+            .filter(|peer| peer.claim(group.settings.id).is_some())
+        else {
+            return false;
+        };
+        let woke = self
+            .clock
+            .stalls
+            .woke
+            .map(|(_, first)| first)
+            .unwrap_or_default();
+        if !peer.has_acknowledged(cx, suspension.first_after.max(woke))
+            || peer.has_pending_incarnation()
+            || !self.quorum.has_lease(cx)
+        {
+            return false;
+        }
+
+        if !self.awaits_address_removal(index) {
+            return peer.had_time_to_release(&self.clock, group);
+        }
+        match self.arp_result(index) {
+            ArpProbeProgress::Finished(ArpProbeResult::Silent) => true,
+            ArpProbeProgress::Finished(ArpProbeResult::Answered { .. }) => false,
+            _ => self.is_removal_overdue(suspension),
+        }
+    }
+
+    /// Returns whether the peer is stopping a group that is suspended here. Its heartbeats do not say
+    /// when the addresses are gone, and its services may take long to stop, so ARP probes decide.
+    pub(super) fn awaits_address_removal(&self, index: usize) -> bool {
+        let group = &self.groups[index];
+        if !group.is_suspended() || !self.settings.rules.include(Rules::LateEvidence) {
+            return false;
+        }
+        let Some(peer) = self.context().partner() else {
+            return false;
+        };
+        peer.claim(group.settings.id)
+            .is_some_and(|claim| claim.state == ClaimState::Stopping)
+    }
+
+    /// Returns whether the addresses have had time to expire on a peer that has given way.
+    fn is_removal_overdue(&self, suspension: Suspension) -> bool {
+        self.clock.due(suspension.until + self.deadtime())
+    }
+
     fn suspension_changed(&mut self, index: usize) {
+        if self.settings.rules.include(Rules::LateEvidence) {
+            // An earlier ARP probe must neither end a suspension, nor count as an address conflict
+            // after one.
+            self.groups[index].arp.forget();
+        }
         let group = &self.groups[index];
         self.emit(Event::Suspended {
             key: group.settings.key.clone(),
@@ -151,27 +217,5 @@ impl ManagedGroup {
                 .is_some_and(|peer| peer.claim(self.settings.id).is_some())
             && cx.incarnation.hands.up
             && !cx.maintenance.covers(self.settings.id)
-    }
-
-    /// Returns whether a suspended group may get its addresses back. A peer that has none of them,
-    /// and has acknowledged that we run the group, cannot start it without declaring us dead again.
-    fn may_resume(&self, cluster: &Cluster, suspension: Suspension) -> bool {
-        let Some(peer) = cluster
-            .context()
-            .partner()
-            .filter(|peer| peer.claim(self.settings.id).is_some())
-        else {
-            return false;
-        };
-        let woke = cluster
-            .clock
-            .stalls
-            .woke
-            .map(|(_, first)| first)
-            .unwrap_or_default();
-        peer.has_acknowledged(cluster.context(), suspension.first_after.max(woke))
-            && !peer.has_pending_incarnation()
-            && cluster.quorum.has_lease(cluster.context())
-            && peer.has_removed_addresses(&cluster.clock, self)
     }
 }

@@ -64,6 +64,8 @@ pub struct AgentFaultCounts {
     pub hangs: u32,
     /// Agents take most of their timeout.
     pub slow: u32,
+    /// The hands process is slow, even to remove an address.
+    pub overloaded: u32,
     /// A start reports success, but the service does not run.
     pub start_lies: u32,
     /// An agent reports a running service as stopped.

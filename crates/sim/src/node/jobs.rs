@@ -22,7 +22,9 @@ impl SimWorld {
         let newest = Some((self.nodes[index].hands_incarnation, job.id));
         if job.addresses_first && self.nodes[index].hands_up {
             let resource = &mut self.nodes[index].resources[group];
-            resource.lose_address();
+            if resource.faults.overloaded == 0 {
+                resource.lose_address();
+            }
             if resource.newest == newest {
                 // Ignore the repeated stop job: a stop in progress continues, and one that has just
                 // ended is not run again.

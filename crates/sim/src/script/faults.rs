@@ -33,7 +33,7 @@ impl LastingFault {
                 ..
             } => SimFaultKind::Hang,
             LastingFault::Agent {
-                misdeed: SimAgentFault::Slow,
+                misdeed: SimAgentFault::Slow | SimAgentFault::Overloaded,
                 ..
             } => SimFaultKind::Slow,
             LastingFault::Agent {

@@ -132,6 +132,8 @@ pub enum SimAgentFault {
     Hangs,
     /// Agents take most of their timeout.
     Slow,
+    /// Each job takes 1.5 s, and even an urgent stop removes the address only at its end.
+    Overloaded,
     /// The start reports success and adds the address, but the service does not run.
     StartLies,
     /// The agent reports a running service as stopped. The address is still detected.

@@ -11,11 +11,12 @@ use systole_types::{ClusterRequest, GroupSelection, MoveRequest, NodeName};
 use thiserror::Error;
 
 /// The keywords of agent faults. Each takes a node and a group.
-const AGENT_FAULTS: [(SimAgentFault, &str); 26] = [
+const AGENT_FAULTS: [(SimAgentFault, &str); 27] = [
     (SimAgentFault::StartFails, "start-fails"),
     (SimAgentFault::StopFails, "stop-fails"),
     (SimAgentFault::Hangs, "hangs"),
     (SimAgentFault::Slow, "slow"),
+    (SimAgentFault::Overloaded, "overloaded"),
     (SimAgentFault::StartLies, "start-lies"),
     (SimAgentFault::StatusLies, "status-lies"),
     (SimAgentFault::Dies, "agent-dies"),

@@ -15,6 +15,8 @@ use systole_types::{GroupCondition, JobKind, JobOutcome};
 /// The position of a plain group's service among its members.
 pub(super) const SERVICE_INDEX: usize = 1;
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
+/// The duration of every job on an overloaded node.
+const OVERLOADED_NS: u64 = 1500 * MS;
 
 impl SimWorld {
     /// Defines the node's groups for its supervisor.
@@ -53,6 +55,7 @@ impl SimWorld {
         let faults = resource.faults;
         let moves = kind == JobKind::Yield || kind == JobKind::Start && resource.is_ready();
         let span = match (faults.hangs, faults.slow) {
+            _ if faults.overloaded > 0 => OVERLOADED_NS,
             // Only the address moves, which needs no agent.
             _ if moves && self.is_warm(slot) => self.duration(1, 3),
             _ if kind == JobKind::Withdraw || moves && resource.lingers => self.duration(1, 3),
