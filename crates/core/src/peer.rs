@@ -12,6 +12,7 @@ mod freshness;
 mod gaps;
 mod host_probe;
 mod incarnation;
+mod late_expiry;
 mod proof;
 pub(crate) mod receive;
 mod rejected;

@@ -59,6 +59,7 @@ impl Cluster {
         let timing = self.settings.timing;
         let verdict = |peer: &Peer| {
             let limit = dead_timeout(peer, timing)?;
+            let limit = peer.extended_timeout(self).unwrap_or(limit);
             let early = peer.detect_fast_failure(self);
             let dead = self.clock.due(peer.contact.silence.reaches(limit))
                 || early.is_some()
@@ -71,12 +72,18 @@ impl Cluster {
             })
         };
         let dead: Vec<_> = self.peers.values().filter_map(verdict).collect();
+        // The links of a peer last as long as its timeout, because its host is probed on them.
+        let link_timeout = self
+            .peers
+            .values()
+            .filter_map(|peer| peer.extended_timeout(self))
+            .fold(timing.deadtime(), Duration::max);
         let now = self.clock.now;
         let mut events = Vec::new();
         for peer in self.peers.values_mut() {
             // Missing heartbeats during an announced restart are not a link fault.
             if peer.restart.is_none() {
-                let links = peer.links.drop_silent(&self.clock, timing.deadtime());
+                let links = peer.links.drop_silent(&self.clock, link_timeout);
                 events.extend(links.into_iter().map(|link| Event::LinkDead {
                     node: peer.name.clone(),
                     link,

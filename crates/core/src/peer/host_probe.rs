@@ -179,6 +179,10 @@ impl Peer {
     /// do.
     fn needs_host_probe(&self, cluster: &Cluster) -> bool {
         let can_probe = cluster.settings.host_probe && cluster.incarnation.hands.up;
+        if can_probe && self.late_expiry(cluster).is_some() {
+            return true;
+        }
+
         let is_shutting_down = cluster.incarnation.is_leaving() || self.is_leaving();
         let detects_sooner = HostProbeProtocol::Icmp.min_detection_time() < cluster.deadtime()
             && self

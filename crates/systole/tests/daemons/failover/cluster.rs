@@ -85,6 +85,19 @@ fn one_node_serves_after_a_stalled_active_node_resumes() {
 }
 
 #[test]
+fn a_hung_daemons_address_expires_before_a_failover_without_arp_probes() {
+    let mut pair = pair("off", HARESOURCES)
+        .with_times(2, 60)
+        .with_line("#@ probe off");
+    pair.up();
+    let from = Instant::now();
+    pair.alpha.daemon().signal(Signal::STOP).unwrap();
+    pair.wait_for_response("beta", from);
+    pair.assert_no_split_brain(from);
+    pair.alpha.daemon().signal(Signal::CONT).unwrap();
+}
+
+#[test]
 fn unplugging_the_only_link_of_the_active_node_causes_failover() {
     // Make initdead so long that the test would time out if the failover waited for it.
     let mut pair = pair_with_links("bcast eth0\n", "off", HARESOURCES).with_times(5, 600);
