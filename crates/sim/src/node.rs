@@ -122,6 +122,8 @@ pub struct SimNode {
     pub(crate) frozen: Option<(u64, bool)>,
     /// The end of the last freeze that the node did not notice.
     pub(crate) thawed_at: Option<u64>,
+    /// When the last freeze ended, whether or not the node noticed it.
+    pub(crate) freeze_ended_at: Option<u64>,
     /// The number of disk writes in progress.
     pub(crate) pending_writes: u32,
     /// A new generation is waiting for the next hands process to persist it.

@@ -7,6 +7,7 @@ mod changes;
 mod claims;
 mod commands;
 mod differential;
+mod doubts;
 mod early;
 pub(crate) mod final_checks;
 mod invariant;
@@ -93,7 +94,7 @@ pub struct InvariantOracle {
     pub(crate) ports_at: Option<u64>,
     /// When each node last received a forged or replayed frame.
     pub(crate) forged_at: Vec<Option<u64>>,
-    /// When a clone of each node last sent a heartbeat.
+    /// When a clone of each node last sent a heartbeat. `None` once its peers have recovered.
     pub(crate) cloned_at: Vec<Option<u64>>,
     /// The groups that an operator has moved.
     pub(crate) placed: BTreeMap<usize, manual::ManualPlacement>,

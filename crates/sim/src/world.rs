@@ -253,6 +253,7 @@ impl SimWorld {
             wall_error_s: 0,
             frozen: None,
             thawed_at: None,
+            freeze_ended_at: None,
             pending_writes: 0,
             generation_unsaved: false,
             disk_faults: DiskFaultCounts::default(),

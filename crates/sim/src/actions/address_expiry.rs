@@ -15,6 +15,8 @@ pub struct SimAddressLifetime {
     /// The time of expiry, on the node's clock.
     pub(crate) until: u64,
     pub(crate) reason: LifetimeReason,
+    /// The simulation time from which the lifetime counts.
+    pub(crate) since: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,6 +83,7 @@ impl SimWorld {
             SimAddressLifetime {
                 until,
                 reason: LifetimeReason::LastBeat,
+                since: node.renewed_at,
             },
         );
     }
@@ -99,6 +102,7 @@ impl SimWorld {
             SimAddressLifetime {
                 until: since.0 + u64::from(lifetime_s) * SECOND,
                 reason: LifetimeReason::Restart,
+                since: self.nodes[index].clock.reaches(since),
             },
         );
         self.end_heart(index);
@@ -123,6 +127,7 @@ impl SimWorld {
             let stays = SimAddressLifetime {
                 until: stays.0.max(lifetime.until),
                 reason: LifetimeReason::Maintenance,
+                ..lifetime
             };
             resource.lifetime = Some(if maintained.contains(&group) {
                 stays
@@ -219,14 +224,10 @@ impl SimWorld {
 
         let me = &self.nodes[index];
         let there = &self.nodes[other];
-        // Frozen nodes are exempt: a freeze stops the clock and so delays the addresses' expiry,
-        // which no message can prevent.
-        let was_frozen =
-            there.frozen.is_some() || there.clock.frozen_ns > 0 || me.clock.frozen_ns > 0;
         let left = |lifetime: SimAddressLifetime| lifetime.reason == LifetimeReason::Restart;
         if there.resources[group].holds
             && there.resources[group].lifetime.is_some_and(left)
-            && !was_frozen
+            && !self.has_freeze_delayed_expiry(other, group)
         {
             let what = format!(
                 "{} starts what {} left running for its restart",
@@ -234,6 +235,13 @@ impl SimWorld {
             );
             self.oracle.violate(Invariant::S1, self.now, what);
         }
+    }
+
+    /// Returns whether a freeze has stopped the node's clock while the group's address was waiting to
+    /// expire. No peer can know of that delay.
+    pub(crate) fn has_freeze_delayed_expiry(&self, index: usize, group: usize) -> bool {
+        let lifetime = self.nodes[index].resources[group].lifetime;
+        lifetime.is_some_and(|lifetime| self.was_frozen_since(index, lifetime.since))
     }
 
     /// Returns whether the service network between two nodes has failed to carry ARP probes at any

@@ -67,6 +67,7 @@ impl SimWorld {
         node.hands_up = false;
         node.paused_until = None;
         if let Some((since, _)) = node.frozen.take() {
+            node.freeze_ended_at = Some(self.now);
             node.clock.frozen_ns += node.clock.length_of(self.now - since);
         }
         node.waiting.clear();

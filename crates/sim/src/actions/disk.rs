@@ -86,6 +86,7 @@ impl SimWorld {
             }
             PendingWrite::Rule(agreed) => {
                 node.disk.quorum_record = Some(agreed);
+                self.witness.damaged_records.remove(&index);
                 self.input(index, Input::RuleWritten { agreed });
             }
             PendingWrite::Overrides(overrides) => {
@@ -129,8 +130,10 @@ impl SimWorld {
         if !fails {
             node.disk.generation = known.generation;
         }
+        if faults.unreadable > 0 || self.witness.damaged_records.contains(&index) {
+            self.witness.misled_at = Some(self.now);
+        }
         if faults.unreadable > 0 {
-            self.witness.misled = true;
             self.forget_grants(index);
         }
         if forgets {

@@ -23,7 +23,9 @@ impl SimWorld {
             )
         });
         self.oracle.forgets(index, self.now);
-        self.witness.misled = true;
+        if matches!(damage, StateDamage::Lost | StateDamage::Old) {
+            self.witness.damaged_records.insert(index);
+        }
         match damage {
             StateDamage::Lost => self.forget_grants(index),
             StateDamage::Old => self.excuse_data(),
@@ -83,6 +85,7 @@ impl SimWorld {
         let node = &mut self.nodes[index];
         let span = now - since;
         node.frozen = None;
+        node.freeze_ended_at = Some(now);
         node.clock.frozen_ns += node.clock.length_of(span);
         node.wake += span;
         // Address lifetimes did not run down while the node was frozen, so move their last renewal

@@ -12,6 +12,7 @@ use crate::plan::ClusterPlan;
 use crate::run::nanos;
 use crate::script::{LastingFault, SimWitnessFault};
 use crate::world::{ScheduledEvent, SimWorld};
+use std::collections::BTreeSet;
 use store::{SimStore, SimStoreRequest};
 use systole_core::WitnessVoter;
 use systole_types::status::WitnessedNode;
@@ -31,9 +32,11 @@ pub(crate) struct SimWitness {
     faults: WitnessFaultCounts,
     /// When a fault of the witness last began or ended.
     pub(crate) fault_changed_at: Option<u64>,
-    /// True if a node has lost its quorum state, or the witness store has created an entry twice or
-    /// lost a write. The quorum then cannot prevent a split brain.
-    pub(crate) misled: bool,
+    /// When a node last started without its quorum record, or the witness store created an entry
+    /// twice or lost a write. `None` once the nodes have agreed again.
+    pub(crate) misled_at: Option<u64>,
+    /// The nodes whose quorum record on disk is not the one that they last wrote.
+    pub(crate) damaged_records: BTreeSet<usize>,
 }
 
 /// Counts of active faults.
@@ -76,7 +79,8 @@ impl SimWitness {
             backup: None,
             faults,
             fault_changed_at: None,
-            misled: false,
+            misled_at: None,
+            damaged_records: BTreeSet::new(),
         }
     }
 
@@ -90,7 +94,12 @@ impl SimWitness {
     /// Returns whether each node sees its own copy of the witness store, so that both may be
     /// allowed to write alone. A simulation that tests the readiness checks does not count.
     pub(crate) fn is_forked(&self) -> bool {
-        self.misled && self.cache.is_some()
+        self.misled_at.is_some() && self.cache.is_some()
+    }
+
+    /// Returns the identity of the witness store, which changes when it is emptied.
+    pub(crate) fn store_identity(&self) -> u32 {
+        self.incarnations as u32
     }
 
     /// Returns the identity under which the witness issues write grants.
@@ -145,7 +154,7 @@ impl SimWorld {
             }
             LastingFault::Witness(SimWitnessFault::Cached) => {
                 self.witness.cache = on.then(|| self.witness.store.clone());
-                self.witness.misled = true;
+                self.witness.misled_at = Some(self.now);
                 None
             }
             LastingFault::Witness(SimWitnessFault::Restored) => {
@@ -157,7 +166,7 @@ impl SimWorld {
                     && !on
                 {
                     self.witness.store = backup;
-                    self.witness.misled = true;
+                    self.witness.misled_at = Some(self.now);
                 }
                 None
             }

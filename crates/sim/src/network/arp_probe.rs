@@ -203,11 +203,10 @@ impl SimWorld {
             calm(self.wire(index, other, link).broken_at)
                 && calm(self.wire(other, index, link).broken_at)
         });
-        let here = &self.nodes[index];
         let there = &self.nodes[other];
         // A node whose clock was frozen may mistake an old ARP probe result for a recent one, so it
         // is exempt too.
-        let lossy = lossy || here.clock.frozen_ns > 0 && here.away_at.is_some_and(|at| at >= since);
+        let lossy = lossy || self.was_frozen_since(index, since);
         let settled =
             there.away_at.is_none_or(|at| at < since) && there.resources[group].held_since < since;
         if !lossy && wires && settled && self.answers(index, other, group) {

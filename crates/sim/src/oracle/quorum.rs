@@ -28,18 +28,6 @@ impl SimWorld {
         )
     }
 
-    /// Returns whether lost state, a forged message or a clone may have misled the nodes about the
-    /// quorum mode that they agreed on.
-    fn is_misled(&self) -> bool {
-        let oracle = &self.oracle;
-        self.witness.misled
-            || oracle
-                .forged_at
-                .iter()
-                .chain(&oracle.cloned_at)
-                .any(Option::is_some)
-    }
-
     /// Checks that a node under a quorum does not start a group that is still active on `other`
     /// (invariant V1).
     pub(crate) fn check_vote(&mut self, index: usize, other: usize, group: usize) {
@@ -81,11 +69,14 @@ impl SimWorld {
             .is_some_and(|at| self.now - at < dead / 100 * 98);
         let kernel_late = detected_early
             || lifetime.is_none_or(|lifetime| lifetime < nanos(timing.lease()) + SECOND);
-        active_node.frozen.is_some()
-            || active_node.clock.frozen_ns > 0 && without_daemon
+        let is_maintained = active_node
+            .maintained
+            .is_some_and(|(_, end)| self.now < end + dead + SECOND);
+        self.was_frozen_since(other, self.now.saturating_sub(dead + SECOND))
+            || self.has_freeze_delayed_expiry(other, group)
             || without_daemon && kernel_late
             || active_node.core.is_some() && !active_node.hands_up
-            || active_node.maintained.is_some() && without_daemon
+            || is_maintained && without_daemon
             || self.is_stuck(other, group)
     }
 
@@ -190,7 +181,13 @@ impl SimWorld {
         let awake = node.runs() && node.hands_up && node.away_at.is_none_or(|at| at < since);
         let network_healthy =
             self.conditions == NetworkConditions::default() && self.conditions_changed_at < since;
-        awake && network_healthy && !self.is_misled() && !self.oracle.doubtful(index)
+        let is_deceived = self.oracle.forged_at[index] >= Some(since)
+            || self.oracle.cloned_at.iter().any(Option::is_some);
+        awake
+            && network_healthy
+            && !is_deceived
+            && !self.is_misled()
+            && !self.oracle.doubtful(index)
     }
 
     /// Returns whether the witness has been healthy and reachable from this node from `since` until
@@ -209,6 +206,16 @@ impl SimWorld {
             && !rewired
     }
 
+    /// Returns whether the witness is the one that the node agreed on with its peer. An emptied
+    /// witness store counts as a different witness.
+    pub(crate) fn has_agreed_witness(&self, index: usize) -> bool {
+        if !matches!(self.plan.third_voter(), Some(ThirdVoter::Store { .. })) {
+            return true;
+        }
+        let record = self.nodes[index].disk.quorum_record;
+        record.is_some_and(|agreed| agreed.store == Some(self.witness.store_identity()))
+    }
+
     /// Would this node have quorum by now to take over from the `dead` node?
     pub(super) fn would_have_quorum(&self, index: usize, dead: usize) -> bool {
         let since = self
@@ -220,10 +227,8 @@ impl SimWorld {
             QuorumRule::Majority if long_dead && self.is_undisturbed(index, since) => {
                 let mut third =
                     (0..self.nodes.len()).filter(|third| ![index, dead].contains(third));
-                // The witness must never have had a fault, because nodes treat an emptied witness
-                // store as a different witness.
                 let witness =
-                    self.witness.fault_changed_at.is_none() && self.has_witness_since(index, since);
+                    self.has_agreed_witness(index) && self.has_witness_since(index, since);
                 // A node does not vote a peer dead during `initdead` after its own start, nor if it
                 // has agreed to let that peer run alone.
                 let initdead = nanos(self.plan.timing().initdead());

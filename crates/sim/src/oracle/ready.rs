@@ -85,7 +85,7 @@ fn demand_service(world: &mut SimWorld) -> Result<(), InvariantViolation> {
 /// brain or lost write.
 fn lose_node(world: &mut SimWorld, lifetime: u64) -> Result<(), InvariantViolation> {
     // The status is fine, so earlier faults no longer excuse a split brain or a lost write.
-    world.witness.misled = false;
+    world.witness.misled_at = None;
     world.data.iter_mut().for_each(|data| data.excused = false);
 
     let node = world.random.index(world.nodes.len());

@@ -107,6 +107,7 @@ impl SimWorld {
         if !self.checks_invariants {
             return Ok(());
         }
+        self.end_doubts();
         self.check_carrier();
         self.check_clients();
         self.check_led();

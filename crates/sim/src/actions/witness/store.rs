@@ -210,7 +210,7 @@ impl SimWorld {
         if witness.faults.shared > 0 {
             store.newest.number += 1;
             store.maker = None;
-            witness.misled = true;
+            witness.misled_at = Some(self.now);
         }
         match create {
             Some(_) if witness.faults.loses_writes > 0 => {
@@ -222,7 +222,9 @@ impl SimWorld {
             Some(entry @ NewStoreEntry { number, .. })
                 if number + u64::from(not_atomic) > store.newest.number =>
             {
-                witness.misled |= number == store.newest.number;
+                if number == store.newest.number {
+                    witness.misled_at = Some(self.now);
+                }
                 store.newest.number = number;
                 store.maker = Some((node, entry));
                 return Ok((store.newest, EntryOrigin::ThisRequest));
