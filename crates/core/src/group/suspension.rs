@@ -90,9 +90,7 @@ impl Cluster {
                 self.suspension_changed(index);
                 decision
             }
-            _ if fitness != Fitness::NoCarrier
-                && self.network.may_port_be_blocked(self.context()) =>
-            {
+            _ if self.awaits_network(suspension, fitness, &decision) => {
                 let until = suspension
                     .until
                     .max(self.clock.now + CONFIRMED_WITHIN + self.keepalive());
@@ -115,6 +113,22 @@ impl Cluster {
             _ if self.clock.due(suspension.until) => stop,
             _ => ActivePlacement::Stay,
         }
+    }
+
+    /// Returns whether a suspended group keeps waiting, because no reply of the peer can arrive yet.
+    fn awaits_network(
+        &self,
+        suspension: Suspension,
+        fitness: Fitness,
+        decision: &ActivePlacement,
+    ) -> bool {
+        if fitness != Fitness::NoCarrier {
+            return self.network.may_port_be_blocked(self.context());
+        }
+        // A group that is not suspended would stay too, as long as no peer is known to be able to run it.
+        suspension.cause == Interruption::NoCarrier
+            && *decision == ActivePlacement::Stay
+            && self.settings.rules.include(Rules::LateEvidence)
     }
 
     /// Returns whether a suspended group may get its addresses back. A peer that has none of them,
