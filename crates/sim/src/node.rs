@@ -102,6 +102,8 @@ pub struct SimNode {
     pub(crate) incarnation: u64,
     pub(crate) hands: SimHands,
     pub(crate) hands_up: bool,
+    /// When the latest hands process became ready.
+    pub(crate) hands_up_at: u64,
     pub(crate) hands_incarnation: u64,
     /// The time until which the previous hands process is still stopping services. The next hands
     /// process waits for it.

@@ -154,6 +154,8 @@ pub struct SimWorld {
     pub(crate) leaders: Vec<LeaderElection>,
     /// The failing `needs=` and `prefers=` checks, by node and group.
     pub(crate) check_failures: BTreeMap<(usize, usize), CheckFailures>,
+    /// The duration of every ordinary job, if it must not depend on the order of the jobs.
+    pub(crate) job_ns: Option<u64>,
     /// The recording of one of the nodes.
     pub(crate) recorder: Option<NodeRecorder>,
     /// The number of stops and starts because a node was cut off from its neighbours.
@@ -222,6 +224,7 @@ impl SimWorld {
             ping_moves: 0,
             hosts: vec![SimPingNode::default(); plan.hosts().len()],
             check_failures: BTreeMap::new(),
+            job_ns: None,
             leaders: vec![LeaderElection::default(); plan.groups().len()],
             recorder: None,
             cut_off: 0,
@@ -267,6 +270,7 @@ impl SimWorld {
             incarnation: 0,
             hands: SimHands::new(&settings.me, self.plan.haresources.clone()),
             hands_up: false,
+            hands_up_at: 0,
             hands_incarnation: 0,
             releasing_until: None,
             final_messages: (Vec::new(), 0),

@@ -106,6 +106,7 @@ impl SimWorld {
         self.released(index, hands_incarnation);
         let node = &mut self.nodes[index];
         node.hands_up = true;
+        node.hands_up_at = self.now;
         // Addresses that the previous hands process removed temporarily stay removed, because the
         // new process does not know of them.
         node.resources

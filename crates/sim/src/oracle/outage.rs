@@ -22,8 +22,15 @@ pub fn compare_with_deadtime(
     plan.settings
         .iter_mut()
         .for_each(|settings| settings.timing = settings.timing.with_fastdead(FastDead::Off));
-    let without = outages(&mut SimWorld::new(plan, script.seed, false), script)?;
+    let mut slow_world = SimWorld::new(plan, script.seed, false);
+    let without = outages(&mut slow_world, script)?;
     let with = outages(world, script)?;
+    // Both worlds move a group off a dead switch port, at slightly different times. The port can
+    // return between the two, which no node can foresee.
+    if world.cut_off > 0 && slow_world.cut_off == 0 {
+        return world.check_invariants();
+    }
+
     for (group, (with, without)) in with.into_iter().zip(without).enumerate() {
         // Two nodes can tie for a warm group at boot. The fault then hits the active node in only
         // one of the worlds.
@@ -57,6 +64,7 @@ fn outages(
 ) -> Result<Vec<GroupOutage>, InvariantViolation> {
     world.run_log = Some(RunLog::default());
     world.durations = Some(SeededRandom::new(!script.seed));
+    world.job_ns = Some(SeededRandom::new(script.seed).span(5, 400));
     apply_script(world, script)?;
     let run_log = world.run_log.take().unwrap_or_default();
 

@@ -141,7 +141,12 @@ impl SimWorld {
                 && !world.awaits_serial_reply(index, other)
         };
         let by_node = others.any(|other| reachable(self, other));
+        // Only the hands process can reach a witness store.
+        let lacked_store = matches!(self.plan.third_voter(), Some(ThirdVoter::Store { .. }))
+            && self.nodes[index].hands_up_at >= since;
         let by_witness = self.rule_of(index) == QuorumRule::Majority
+            && !lacked_store
+            && self.has_agreed_witness(index)
             && self.has_witness_since(index, since.saturating_sub(self.now - since));
         if by_node || by_witness {
             let what = format!(
@@ -181,7 +186,9 @@ impl SimWorld {
         let awake = node.runs() && node.hands_up && node.away_at.is_none_or(|at| at < since);
         let network_healthy =
             self.conditions == NetworkConditions::default() && self.conditions_changed_at < since;
-        let is_deceived = self.oracle.forged_at[index] >= Some(since)
+        // A forged message can displace the real ones for a deadtime.
+        let forged_since = since.saturating_sub(nanos(self.plan.timing().deadtime()));
+        let is_deceived = self.oracle.forged_at[index] >= Some(forged_since)
             || self.oracle.cloned_at.iter().any(Option::is_some);
         awake
             && network_healthy

@@ -62,7 +62,7 @@ impl SimWorld {
             (1.., _) => LIMIT_NS,
             (0, 1..) => self.duration(3000, 15_000),
             (0, 0) if let (JobKind::Start, Some(ms)) = (kind, self.plan.start_ms) => ms * MS,
-            (0, 0) => self.duration(5, 400),
+            (0, 0) => self.job_ns.unwrap_or_else(|| self.duration(5, 400)),
         };
 
         let resource = &mut self.nodes[index].resources[slot];
