@@ -6,6 +6,7 @@
 
 mod ballot;
 mod challenge;
+mod cut_off_standby;
 mod exchange;
 mod exclusion;
 mod grant_holder;

@@ -92,11 +92,15 @@ impl QuorumState {
             .then(|| answered + cx.settings.timing.suspicion_timeout())
     }
 
-    pub(super) fn is_witness_lost(&self, cx: RuleContext<'_>) -> bool {
-        let overdue = self
-            .witness_late_at(cx)
+    /// When the witness counts as lost unless it replies.
+    pub(super) fn witness_deadline(&self, cx: RuleContext<'_>) -> Option<Moment> {
+        self.witness_late_at(cx)
             .map(|at| at + LOST_AFTER)
-            .or_else(|| self.store_deadline(cx));
+            .or_else(|| self.store_deadline(cx))
+    }
+
+    pub(super) fn is_witness_lost(&self, cx: RuleContext<'_>) -> bool {
+        let overdue = self.witness_deadline(cx);
         let failed = self.witness.error.is_some() || self.challenges.has_failed();
         failed || self.unseen_by_witness(cx).is_some() || overdue.is_some_and(|at| cx.clock.due(at))
     }
@@ -128,6 +132,7 @@ impl QuorumState {
             }
             _ => {
                 !self.is_witness_lost(cx)
+                    || self.is_standby_cut_off(cx, cx.keepalive() / 2)
                     || self
                         .witness
                         .partitioned_at
@@ -147,6 +152,8 @@ impl QuorumState {
             .partner()
             .is_some_and(|peer| peer.presence != PeerPresence::Left && missed(peer));
         let apart = apart || !self.disabled_groups.is_empty();
+        let apart = apart
+            || !answers && self.is_standby_cut_off(cx, cx.max_heartbeat_gap() + LOST_AFTER / 2);
         let contact = &mut self.witness;
         contact.partitioned_at = contact.partitioned_at.max(apart.then_some(now));
         contact.steady_since = answers.then_some(contact.steady_since.unwrap_or(now));
