@@ -263,6 +263,20 @@ impl SimWorld {
         configured
     }
 
+    /// Returns whether the node's definition of the group has a service that works on no node.
+    pub(crate) fn has_defective_service(&self, index: usize, group: usize) -> bool {
+        let mut resources = self.line_in_use(index, group).iter();
+        resources.any(|resource| self.service_defects.contains_key(&resource.word))
+    }
+
+    /// Returns the group's resources in the haresources of the node's daemon.
+    fn line_in_use(&self, index: usize, group: usize) -> &[Resource] {
+        match &self.nodes[index].hands.in_use {
+            Some(haresources) => haresources.resources(self.plan.groups()[group].id),
+            None => &[],
+        }
+    }
+
     /// Returns whether the node's daemon has the group in its haresources.
     pub(crate) fn is_configured(&self, index: usize, group: usize) -> bool {
         let in_use = self.nodes[index].hands.in_use.as_ref();

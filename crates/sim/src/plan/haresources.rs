@@ -68,6 +68,11 @@ impl SimHaresources {
         self.groups().iter().find(|group| group.id == id)
     }
 
+    /// Returns the resources of a group, or none if no line defines it.
+    pub(crate) fn resources(&self, id: GroupId) -> &[Resource] {
+        self.group(id).map_or(&[], |group| &group.resources)
+    }
+
     /// Only its groups, `auto_failback` and its digest count. The other settings are those of the plan.
     pub(crate) fn configuration(&self) -> &Configuration {
         &self.configuration

@@ -224,7 +224,7 @@ impl SimWorld {
             && settings.rank(&node.name).is_some()
             && self.may_run_led(index, group) && self.failed_checks(index, group).needs == 0
             && node.resources[group].faults == AgentFaultCounts::default()
-            && self.service_defects.is_empty()
+            && !self.has_defective_service(index, group)
             // A node with an unfinished start or stop cannot serve: a hung agent keeps hanging
             // after the fault ends.
             && node.resources[group].job.is_none()
@@ -261,7 +261,8 @@ impl SimWorld {
         let blocked = failed_stops.is_some_and(|failed_stops| failed_stops.groups.contains(&id))
             || self.is_stuck(other, group);
         let alike = self.nodes[other].settings.digest == self.nodes[index].settings.digest;
-        if blocked || !alike {
+        // The versions of a haresources differ in their resources, but not in who may run a group.
+        if blocked || !(alike || self.has_haresources()) {
             return false;
         }
         let Some(received) = self.oracle.last_heard(index, other) else {
