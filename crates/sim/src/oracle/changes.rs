@@ -12,6 +12,18 @@ use systole_config::{Resource, ResourceChanges, ResourceGroup, ResourceKind};
 use systole_supervisor::groups::Action;
 use systole_types::{Beat, ClaimState, GroupId};
 
+/// The time in which a standby stops and starts its warm services, for an edit and for its rollback.
+const WARM_EDIT_NS: u64 = 3 * SECOND;
+
+/// A failover that must begin.
+#[derive(Debug, Clone, Copy)]
+struct DueFailover {
+    group: usize,
+    deadline: u64,
+    /// The limit to which other jobs on the group can postpone the deadline.
+    latest: u64,
+}
+
 /// What the oracle demands at the moment, beyond the invariants that always hold.
 #[derive(Debug, Clone, Default)]
 pub struct ChangeDemands {
@@ -23,8 +35,7 @@ pub struct ChangeDemands {
     failbacks: u64,
     /// By node, the groups that a reload has removed under the running hands process.
     removed: BTreeSet<(usize, usize)>,
-    /// The groups whose failover must begin, each with its deadline.
-    failovers: Vec<(usize, u64)>,
+    failovers: Vec<DueFailover>,
 }
 
 impl ChangeDemands {
@@ -115,7 +126,11 @@ impl SimWorld {
         }
         for group in groups {
             self.oracle.applied.count(Invariant::L1);
-            self.oracle.changes.failovers.push((*group, deadline));
+            self.oracle.changes.failovers.push(DueFailover {
+                group: *group,
+                deadline,
+                latest: deadline + WARM_EDIT_NS,
+            });
         }
     }
 
@@ -132,21 +147,23 @@ impl SimWorld {
             self.oracle.violate(Invariant::C2, self.now, what);
         }
 
-        for (group, deadline) in std::mem::take(&mut self.oracle.changes.failovers) {
+        for mut due in std::mem::take(&mut self.oracle.changes.failovers) {
+            let group = due.group;
             if self.active_node(group).is_some() {
                 continue;
             }
             // A reload may have given the survivor other work on the group, which must end first.
             let mut nodes = self.nodes.iter();
-            let is_busy = nodes.any(|node| node.resources[group].job.is_some());
-            let deadline = deadline.max(if is_busy { self.now + SECOND } else { 0 });
-            if self.now > deadline {
-                let late = (self.now - deadline) / MS;
+            if nodes.any(|node| node.resources[group].job.is_some()) {
+                due.deadline = (self.now + SECOND).clamp(due.deadline, due.latest);
+            }
+            if self.now > due.deadline {
+                let late = (self.now - due.deadline) / MS;
                 let what = format!("the failover of group {group} is {late} ms late");
                 self.oracle.violate(Invariant::L1, self.now, what);
             }
             self.quiet = false;
-            self.oracle.changes.failovers.push((group, deadline));
+            self.oracle.changes.failovers.push(due);
         }
     }
 
