@@ -77,6 +77,7 @@ impl Operator<'_> {
         self.settle()?;
 
         for _ in 0..CHANGES {
+            self.world.demand_no_interruption();
             match self.random.below(10) {
                 0..3 => self.change_healthy_cluster()?,
                 3 => self.change_without_peer()?,
@@ -93,7 +94,6 @@ impl Operator<'_> {
         self.world.trace(|_| "a change in a healthy cluster".into());
         let mut change = self.random_change(true);
         change.must_work = self.world.service_defects.is_empty();
-        self.demand_no_interruption(&change);
         self.schedule(2, Self::harmless_disturbance);
         self.apply(change)?;
         self.await_disturbances()?;
@@ -111,7 +111,7 @@ impl Operator<'_> {
         self.world.trace(|_| "a change without the peer".into());
         let count = self.world.nodes.len();
         let dead = self.random.index(count);
-        self.world.power_cut(dead, None);
+        self.cut_power(dead);
         if self.random.chance(400) {
             self.remove_other_voter(dead);
         }
@@ -119,7 +119,7 @@ impl Operator<'_> {
 
         let mut change = self.random_change(false);
         change.must_work = true;
-        self.demand_no_interruption(&change);
+        self.world.demand_no_interruption();
         self.apply(change)?;
         self.wait(5 * SECOND)?;
         self.recover()
@@ -128,9 +128,9 @@ impl Operator<'_> {
     fn remove_other_voter(&mut self, dead: usize) {
         let count = self.world.nodes.len();
         if count > 2 {
-            return self.world.power_cut((dead + 1) % count, None);
+            return self.cut_power((dead + 1) % count);
         }
-        self.world.act(&SimAction::Fault {
+        self.act(&SimAction::Fault {
             fault: LastingFault::Witness(SimWitnessFault::Down),
             ms: None,
         });
@@ -148,14 +148,11 @@ impl Operator<'_> {
         self.wait(3 * SECOND)?;
 
         let change = self.random_change(false);
-        self.demand_no_interruption(&change);
         self.world.oracle.changes.is_in_maintenance = true;
         self.schedule(3, Self::maintenance_disturbance);
         self.apply(change)?;
         self.await_disturbances()?;
 
-        // A service that has crashed meanwhile is restarted together with those after it.
-        self.world.oracle.changes.allow_interruptions();
         self.world.oracle.changes.is_in_maintenance = false;
         self.world.submit(node, ClusterRequest::EndMaintenance);
         self.settle()
@@ -218,17 +215,8 @@ impl Operator<'_> {
         }
     }
 
-    fn demand_no_interruption(&mut self, change: &Change) {
-        let mut versions = vec![&self.current, &change.haresources];
-        if change.is_withdrawn {
-            versions.push(&self.current);
-        }
-        self.world.demand_no_interruption(&versions);
-    }
-
     /// Repairs all faults. As the messages of the daemon advise, it then reloads and clears the failures.
     fn recover(&mut self) -> Verdict {
-        self.world.oracle.changes.allow_interruptions();
         self.world.service_defects.clear();
         for node in 0..self.world.nodes.len() {
             self.world.write_haresources(node, &self.current);
@@ -256,7 +244,6 @@ impl Operator<'_> {
     fn settle(&mut self) -> Verdict {
         let current = self.current.clone();
         self.await_rest(Some(&current))?;
-        self.world.oracle.changes.allow_interruptions();
         self.world.check_configured(&current)
     }
 

@@ -172,6 +172,9 @@ impl SimWorld {
         let Some(group) = self.nodes[index].hands.handle_of(job.group) else {
             return;
         };
+        if job.restart {
+            self.excuse_restart(index, slot);
+        }
         if job.kind != JobKind::Inspect {
             self.stop_monitoring(index, group);
         }

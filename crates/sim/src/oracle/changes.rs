@@ -1,14 +1,17 @@
 //! Checks the invariants of the supervisor and of configuration changes, C1 to C4, against the single
 //! services and addresses that run on each node.
 
+mod interruptions;
+
 use super::final_checks::ROUND_NS;
 use super::{Invariant, InvariantViolation};
 use crate::clock::{MS, SECOND};
 use crate::plan::{SimHaresources, is_warm};
 use crate::run::nanos;
 use crate::world::SimWorld;
+use interruptions::Protection;
 use std::collections::BTreeSet;
-use systole_config::{Resource, ResourceChanges, ResourceGroup, ResourceKind};
+use systole_config::{Resource, ResourceGroup, ResourceKind};
 use systole_supervisor::groups::Action;
 use systole_types::{Beat, ClaimState, GroupId};
 
@@ -29,27 +32,13 @@ struct DueFailover {
 pub struct ChangeDemands {
     /// All nodes are in maintenance, and no fault or command may override that.
     pub is_in_maintenance: bool,
-    /// The resources that must keep running, each with its node.
-    unchanged: Vec<(usize, Resource)>,
-    /// The number of failbacks when those were chosen.
-    failbacks: u64,
+    protection: Protection,
     /// By node, the groups that a reload has removed under the running hands process.
     removed: BTreeSet<(usize, usize)>,
     failovers: Vec<DueFailover>,
 }
 
 impl ChangeDemands {
-    /// Lets every resource be interrupted again.
-    pub fn allow_interruptions(&mut self) {
-        self.unchanged.clear();
-    }
-
-    /// Lets one service be interrupted, because a fault does that.
-    pub(crate) fn excuse(&mut self, node: usize, word: &str) {
-        self.unchanged
-            .retain(|(at, resource)| (*at, resource.word.as_str()) != (node, word));
-    }
-
     /// The core claims a removed group only until its hands process ends.
     pub(crate) fn end_removals(&mut self, node: usize) {
         self.removed.retain(|(at, _)| *at != node);
@@ -68,52 +57,6 @@ impl SimWorld {
             let what = format!("{name} begins {action:?} during maintenance");
             self.oracle.violate(Invariant::C1, self.now, what);
         }
-    }
-
-    /// Demands C2: the running resources keep running while the nodes go through these versions of
-    /// haresources, unless the plan of a step stops them.
-    pub fn demand_no_interruption(&mut self, versions: &[&SimHaresources]) {
-        let mut unchanged = Vec::new();
-        for group in versions.iter().take(1).flat_map(|first| first.groups()) {
-            let lines: Option<Vec<_>> = versions.iter().map(|it| it.group(group.id)).collect();
-            let Some(lines) = lines else {
-                continue;
-            };
-            for index in 0..self.nodes.len() {
-                let kept = self.kept_resources(index, &lines).into_iter();
-                unchanged.extend(kept.map(|resource| (index, resource)));
-            }
-        }
-
-        self.oracle
-            .applied
-            .count_if(Invariant::C2, !unchanged.is_empty());
-        self.oracle.changes.unchanged = unchanged;
-        self.oracle.changes.failbacks = self.failbacks;
-    }
-
-    /// Returns the running resources of a group that no step between these lines may stop.
-    fn kept_resources(&self, index: usize, lines: &[&ResourceGroup]) -> Vec<Resource> {
-        let mut kept = lines[0].resources.clone();
-        let is_active = kept.iter().any(|it| self.has_address(index, it));
-        kept.retain(|resource| self.is_running(index, resource));
-        kept.retain(|resource| is_active || is_warm(resource));
-
-        for step in lines.windows(2) {
-            let after = &step[1].resources;
-            let plan = ResourceChanges::between(&step[0].resources, after);
-            kept.retain(|it| !plan.ended.iter().any(|end| end.resource.word == it.word));
-            if !is_active {
-                kept.retain(|it| after.iter().any(|new| new.word == it.word && is_warm(new)));
-            }
-
-            // Only a group that keeps serving can do without a new service that fails.
-            let is_defective = |it: &Resource| self.service_defects.contains_key(&it.word);
-            if after.iter().any(is_defective) && !(is_active && plan.keeps_serving(after)) {
-                return Vec::new();
-            }
-        }
-        kept
     }
 
     /// Demands that the failover of these groups begins within deadtime and a second.
@@ -136,16 +79,7 @@ impl SimWorld {
 
     /// Checks the demands that depend on the state after an event.
     pub(crate) fn check_change_demands(&mut self) {
-        // A repair of the home node may let a group fail back at any moment.
-        if self.failbacks != self.oracle.changes.failbacks {
-            self.oracle.changes.allow_interruptions();
-        }
-        let mut unchanged = self.oracle.changes.unchanged.iter();
-        if let Some((index, resource)) = unchanged.find(|(at, it)| !self.is_running(*at, it)) {
-            let name = &self.nodes[*index].name;
-            let what = format!("the unchanged {} is interrupted on {name}", resource.word);
-            self.oracle.violate(Invariant::C2, self.now, what);
-        }
+        self.check_interruptions();
 
         for mut due in std::mem::take(&mut self.oracle.changes.failovers) {
             let group = due.group;

@@ -366,6 +366,7 @@ impl SimWorld {
         let Some(GroupCause::Stop { cause, to }) = cause else {
             return;
         };
+        self.excuse_release(index, *group, *cause);
         self.note_voluntary_stop(*group, *cause);
         self.note_stop_cause(*group, *cause);
         let to = self

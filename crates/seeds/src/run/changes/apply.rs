@@ -34,10 +34,6 @@ impl Operator<'_> {
             return Ok(());
         }
 
-        // A rollback restarts what its own plan says, whatever the plan of the change was.
-        if !change.is_withdrawn {
-            self.world.oracle.changes.allow_interruptions();
-        }
         let previous = self.current.clone();
         for node in touched.into_iter().rev() {
             self.install(node, &previous, ROLLBACK_TIMEOUT_NS)?;

@@ -60,17 +60,26 @@ impl Operator<'_> {
 
     fn disturb(&mut self, disturbance: Disturbance) {
         match disturbance {
-            Disturbance::Action(action) => self.world.act(&action),
+            Disturbance::Action(action) => self.act(&action),
             Disturbance::ServiceCrash { node } => self.world.crash_any_service(node),
             Disturbance::Failover { node, mut groups } => {
                 groups.retain(|group| self.world.nodes[node].resources[*group].holds);
-                self.world.act(&SimAction::PowerCut {
-                    node,
-                    back_ms: None,
-                });
+                self.cut_power(node);
                 self.world.demand_failover(&groups);
             }
         }
+    }
+
+    pub(super) fn cut_power(&mut self, node: usize) {
+        self.act(&SimAction::PowerCut {
+            node,
+            back_ms: None,
+        });
+    }
+
+    pub(super) fn act(&mut self, action: &SimAction) {
+        self.world.excuse_action(action);
+        self.world.act(action);
     }
 
     /// Draws a planned restart, or the death of the hands process.

@@ -204,6 +204,7 @@ impl SimWorld {
         let word = self.nodes[node].hands.word_of(member).to_owned();
         let defect = self.service_defects.get(&word).copied();
         if result == ActionResult::Fails || defect == Some(ServiceDefect::FailsToStart) {
+            self.excuse_failure(node, self.slot_of(node, member.group));
             return Err("exit code 1".to_owned());
         }
 
@@ -278,6 +279,7 @@ impl SimWorld {
     ) -> Result<(), String> {
         let hands = &self.nodes[index].hands;
         if result == ActionResult::Fails && hands.runs(member) {
+            self.excuse_failure(index, self.slot_of(index, member.group));
             return Err("failed to stop".to_owned());
         }
         let word = hands.word_of(member).to_owned();
@@ -289,6 +291,7 @@ impl SimWorld {
     pub(crate) fn exit_service(&mut self, index: usize, word: &str, started_at: u64) {
         let service = self.nodes[index].hands.services.get(word);
         if service.is_some_and(|service| service.started_at == started_at) {
+            self.excuse_exit(index);
             self.end_service(index, word, "exits");
         }
     }
@@ -298,7 +301,7 @@ impl SimWorld {
         let services = &self.nodes[index].hands.services;
         let position = self.random.index(services.len());
         if let Some(word) = services.keys().nth(position).cloned() {
-            self.oracle.changes.excuse(index, &word);
+            self.excuse_crash(index, &word);
             self.end_service(index, &word, "crashes");
         }
     }

@@ -102,6 +102,7 @@ impl SimWorld {
         node.settings.failback = settings.failback;
         node.hands.in_use = Some(haresources);
         self.reclassify_services(index);
+        self.excuse_edit(index);
         settings
     }
 
