@@ -98,12 +98,12 @@ impl Operator<'_> {
         self.apply(change)?;
         self.await_disturbances()?;
 
-        if !self.world.service_defects.is_empty() {
-            // The failures of the new service count against its group until they are cleared.
-            self.world.service_defects.clear();
-            self.clean_up();
+        if self.world.service_defects.is_empty() {
+            return self.settle();
         }
-        self.settle()
+        // The failures of the new service count against its group until they are cleared.
+        self.world.service_defects.clear();
+        self.follow_advice()
     }
 
     /// One node is off. If the witness or a third node is too, the other has no quorum.
@@ -215,7 +215,7 @@ impl Operator<'_> {
         }
     }
 
-    /// Repairs all faults. As the messages of the daemon advise, it then reloads and clears the failures.
+    /// Repairs all faults. A node that has missed a change or its rollback gets the current file.
     fn recover(&mut self) -> Verdict {
         self.world.service_defects.clear();
         for node in 0..self.world.nodes.len() {
@@ -227,21 +227,43 @@ impl Operator<'_> {
 
         let current = self.current.clone();
         for node in 0..self.world.nodes.len() {
-            self.install(node, &current, SETTLE_LIMIT_NS)?;
+            if !self.world.uses_written_haresources(node) {
+                self.install(node, &current, SETTLE_LIMIT_NS)?;
+            }
         }
-        self.clean_up();
-        self.settle()
+        self.follow_advice()
     }
 
-    fn clean_up(&mut self) {
+    /// Lets the cluster recover by itself, and then runs `reload` and `cleanup` on the nodes that ask for it.
+    fn follow_advice(&mut self) -> Verdict {
+        self.await_configuration()?;
+
+        let current = self.current.clone();
+        let mut has_helped = false;
         for node in 0..self.world.nodes.len() {
-            let request = ClusterRequest::Cleanup { group: None };
-            self.world.submit(node, request);
+            if self.world.advises_reload(node) {
+                self.install(node, &current, SETTLE_LIMIT_NS)?;
+                has_helped = true;
+            }
+            if self.world.advises_cleanup(node) {
+                self.world
+                    .submit(node, ClusterRequest::Cleanup { group: None });
+                has_helped = true;
+            }
         }
+        if has_helped {
+            self.settle()?;
+        }
+        Ok(())
     }
 
-    /// Waits until the cluster runs what is configured, and demands that.
+    /// Waits until the cluster runs what is configured, and demands that without exception.
     fn settle(&mut self) -> Verdict {
+        self.await_configuration()?;
+        self.world.check_no_failure_remains()
+    }
+
+    fn await_configuration(&mut self) -> Verdict {
         let current = self.current.clone();
         self.await_rest(Some(&current))?;
         self.world.check_configured(&current)
@@ -264,7 +286,13 @@ impl Operator<'_> {
     }
 
     fn is_at_rest(&self, goal: Option<&SimHaresources>) -> bool {
-        self.world.are_hands_idle() && goal.is_none_or(|it| self.world.deviation_from(it).is_none())
+        if !self.world.are_hands_idle() {
+            return false;
+        }
+        match goal {
+            Some(haresources) => self.world.deviation_from(haresources).is_none(),
+            None => !self.world.has_maintenance(),
+        }
     }
 
     fn deadtime(&self) -> u64 {

@@ -1,17 +1,17 @@
 //! Checks the invariants of the supervisor and of configuration changes, C1 to C4, against the single
 //! services and addresses that run on each node.
 
+mod configured;
 mod interruptions;
 
+use super::Invariant;
 use super::final_checks::ROUND_NS;
-use super::{Invariant, InvariantViolation};
 use crate::clock::{MS, SECOND};
-use crate::plan::{SimHaresources, is_warm};
 use crate::run::nanos;
 use crate::world::SimWorld;
 use interruptions::Protection;
 use std::collections::BTreeSet;
-use systole_config::{Resource, ResourceGroup, ResourceKind};
+use systole_config::Resource;
 use systole_supervisor::groups::Action;
 use systole_types::{Beat, ClaimState, GroupId};
 
@@ -153,67 +153,6 @@ impl SimWorld {
         }
     }
 
-    /// Checks C4: the nodes that are up run exactly what `haresources` configures.
-    ///
-    /// # Errors
-    /// This or another invariant is violated.
-    pub fn check_configured(
-        &mut self,
-        haresources: &SimHaresources,
-    ) -> Result<(), InvariantViolation> {
-        self.oracle.applied.count(Invariant::C4);
-        if let Some(what) = self.deviation_from(haresources) {
-            self.oracle.violate(Invariant::C4, self.now, what);
-        }
-        self.check_invariants()
-    }
-
-    /// Describes a difference between what runs on the nodes that are up, and what is configured.
-    pub fn deviation_from(&self, haresources: &SimHaresources) -> Option<String> {
-        for group in haresources.groups() {
-            let nodes = 0..self.nodes.len();
-            let count = nodes.filter(|index| self.is_active(*index, group)).count();
-            if count != 1 {
-                return Some(format!("{} is active on {count} nodes", group.key));
-            }
-        }
-
-        for (index, node) in self.nodes.iter().enumerate() {
-            if !node.environment.powered {
-                continue;
-            }
-            let mut running: BTreeSet<_> = node.hands.services.keys().cloned().collect();
-            for resource in node.resources.iter().filter(|resource| resource.holds) {
-                running.extend(resource.addresses.iter().map(ToString::to_string));
-            }
-
-            let configured = self.configured_on(index, haresources);
-            if running != configured {
-                let name = &node.name;
-                return Some(format!("{name} runs {running:?} instead of {configured:?}"));
-            }
-        }
-        None
-    }
-
-    /// Returns the services and addresses that should run on a node, given the groups that it has.
-    fn configured_on(&self, index: usize, haresources: &SimHaresources) -> BTreeSet<String> {
-        let mut configured = BTreeSet::new();
-        for group in haresources.groups() {
-            let is_active = self.is_active(index, group);
-            for resource in &group.resources {
-                if resource.kind == ResourceKind::MailTo || !is_active && !is_warm(resource) {
-                    continue;
-                }
-                configured.insert(match resource.address() {
-                    Some(address) => address.ip.to_string(),
-                    None => resource.word.clone(),
-                });
-            }
-        }
-        configured
-    }
-
     /// Returns whether the node's definition of the group has a service that works on no node.
     pub(crate) fn has_defective_service(&self, index: usize, group: usize) -> bool {
         let mut resources = self.line_in_use(index, group).iter();
@@ -232,11 +171,6 @@ impl SimWorld {
     pub(crate) fn is_configured(&self, index: usize, group: usize) -> bool {
         let in_use = self.nodes[index].hands.in_use.as_ref();
         in_use.is_none_or(|file| file.group(self.plan.groups()[group].id).is_some())
-    }
-
-    fn is_active(&self, index: usize, group: &ResourceGroup) -> bool {
-        let mut resources = group.resources.iter();
-        resources.any(|resource| self.has_address(index, resource))
     }
 
     fn has_address(&self, index: usize, resource: &Resource) -> bool {

@@ -121,6 +121,13 @@ impl ClusterPlan {
     }
 }
 
+impl PartialEq for SimHaresources {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+            && self.configuration.core.failback == other.configuration.core.failback
+    }
+}
+
 impl fmt::Debug for SimHaresources {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let failback = self.configuration.core.failback;

@@ -90,6 +90,34 @@ impl SimWorld {
         states.max().unwrap_or(ChangeProgress::Done)
     }
 
+    /// Returns whether the node's daemon has taken over the file on its disk.
+    pub fn uses_written_haresources(&self, index: usize) -> bool {
+        let hands = &self.nodes[index].hands;
+        hands.in_use == hands.written
+    }
+
+    /// Returns whether the node reports that the group runs without its last change.
+    pub(crate) fn has_rejected_change(&self, index: usize, id: GroupId) -> bool {
+        let hands = &self.nodes[index].hands;
+        let Some(group) = hands.handle_of(id) else {
+            return false;
+        };
+        let label = hands.supervisor.label(group);
+        let open = hands.supervisor.open_changes(self.moment(index));
+        open.iter()
+            .any(|it| it.label == label && matches!(it.state, ChangeState::ResourceFailed(_)))
+    }
+
+    /// Returns whether the node reports that it could not stop a removed resource.
+    pub(crate) fn has_failed_removal(&self, index: usize) -> bool {
+        let open = self.nodes[index]
+            .hands
+            .supervisor
+            .open_removals(self.moment(index));
+        open.iter()
+            .any(|it| matches!(it.state, ChangeState::ResourceFailed(_)))
+    }
+
     /// Reads the file on the disk, and returns the settings of the node's core.
     pub(crate) fn read_haresources(&mut self, index: usize) -> ClusterSettings {
         let node = &mut self.nodes[index];
