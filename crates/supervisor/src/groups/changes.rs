@@ -5,36 +5,58 @@ use super::action::{Event, SaveUrgency};
 use super::definition::{CommonDrivers, NodeConfiguration};
 use super::probation::Probation;
 use super::saved::SavedState;
-use super::state::{Earlier, Group, GroupHandle, Origin, ResourceId, ResourceRecord, WarmServices};
+use super::state::{
+    Earlier, Group, GroupHandle, Origin, ResourceId, ResourceRecord, Usage, WarmServices,
+};
 use super::supervisor::Supervisor;
 use std::collections::BTreeMap;
 use systole_config::{AddressSpec, Resource, ResourceChanges, ResourceGroup, dropped_groups};
 use systole_types::{GroupId, Moment};
 
 impl SavedState {
+    /// Returns the definition that `group`, which is one of `groups`, had before the edit.
+    fn earlier(&self, group: &ResourceGroup, groups: &[ResourceGroup]) -> Option<ResourceGroup> {
+        let mut earlier = group.earlier(&self.configured, groups)?.clone();
+        let Some(probation) = self.probations.get(&earlier.key) else {
+            return Some(earlier);
+        };
+
+        // A service that has yet to stop is saved after its replacement, but does not depend on it.
+        let is_rollback = !group
+            .resources
+            .iter()
+            .any(|it| probation.is_addition(&it.word));
+        if is_rollback {
+            earlier
+                .resources
+                .sort_by_key(|it| probation.is_addition(&it.word));
+        }
+        Some(earlier)
+    }
+
     /// Returns the part of `group`, which is one of `groups`, that has not worked yet.
     fn probation(&self, group: &ResourceGroup, groups: &[ResourceGroup]) -> Probation {
         if self.configured.is_empty() {
             return Probation::default();
         }
-        let Some(earlier) = group.earlier(&self.configured, groups) else {
+        let Some(earlier) = self.earlier(group, groups) else {
             return Probation::of_new_group(group);
         };
         let previous = self.probations.get(&earlier.key).cloned();
-        Probation::of_change(earlier, &previous.unwrap_or_default(), group)
+        Probation::of_change(&earlier, &previous.unwrap_or_default(), group)
     }
 
     /// Returns the resources that must stop before the new definition of `group` applies, as a group
     /// of their own.
     fn removed_from(&self, group: &ResourceGroup, all: &[ResourceGroup]) -> Option<ResourceGroup> {
-        let earlier = group.earlier(&self.configured, all)?;
+        let earlier = self.earlier(group, all)?;
         let ended = ResourceChanges::between(&earlier.resources, &group.resources).ended;
         let mut resources: Vec<_> = ended.into_iter().map(|ended| ended.resource).collect();
         spare_moved_addresses(&mut resources, all);
 
-        (!resources.is_empty()).then(|| ResourceGroup {
+        (!resources.is_empty()).then_some(ResourceGroup {
             resources,
-            ..earlier.clone()
+            ..earlier
         })
     }
 }
@@ -218,6 +240,25 @@ impl Supervisor {
             self.group_mut(current).earlier = Earlier::None;
             self.record_removed(earlier);
         }
+    }
+
+    /// Forgets the services of an outdated definition that have stopped. A rollback adds them again, and
+    /// must not take them for crashed.
+    pub(super) fn record_partly_removed(&mut self, outdated: GroupHandle) {
+        let Some(rest) = self.stopping.get_mut(&outdated) else {
+            return;
+        };
+        for (_, service) in self.groups[outdated.0].services() {
+            if service.usage == Usage::Released
+                && let Some(position) = rest
+                    .resources
+                    .iter()
+                    .rposition(|it| it.word == service.word)
+            {
+                rest.resources.remove(position);
+            }
+        }
+        self.save(SaveUrgency::Soon);
     }
 
     /// Records that nothing remains to be stopped of an outdated definition.

@@ -216,7 +216,7 @@ impl GroupStart {
     fn stop_earlier(&self, supervisor: &mut Supervisor) -> Phase {
         if self.scope == StartScope::All
             && !supervisor.group(self.group).probation.has_failed_resource()
-            && let Some(stop) = EarlierStop::new(supervisor, self.group, StopOrder::Reverse)
+            && let Some(stop) = EarlierStop::before_start(supervisor, self.group)
         {
             return Phase::StopEarlier(stop);
         }

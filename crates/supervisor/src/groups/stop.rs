@@ -99,6 +99,8 @@ pub(super) struct StopSequence {
     pending: VecDeque<usize>,
     phase: Phase,
     stuck: StuckMembers,
+    /// A service that fails to stop keeps the services before it, which it may need.
+    spares_dependencies: bool,
 }
 
 impl Procedure for StopSequence {
@@ -159,6 +161,7 @@ impl StopSequence {
             pending: indexes.into(),
             phase: Phase::Next,
             stuck: StuckMembers::default(),
+            spares_dependencies: false,
         }
     }
 
@@ -301,6 +304,9 @@ impl StopSequence {
             self.stuck.0.push(supervisor.describe(member, &why));
             if matches!(self.purpose, StopPurpose::Restart { .. }) {
                 self.pending.clear();
+            } else if self.spares_dependencies {
+                self.pending
+                    .retain(|index| supervisor.service(member.group.member(*index)).is_none());
             }
         }
         Phase::Next
@@ -396,6 +402,14 @@ impl EarlierStop {
         let sequence = StopSequence::release(supervisor, earlier, StopScope::All, order);
         Some(EarlierStop { current, sequence })
     }
+
+    /// Prepares the stop that precedes a start. If the group keeps serving, a failure must leave it so
+    /// that a rollback restarts nothing.
+    pub fn before_start(supervisor: &Supervisor, current: GroupHandle) -> Option<Self> {
+        let mut stop = EarlierStop::new(supervisor, current, StopOrder::Reverse)?;
+        stop.sequence.spares_dependencies = supervisor.group(current).probation.is_pending();
+        Some(stop)
+    }
 }
 
 impl Procedure for EarlierStop {
@@ -410,6 +424,8 @@ impl Procedure for EarlierStop {
         // failed stop.
         if stuck.0.is_empty() {
             supervisor.forget_earlier(self.current);
+        } else if self.sequence.spares_dependencies {
+            supervisor.record_partly_removed(self.sequence.group);
         }
         Continue(stuck)
     }
