@@ -2,6 +2,7 @@
 //! `ask NODE status`.
 
 use crate::world::run_log::RunEvent;
+use systole_types::readiness::node::GroupReadiness;
 use systole_types::status::{GroupStatus, NodeStatus};
 use systole_types::{ClusterResponse, ClusterStatus, Event, NodeName, UnknownLocation};
 
@@ -132,6 +133,11 @@ fn group(group: &GroupStatus) -> String {
             .iter()
             .map(|why| format!("left failed ({why})")),
     );
+    for entry in &group.readiness {
+        if let Some(GroupReadiness::Warning(reason)) = &entry.readiness {
+            parts.push(format!("{} warns ({})", entry.node, reason.text));
+        }
+    }
     format!("{}: {}", parts.join(", "), group.why)
 }
 

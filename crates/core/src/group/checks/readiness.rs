@@ -6,9 +6,10 @@
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
 use crate::node::text_budget::TextBudget;
-use crate::peer::Peer;
+use crate::peer::{Peer, fence_limit_checks};
 use systole_types::api::command::SuggestedCommand::Cleanup;
 use systole_types::names::{GroupId, NodeName};
+use systole_types::readiness::Safeguard;
 use systole_types::readiness::node::{
     FAILED_VERIFICATION, GroupReadiness, NodeReadiness, ReadinessReason, ReadinessReport,
 };
@@ -95,6 +96,21 @@ impl Cluster {
         *current = readiness;
     }
 
+    /// Tells a peer that it would not be fenced again yet. It has rebooted, and cannot know that.
+    fn fence_limit_warning(&self) -> Option<ReadinessReason> {
+        if !self.settings.rules.include(Rules::LateEvidence) {
+            return None;
+        }
+        let subject = fence_limit_checks(self.context()).next()?.subject;
+        let me = &self.settings.me;
+        Some(ReadinessReason {
+            key: Safeguard::FenceLimit.as_str().to_owned(),
+            text: format!(
+                "{subject} is paused to prevent a reboot loop. If the cause is fixed, run on {me}: {Cleanup}"
+            ),
+        })
+    }
+
     /// Builds the report for the next heartbeat.
     pub(crate) fn readiness_report(&self, budget: &mut TextBudget) -> Option<ReadinessReport> {
         if !self.settings.rules.include(Rules::NoHarm) {
@@ -115,6 +131,12 @@ impl Cluster {
             .iter()
             .map(|group| (group.settings.id, group.readiness(me)));
         let mut exceptions: Vec<_> = all.filter(|(_, readiness)| *readiness != common).collect();
+
+        if common == GroupReadiness::Ready
+            && let Some(reason) = self.fence_limit_warning()
+        {
+            common = GroupReadiness::Warning(reason);
+        }
 
         let reported = std::iter::once(&mut common)
             .chain(exceptions.iter_mut().map(|(_, readiness)| readiness));
