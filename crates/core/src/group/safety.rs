@@ -521,6 +521,7 @@ impl SafetyCheck<'_> {
         let claim = peer.claim(id);
         match claim.map(|c| c.state) {
             Some(state) if state.is_held() => return Err(StartBlocker::Held { by: name() }),
+            Some(ClaimState::Want) if self.asks_for_leftover(peer) => {}
             Some(ClaimState::Want)
                 if placement::has_priority(&self.group.settings, cluster, peer) =>
             {
@@ -575,6 +576,16 @@ impl SafetyCheck<'_> {
             return self.examine_other_names(peer);
         }
         Ok(StartEvidence::Free)
+    }
+
+    /// Returns whether the peer asks this node to hand over a group that it has yet to adopt. That peer
+    /// waits for the release, and does not compete for the group.
+    fn asks_for_leftover(&self, peer: &Peer) -> bool {
+        let settings = &self.cluster.settings;
+        let claim = peer.claim(self.group.settings.id);
+        settings.rules.include(Rules::LateEvidence)
+            && self.group.leftover().is_some()
+            && claim.is_some_and(|claim| claim.to.as_ref() == Some(&settings.me))
     }
 
     /// Returns whether the claim releases the group to this node, in a later epoch than this node's
