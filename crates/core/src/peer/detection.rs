@@ -241,9 +241,14 @@ impl Peer {
 
     /// When carrier loss or the host probe first suggested that a live peer has failed.
     pub(crate) fn first_sign(&self, cx: RuleContext<'_>, quorum: &QuorumState) -> Option<Moment> {
-        self.signs(cx, quorum)
-            .ok()?
-            .filter_map(|(_, read)| read.request_heartbeat_at)
+        // Several rules call this for every input, and no other sign requests a heartbeat.
+        let floor = self.min_fast_timeout(cx, quorum).ok()?;
+        [FailureSign::Carrier, FailureSign::HostProbe]
+            .into_iter()
+            .filter_map(|sign| {
+                self.evaluate_sign(cx, quorum, sign, floor)
+                    .request_heartbeat_at
+            })
             .min()
     }
 
