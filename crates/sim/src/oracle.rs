@@ -182,10 +182,7 @@ impl InvariantOracle {
     ) {
         // A forged heartbeat can make the node's safety guard believe that a peer runs the group.
         // The guard may then rightly veto a start, for one `deadtime`.
-        let dead = crate::run::nanos(self.timing.deadtime()) / 100 * 102;
-        if matches!(rule, Assertion::S4 | Assertion::S7)
-            && self.forged_at[index].is_some_and(|at| now.saturating_sub(at) <= dead)
-        {
+        if matches!(rule, Assertion::S4 | Assertion::S7) && self.may_believe_forgery(index, now) {
             return;
         }
         let invariant = match rule {
@@ -233,6 +230,12 @@ impl InvariantOracle {
         };
         let known = &mut self.doubted[to][from];
         *known = (*known).max((generation, sequence));
+    }
+
+    /// Returns whether the node has received a forged or replayed frame within `deadtime`.
+    fn may_believe_forgery(&self, node: usize, now: u64) -> bool {
+        let dead = crate::run::nanos(self.timing.deadtime()) / 100 * 102;
+        self.forged_at[node].is_some_and(|at| now.saturating_sub(at) <= dead)
     }
 
     pub(crate) fn booted(&mut self, node: usize, generation: u64, now: u64, name: &NodeName) {

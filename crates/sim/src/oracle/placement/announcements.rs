@@ -92,6 +92,10 @@ impl SimWorld {
     /// Checks, at each heartbeat that a node sends, whether it is overdue in announcing addresses
     /// taken from a peer that has returned.
     pub(crate) fn check_announcements(&mut self, index: usize, beat: &Beat) {
+        // A forged or replayed frame can hide that the peer has only stalled.
+        if self.oracle.may_believe_forgery(index, self.now) {
+            self.oracle.observations[index].taken_from_silent.clear();
+        }
         for (group, unannounced_address) in
             self.oracle.observations[index].taken_from_silent.clone()
         {
@@ -114,8 +118,7 @@ impl SimWorld {
                 claim.group == id
                     && matches!(claim.state, ClaimState::Starting | ClaimState::Running)
             });
-            let doubtful = self.oracle.doubtful(unannounced_address.node)
-                || self.oracle.forged_at[index].is_some();
+            let doubtful = self.oracle.doubtful(unannounced_address.node);
             let newest = self.oracle.received[index][unannounced_address.node]
                 .as_ref()
                 .map(|received| received.number.0);
