@@ -181,11 +181,7 @@ impl SimWorld {
                 && node.pulled.iter().all(|causes| *causes == 0)
                 && node.next_settings.is_none()
         };
-        // Only the first move for lack of connectivity is checked, because the core delays later
-        // ones.
-        let first = self.cut_off == 0 && self.ping_moves == 0;
-        first
-            && self.router_down == 0
+        self.router_down == 0
             && self.plan.hosts().is_empty()
             && self.conditions == NetworkConditions::default()
             && self.lossy_at.is_none_or(|at| at < self.now)
