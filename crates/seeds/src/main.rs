@@ -261,6 +261,7 @@ fn search(kind: &SeedKind, options: &HuntOptions) -> HuntResults {
     });
     println!("faults: {}", results.injected);
     println!("{}", results.totals);
+    println!("{}", results.totals.excused);
     if let Some((seed, _)) = results.failed.first_key_value() {
         println!(
             "to see it: systole-sim run --{} --seed {seed} --verbose",

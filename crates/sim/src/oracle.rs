@@ -9,6 +9,7 @@ mod commands;
 mod differential;
 mod doubts;
 mod early;
+mod exemption;
 pub(crate) mod final_checks;
 mod invariant;
 mod jobs;
@@ -24,6 +25,7 @@ mod shutdown;
 mod split_brain;
 
 pub use changes::ChangeDemands;
+pub use exemption::ExcusedShares;
 pub use invariant::{Invariant, InvariantCounts, InvariantViolation};
 use numbers::SequenceMap;
 use placement::manual;

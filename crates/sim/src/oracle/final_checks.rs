@@ -112,7 +112,7 @@ fn come_back(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation
         .all(|n| n.settings.digest == settings.digest);
     // Skip the failback check if a group has moved for lack of connectivity. Failback then has a
     // growing delay, which the core's own tests cover.
-    if !same_configuration || world.ping_moves + world.cut_off > 0 {
+    if !same_configuration || world.has_failback_backoff() {
         return world.check_invariants();
     }
     let on = settings.failback != Failback::Off;

@@ -31,7 +31,7 @@ impl SimWorld {
     /// Checks that a node under a quorum does not start a group that is still active on `other`
     /// (invariant V1).
     pub(crate) fn check_vote(&mut self, index: usize, other: usize, group: usize) {
-        let as_a_pair = self.nodes.len() == 2 && self.rule_of(index) == QuorumRule::Pair;
+        let as_a_pair = self.acts_as_pair(index);
         let excused = self.plan.third_voter().is_some()
             && (self.is_misled() || self.could_not_release(index, other, group));
         // The holder of a write grant needs no lease, so an operator who overrides the grant can
@@ -50,10 +50,14 @@ impl SimWorld {
         self.oracle.violate(Invariant::V1, self.now, what);
     }
 
+    pub(super) fn acts_as_pair(&self, index: usize) -> bool {
+        self.nodes.len() == 2 && self.rule_of(index) == QuorumRule::Pair
+    }
+
     /// Returns whether `other` could not have released the group in time. A frozen node does not
     /// notice its lease ending. A node without a daemon relies on address expiry, which comes too
     /// late after fast failure detection, or if the timing leaves less than a second of margin.
-    fn could_not_release(&self, index: usize, other: usize, group: usize) -> bool {
+    pub(super) fn could_not_release(&self, index: usize, other: usize, group: usize) -> bool {
         let active_node = &self.nodes[other];
         let timing = self.plan.timing();
         let dead = nanos(timing.deadtime());
@@ -122,9 +126,7 @@ impl SimWorld {
     /// Checks that a node which stops a group for lack of quorum really could not reach another
     /// voter (invariant V3).
     pub(super) fn check_lease(&mut self, index: usize) {
-        let since = self
-            .now
-            .saturating_sub(nanos(self.plan.timing().deadtime()) + 500 * MS);
+        let since = self.lease_window_start();
         if !self.is_undisturbed(index, since) {
             return;
         }
@@ -157,9 +159,15 @@ impl SimWorld {
         }
     }
 
+    /// Returns the earliest time at which a fault can explain a lease that is missing at this moment.
+    pub(super) fn lease_window_start(&self) -> u64 {
+        self.now
+            .saturating_sub(nanos(self.plan.timing().deadtime()) + 500 * MS)
+    }
+
     /// Returns whether the last network between two nodes has only just failed. A node must then
     /// withdraw its addresses sooner than a serial link can carry a request and its reply.
-    fn awaits_serial_reply(&mut self, index: usize, other: usize) -> bool {
+    pub(super) fn awaits_serial_reply(&mut self, index: usize, other: usize) -> bool {
         let since = self.now.saturating_sub(SERIAL_REPLY_NS);
         let mut has_just_failed = false;
         for link in 0..self.links.len() {
@@ -181,7 +189,7 @@ impl SimWorld {
 
     /// Returns whether the node has run from `since` until now without a stall, an impostor or a
     /// degraded network.
-    fn is_undisturbed(&self, index: usize, since: u64) -> bool {
+    pub(super) fn is_undisturbed(&self, index: usize, since: u64) -> bool {
         let node = &self.nodes[index];
         let awake = node.runs() && node.hands_up && node.away_at.is_none_or(|at| at < since);
         let network_healthy =

@@ -1,7 +1,7 @@
 //! Sums over a run: the time in split brain, and the time without service.
 
 use crate::clock::{MS, SECOND};
-use crate::oracle::InvariantCounts;
+use crate::oracle::{ExcusedShares, InvariantCounts};
 use crate::world::SimWorld;
 use std::fmt;
 use systole_types::GroupCondition;
@@ -32,6 +32,8 @@ pub struct RunTotals {
     pub probe_failovers_thawing: u64,
     /// How often each invariant applied.
     pub applied: InvariantCounts,
+    /// How much of the time each invariant was excused.
+    pub excused: ExcusedShares,
 }
 
 /// The current state of a group, and its time in split brain so far.
@@ -46,6 +48,7 @@ impl SimWorld {
     /// Adds `span` to each group's total, outage and split-brain times, according to the group's
     /// last recorded state.
     pub(crate) fn count_time(&mut self, span: u64) {
+        self.sample_exemptions(span);
         for group in &mut self.tallies {
             self.totals.groups_ns += span;
             self.totals.outage_ns += if group.down { span } else { 0 };
@@ -99,6 +102,7 @@ impl RunTotals {
         self.probe_failovers_reachable += other.probe_failovers_reachable;
         self.probe_failovers_thawing += other.probe_failovers_thawing;
         self.applied.add(&other.applied);
+        self.excused.add(&other.excused);
     }
 }
 

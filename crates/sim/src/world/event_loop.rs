@@ -163,7 +163,7 @@ impl SimWorld {
                 .is_some_and(|at| at >= window_start)
     }
 
-    fn node_running_group(&self, index: usize, group: usize) -> ActiveNode {
+    pub(crate) fn node_running_group(&self, index: usize, group: usize) -> ActiveNode {
         let node = &self.nodes[index];
         let resource = &node.resources[group];
         let stops = matches!(
@@ -461,6 +461,19 @@ impl SimWorld {
         age < nanos(node.settings.timing.deadtime()) / 100 * 97
     }
 
+    /// Returns when the node last heard `other`, or else when it booted.
+    pub(crate) fn silent_since(&self, index: usize, other: usize) -> u64 {
+        let heard_at = self.oracle.last_heard(index, other);
+        heard_at.unwrap_or(self.nodes[index].booted_at)
+    }
+
+    /// A node cannot know that it was frozen until it receives a message sent after the freeze.
+    pub(crate) fn is_unaware_of_freeze(&self, index: usize, other: usize) -> bool {
+        let since = self.silent_since(index, other);
+        let sent_at = self.oracle.last_received_sent_at(index, other);
+        self.nodes[index].thawed_at >= Some(sent_at.map_or(since, |at| at.min(since)))
+    }
+
     /// Counts the invariants that apply to the start of a group which the node does not hold.
     fn count_takeover(&mut self, index: usize) {
         let has_live_peer =
@@ -493,10 +506,7 @@ impl SimWorld {
             if self.is_vouched_for(index, other, group) {
                 continue;
             }
-            let since = self
-                .oracle
-                .last_heard(index, other)
-                .unwrap_or(self.nodes[index].booted_at);
+            let since = self.silent_since(index, other);
             // A node without any carrier must assume that it is the one that is cut off.
             let isolated = self.is_isolated(index);
             let young = self.oracle.last_heard(index, other).is_none() && self.is_young(index);
@@ -511,13 +521,7 @@ impl SimWorld {
             let explained = !isolated
                 && !young
                 && (probes_unanswered || self.impaired_since(other, index, since));
-            // A node cannot know that it was frozen until it receives a message sent after the
-            // freeze.
-            let sent_at = self
-                .oracle
-                .last_received_sent_at(index, other)
-                .map_or(since, |sent_at| sent_at.min(since));
-            if self.nodes[index].thawed_at.is_some_and(|at| at >= sent_at) {
+            if self.is_unaware_of_freeze(index, other) {
                 continue;
             }
             let names = (

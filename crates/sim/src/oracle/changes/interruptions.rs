@@ -159,6 +159,17 @@ impl SimWorld {
         self.oracle.changes.protection = protection;
     }
 
+    /// Returns whether any running resource of the group is excused.
+    pub(crate) fn may_be_interrupted(&self, node: usize, group: usize) -> bool {
+        let Some(protected) = self.oracle.changes.protection.groups.get(&(node, group)) else {
+            return true;
+        };
+        let original = protected.earlier_lines.first().unwrap_or(&protected.line);
+        original
+            .iter()
+            .any(|it| self.is_running(node, it) && !names(&protected.kept, it))
+    }
+
     fn protect(&self, node: usize, group: usize) -> ProtectedGroup {
         let line = self.line_in_use(node, group).to_vec();
         let resource = &self.nodes[node].resources[group];

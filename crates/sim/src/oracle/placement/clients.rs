@@ -37,6 +37,11 @@ impl SimWorld {
         }
     }
 
+    /// Returns whether a move for lack of connectivity may delay a failback.
+    pub(crate) fn has_failback_backoff(&self) -> bool {
+        self.ping_moves + self.cut_off > 0
+    }
+
     /// Checks that a node which stops a group because it is cut off really is cut off. Also records
     /// an operator's move to an unreachable node.
     pub(crate) fn check_cut_off(
@@ -158,7 +163,12 @@ impl SimWorld {
 
     /// Can the two nodes compare their connectivity undisturbed over another link, and could
     /// `other` run the group?
-    fn can_compare_connectivity(&self, index: usize, other: usize, group: usize) -> bool {
+    pub(crate) fn can_compare_connectivity(
+        &self,
+        index: usize,
+        other: usize,
+        group: usize,
+    ) -> bool {
         let active_node = &self.nodes[index];
         let taker = &self.nodes[other];
         let settings = &taker.settings.groups[group];

@@ -70,7 +70,7 @@ impl SimWorld {
 
     /// Returns whether the node could start the group without an operator, as far as data and
     /// fencing are concerned.
-    pub(super) fn data_allow_start(&self, index: usize, group: usize) -> bool {
+    pub(crate) fn data_allow_start(&self, index: usize, group: usize) -> bool {
         let mut dead = (0..self.nodes.len()).filter(|other| self.nodes[*other].core.is_none());
         let Some(replica) = self.plan.groups()[group].replica else {
             return !self.has_fences() || dead.all(|other| self.could_fence(index, other));

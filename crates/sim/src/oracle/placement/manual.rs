@@ -166,6 +166,20 @@ impl SimWorld {
             && !self.seems_to_have_failed(home, index, at)
     }
 
+    /// Returns whether a group that an operator has moved may fail back, although its home node has
+    /// kept running.
+    pub(crate) fn has_home_seemed_down(&self, group: usize) -> bool {
+        let name = self.plan.groups()[group].home();
+        let home = self.nodes.iter().position(|node| Some(&node.name) == name);
+        let (Some(home), Some(placed)) = (home, self.oracle.placed.get(&group)) else {
+            return false;
+        };
+        placed.node != home
+            && self.nodes[placed.node].resources[group].holds
+            && self.nodes[home].booted_at < placed.at
+            && self.seems_to_have_failed(home, placed.node, placed.at)
+    }
+
     /// Returns whether the node `observer` cannot know that `home` has been running since `since`.
     /// It has missed that node's heartbeats, or may have received a new generation in its name.
     fn seems_to_have_failed(&self, home: usize, observer: usize, since: u64) -> bool {

@@ -95,7 +95,7 @@ impl SimWorld {
     /// Returns whether the node may delay taking over from a dead peer. Maintenance may have
     /// extended the lifetime of the peer's addresses; or the node was just plugged back in, reaches
     /// no other host, and suspects a blocked switch port.
-    fn may_wait_for_silence(&self, index: usize) -> bool {
+    pub(crate) fn may_wait_for_silence(&self, index: usize) -> bool {
         let is_replugged = self.nodes[index]
             .unplugged_at
             .is_some_and(|at| self.now < at + PORT_BLOCKED_NS);
@@ -185,13 +185,17 @@ impl SimWorld {
         calm && self.is_fully_connected()
             && self.is_healthy(index, group)
             && self.data_allow_start(index, group)
-            && (0..self.nodes.len())
-                .all(|other| other == index || self.would_not_object(index, other, group))
+            && self.would_no_peer_object(index, group)
+    }
+
+    pub(crate) fn would_no_peer_object(&self, index: usize, group: usize) -> bool {
+        (0..self.nodes.len())
+            .all(|other| other == index || self.would_not_object(index, other, group))
     }
 
     /// Returns whether all live nodes receive each other's heartbeats. If not, a node may leave a
     /// group to a less connected peer, so that neither starts it.
-    fn is_fully_connected(&self) -> bool {
+    pub(crate) fn is_fully_connected(&self) -> bool {
         let window_start = self
             .now
             .saturating_sub(nanos(self.plan.timing().keepalive()) * 3 / 2);
@@ -207,7 +211,7 @@ impl SimWorld {
     }
 
     /// Are the node, its links and the group's agents healthy?
-    fn is_healthy(&self, index: usize, group: usize) -> bool {
+    pub(crate) fn is_healthy(&self, index: usize, group: usize) -> bool {
         let node = &self.nodes[index];
         let settings = &node.settings.groups[group];
         let free = |beat: &Beat| {
