@@ -21,12 +21,17 @@ impl SavedState {
             return Some(earlier);
         };
 
-        // A service that has yet to stop is saved after its replacement, but does not depend on it.
-        let is_rollback = !group
+        // No proven service depends on an addition. One that seems to has yet to stop, and was only saved
+        // after its replacement.
+        let mut proven = earlier.resources.clone();
+        proven.retain(|it| !probation.is_addition(&it.word));
+        let undone = ResourceChanges::between(&earlier.resources, &proven).ended;
+        let is_misplaced = undone.iter().any(|it| it.restart_cause.is_some());
+        let keeps_addition = group
             .resources
             .iter()
             .any(|it| probation.is_addition(&it.word));
-        if is_rollback {
+        if is_misplaced && !keeps_addition {
             earlier
                 .resources
                 .sort_by_key(|it| probation.is_addition(&it.word));

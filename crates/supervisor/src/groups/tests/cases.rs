@@ -378,6 +378,21 @@ fn group_is_not_monitored_while_the_replacement_of_a_failed_addition_restarts_it
     assert_eq!(node.machine.running.len(), 3);
 }
 
+#[test]
+fn rollback_does_not_restart_the_service_that_failed_to_stop() {
+    let before = ["shop", "queue", "worker"];
+    let mut node = Node::start(&before, SavedState::default(), Machine::default());
+    node.run(JobKind::Start);
+    node.machine.failing_stops.insert("worker".to_owned());
+    node.reload(&[line(&["shop", "other"])]);
+    assert_eq!(node.run(JobKind::Start), JobOutcome::Done);
+    assert!(node.machine.running.contains("queue"));
+
+    node.reload(&[line(&before)]);
+    assert_eq!(node.run(JobKind::Start), JobOutcome::Done);
+    assert!(node.supervisor.failed_changes().is_empty());
+}
+
 const VOLUME: &str = "volume-replica";
 
 /// Returns the starts and stops of services in a start job. Somebody else starts `stray` during the mount.
