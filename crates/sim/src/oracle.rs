@@ -112,6 +112,8 @@ pub struct InvariantOracle {
     /// The number of replay attacks for which the core's decisions were compared with and without
     /// the replay.
     compared: u32,
+    /// The number of stops for lack of quorum.
+    lease_losses: u64,
     pub applied: InvariantCounts,
     pub changes: ChangeDemands,
     /// The node that runs all groups and must keep them, because faults are injected only
@@ -145,6 +147,7 @@ impl InvariantOracle {
             statuses: 0,
             answered: 0,
             compared: 0,
+            lease_losses: 0,
             applied: InvariantCounts::default(),
             changes: ChangeDemands::default(),
             spared: None,

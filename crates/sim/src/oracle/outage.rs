@@ -3,12 +3,13 @@
 
 use super::{Invariant, InvariantViolation};
 use crate::clock::MS;
+use crate::fault::SimFaultKind;
 use crate::random::SeededRandom;
-use crate::run::apply_script;
+use crate::run::{apply_script, nanos};
 use crate::script::SimScript;
 use crate::world::SimWorld;
 use crate::world::run_log::RunLog;
-use systole_types::FastDead;
+use systole_types::{FastDead, ThirdVoter};
 
 const TOLERANCE: u64 = 500 * MS;
 
@@ -25,11 +26,7 @@ pub fn compare_with_deadtime(
     let mut slow_world = SimWorld::new(plan, script.seed, false);
     let without = outages(&mut slow_world, script)?;
     let with = outages(world, script)?;
-    // Both worlds move a group off a dead switch port, at slightly different times. The port can
-    // return between the two, which no node can foresee.
-    if world.cut_off > 0 && slow_world.cut_off == 0 {
-        return world.check_invariants();
-    }
+    let tolerance = TOLERANCE + store_jitter(world);
 
     for (group, (with, without)) in with.into_iter().zip(without).enumerate() {
         // Two nodes can tie for a warm group at boot. The fault then hits the active node in only
@@ -38,9 +35,13 @@ pub fn compare_with_deadtime(
             continue;
         }
 
+        if !without.has_moved && has_released_in_vain(world, &slow_world, group) {
+            continue;
+        }
+
         let (with, without) = (with.length_ns, without.length_ns);
         world.oracle.applied.count(Invariant::L15);
-        if with > without + TOLERANCE {
+        if with > without + tolerance {
             let what = format!(
                 "group {group} is down for {} ms, and for {} ms with fastdead off",
                 with / MS,
@@ -52,10 +53,35 @@ pub fn compare_with_deadtime(
     world.check_invariants()
 }
 
+/// Returns whether the active node had to release the group, although waiting would have been better.
+/// No node can foresee that a fault is about to end.
+fn has_released_in_vain(world: &SimWorld, slow_world: &SimWorld, group: usize) -> bool {
+    // Both worlds leave a dead switch port and lose their lease, but at slightly different times.
+    let has_lost_lease = world.oracle.lease_losses > 0;
+    if world.cut_off > 0 || has_lost_lease && slow_world.oracle.lease_losses == 0 {
+        return true;
+    }
+    // A warm service that needs its address is ready only on the node that has lost its lease.
+    has_lost_lease && world.plan.bound && world.plan.groups()[group].warm
+}
+
+/// Returns how much a failover varies by chance if an unplugged node still reaches a witness store.
+/// Its last renewal, and the read that finds it, can each fall anywhere in the renewal interval.
+fn store_jitter(world: &SimWorld) -> u64 {
+    let has_store = matches!(world.plan.third_voter(), Some(ThirdVoter::Store { .. }));
+    let was_unplugged = world.injected.times(SimFaultKind::Carrier) > 0;
+    if has_store && world.plan.witness_apart && was_unplugged {
+        2 * nanos(world.plan.timing().renewal())
+    } else {
+        0
+    }
+}
+
 /// The outage of one group, and where it was served before the fault.
 struct GroupOutage {
     active_before: Option<Vec<usize>>,
     length_ns: u64,
+    has_moved: bool,
 }
 
 fn outages(
@@ -75,8 +101,15 @@ fn outages(
             .standings(group)
             .take_while(|(at, _)| *at < fault_at)
             .last();
+        let active_before = before.map(|(_, placement)| placement.servers.clone());
+        let has_moved = run_log.standings(group).any(|(at, placement)| {
+            at >= fault_at
+                && !placement.servers.is_empty()
+                && Some(&placement.servers) != active_before.as_ref()
+        });
         all.push(GroupOutage {
-            active_before: before.map(|(_, placement)| placement.servers.clone()),
+            active_before,
+            has_moved,
             length_ns: run_log.figures(group, world.now).outage_ns,
         });
     }

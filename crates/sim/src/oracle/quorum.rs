@@ -126,6 +126,7 @@ impl SimWorld {
     /// Checks that a node which stops a group for lack of quorum really could not reach another
     /// voter (invariant V3).
     pub(super) fn check_lease(&mut self, index: usize) {
+        self.oracle.lease_losses += 1;
         let since = self.lease_window_start();
         if !self.is_undisturbed(index, since) {
             return;
