@@ -16,8 +16,8 @@ RUN_TESTS = scripts/rust.sh xtask test $@ $(SUDO)
 # The lab runs the systoled that lies beside systole, so the two are always built together.
 PROGRAMS = --package systole --package systoled
 
-# What the benchmarks measure and make install installs. SYSTOLE_PROGRAM names a program that is built already, with systoled and
-# systole-replica beside it.
+# What the benchmarks measure and make install installs. SYSTOLE_PROGRAM names a program that is built already, with the other
+# programs beside it.
 PROGRAM = $(or $(SYSTOLE_PROGRAM),$${CARGO_TARGET_DIR:-target}/release/systole)
 
 # The parts of make test-long.
@@ -89,9 +89,10 @@ help:
 ## Everyday
 .PHONY: demo test check deb install uninstall
 
-# Naming a test selects the same library features as make test, which then reuses this build.
+# Naming a test selects the same library features as make test, which then reuses this build. The only default feature is the
+# simulator.
 demo: setup-demo ## run two nodes with Apache on this machine, and show each kind of failover
-	set -e; built=$$(scripts/rust.sh build --locked --workspace --bin systole --bin systoled --test executable \
+	set -e; built=$$(scripts/rust.sh build --locked --workspace --no-default-features --bin systole --bin systoled --test executable \
 		--message-format json-render-diagnostics); \
 		exec $(SUDO) "$$(printf '%s\n' "$$built" | sed -n 's|.*"executable":"\([^"]*/systole\)".*|\1|p')" demo $(ARGS)
 

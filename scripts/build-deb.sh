@@ -1,6 +1,6 @@
 #!/bin/sh
 # Builds the Debian package for this machine's processor and C library, also called systole.deb, in target/debian or the directory
-# that is its argument. SYSTOLE_PROGRAM names a program that is built already, with systoled and systole-replica beside it.
+# that is its argument. SYSTOLE_PROGRAM names a program that is built already, with the other programs beside it.
 set -eu
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-target}
@@ -12,7 +12,7 @@ export SYSTOLE_VERSION="$version"
 if [ -n "${SYSTOLE_PROGRAM:-}" ]; then
     program=$target/stripped/systole
     install -D --strip "$SYSTOLE_PROGRAM" "$program"
-    for name in systoled systole-replica; do install --strip "$(dirname "$SYSTOLE_PROGRAM")/$name" "$target/stripped"; done
+    for name in systoled systole-replica systole-rehearse; do install --strip "$(dirname "$SYSTOLE_PROGRAM")/$name" "$target/stripped"; done
     scripts/rust.sh xtask manual "$program"
 else
     make --no-print-directory programs

@@ -13,11 +13,12 @@ find_executable() { # NAME DIRECTORY-BELOW-USR
     for path in "${program%/*}/$1" "${program%/*}/../$2/$1"; do
         if [ -e "$path" ]; then echo "$path"; return; fi
     done
-    echo "bundle: $1 is not beside $program; build it: cargo build --package $1" >&2
+    echo "bundle: $1 is not beside $program; build it: cargo build --bin $1" >&2
     return 1
 }
 daemon=$(find_executable systoled sbin)
 drivers=$(find_executable systole-replica lib/systole)
+rehearse=$(find_executable systole-rehearse lib/systole)
 
 put() { install -D -m "${3:-644}" "$1" "$bundle/$2"; } # SOURCE PATH [MODE]
 link() { mkdir -p "$bundle/${2%/*}" && ln -s "$1" "$bundle/$2"; } # TO PATH
@@ -37,6 +38,7 @@ done
 
 # Existing DRBD configurations name the handler at either path.
 for directory in lib libexec; do link ../../bin/systole "usr/$directory/heartbeat/drbd-peer-outdater"; done
+put "$rehearse" usr/lib/systole/systole-rehearse 755
 put "$drivers" usr/lib/systole/systole-replica 755
 for script in packaging/resource.d/*; do put "$script" "usr/lib/systole/${script#packaging/}" 755; done
 

@@ -19,6 +19,7 @@ holds() { # MODE PATH [-> TARGET], as tar lists them
 }
 holds -rwxr-xr-x ./usr/bin/systole
 holds -rwxr-xr-x ./usr/lib/systole/systole-replica
+holds -rwxr-xr-x ./usr/lib/systole/systole-rehearse
 holds -rwxr-xr-x ./usr/sbin/systoled
 holds lrwxrwxrwx './usr/sbin/heartbeat -> \.\./bin/systole'
 for name in cl_status cl_respawn; do holds lrwxrwxrwx "./usr/bin/$name -> systole"; done

@@ -1,6 +1,7 @@
 //! Extracts the inputs of the protection level from a configuration. See [`systole_types::level`]
 //! for the rule that computes the level.
 
+mod summary;
 mod text;
 
 use crate::checks::serial_speed::keeps_up;
@@ -10,6 +11,7 @@ use crate::service_options::StopFail;
 use systole_types::level::{GroupSafeguards, Safeguards, StorageKind};
 use systole_types::{ArpProbeMode, GroupSettings, LinkName};
 
+pub use summary::{LevelProposal, LevelSummary};
 pub use text::{because, fault, line, means};
 
 impl Configuration {

@@ -24,7 +24,7 @@ use thiserror::Error;
 
 pub use catalogue::{IncidentKind, RehearsedIncident};
 pub use describe::{describe_outcome, span};
-pub use level::{LevelProposal, RehearsedLevel, proposal};
+pub use level::{level_of, proposal};
 pub use pairs::{FaultPair, PairSummary};
 pub use trial::{GroupLocation, GroupOutcome, IncidentResult};
 

@@ -7,7 +7,8 @@ use std::process::Command;
 
 /// Crates whose tests start real processes and wait for them. Tests that only compute run at a
 /// lower priority.
-const STARTS_PROCESSES: [&str; 8] = [
+const STARTS_PROCESSES: [&str; 9] = [
+    "crates/cli ",
     "crates/systole ",
     "crates/systoled ",
     "crates/host ",

@@ -270,7 +270,7 @@ pub fn kill(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     report_failback(pair, report, again, "failback after the daemon restarts")
 }
 
-/// Shuts down both daemons, and replays their recordings.
+/// Shuts down both daemons, the active node first.
 pub fn stop(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     pair.wait_until_home_serves(report)?;
     let signalled_at = Instant::now();
@@ -295,32 +295,7 @@ pub fn stop(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         "the service address is released on both nodes",
         pair.holders.now()?.is_empty(),
     );
-    let same = replays(&pair.alpha, report)? & replays(&pair.beta, report)?;
-    report.checked(
-        "replaying each node's recorded events gives the same failover decisions",
-        same,
-    );
     Ok(())
-}
-
-/// Replays all of a node's recordings. Returns false if there are none, or if any decision differs.
-fn replays(member: &DaemonNode, report: &DemoReport) -> Result<bool> {
-    const DIRECTORY: &str = "/var/lib/heartbeat/recordings";
-    let found =
-        std::fs::read_dir(member.node.disk(DIRECTORY)).context("cannot list the recordings")?;
-    let mut names = found
-        .map(|entry| Ok(entry?.file_name()))
-        .collect::<Result<Vec<_>>>()?;
-    names.sort();
-    report.print(&format!("  systole replay, on {}:", member.name()));
-    let mut same = !names.is_empty();
-    for name in names {
-        let file = format!("{DIRECTORY}/{}", name.to_string_lossy());
-        let played = member.node.run(&["systole", "replay", &file])?;
-        report.quote(&format!("{}{}", played.out, played.err));
-        same &= played.code() == Some(0);
-    }
-    Ok(same)
 }
 
 /// Waits for the daemon to exit, and checks that it left no processes.

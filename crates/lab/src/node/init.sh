@@ -51,8 +51,13 @@ if [ -n "$program" ]; then
         : >"$root/opt/systole/bin/systoled"
         mount --bind "$daemon" "$root/opt/systole/bin/systoled"
     else
-        # Released versions and `cargo install` have one executable, which acts as the daemon when called by this name.
+        # Released versions and `cargo install` have no systoled. Their systole acts as the daemon when called by this name.
         ln -s systole "$root/opt/systole/bin/systoled"
+    fi
+    rehearse=$(dirname "$program")/systole-rehearse
+    if [ -f "$rehearse" ]; then
+        : >"$root/opt/systole/bin/systole-rehearse"
+        mount --bind "$rehearse" "$root/opt/systole/bin/systole-rehearse"
     fi
     for other in heartbeat cl_status cl_respawn hb_standby hb_takeover hb_addnode hb_delnode hb_setweight hb_setsite; do
         ln -s systole "$root/opt/systole/bin/$other"

@@ -108,7 +108,7 @@ fn troubleshooting_page_covers_every_problem_and_quotes_only_real_messages() {
         "replica",
         "supervisor",
         "sys",
-        "systole",
+        "cli",
         "systoled",
         "types",
     ];

@@ -8,68 +8,40 @@ use super::{NeverServed, RehearsalCluster, SPLIT_BRAIN_MS, parallel_map};
 use crate::network::SimLinkKind;
 use crate::plan::ClusterPlan;
 use std::sync::atomic::{AtomicBool, Ordering};
-use systole_config::level as text;
+use systole_config::level::{self as text, LevelProposal, LevelSummary};
 use systole_types::LinkName;
 use systole_types::level::spare_link;
 
-/// How well a cluster is protected against split brain and data loss.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RehearsedLevel {
-    /// The protection level, from 0 to 4.
-    pub number: u8,
-    /// True if the cluster has two nodes and no witness, and its protection level is below 3.
-    pub lacks_witness: bool,
-    /// A description of what this protection level guarantees.
-    pub means: &'static str,
-    /// The name of the worst single fault that limits the protection level.
-    pub fault: Option<String>,
-    /// The reason why the protection level is not higher.
-    pub because: String,
-}
-
-/// A configuration change that raises the protection level, and the resulting level.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LevelProposal {
-    /// The ha.cf line for an additional link.
-    pub line: Option<String>,
-    /// Address expiry must be switched on.
-    pub expire: bool,
-    /// The protection level after the proposed change.
-    pub level: u8,
-}
-
-impl RehearsedLevel {
-    /// Derives the protection level from the simulated results of single incidents.
-    pub fn of(plan: &ClusterPlan, results: &[IncidentResult]) -> RehearsedLevel {
-        let worst = |kinds: &[IncidentKind]| {
-            let limiting = results
-                .iter()
-                .filter(|result| kinds.contains(&result.incident.kind) && result.has_split_brain());
-            limiting.max_by_key(|result| result.doubled_ms())
-        };
-        let classes: [(u8, &[IncidentKind]); 4] = [
-            (0, &[IncidentKind::Path]),
-            (0, &[IncidentKind::LinkWithoutDaemon]),
-            (1, &[IncidentKind::Other, IncidentKind::Planned]),
-            (2, &[IncidentKind::Split]),
-        ];
-        let limiting = classes
-            .into_iter()
-            .find_map(|(number, kinds)| Some((number, worst(kinds)?)));
-        let (number, because) = match (limiting, lost_writes(plan, results)) {
-            (Some((number, result)), _) => (number, describe_split_brain(plan, result)),
-            (None, Some(lost)) if plan.ceiling.level() >= 3 => (3, lost),
-            (None, _) => (plan.ceiling.level(), text::because(&plan.ceiling)),
-        };
-        let lacks_witness = plan.count() == 2 && plan.third_voter().is_none() && number < 3;
-        let fault = limiting.map(|(_, result)| result.incident.name.clone());
-        RehearsedLevel {
-            number,
-            means: text::means(number),
-            lacks_witness,
-            fault,
-            because,
-        }
+/// Derives the protection level from the simulated results of single incidents.
+pub fn level_of(plan: &ClusterPlan, results: &[IncidentResult]) -> LevelSummary {
+    let worst = |kinds: &[IncidentKind]| {
+        let limiting = results
+            .iter()
+            .filter(|result| kinds.contains(&result.incident.kind) && result.has_split_brain());
+        limiting.max_by_key(|result| result.doubled_ms())
+    };
+    let classes: [(u8, &[IncidentKind]); 4] = [
+        (0, &[IncidentKind::Path]),
+        (0, &[IncidentKind::LinkWithoutDaemon]),
+        (1, &[IncidentKind::Other, IncidentKind::Planned]),
+        (2, &[IncidentKind::Split]),
+    ];
+    let limiting = classes
+        .into_iter()
+        .find_map(|(number, kinds)| Some((number, worst(kinds)?)));
+    let (number, because) = match (limiting, lost_writes(plan, results)) {
+        (Some((number, result)), _) => (number, describe_split_brain(plan, result)),
+        (None, Some(lost)) if plan.ceiling.level() >= 3 => (3, lost),
+        (None, _) => (plan.ceiling.level(), text::because(&plan.ceiling)),
+    };
+    let lacks_witness = plan.count() == 2 && plan.third_voter().is_none() && number < 3;
+    let fault = limiting.map(|(_, result)| result.incident.name.clone());
+    LevelSummary {
+        number,
+        means: text::means(number),
+        lacks_witness,
+        fault,
+        because,
     }
 }
 
@@ -131,14 +103,14 @@ fn describe_split_brain(plan: &ClusterPlan, result: &IncidentResult) -> String {
 impl RehearsalCluster {
     /// Simulates faults to find the protection level and its reason. If a link fault causes a split
     /// brain, the remaining faults are skipped.
-    pub fn level(&self, jobs: usize) -> RehearsedLevel {
+    pub fn level(&self, jobs: usize) -> LevelSummary {
         let (paths, others): (Vec<RehearsedIncident>, Vec<RehearsedIncident>) =
             self.catalogue().into_iter().partition(is_link_fault);
         let mut results = self.singles(paths, jobs, |_, _| {});
-        if RehearsedLevel::of(self.plan(), &results).number > 0 {
+        if level_of(self.plan(), &results).number > 0 {
             results.extend(self.singles(others, jobs, |_, _| {}));
         }
-        RehearsedLevel::of(self.plan(), &results)
+        level_of(self.plan(), &results)
     }
 
     /// Returns the protection level without its reason. Stops at the first split brain, and does
@@ -186,7 +158,7 @@ impl RehearsalCluster {
 /// As [`RehearsalCluster::start`].
 pub fn proposal(
     plan: &ClusterPlan,
-    level: &RehearsedLevel,
+    level: &LevelSummary,
     jobs: usize,
 ) -> Result<Option<LevelProposal>, NeverServed> {
     if level.number > 0 {

@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::script::{format_actions, read};
+use systole_config::level::LevelProposal;
 use systole_types::ClusterRequest;
 
 const HA_CF: &str = "logfacility local0\nkeepalive 2\nwarntime 6\ndeadtime 10\ninitdead 60\nudpport 694\n\
@@ -28,7 +29,7 @@ fn some(cluster: &RehearsalCluster, names: &[&str]) -> Vec<IncidentResult> {
 fn no_single_fault_causes_a_split_brain_in_the_tutorial() {
     let cluster = start_cluster(HA_CF);
     let results = cluster.singles(cluster.catalogue(), 2, |_, _| {});
-    let level = RehearsedLevel::of(cluster.plan(), &results);
+    let level = level_of(cluster.plan(), &results);
     assert_eq!(
         (level.number, level.fault.as_deref()),
         (2, None),
@@ -134,7 +135,7 @@ fn an_address_that_stays_when_its_daemon_dies_costs_a_level() {
         split_brain_of(IncidentKind::Path).is_none(),
         "a link failure is harmless while the daemon runs"
     );
-    let level = RehearsedLevel::of(stays.plan(), &results);
+    let level = level_of(stays.plan(), &results);
     assert_eq!(
         (level.number, level.fault.as_deref()),
         (

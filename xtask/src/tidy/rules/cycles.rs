@@ -326,14 +326,14 @@ mod tests {
                 (last, "a"),
             ];
             let files =
-                ring.map(|(file, to)| (format!("crates/systole/src/commands/{file}.rs"), next(to)));
+                ring.map(|(file, to)| (format!("crates/cli/src/commands/{file}.rs"), next(to)));
             places(&check(&tree(
                 &files
                     .each_ref()
                     .map(|(path, text)| (path.as_str(), text.as_str())),
             )))
         };
-        assert_eq!(cycle("e"), ["crates/systole/src/commands/a.rs:1"]);
+        assert_eq!(cycle("e"), ["crates/cli/src/commands/a.rs:1"]);
         assert_eq!(cycle("d/below"), [""; 0]);
     }
 }

@@ -9,7 +9,7 @@ const WHY: &str = "one-way dependencies keep each crate small and testable";
 
 /// Each crate's directory, and the workspace crates that it may depend on, without the prefix
 /// `systole-`. An unlisted crate is a violation.
-const ALLOWED: [(&str, &[&str]); 26] = [
+const ALLOWED: [(&str, &[&str]); 28] = [
     ("crates/types", &[]),
     ("crates/guard", &["types"]),
     ("crates/core", &["types", "guard"]),
@@ -96,7 +96,7 @@ const ALLOWED: [(&str, &[&str]); 26] = [
     ("crates/snapshot", &["types", "core"]),
     ("crates/lab", &["sys"]),
     (
-        "crates/systole",
+        "crates/cli",
         &[
             "types",
             "core",
@@ -109,12 +109,23 @@ const ALLOWED: [(&str, &[&str]); 26] = [
             "drivers",
             "hands",
             "systoled",
-            "recording",
-            "sim",
             "lab",
             "keepalived",
         ],
     ),
+    (
+        "crates/rehearse",
+        &[
+            "config",
+            "protocol",
+            "host",
+            "systoled",
+            "recording",
+            "sim",
+            "cli",
+        ],
+    ),
+    ("crates/systole", &["cli", "rehearse"]),
     ("crates/replica", &["sys", "io", "replication"]),
     ("crates/manual", &["config"]),
     ("xtask", &[]),
@@ -135,20 +146,28 @@ const ALLOWED: [(&str, &[&str]); 26] = [
 ];
 
 /// Further dependencies that only a crate's tests may have.
-const ALLOWED_IN_TESTS: [(&str, &str); 6] = [
-    ("crates/replica", "lab"),
-    ("crates/seeds", "supervisor"),
-    ("crates/systole", "supervisor"),
-    ("crates/host", "core"),
-    ("crates/host", "drivers"),
-    ("crates/systole", "manual"),
+const ALLOWED_IN_TESTS: [(&str, &[&str]); 5] = [
+    ("crates/replica", &["lab"]),
+    ("crates/seeds", &["supervisor"]),
+    ("crates/host", &["core", "drivers"]),
+    ("crates/rehearse", &["sys"]),
+    (
+        "crates/systole",
+        &[
+            "types",
+            "core",
+            "wire",
+            "sys",
+            "host",
+            "supervisor",
+            "lab",
+            "manual",
+        ],
+    ),
 ];
 
-/// Crates that systole may use only under the given path.
-const RESTRICTED: [(&str, &str); 2] = [
-    ("systole_lab", "crates/systole/src/commands/demo"),
-    ("systole_sim", "crates/systole/src/commands/rehearse"),
-];
+/// The only command that may use the lab.
+const DEMO: &str = "crates/cli/src/commands/demo.rs";
 
 /// Reports dependencies between workspace crates that the architecture does not allow.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
@@ -158,21 +177,21 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
             manifest(directory, file, &mut findings);
         }
     }
-    for (name, allowed_path) in RESTRICTED {
-        let outside = |file: &&TextFile| {
-            file.path.starts_with("crates/systole/src/") && !file.path.starts_with(allowed_path)
-        };
-        for file in tree.files.iter().filter(outside) {
-            let Some(source) = &file.rust else { continue };
-            for (line, _) in source.shipped().filter(|(_, code)| has_word(code, name)) {
-                findings.push(TidyViolation {
-                    path: file.path.clone(),
-                    line,
-                    what: format!("uses {name}"),
-                    why: "commands that operate a real cluster must not depend on the lab or the simulator",
-                    fix: format!("use it only under {allowed_path}"),
-                });
-            }
+    for (file, source) in tree.rust() {
+        if !file.path.starts_with("crates/cli/src/") || file.path == DEMO {
+            continue;
+        }
+        for (line, _) in source
+            .shipped()
+            .filter(|(_, code)| has_word(code, "systole_lab"))
+        {
+            findings.push(TidyViolation {
+                path: file.path.clone(),
+                line,
+                what: "uses systole_lab".to_owned(),
+                why: "commands that operate a real cluster must not depend on the lab",
+                fix: format!("use it only in {DEMO}"),
+            });
         }
     }
     findings
@@ -206,7 +225,10 @@ fn manifest(directory: &str, file: &TextFile, findings: &mut Vec<TidyViolation>)
     } in dependencies(&file.text)
     {
         let short_name = name.trim_start_matches("systole-");
-        let for_tests = !is_normal && ALLOWED_IN_TESTS.contains(&(directory, short_name));
+        let for_tests = !is_normal
+            && ALLOWED_IN_TESTS
+                .iter()
+                .any(|(user, names)| *user == directory && names.contains(&short_name));
         if is_ours(&name) && !allowed.contains(&short_name) && !for_tests {
             add(
                 line,
@@ -357,12 +379,12 @@ mod tests {
     fn the_laboratory_is_used_by_the_demo_only() {
         let text = "//! x\nuse systole_lab::Pair;\n";
         let files = [
-            ("crates/systole/src/commands/demo.rs", text),
-            ("crates/systole/src/commands/status.rs", text),
+            ("crates/cli/src/commands/demo.rs", text),
+            ("crates/cli/src/commands/status.rs", text),
         ];
         assert_eq!(
             places(&check(&tree(&files))),
-            ["crates/systole/src/commands/status.rs:2"]
+            ["crates/cli/src/commands/status.rs:2"]
         );
     }
 }

@@ -170,7 +170,7 @@ mod tests {
             ),
             [""; 0]
         );
-        let outside = ("crates/systole/src/a.rs", "//! x\nuse std::fs;\n");
+        let outside = ("crates/cli/src/a.rs", "//! x\nuse std::fs;\n");
         assert_eq!(places(&check(&tree(&[outside]))), [""; 0]);
     }
 }

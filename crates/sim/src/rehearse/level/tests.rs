@@ -47,7 +47,7 @@ fn incidents(cluster: &RehearsalCluster) -> Vec<RehearsedIncident> {
 /// Finds the protection level by simulation. To save time, most faults run only once. Link faults
 /// after a killed daemon run at several moments, as in `systole rehearse`, because their split
 /// brain can be brief enough to miss.
-fn rehearsed(cluster: &RehearsalCluster, seed: u64) -> RehearsedLevel {
+fn rehearsed(cluster: &RehearsalCluster, seed: u64) -> LevelSummary {
     let mut rows = Vec::new();
     for incident in incidents(cluster) {
         let moments = if incident.kind == IncidentKind::LinkWithoutDaemon {
@@ -67,7 +67,7 @@ fn rehearsed(cluster: &RehearsalCluster, seed: u64) -> RehearsedLevel {
             break;
         }
     }
-    RehearsedLevel::of(cluster.plan(), &rows)
+    level_of(cluster.plan(), &rows)
 }
 
 /// Tries each possible change to ha.cf, the smallest first, and returns the first that raises the

@@ -15,6 +15,7 @@ const BUILD: &str = r#"set -eu
         cp "$3"/*.service "$1/lib/systemd/system/"
         install -D -m 755 -t "$1/usr/lib/systole/resource.d" "$3"/resource.d/*
         strip -o "$1/usr/lib/systole/systole-replica" "$6"
+        [ ! -e "$2-rehearse" ] || strip -o "$1/usr/lib/systole/systole-rehearse" "$2-rehearse"
         install -m 755 "$3"/hooks/* "$1/DEBIAN/"
         printf 'Package: systole\nVersion: %s\nArchitecture: amd64\nMaintainer: test <test@localhost>\nDescription: test\n' "$5" \
             >"$1/DEBIAN/control"
@@ -39,7 +40,7 @@ pub fn shared_package(version: &str) -> PathBuf {
     let inputs = [
         BUILD,
         &fingerprint(&programs),
-        &fingerprint(&[Path::new(PACKAGING)]),
+        &fingerprint(&[PACKAGING, env!("CARGO_BIN_EXE_systole-rehearse")].map(Path::new)),
     ]
     .concat();
     made_once(&format!("systole_{version}.deb"), &inputs, |package| {

@@ -58,6 +58,10 @@ pub fn boot_without_files(others: &[(&str, &str)]) -> Throwaway {
         &[
             ("/usr/sbin/systoled", crate::support::systoled().as_path()),
             ("/usr/bin/systole", program),
+            (
+                "/usr/bin/systole-rehearse",
+                env!("CARGO_BIN_EXE_systole-rehearse").as_ref(),
+            ),
         ],
     );
     for line in [

@@ -15,7 +15,7 @@ mod wait;
 
 use super::client::{ClientError, ControlClient, StatusWithLevelQuery};
 use super::duration::read_span;
-use super::rehearse::level::from_files;
+use super::level::from_files;
 use super::{output, terminal};
 use anyhow::anyhow;
 use clap::Args;

@@ -1,16 +1,19 @@
 //! The protection level for `check` and `status`, in the formats of `rehearse`. It comes from
 //! `systole_types::level`; nothing is simulated here.
 
-use super::{json, table, without_host_facts};
+pub mod format;
+#[cfg(test)]
+mod tests;
+
 use anyhow::{Context, bail};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use systole_config::{Configuration, HostFacts, level as text};
+use systole_config::level::{LevelProposal, LevelSummary};
+use systole_config::{ConfigSources, Configuration, HostFacts, SourceFile, level as text};
 use systole_host::machine::{host_facts, running};
 use systole_host::paths::Paths;
 use systole_protocol::level::{LevelFaults, ProtectionLevel};
 use systole_protocol::text::clean;
-use systole_sim::rehearse::{LevelProposal, RehearsedLevel};
 use systole_types::level::{SafeguardEvidence, Safeguards, level};
 use systole_types::{LinkName, NodeName};
 
@@ -33,7 +36,7 @@ pub fn render_text(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> 
         Some((level, raise)) => {
             // Repairing a link is better advice than adding one.
             let raise = if once_fixed.is_none() { raise } else { None };
-            table::of_level(&level, raise.as_ref())
+            format::text(&level, raise.as_ref())
         }
         None => format!("Protection level unknown: {NO_LINK}.\n"),
     };
@@ -62,13 +65,13 @@ pub fn render_text(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> 
 
 /// Returns the protection level as JSON, or `None` if no link works.
 pub fn render_json(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> Option<Value> {
-    of(&configuration.safeguards(), idle).map(|(level, raise)| json::level(&level, raise.as_ref()))
+    of(&configuration.safeguards(), idle).map(|(level, raise)| format::json(&level, raise.as_ref()))
 }
 
 fn of(
     safeguards: &Safeguards,
     idle: &BTreeSet<LinkName>,
-) -> Option<(RehearsedLevel, Option<LevelProposal>)> {
+) -> Option<(LevelSummary, Option<LevelProposal>)> {
     let found = level(
         safeguards,
         &SafeguardEvidence {
@@ -77,7 +80,7 @@ fn of(
         },
     )?;
     let number = found.number();
-    let level = RehearsedLevel {
+    let level = LevelSummary {
         number,
         lacks_witness: safeguards.nodes == 2 && !safeguards.quorum && number < 3,
         means: text::means(number),
@@ -120,4 +123,38 @@ pub fn from_files(
         );
     }
     ProtectionLevel::of(&configuration.safeguards(), faults).context(NO_LINK)
+}
+
+/// Removes the keys and the host-specific facts, so that the configuration can be read on any host.
+pub fn without_host_facts(sources: ConfigSources, facts: HostFacts) -> (ConfigSources, HostFacts) {
+    let text = b"auth 1\n1 sha1 keys-play-no-part-here\n".to_vec().into();
+    let keys = SourceFile {
+        path: "authkeys".into(),
+        text,
+        mode: 0o600,
+        uid: facts.my_uid,
+    };
+    let sources = ConfigSources {
+        authkeys: Ok(keys),
+        ..sources
+    };
+    let unknown = HostFacts::default();
+    // Keep the networks: as in `check`, they decide which addresses a link failure affects.
+    let interfaces = facts.hiding(|_| true);
+    let HostFacts {
+        catalogue,
+        my_uid,
+        uname,
+        ..
+    } = facts;
+    (
+        sources,
+        HostFacts {
+            catalogue,
+            my_uid,
+            uname,
+            interfaces,
+            ..unknown
+        },
+    )
 }

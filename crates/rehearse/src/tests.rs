@@ -6,11 +6,12 @@ use super::*;
 use rustix::fs::{Mode, OFlags};
 use std::fs;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use systole_protocol::level::{LevelFaults, ProtectionLevel};
-use systole_protocol::samples;
-use systole_types::status::{SilenceStatus, TimeoutReason};
+use systole_cli::commands::level;
+use systole_config::HostFacts;
+use systole_config::level::LevelProposal;
+use systole_host::machine::host_facts;
+use systole_sim::rehearse::{RehearsalCluster, level_of};
 use tempfile::TempDir;
 
 const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\n";
@@ -213,220 +214,12 @@ fn named_group_is_shown_by_its_name() {
     );
 }
 
-fn in_force(
-    status: &systole_types::ClusterStatus,
-    fixed: &[std::net::IpAddr],
-    paths: &Paths,
-) -> ProtectionLevel {
-    let faults = LevelFaults {
-        fixed: fixed.to_vec(),
-        ..LevelFaults::of(status, &Default::default(), &[])
-    };
-    level::from_files(paths, &status.node, faults).unwrap()
-}
-
-#[test]
-fn the_level_in_force_follows_the_links() {
-    let root = directory(
-        "bcast eth0\nserial /dev/ttyS0\n",
-        "alpha IPaddr2::192.168.1.236/24/eth0:0\n",
-    );
-    let mut status = samples::status();
-    let found =
-        |status: &systole_types::ClusterStatus| in_force(status, &[], &paths(root.path())).detail;
-    let derived = found(&status).unwrap();
-    assert_eq!((derived.level, &derived.now), (2, &None));
-    assert!(
-        derived.missing.contains("without a witness"),
-        "{}",
-        derived.missing
-    );
-    // A failed link counts as if it were not configured.
-    let serial = systole_types::LinkName("/dev/ttyS0".into());
-    for part in 0..2 {
-        let mut lame = status.clone();
-        if part == 0 {
-            lame.media
-                .iter_mut()
-                .filter(|local_link| local_link.link == serial)
-                .for_each(|local_link| local_link.open = false);
-        } else {
-            let links = lame.nodes.iter_mut().flat_map(|node| &mut node.links);
-            links
-                .filter(|link| link.link == serial)
-                .for_each(|link| link.up = false);
-        }
-        let now = found(&lame).unwrap().now.unwrap();
-        assert_eq!(
-            (now.level, now.faults.without, now.faults.fixed),
-            (0, vec![serial.clone()], vec![]),
-            "{part}"
-        );
-        let line = in_force(&lame, &[], &paths(root.path())).text;
-        assert!(
-            line.starts_with(
-                "Protection level 0 of 4, because /dev/ttyS0 does not work: a network fault"
-            ),
-            "{line}"
-        );
-        assert!(
-            line.contains("why not level 1: if eth0 fails")
-                && !line.contains("ha.cf")
-                && line.contains("once that is fixed: level 2, no single"),
-            "{line}"
-        );
-    }
-    // The links to a dead node do not count as failed, so the protection level does not drop.
-    status
-        .nodes
-        .iter_mut()
-        .flat_map(|node| &mut node.links)
-        .for_each(|link| link.up = false);
-    assert_eq!(found(&status).unwrap().now, None);
-    // A link that failed before the node died still counts as failed.
-    status.nodes[1].silence = Some(SilenceStatus {
-        verdict_ms: 10_000,
-        verdict: TimeoutReason::NoUse,
-        worst_gap_ms: 0,
-        watched_s: 0,
-        lost: 0,
-        near_misses: 0,
-        own_stalls: 0,
-        worst_stall_ms: 0,
-        better_deadtime_ms: None,
-        host_probe: None,
-    });
-    assert_eq!(found(&status).unwrap().now, None);
-    for last_beat_ms in [None, Some(3_600_000)] {
-        let links = status.nodes.iter_mut().flat_map(|node| &mut node.links);
-        links
-            .filter(|link| link.link == serial)
-            .for_each(|link| link.last_beat_ms = last_beat_ms);
-        assert_eq!(
-            found(&status).unwrap().now.map(|now| now.level),
-            Some(0),
-            "{last_beat_ms:?}"
-        );
-    }
-    fs::remove_file(root.path().join("ha.cf")).unwrap();
-    assert!(
-        level::from_files(&paths(root.path()), &status.node, LevelFaults::default())
-            .unwrap_err()
-            .to_string()
-            .contains("cannot be read")
-    );
-}
-
-#[test]
-fn while_an_address_does_not_expire_the_level_is_that_of_expire_off() {
-    let haresources = "alpha IPaddr2::192.168.1.236/24/eth0:0\n";
-    let address: std::net::IpAddr = "192.168.1.236".parse().unwrap();
-    for (level, link_lines) in [(2, MEDIA.to_owned()), (1, format!("{MEDIA}#@ probe off\n"))] {
-        let root = directory(&link_lines, haresources);
-        let reached = in_force(&samples::status(), &[address], &paths(root.path()));
-        let derived = reached.detail.unwrap();
-        let now = derived.now.clone().unwrap();
-        assert_eq!(
-            (derived.level, derived.in_force()),
-            (level, 0),
-            "{link_lines}"
-        );
-        assert_eq!(
-            (now.level, now.faults.without.len(), &now.faults.fixed),
-            (0, 0, &vec![address])
-        );
-        let off = directory(&format!("{link_lines}#@ expire off\n"), haresources);
-        let by_files = in_force(&samples::status(), &[], &paths(off.path()));
-        let by_files = by_files.detail.unwrap();
-        assert_eq!((by_files.level, &by_files.means), (now.level, &now.means));
-        assert_eq!(
-            by_files.missing,
-            format!(
-                "{}; `#@ expire on` in ha.cf on all nodes gives level {level}",
-                now.missing
-            )
-        );
-    }
-    let root = pair(MEDIA);
-    let text = in_force(&samples::status(), &[address], &paths(root.path())).text;
-    let expected = "\
-Protection level 0 of 4, because 192.168.1.236 does not expire: a network fault can cause a split brain
-  why not level 1: if the daemon on alpha is killed, the address of 192.168.1.236 does not expire, \
-and a failure of eth0 then starts the group on a second node
-  once that is fixed: level 2, no single fault causes a split brain (details: systole rehearse)";
-    assert_eq!(text, expected);
-}
-
-#[test]
-fn check_says_what_expire_off_costs() {
-    let root = pair(&format!("{MEDIA}#@ expire off\n"));
-    fs::write(
-        root.path().join("authkeys"),
-        "auth 1\n1 sha1 correct-horse-battery\n",
-    )
-    .unwrap();
-    fs::set_permissions(
-        root.path().join("authkeys"),
-        fs::Permissions::from_mode(0o600),
-    )
-    .unwrap();
-    let (sources, facts) = host_facts::gather(&paths(root.path()));
-    // Ignore the interfaces and ports of the test host.
-    let facts = HostFacts {
-        uname: "alpha".into(),
-        my_uid: facts.my_uid,
-        ..HostFacts::default()
-    };
-    let text = level::render_text(
-        &systole_config::read(&sources, &facts)
-            .configuration
-            .unwrap(),
-        &Default::default(),
-    );
-    assert!(
-        text.starts_with("Protection level 0 of 4: a network fault can cause"),
-        "{text}"
-    );
-    assert!(
-        text.contains("Risk: if the daemon on alpha is killed, the address of"),
-        "{text}"
-    );
-    assert!(
-        text.contains("To raise it: let the service addresses expire when the daemon dies or hangs (`#@ expire on`"),
-        "{text}"
-    );
-}
-
-#[test]
-fn check_advises_to_repair_a_link_rather_than_to_add_one() {
-    let root = pair(MEDIA);
-    let (sources, facts) = host_facts::gather(&paths(root.path()));
-    let (sources, facts) = without_host_facts(sources, facts);
-    let parsed = systole_config::read(
-        &sources,
-        &HostFacts {
-            uname: "alpha".into(),
-            ..facts
-        },
-    );
-    let down = [systole_types::LinkName("/dev/ttyS0".into())].into();
-    let text = level::render_text(&parsed.configuration.unwrap(), &down);
-    assert!(
-        text.starts_with("Protection level 0 of 4") && !text.contains("bcast"),
-        "{text}"
-    );
-    assert!(
-        text.contains("/dev/ttyS0. Once those links work, the protection level is 2."),
-        "{text}"
-    );
-}
-
 #[test]
 fn check_and_rehearse_print_the_same_level_for_programs() {
     let root = pair("bcast eth0\n");
     let cluster = start_cluster(&paths(root.path()), "").unwrap();
     let (sources, facts) = host_facts::gather(&paths(root.path()));
-    let (sources, facts) = without_host_facts(sources, facts);
+    let (sources, facts) = level::without_host_facts(sources, facts);
     let parsed = systole_config::read(
         &sources,
         &HostFacts {
@@ -437,7 +230,7 @@ fn check_and_rehearse_print_the_same_level_for_programs() {
     let mut checked =
         level::render_json(&parsed.configuration.unwrap(), &Default::default()).unwrap();
     let found = rehearse(cluster, Some("silent eth0"), &ProgressLine::default());
-    let level = RehearsedLevel::of(found.cluster.plan(), &found.results);
+    let level = level_of(found.cluster.plan(), &found.results);
     let raise = LevelProposal {
         line: Some("bcast eth1".into()),
         expire: false,
@@ -446,7 +239,7 @@ fn check_and_rehearse_print_the_same_level_for_programs() {
     // Exclude the reason from the comparison, because only the simulation knows how long a split
     // brain lasts.
     checked["because"] = level.because.as_str().into();
-    assert_eq!(checked, json::level(&level, Some(&raise)));
+    assert_eq!(checked, level::format::json(&level, Some(&raise)));
 }
 
 #[test]

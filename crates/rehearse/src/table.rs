@@ -1,18 +1,18 @@
 //! The text output of `systole rehearse`: single faults by kind with the worst first, pairs of
 //! faults, and the protection level.
 
-use super::{FullResults, Rehearsal};
+use crate::rehearsal::{FullResults, Rehearsal};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use systole_cli::commands::level;
 use systole_protocol::text::clean;
 use systole_sim::rehearse::{
-    FaultPair, GroupLocation, GroupOutcome, IncidentKind, IncidentResult, LevelProposal,
-    PairSummary, RehearsedLevel, describe_outcome, span,
+    FaultPair, GroupLocation, GroupOutcome, IncidentKind, IncidentResult, PairSummary,
+    describe_outcome, span,
 };
 
 /// The number of two-fault combinations shown without `--pairs`.
 const PAIRS_SHOWN: usize = 10;
-const WITNESS: &str = "`#@ witness NAME` for a third host, or `#@ witness ssh:USER@HOST/DIRECTORY` for a directory on a NAS";
 
 const HEADINGS: [(IncidentKind, &str); 5] = [
     (IncidentKind::Path, "Failure of one link, cable or switch"),
@@ -57,7 +57,7 @@ pub(super) fn page(rehearsal: &Rehearsal, all_pairs: bool) -> String {
     }) = &rehearsal.full
     {
         text.push_str(&of_pairs(rehearsal, pairs, all_pairs));
-        text.push_str(&of_level(level, proposal.as_ref()));
+        text.push_str(&level::format::text(level, proposal.as_ref()));
     }
     let faults = if rehearsal.results.len() == 1 {
         "fault"
@@ -288,58 +288,6 @@ fn gap(rehearsal: &Rehearsal, number: usize) -> String {
             .get(number)
             .copied()
             .unwrap_or(0),
-    )
-}
-
-/// Describes the protection level, the risk that limits it, and how to raise it.
-pub(super) fn of_level(level: &RehearsedLevel, proposal: Option<&LevelProposal>) -> String {
-    let mut text = format!("Protection level {} of 4: {}.\n", level.number, level.means);
-    let because = clean(&level.because, 1000);
-    let _ = match level.number {
-        4 => Ok(()),
-        2.. => writeln!(text, "Limit: {because}."),
-        _ => writeln!(text, "Risk: {because}."),
-    };
-    if level.lacks_witness {
-        let _ = writeln!(
-            text,
-            "A witness (a tie-breaking third vote) prevents a split brain when the nodes lose contact. Add \
-                 one line to ha.cf: {WITNESS}."
-        );
-    }
-    match proposal {
-        Some(proposal) => text.push_str(&raise(proposal)),
-        None if level.number == 1 && !level.lacks_witness => text.push_str(
-            "This version has no setting that raises the protection level for this cluster.\n",
-        ),
-        None => {}
-    }
-    text
-}
-
-/// Formats a proposal for raising the protection level as an instruction to the operator.
-fn raise(
-    LevelProposal {
-        line,
-        expire,
-        level,
-    }: &LevelProposal,
-) -> String {
-    let second = |line| {
-        format!(
-            "add a second network between the nodes (a separate cable or your provider's private network, with \
-             `{line}` in ha.cf on all nodes)"
-        )
-    };
-    let local_link = line.as_ref().map(second);
-    let expire = expire.then(|| {
-        "let the service addresses expire when the daemon dies or hangs (`#@ expire on` in ha.cf, the default)"
-            .to_owned()
-    });
-    let both: Vec<String> = expire.into_iter().chain(local_link).collect();
-    format!(
-        "To raise it: {}. That gives level {level}.\n",
-        both.join(", and ")
     )
 }
 

@@ -18,7 +18,7 @@ pub use systoled::diagnostics::render;
 pub use write::replace;
 
 use super::output;
-use crate::commands::rehearse::level;
+use crate::commands::level;
 use annotate_snippets::Renderer;
 use clap::{Args, ValueEnum};
 use serde_json::json;

@@ -1,49 +1,29 @@
 //! `systole plan`: simulates the given faults and shows a timeline, or compares two configurations.
 
-use super::{ProgressLine, RehearsalFormat, fail, jobs, json, plan, show, start_cluster, table};
+use crate::cluster::{jobs, plan, start_cluster};
+use crate::progress::ProgressLine;
+use crate::{json, table};
 use anyhow::{Context, Result, anyhow};
-use clap::Args;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::path::PathBuf;
-use std::process::ExitCode;
+use systole_cli::commands::level;
+use systole_cli::commands::rehearse::{PlanArgs, RehearsalFormat};
+use systole_config::level::LevelSummary;
 use systole_host::paths::Paths;
 use systole_protocol::text::clean;
 use systole_sim::rehearse::{
     GroupLocation, GroupOutcome, IncidentResult, RehearsalCluster, RehearsalTimeline,
-    RehearsedLevel, describe_outcome, span,
+    describe_outcome, level_of, span,
 };
 
-/// The arguments of `systole plan`.
-#[derive(Debug, Args)]
-#[command(after_help = super::FAULT_NAMES)]
-pub struct PlanArgs {
-    /// The fault or action to simulate, such as `power-cut NODE`, `standby NODE` or
-    /// `unplug NODE eth0 and after 5 kill-heart NODE`; omit it to list all
-    words: Vec<String>,
-    /// Show what would change with the configuration in DIR
-    #[arg(long, value_name = "DIR", conflicts_with = "words")]
-    against: Option<PathBuf>,
-    /// Output format
-    #[arg(long, value_enum, default_value = "human")]
-    format: RehearsalFormat,
-}
-
-/// Runs `systole plan`.
-pub fn run(arguments: &PlanArgs, paths: &Paths) -> ExitCode {
-    let cluster = match start_cluster(paths, &arguments.words.join(" ")) {
-        Ok(cluster) => cluster,
-        Err(why) => return fail("plan", &why),
-    };
-    let text = match (&arguments.against, arguments.words.as_slice()) {
+/// Returns the output of `systole plan`.
+pub(crate) fn run(arguments: &PlanArgs, paths: &Paths) -> Result<String> {
+    let cluster = start_cluster(paths, &arguments.words.join(" "))?;
+    match (&arguments.against, arguments.words.as_slice()) {
         (Some(directory), _) => change(&cluster, directory, paths, arguments.format),
         (None, []) => Ok(list(&cluster, arguments.format)),
         (None, words) => situation(&cluster, &words.join(" "), arguments.format),
-    };
-    match text {
-        Ok(text) => show(&text),
-        Err(why) => fail("plan", &why),
     }
 }
 
@@ -187,13 +167,13 @@ fn change(
     let rows_now = rehearsed(now, "single faults, current configuration");
     let rows_then = rehearsed(&then, "single faults, new configuration");
     let levels = (
-        RehearsedLevel::of(now.plan(), &rows_now),
-        RehearsedLevel::of(then.plan(), &rows_then),
+        level_of(now.plan(), &rows_now),
+        level_of(then.plan(), &rows_then),
     );
     let groups = moves(now, &then);
     let faults = differences((now, &rows_now), (&then, &rows_then));
     if format == RehearsalFormat::Json {
-        let level = |level: &RehearsedLevel| json::level(level, None);
+        let level = |level: &LevelSummary| level::format::json(level, None);
         let faults: Vec<Value> = faults
             .iter()
             .map(|(fault, was, will)| json!({"fault": fault, "was": was, "will_be": will}))
@@ -221,7 +201,7 @@ fn change(
     if faults.is_empty() {
         text.push_str("  none\n");
     }
-    let level = |level: &RehearsedLevel| {
+    let level = |level: &LevelSummary| {
         format!(
             "{} ({}; {})",
             level.number,

@@ -10,12 +10,13 @@ mod setup;
 mod client;
 mod definitions;
 mod demo;
-mod directories;
+pub mod directories;
 mod duration;
 mod help;
+pub mod level;
 mod ocf;
-mod output;
-mod rehearse;
+pub mod output;
+pub mod rehearse;
 pub mod status;
 mod terminal;
 mod web;
@@ -243,7 +244,7 @@ enum Command {
     /// `systoled --record` writes such recordings.
     ///
     /// Exit status: 0 identical, 1 different, 2 the file cannot be replayed to its end.
-    Replay(rehearse::replay::ReplayArgs),
+    Replay(rehearse::ReplayArgs),
     /// Run a two-node failover demo on this machine
     ///
     /// Runs Apache on two nodes, injects failures and measures each outage.
@@ -255,7 +256,7 @@ enum Command {
     /// Reads only the configuration, and does not affect the cluster.
     ///
     /// Exit status: 0 simulated, whatever the outcome, 2 invalid configuration or arguments.
-    Plan(rehearse::plan::PlanArgs),
+    Plan(rehearse::PlanArgs),
     /// Simulate all single and double failures
     ///
     /// Also shows the protection level. Reads only the configuration, and does not affect the
@@ -335,10 +336,8 @@ pub fn main() -> ExitCode {
         Command::OutdatePeer => replica::outdate_peer(&paths),
         Command::Fence(arguments) => fence::run(&arguments, &paths),
         Command::Decode(arguments) => decode::main(&arguments),
-        Command::Replay(arguments) => rehearse::replay::run(&arguments),
         Command::Demo(arguments) => demo::run(&arguments),
-        Command::Plan(arguments) => rehearse::plan::run(&arguments, &paths),
-        Command::Rehearse(arguments) => rehearse::run(&arguments, &paths),
+        Command::Plan(_) | Command::Rehearse(_) | Command::Replay(_) => rehearse::run(),
         Command::Daemon(arguments) => start::run(&arguments, &paths),
         Command::Hands => systole_hands::main(),
         Command::Definitions => definitions::run(),

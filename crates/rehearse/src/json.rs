@@ -1,11 +1,12 @@
 //! The JSON output of `systole rehearse`.
 
-use super::{FullResults, Rehearsal};
+use crate::rehearsal::{FullResults, Rehearsal};
 use serde_json::{Value, json};
+use systole_cli::commands::level;
 use systole_sim::ClusterPlan;
 use systole_sim::rehearse::{
-    FaultPair, GroupLocation, GroupOutcome, IncidentKind, IncidentResult, LevelProposal,
-    PairSummary, RehearsalCluster, RehearsedLevel, describe_outcome,
+    FaultPair, GroupLocation, GroupOutcome, IncidentKind, IncidentResult, PairSummary,
+    RehearsalCluster, describe_outcome,
 };
 
 /// Renders the rehearsal as one line of JSON.
@@ -26,22 +27,10 @@ pub(super) fn text(rehearsal: &Rehearsal, all_pairs: bool) -> String {
         object.insert("pairs".to_owned(), pairs(rehearsal, results, all_pairs));
         object.insert(
             "level".to_owned(),
-            level(&results.level, results.proposal.as_ref()),
+            level::format::json(&results.level, results.proposal.as_ref()),
         );
     }
     format!("{object}\n")
-}
-
-/// Renders the protection level.
-pub(super) fn level(level: &RehearsedLevel, proposal: Option<&LevelProposal>) -> Value {
-    json!({
-        "number": level.number,
-        "means": level.means,
-        "fault": level.fault,
-        "because": level.because,
-        "lacks_witness": level.lacks_witness,
-        "raise": proposal.map(|p| json!({"line": p.line, "expire": p.expire, "level": p.level})),
-    })
 }
 
 /// Renders the result of one fault for every configured group.
