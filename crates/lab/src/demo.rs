@@ -6,7 +6,9 @@ use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+mod decisions;
 mod files;
+mod measurement;
 mod outage;
 mod output;
 mod pair;
@@ -136,7 +138,10 @@ pub fn demo(options: &DemoOptions, stop: &StopSignal) -> Result<bool> {
     report.print(
         "They run in namespaces, joined by a switch and a serial link. A client requests a web page every 10 ms.",
     );
-    report.print("The limits apply to Systole's share of an outage: all but the time that Apache needs to stop and start.");
+    report.print(
+        "Systole's share of an outage is all but the time that Apache needs to stop and start.",
+    );
+    report.print("A step fails for a split brain, a missing failover or a needless wait for a timer, but not for being slow.");
     report.print("Five more clusters run the slow steps in parallel.");
     let mut pair =
         LabPair::of_tutorial(stop, &options.program).context("cannot set up the demo cluster")?;

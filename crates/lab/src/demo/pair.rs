@@ -1,9 +1,9 @@
 //! Helpers shared by the demo steps, mostly waits that show their progress. Alpha is the home node,
 //! and beta the standby.
 
+use super::WAIT_TIMEOUT;
 use super::outage::Outage;
 use super::report::DemoReport;
-use super::{DEADTIME, WAIT_TIMEOUT};
 use crate::measure::prober::PERIOD;
 use crate::{
     ADDRESS, DaemonNode, LabPair, LabProcessInfo, PairOptions, StatusJson, StopSignal, last_lines,
@@ -59,7 +59,7 @@ impl LabPair {
     /// Waits until `who` holds the address, and nobody else.
     pub(super) fn wait_for_sole_active_node(&self, report: &DemoReport, who: &str) -> Result<()> {
         let what = format!("the service address to be on {who} only");
-        report.wait(self.stop(), &what, DEADTIME, || {
+        report.wait(self.stop(), &what, WAIT_TIMEOUT, || {
             Ok((self.holders.now()? == [who]).then_some(()))
         })
     }
@@ -86,6 +86,13 @@ impl LabPair {
     /// run.
     pub(super) fn apache_spans(&self) -> Result<Vec<Range<Instant>>> {
         Ok([self.alpha.apache_spans()?, self.beta.apache_spans()?].concat())
+    }
+
+    /// Returns whether the address has stayed on the home node since `from`, and Apache has neither
+    /// stopped nor started there.
+    pub(super) fn is_undisturbed_since(&self, from: Instant) -> Result<bool> {
+        let apache = self.alpha.apache_spans()?;
+        Ok(self.holders.changes(from)?.is_empty() && apache.iter().all(|span| span.start < from))
     }
 
     /// Starts the daemon wherever a machine or its daemon is down.

@@ -1,6 +1,6 @@
 //! The demo's output: step titles, progress, results and the final table.
 
-use super::outage::Outage;
+use super::measurement::Measurement;
 use super::output::OrderedOutput;
 use crate::stop::StopSignal;
 use anyhow::{Context, Result};
@@ -12,10 +12,35 @@ use std::time::{Duration, Instant};
 struct DemoResult {
     step: usize,
     what: String,
-    outage: Option<Outage>,
-    split_brain: Option<Duration>,
-    bound: String,
+    measurement: Option<Measurement>,
     passed: bool,
+}
+
+impl DemoResult {
+    /// Returns this result's row of the final table.
+    fn cells(&self) -> [String; 8] {
+        let [outage, systole, apache, split_brain, usual] = match self.measurement {
+            Some(it) => [
+                it.outage.length,
+                it.outage.systole(),
+                it.outage.apache,
+                it.split_brain,
+                it.usual,
+            ]
+            .map(seconds),
+            None => ["-"; 5].map(str::to_owned),
+        };
+        [
+            self.step.to_string(),
+            self.what.clone(),
+            outage,
+            systole,
+            apache,
+            split_brain,
+            usual,
+            verdict(self.passed).to_owned(),
+        ]
+    }
 }
 
 /// Prints results as they arrive, and collects them for the final table.
@@ -121,51 +146,44 @@ impl DemoReport {
         found?.with_context(|| format!("timed out after {} s waiting for {what}", limit.as_secs()))
     }
 
-    /// Records a measurement. It passes if Systole's share of the outage is within `bound`, and the
-    /// address was never on two nodes.
-    pub fn measured(&mut self, what: &str, outage: Outage, split_brain: Duration, bound: Duration) {
-        let passed = outage.systole() <= bound && split_brain.is_zero();
-        let bound = format!("at most {}, 0 s", seconds(bound));
-        self.row(what, Some(outage), Some(split_brain), bound, passed);
+    /// Records a measurement. It passes unless Systole has made a mistake.
+    pub fn measured(&mut self, what: &str, measurement: Measurement) {
+        let mistake = measurement.mistake();
+        self.print(&format!(
+            "  {}  {what}: outage {} (Systole {}, Apache {}), split brain {}",
+            verdict(mistake.is_none()),
+            seconds(measurement.outage.length),
+            seconds(measurement.outage.systole()),
+            seconds(measurement.outage.apache),
+            seconds(measurement.split_brain)
+        ));
+
+        if let Some(mistake) = mistake {
+            self.print(&format!("        {mistake}"));
+        } else if measurement.is_slow() {
+            let usual = seconds(measurement.usual);
+            self.print(&format!("        Systole usually needs at most {usual}."));
+        }
+        self.row(what, Some(measurement), mistake.is_none());
     }
 
     /// Records a pass/fail check.
     pub fn checked(&mut self, what: &str, passed: bool) {
-        self.row(what, None, None, "-".to_owned(), passed);
+        self.print(&format!("  {}  {what}", verdict(passed)));
+        self.row(what, None, passed);
     }
 
     /// Records that the step aborted with an error.
     pub fn aborted(&mut self, error: &anyhow::Error) {
         self.print(&format!("  {error:#}"));
-        let title = self.title.to_owned();
-        self.row(&title, None, None, "must complete".to_owned(), false);
+        self.checked(self.title, false);
     }
 
-    fn row(
-        &mut self,
-        what: &str,
-        outage: Option<Outage>,
-        split_brain: Option<Duration>,
-        bound: String,
-        passed: bool,
-    ) {
-        let verdict = verdict(passed);
-        match (outage, split_brain) {
-            (Some(outage), Some(split_brain)) => self.print(&format!(
-                "  {verdict}  {what}: outage {} (Systole {}, Apache {}), split brain {} (limits: {bound})",
-                seconds(outage.length),
-                seconds(outage.systole()),
-                seconds(outage.apache),
-                seconds(split_brain)
-            )),
-            _ => self.print(&format!("  {verdict}  {what}")),
-        }
+    fn row(&mut self, what: &str, measurement: Option<Measurement>, passed: bool) {
         self.rows.push(DemoResult {
             step: self.step,
             what: what.to_owned(),
-            outage,
-            split_brain,
-            bound,
+            measurement,
             passed,
         });
     }
@@ -183,7 +201,6 @@ impl DemoReport {
     /// Prints all results as a table.
     pub fn table(&mut self) {
         self.step = super::output::AFTER;
-        let dash = |value: Option<Duration>| value.map_or_else(|| "-".to_owned(), seconds);
         let head = [
             "step",
             "check",
@@ -191,25 +208,12 @@ impl DemoReport {
             "Systole",
             "Apache",
             "split brain",
-            "limits (Systole, split brain)",
+            "Systole, usually within",
             "",
         ]
         .map(str::to_owned);
         let rows: Vec<[String; 8]> = std::iter::once(head)
-            .chain(self.rows.iter().map(|row| {
-                let step = row.step.to_string();
-                let verdict = verdict(row.passed).to_owned();
-                [
-                    step,
-                    row.what.clone(),
-                    dash(row.outage.map(|outage| outage.length)),
-                    dash(row.outage.map(Outage::systole)),
-                    dash(row.outage.map(|outage| outage.apache)),
-                    dash(row.split_brain),
-                    row.bound.clone(),
-                    verdict,
-                ]
-            }))
+            .chain(self.rows.iter().map(DemoResult::cells))
             .collect();
         let width = |column: usize| {
             rows.iter()
@@ -238,11 +242,34 @@ impl DemoReport {
         }
         let failed = self.rows.iter().filter(|row| !row.passed).count();
         self.print("");
+        self.explain_slow_times();
         match failed {
             0 => self.print(&format!("All {} checks passed.", self.rows.len())),
             _ => self.print(&format!("{failed} of {} checks FAILED.", self.rows.len())),
         }
     }
+
+    fn explain_slow_times(&self) {
+        let measurements = self.rows.iter().filter_map(|row| row.measurement);
+        let slow = measurements.filter(Measurement::is_slow).count();
+        if slow == 0 {
+            return;
+        }
+
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        self.print(&match load_average() {
+            Some(load) if load > processors as f64 => format!(
+                "This machine was too busy for {slow} of the usual times: load {load:.1} on {processors} processors."
+            ),
+            _ => format!("Slower than usual: {slow} of the times. `make bench` measures them precisely."),
+        });
+    }
+}
+
+/// Returns the host's load in the last minute, which is about as long as the demo runs.
+fn load_average() -> Option<f64> {
+    let text = std::fs::read_to_string("/proc/loadavg").ok()?;
+    text.split(' ').next()?.parse().ok()
 }
 
 fn verdict(passed: bool) -> &'static str {

@@ -1,18 +1,20 @@
 //! The demo steps in which only Apache fails. It is restarted in place, without a failover.
 
 use super::WAIT_TIMEOUT;
+use super::measurement::{Measurement, Mistake};
 use super::report::DemoReport;
 use crate::{LabPair, LabProcessInfo, signal};
 use anyhow::{Result, bail};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// The outage limit for a crash, which the kernel reports immediately. It leaves a wide margin for
-/// a busy host.
-const CRASH_LIMIT: Duration = Duration::from_millis(500);
-/// The outage limit for a hang: a 10 s check interval, two 5 s check timeouts, and 3 s for Apache
+/// The usual outage for a crash, which the kernel reports immediately.
+const USUAL_CRASH: Duration = Duration::from_millis(500);
+/// The usual outage for a hang: a 10 s check interval, two 5 s check timeouts, and 3 s for Apache
 /// to exit before it is killed.
-const HANG_LIMIT: Duration = Duration::from_secs(24);
+const USUAL_HANG: Duration = Duration::from_secs(24);
+/// The health check that Systole derives from the tutorial's haresources.
+const HEALTH_CHECK: &str = "http://192.168.1.236:80/";
 
 /// Kills Apache and measures its restart.
 pub fn killed(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
@@ -22,13 +24,19 @@ pub fn killed(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         &pair.alpha.node.pids(LabProcessInfo::is_apache)?,
         Signal::KILL,
     );
-    report_restart(
-        pair,
-        report,
-        from,
-        "Apache killed, restarted in place",
-        CRASH_LIMIT,
-    )
+
+    let mut restart = measure_restart(pair, report, from, USUAL_CRASH)?;
+    if pair
+        .alpha
+        .command(&["why"])?
+        .ok("systole why")?
+        .out
+        .contains(HEALTH_CHECK)
+    {
+        restart.needless = Some(Mistake::NeedlessWait("the health check"));
+    }
+    report.measured("Apache killed, restarted in place", restart);
+    Ok(())
 }
 
 /// Freezes Apache and measures its restart.
@@ -41,31 +49,25 @@ pub fn hung(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         let now = pair.alpha.node.pids(LabProcessInfo::is_apache)?;
         Ok((!now.is_empty() && now.iter().all(|pid| !old.contains(pid))).then_some(()))
     })?;
-    report_restart(
-        pair,
-        report,
-        from,
-        "Apache frozen, restarted in place",
-        HANG_LIMIT,
-    )?;
+    let restart = measure_restart(pair, report, from, USUAL_HANG)?;
+    report.measured("Apache frozen, restarted in place", restart);
     let status = pair.alpha.node.run(&["systole", "status", "--verbose"])?;
     report.quote(&status.out);
     report.checked(
         "status --verbose names the failed health check",
-        status.out.contains("http://192.168.1.236:80/"),
+        status.out.contains(HEALTH_CHECK),
     );
     Ok(())
 }
 
-/// Waits until the home node serves again, and reports the outage. Fails if the standby served in
+/// Waits until the home node serves again, and returns the outage. Fails if the standby served in
 /// between.
-fn report_restart(
+fn measure_restart(
     pair: &LabPair,
-    report: &mut DemoReport,
+    report: &DemoReport,
     from: Instant,
-    what: &str,
-    bound: Duration,
-) -> Result<()> {
+    usual: Duration,
+) -> Result<Measurement> {
     let home = pair.alpha.name();
     let standby = pair.beta.name();
     pair.wait_for_response(report, home, from)?;
@@ -78,7 +80,10 @@ fn report_restart(
     {
         bail!("unexpected failover to {standby}");
     }
-    let outage = pair.outage_since(from, pair.alpha.apache_spans()?);
-    report.measured(what, outage, pair.split_brain_since(from)?, bound);
-    Ok(())
+    Ok(Measurement {
+        outage: pair.outage_since(from, pair.alpha.apache_spans()?),
+        usual,
+        split_brain: pair.split_brain_since(from)?,
+        needless: None,
+    })
 }

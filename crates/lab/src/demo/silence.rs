@@ -1,8 +1,10 @@
 //! The demo steps in which heartbeats stop while the node stays up: a frozen daemon, and a
 //! firewall.
 
+use super::decisions::Detection;
+use super::measurement::{Measurement, Mistake};
 use super::report::DemoReport;
-use super::steps::{DEADTIME_LIMIT, NO_OUTAGE_LIMIT, report_failback, report_failover};
+use super::steps::{USUAL_GAP, report_failback, report_failover};
 use super::{DEADTIME, WAIT_TIMEOUT};
 use crate::status::ElsewhereJson;
 use crate::{LabPair, StatusJson};
@@ -31,7 +33,7 @@ pub fn stopped(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         from,
         Vec::new(),
         "daemon frozen (deadtime 10 s)",
-        DEADTIME_LIMIT,
+        Detection::Deadtime,
     )?;
 
     report.print("  The daemon resumes, and finds that it has lost the service address.");
@@ -86,12 +88,15 @@ pub fn filtered(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         Ok((standby && fresh(pair.alpha.last_beat(pair.beta.name())?)).then_some(()))
     })?;
     pair.wait_until_home_serves(report)?;
-    let gap = pair.outage_since(from, Vec::new());
+    let is_disturbed = !pair.is_undisturbed_since(from)?;
     report.measured(
         "all heartbeats blocked, both nodes up",
-        gap,
-        pair.split_brain_since(from)?,
-        NO_OUTAGE_LIMIT,
+        Measurement {
+            outage: pair.outage_since(from, Vec::new()),
+            usual: USUAL_GAP,
+            split_brain: pair.split_brain_since(from)?,
+            needless: is_disturbed.then_some(Mistake::NeedlessInterruption),
+        },
     );
     Ok(())
 }

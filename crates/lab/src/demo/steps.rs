@@ -1,6 +1,8 @@
 //! The demo steps for cables, power and daemons. Each injects a failure, waits for recovery and
 //! reports the outage.
 
+use super::decisions::Detection;
+use super::measurement::{Measurement, Mistake};
 use super::outage::Outage;
 use super::report::{DemoReport, seconds};
 use super::{DEADTIME, WAIT_TIMEOUT};
@@ -10,18 +12,12 @@ use rustix::process::Signal;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// The outage limit when no failure detection is needed: a switchover, or a pulled cable while
-/// another link is up. Like all limits, it excludes the time that Apache needs to stop and start.
-const SWITCHOVER_LIMIT: Duration = Duration::from_millis(500);
-/// The limit for "no outage": one request timeout, which load on the host alone can cause.
-pub(super) const NO_OUTAGE_LIMIT: Duration = Duration::from_millis(250);
-/// The outage limit when heartbeats stop: deadtime plus the failover.
-pub(super) const DEADTIME_LIMIT: Duration = DEADTIME.saturating_add(Duration::from_millis(300));
-/// The longest acceptable outage after a power failure that is detected early, by the serial link
-/// or by unanswered pings: up to 0.7 s of probes, plus the failover.
-const POWER_FAILURE_LIMIT: Duration = Duration::from_secs(1);
-/// The limit for the first start, measured from when both nodes have received a heartbeat.
-const STARTUP_LIMIT: Duration = Duration::from_secs(2);
+/// The longest usual gap without an outage: one request timeout.
+pub(super) const USUAL_GAP: Duration = Duration::from_millis(250);
+/// The usual time for the first start, measured from when both nodes have received a heartbeat.
+const USUAL_STARTUP: Duration = Duration::from_secs(2);
+/// The initdead in the tutorial's ha.cf.
+const INITDEAD: Duration = Duration::from_secs(60);
 
 /// Sends text over the serial link in both directions.
 pub fn serial(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
@@ -63,9 +59,12 @@ pub fn start(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     pair.wait_until_home_serves(report)?;
     report.measured(
         "startup, from first contact to first response",
-        Outage::of(&(heard..page), pair.alpha.apache_spans()?),
-        pair.split_brain_since(from)?,
-        STARTUP_LIMIT,
+        Measurement {
+            outage: Outage::of(&(heard..page), pair.alpha.apache_spans()?),
+            usual: USUAL_STARTUP,
+            split_brain: pair.split_brain_since(from)?,
+            needless: (page - from >= INITDEAD).then_some(Mistake::NeedlessWait("initdead")),
+        },
     );
     Ok(())
 }
@@ -117,15 +116,9 @@ pub fn page(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     let from = Instant::now();
     // On a busy host Apache may answer one request too late, and the count then begins again.
     pair.steady(report, pair.alpha.name(), 200)?;
-    let is_undisturbed = pair.holders.changes(from)?.is_empty()
-        && pair
-            .alpha
-            .apache_spans()?
-            .iter()
-            .all(|span| span.start < from);
     report.checked(
         "200 requests in a row are served by nico.test.local",
-        is_undisturbed,
+        pair.is_undisturbed_since(from)?,
     );
     Ok(())
 }
@@ -141,7 +134,7 @@ pub fn cable(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         pulled,
         pair.alpha.apache_spans()?,
         "network cable unplugged, serial link up",
-        SWITCHOVER_LIMIT,
+        Detection::Handover,
     )?;
 
     let plugged = pair.alpha.node.plug()?;
@@ -154,20 +147,26 @@ pub fn cable(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     let plug = pair
         .prober
         .query(|timeline| timeline.longest_gap(plugged, back.checked_sub(gap).unwrap_or(plugged)));
+    // The failback removes the address once, and adds it once.
+    let address_changes = pair.holders.changes(plugged)?.len();
     report.measured(
         "cable reconnected, service continues",
-        Outage::without_apache(plug.length),
-        split_brain,
-        NO_OUTAGE_LIMIT,
+        Measurement {
+            outage: Outage::without_apache(plug.length),
+            usual: USUAL_GAP,
+            split_brain,
+            needless: (address_changes > 2).then_some(Mistake::NeedlessInterruption),
+        },
     );
+
+    let outage = Outage::of(
+        &(back.checked_sub(gap).unwrap_or(plugged)..back),
+        pair.apache_spans()?,
+    );
+    let detection = pair.alpha.last_detection()?;
     report.measured(
         "failback to the home node (auto_failback on)",
-        Outage::of(
-            &(back.checked_sub(gap).unwrap_or(plugged)..back),
-            pair.apache_spans()?,
-        ),
-        split_brain,
-        SWITCHOVER_LIMIT,
+        Measurement::of_move(outage, split_brain, Detection::Handover, detection),
     );
     Ok(())
 }
@@ -190,7 +189,7 @@ pub fn power(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         cut,
         Vec::new(),
         "power failure, with a serial link",
-        POWER_FAILURE_LIMIT,
+        Detection::Fast,
     )?;
 
     report.print("  The node that lost power boots and starts its daemon.");
@@ -225,7 +224,7 @@ pub fn power_without_serial(pair: &mut LabPair, report: &mut DemoReport) -> Resu
         cut,
         Vec::new(),
         "power failure, without a serial link",
-        POWER_FAILURE_LIMIT,
+        Detection::Fast,
     )
 }
 
@@ -261,7 +260,7 @@ pub fn kill(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         killed,
         Vec::new(),
         "daemon killed (deadtime 10 s)",
-        DEADTIME_LIMIT,
+        Detection::Deadtime,
     )?;
 
     report.print("  The daemon is restarted.");
@@ -285,7 +284,7 @@ pub fn stop(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
         signalled_at,
         vec![signalled_at..stopped_at],
         "clean shutdown, without waiting for deadtime",
-        SWITCHOVER_LIMIT,
+        Detection::Handover,
     )?;
     check_clean_exit(&mut pair.alpha, report)?;
 
@@ -333,12 +332,17 @@ pub(super) fn report_failover(
     from: Instant,
     mut apache: Vec<Range<Instant>>,
     what: &str,
-    bound: Duration,
+    expected: Detection,
 ) -> Result<()> {
     wait_for_move(pair, report, from, pair.beta.name())?;
     apache.extend(pair.beta.apache_spans()?);
     let outage = pair.outage_since(from, apache);
-    report.measured(what, outage, pair.split_brain_since(from)?, bound);
+    let split_brain = pair.split_brain_since(from)?;
+    let detection = pair.beta.last_detection()?;
+    report.measured(
+        what,
+        Measurement::of_move(outage, split_brain, expected, detection),
+    );
     Ok(())
 }
 
@@ -351,11 +355,11 @@ pub(super) fn report_failback(
 ) -> Result<()> {
     wait_for_move(pair, report, from, pair.alpha.name())?;
     let outage = pair.outage_since(from, pair.apache_spans()?);
+    let split_brain = pair.split_brain_since(from)?;
+    let detection = pair.alpha.last_detection()?;
     report.measured(
         what,
-        outage,
-        pair.split_brain_since(from)?,
-        SWITCHOVER_LIMIT,
+        Measurement::of_move(outage, split_brain, Detection::Handover, detection),
     );
     Ok(())
 }

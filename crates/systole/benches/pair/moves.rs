@@ -64,7 +64,7 @@ const TRIALS: [MoveTrial; 4] = [
     },
     MoveTrial {
         what: "Clean stop of the active node, cold Apache",
-        bar: FigureTarget::None,
+        bar: FigureTarget::Median(0.5),
         runs: 11,
         cause: |pair, active_node| {
             let at = Instant::now();

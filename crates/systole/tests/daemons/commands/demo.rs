@@ -46,7 +46,7 @@ fn left(tmp: &Path) -> Vec<String> {
 }
 
 /// Parses the final table: step, description, outage, Systole's and Apache's shares of it,
-/// split-brain time, limit and verdict.
+/// split-brain time, usual time and verdict.
 fn table(out: &str) -> Vec<[&str; 8]> {
     let rows = out
         .lines()
@@ -62,8 +62,6 @@ fn table(out: &str) -> Vec<[&str; 8]> {
     cells.map(|cells| cells.try_into().unwrap()).collect()
 }
 
-/// The demo must complete every step and pass its checks, and the address must never be on two
-/// nodes. Only its time limits may be missed.
 #[test]
 fn every_step_of_the_tutorial_works() {
     let _turn = systole_lab::TestPermit::take();
@@ -79,18 +77,14 @@ fn every_step_of_the_tutorial_works() {
         .collect();
     steps.dedup();
     assert_eq!(steps, Vec::from_iter(1..=14), "{out}");
-    for &[_, what, outage, _, apache, split_brain, _, verdict] in &rows {
-        let holds = match outage {
-            "-" => verdict == "PASS",
-            _ => split_brain == "0 s",
-        };
-        assert!(holds, "{what}\n{out}");
+    for &[_, what, _, _, apache, split_brain, _, verdict] in &rows {
+        assert_eq!(verdict, "PASS", "{what}\n{out}");
+        assert!(matches!(split_brain, "0 s" | "-"), "{what}\n{out}");
         // A daemon that was only frozen may get the group back with its Apache still running.
         let starts_apache = what.starts_with("failback") && !what.ends_with("daemon resumes");
         assert!(apache != "0 s" || !starts_apache, "{what}\n{out}");
     }
-    let any_failed = rows.iter().any(|[.., verdict]| *verdict != "PASS");
-    assert_eq!(done.status.code(), Some(i32::from(any_failed)), "{out}");
+    assert_eq!(done.status.code(), Some(0), "{out}");
     assert_eq!(std::fs::read_dir(tmp.path()).unwrap().count(), 0);
     assert_eq!(left(tmp.path()), Vec::<String>::new());
 }
