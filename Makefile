@@ -92,7 +92,7 @@ help:
 # Naming a test selects the same library features as make test, which then reuses this build. The only default feature is the
 # simulator.
 demo: setup-demo ## run two nodes with Apache on this machine, and show each kind of failover
-	set -e; built=$$(scripts/rust.sh build --locked --workspace --no-default-features --bin systole --bin systoled --test executable \
+	set -e; built=$$(scripts/build.sh build --locked --workspace --no-default-features --bin systole --bin systoled --test executable \
 		--message-format json-render-diagnostics); \
 		exec $(SUDO) "$$(printf '%s\n' "$$built" | sed -n 's|.*"executable":"\([^"]*/systole\)".*|\1|p')" demo $(ARGS)
 
@@ -122,7 +122,7 @@ test-full: setup-test-full ## run all other tests with real daemons, and pairs w
 
 # Naming a test selects the same library features as make test, so that this reuses its build.
 test-volume-power-cut: setup-volume ## cut the power of a node with a replicated volume, in two QEMU guests
-	scripts/rust.sh build --locked --workspace --bins --test executable
+	scripts/build.sh build --locked --workspace --bins --test executable
 	$(SUDO) scripts/volume/scenarios.py $${CARGO_TARGET_DIR:-target}/debug power_cut
 
 test-rented: setup-test-full ## type the guide "Two rented servers" on routed nodes, and behind NAT
@@ -218,7 +218,7 @@ test-postgresql: setup-test-full ## repeat the main PostgreSQL tests with versio
 test-debian-13: export THROWAWAY_ROOT = $(abspath $(or $(CARGO_TARGET_DIR),target))/roots/databases
 test-debian-13: setup-test-full setup-test-release ## repeat the database tests with Debian 13's MariaDB and PostgreSQL
 	$(SUDO) scripts/test/debian-13.sh "$$THROWAWAY_ROOT"
-	scripts/rust.sh test --locked --workspace --no-run
+	scripts/build.sh test --locked --workspace --no-run
 	scripts/rust.sh test --locked --workspace --test daemons $(AS_ROOT) -- $(or $(ONLY),install::mariadb:: install::data::)
 
 test-newest: export THROWAWAY_ROOT = $(abspath $(or $(CARGO_TARGET_DIR),target))/roots/newest
@@ -226,7 +226,7 @@ test-newest: setup-test-full setup-test-release ## type the guides with the newe
 	rm -rf target/conda/newest-compose
 	scripts/conda-programs.sh newest-compose
 	$(SUDO) scripts/test/newest-root.sh "$$THROWAWAY_ROOT" target/conda/newest-compose
-	scripts/rust.sh test --locked --workspace --no-run
+	scripts/build.sh test --locked --workspace --no-run
 	scripts/rust.sh test --locked --workspace --test daemons $(AS_ROOT) -- $(or $(ONLY),$(GUIDE_TESTS))
 	@echo "These versions passed. Update docs/packages.md:"; cat "$$THROWAWAY_ROOT/versions"
 
@@ -340,4 +340,4 @@ cargo-deny:
 
 # The programs of the package.
 programs:
-	SYSTOLE_VERSION=$$(scripts/version.sh) scripts/rust.sh build --locked --release $(PROGRAMS) --package systole-replica --package systole-manual
+	SYSTOLE_VERSION=$$(scripts/version.sh) scripts/build.sh build --locked --release $(PROGRAMS) --package systole-replica --package systole-manual
