@@ -21,7 +21,7 @@ PROGRAMS = --package systole --package systoled
 PROGRAM = $(or $(SYSTOLE_PROGRAM),$${CARGO_TARGET_DIR:-target}/release/systole)
 
 # The parts of make test-long.
-LONG_CHECKS = advisories fuzz-replay arm test-deb upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-volume test-rented release test-release test-arm \
+LONG_CHECKS = test-first-run advisories fuzz-replay arm test-deb upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-volume test-rented release test-release test-arm \
 	test-power-cuts chaos chaos-data chaos-site chaos-compose stalls interop test-keepalived soak sim sim-supervisor mutants fuzz \
 	$(if $(wildcard /sys/fs/cgroup/cpu/cpu.rt_runtime_us),test-cgroup-v1)
 
@@ -115,7 +115,13 @@ uninstall: ## stop the daemon and undo make install; the configuration is kept
 	packaging/install.sh uninstall
 
 ## Development
-.PHONY: test-full test-volume-power-cut test-rented test-long coverage bless pictures recording release
+.PHONY: test-in-root test-full test-volume-power-cut test-rented test-long coverage bless pictures recording release
+
+# The host compiles, because it could not run programs that were linked against a newer C library.
+test-in-root: setup-test-release ## run make test with its set-up in a minimal Debian 13 root, with this machine's build
+	scripts/build.sh build --locked --package xtask
+	scripts/build.sh test --locked --workspace --no-run
+	$(SUDO) env PATH="$$PATH" scripts/test/fresh-root.sh --host-build trixie test
 
 test-full: setup-test-full ## run all other tests with real daemons, and pairs with the two newest releases
 	$(RUN_TESTS)
@@ -174,7 +180,10 @@ deny: cargo-deny ## check the licences, duplicates and sources of dependencies
 	cargo deny --locked check --hide-inclusion-graph licenses bans sources
 
 ## Parts of make test-long
-.PHONY: advisories fuzz-replay fuzz arm test-arm test-deb test-release upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-volume test-power-cuts interop test-keepalived soak stalls chaos chaos-data chaos-site chaos-compose sim mutants test-cgroup-v1
+.PHONY: test-first-run advisories fuzz-replay fuzz arm test-arm test-deb test-release upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-volume test-power-cuts interop test-keepalived soak stalls chaos chaos-data chaos-site chaos-compose sim mutants test-cgroup-v1
+
+test-first-run: setup-test-release ## run make demo and make test from nothing, in minimal roots of Debian 12 and 13 (option: ONLY=trixie)
+	status=0; for suite in $(or $(ONLY),bookworm trixie); do $(SUDO) scripts/test/fresh-root.sh $$suite demo test || status=1; done; exit $$status
 
 advisories: cargo-deny ## check dependencies for known vulnerabilities (downloads the advisory database)
 	cargo deny --locked check advisories

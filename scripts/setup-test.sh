@@ -7,7 +7,7 @@
 set -eu
 
 packages="apache2 bash ca-certificates iproute2 util-linux"
-quick="curl dbus heartbeat kmod nftables perl procps psmisc resource-agents systemd"
+quick="curl dbus etcd-server heartbeat kmod nftables openssl perl procps psmisc resource-agents systemd"
 case "${1:-}" in
 '') packages="$packages $quick" ;;
 test-full)
@@ -15,13 +15,13 @@ test-full)
     # Reverse proxies for the status page, and a phone's font for its screenshots.
     packages="$packages caddy fonts-roboto-unhinted nginx"
     # Typical managed services, and monitoring tools.
-    packages="$packages etcd-client etcd-server haproxy keepalived mariadb-backup mariadb-server patroni postgresql redis-server"
+    packages="$packages etcd-client haproxy keepalived mariadb-backup mariadb-server patroni postgresql redis-server"
     # Tools to simulate full disks and lost writes for PostgreSQL.
     packages="$packages e2fsprogs mount"
     # A whole web site.
     packages="$packages certbot libapache2-mod-php python3 rsync sqlite3 wordpress wordpress-theme-twentytwentythree"
     # Fence agents, and a simulated BMC.
-    packages="$packages cluster-glue fence-agents ipmitool openipmi openssl"
+    packages="$packages cluster-glue fence-agents ipmitool openipmi"
     # Witnesses: a directory behind SSH, and mounts with and without a cache.
     packages="$packages dropbear-bin fuse3 openssh-client openssh-server rclone sshfs"
     # Routes: name servers, a BGP daemon, and the providers' clients.
