@@ -38,7 +38,7 @@ export ONLY =
 ARGS =
 
 # The versions that count as released.
-export RELEASED = 02177fe 9753fecf 2f61f0ea 8a692433 4cc5a136
+export RELEASED = 02177fe 9753fecf 2f61f0ea 8a692433 4cc5a136 daee8445
 
 # The number of random stalls in make stalls, and of pairs that run in parallel.
 export STALLS = 200

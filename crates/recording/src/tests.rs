@@ -67,12 +67,13 @@ fn a_status_may_have_fields_that_the_recording_lacks() -> Result<(), Box<dyn std
 
 /// One recording of each released daemon: a node without a peer refuses a group for two reasons,
 /// then starts it.
-const RELEASED: [&str; 5] = [
+const RELEASED: [&str; 6] = [
     include_str!("../recordings/release-02177fe.jsonl"),
     include_str!("../recordings/release-9753fecf.jsonl"),
     include_str!("../recordings/release-2f61f0ea.jsonl"),
     include_str!("../recordings/release-8a692433.jsonl"),
     include_str!("../recordings/release-4cc5a136.jsonl"),
+    include_str!("../recordings/release-daee8445.jsonl"),
 ];
 
 fn replay_edited(recording: &str, old: &str, new: &str) -> Result<ReplaySummary, ReplayError> {

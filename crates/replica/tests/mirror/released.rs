@@ -5,7 +5,7 @@ use crate::sqlite;
 use systole_lab::TestPermit;
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn mixed_pair_with_0_4_mirrors_in_both_directions() {
     mirror_in_both_directions(&Pair::with("8a692433"));
 }
@@ -14,6 +14,12 @@ fn mixed_pair_with_0_4_mirrors_in_both_directions() {
 #[ignore = "make test-full"]
 fn mixed_pair_with_0_5_mirrors_in_both_directions() {
     mirror_in_both_directions(&Pair::with("4cc5a136"));
+}
+
+#[test]
+#[ignore = "make test-full"]
+fn mixed_pair_with_0_6_mirrors_in_both_directions() {
+    mirror_in_both_directions(&Pair::with("daee8445"));
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn guides_of_0_3_work() {
 }
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn guides_of_0_4_work() {
     follow_manual("8a692433", &["monitoring.md", "operate.md"]);
 }
@@ -86,6 +86,12 @@ fn guides_of_0_4_work() {
 #[ignore = "make test-full"]
 fn guides_of_0_5_work() {
     follow_manual("4cc5a136", &["monitoring.md", "changes.md", "operate.md"]);
+}
+
+#[test]
+#[ignore = "make test-full"]
+fn guides_of_0_6_work() {
+    follow_manual("daee8445", &["monitoring.md", "changes.md", "operate.md"]);
 }
 
 /// Returns whether a line calls one of our programs in a way that suits the first pair.

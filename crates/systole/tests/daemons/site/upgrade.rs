@@ -48,7 +48,7 @@ fn follow_released_guide(site: &WebSite, commit: &str, heading: &str) {
 }
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn a_site_of_0_4_moves_both_ways_during_its_upgrade_and_loses_nothing() {
     upgrade_site("8a692433");
 }
@@ -61,6 +61,12 @@ fn a_site_of_0_5_moves_both_ways_during_its_upgrade_and_loses_nothing() {
 
 #[test]
 #[ignore = "make test-full"]
+fn a_site_of_0_6_moves_both_ways_during_its_upgrade_and_loses_nothing() {
+    upgrade_site("daee8445");
+}
+
+#[test]
+#[ignore = "make upgrade"]
 fn php_site_guide_of_0_4_works() {
     let site = WebSite::single_server();
     for heading in ["Set up", "Test", "Cron jobs", "Backups"] {

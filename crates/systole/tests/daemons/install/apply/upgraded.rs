@@ -6,7 +6,7 @@ use super::*;
 const UPGRADE: &str = "ln -sf /srv/systole /usr/bin; ln -sf /srv/systoled /usr/sbin";
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn participant_of_version_0_4_does_not_outlast_an_upgrade() {
     let programs = crate::upgrade::released();
     let program = programs

@@ -68,7 +68,7 @@ fn differences_are_reported_until_a_rebuild(beta: MariaNode<'_>) {
 }
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn an_upgraded_standby_finds_and_repairs_what_version_0_4_has_rounded() {
     with_servers(|fixture, alpha, beta| {
         alpha.sql("CREATE TABLE prices (id INT PRIMARY KEY, f FLOAT); INSERT INTO prices VALUES (1, 1234567)");

@@ -164,7 +164,7 @@ fn the_oldest_and_the_newest_version_admit_only_the_peer() {
 }
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn a_pair_of_version_0_4_is_secured_once_both_nodes_are_upgraded() {
     const DRIVER: &str = "/usr/lib/systole/systole-replica";
     let programs = crate::upgrade::released();
