@@ -47,7 +47,9 @@ fn build(root: &Path, targets: &[&str], mut ready: impl FnMut(TestProgram)) -> R
     // Build at low priority: tests wait for spare CPU capacity before they start, and ignore the
     // load of niced processes.
     let mut command = Command::new("nice");
-    command.args(["-n", "10"]).arg(root.join("scripts/build.sh"));
+    command
+        .args(["-n", "10"])
+        .arg(root.join("scripts/build.sh"));
     // Always the whole workspace: for a part of it cargo would build the libraries again, with
     // fewer features.
     command.args([

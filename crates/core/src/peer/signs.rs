@@ -2,7 +2,7 @@
 //!
 //! | sign | observation | probed first | peer is dead |
 //! | --- | --- | --- | --- |
-//! | `Carrier` | a serial or direct link lost carrier | daemon, host, neighbour | 0.2 s later |
+//! | `Carrier` | a serial or direct link lost carrier | daemon, host, neighbour | 0.2 s later, or when a remaining serial link would have answered |
 //! | `HostProbe` | host probes go unanswered | daemon, host, neighbour | 0.2 s after twice the week's longest gap |
 //! | `ClosedPort` | the heartbeat port is closed | daemon, three times | 0.1 s after a missed heartbeat |
 //! | `Expiry` | the peer's service addresses have expired | host, which must answer | 0.2 s later |
@@ -17,6 +17,7 @@ use crate::peer::{HostCheckState, LinkCarrierLoss, Peer, PeerLink, PeerProtocol,
 use crate::quorum::QuorumState;
 use std::time::Duration;
 use systole_types::api::network::HostCheckResult;
+use systole_types::api::signals::PowerSignal;
 use systole_types::fastdead::{HOST_CHECK_TIME, LEARNING_PERIOD_S, PROBE_PAUSE};
 use systole_types::names::{LinkName, is_serial};
 use systole_types::probe_schedule::HostProbeProtocol;
@@ -306,10 +307,11 @@ fn carrier_loss(cx: RuleContext<'_>, peer: &Peer) -> Option<SignEvaluation> {
         probe_arp_at: Some(begin),
         ..suspected
     };
-    let examined = peer
-        .contact
-        .silence
-        .lasting(carrier_loss.at + HOST_CHECK_TIME);
+    let mut end = carrier_loss.at + HOST_CHECK_TIME;
+    if cx.settings.rules.include(Rules::LateEvidence) && may_answer_over_serial(cx, peer) {
+        end = peer.answer_due(cx, asked);
+    }
+    let examined = peer.contact.silence.lasting(end);
     Some(match carrier_loss.host_check {
         HostCheckState::Wanted | HostCheckState::Running => asking,
         HostCheckState::Over(HostCheckResult::None { witnessed: true }) => SignEvaluation {
@@ -323,6 +325,14 @@ fn carrier_loss(cx: RuleContext<'_>, peer: &Peer) -> Option<SignEvaluation> {
         HostCheckState::Over(
             HostCheckResult::Beats | HostCheckResult::ArpOnly | HostCheckResult::Unknown,
         ) => suspected,
+    })
+}
+
+/// Whether a serial link to the peer shows no fault. An answer over it takes longer than the probes.
+fn may_answer_over_serial(cx: RuleContext<'_>, peer: &Peer) -> bool {
+    peer.links.states.iter().any(|(link, link_state)| {
+        let power = cx.network.links.get(link).and_then(|local| local.power);
+        link_state.up && is_serial(link) && power != Some(PowerSignal::Lost)
     })
 }
 
