@@ -30,9 +30,12 @@ const CERTIFICATES: &str = "
     new snakeoil ca ca $server
     new snakeoil-for-plug ca ca $server -addext subjectAltName=DNS:plug
     new not-for-signing ca ca -addext keyUsage=digitalSignature
-    openssl req -new -key ca.key -subj /CN=ca | openssl x509 -req -key ca.key -out old-root
+    # From OpenSSL 3.2 on, even a certificate without extensions has version 3 by default.
+    v1='-config /dev/null '$(openssl req -help 2>&1 | grep -o -e -x509v1 || true)
+    new old-root ca ca $v1
+    new version-1 leaf plug $signed $v1
+    for old in old-root version-1; do openssl x509 -in $old -text | grep 'Version: 1'; done
     openssl req -new -key leaf.key -subj /CN=plug -out request
-    openssl x509 -req -in request $signed -out version-1
     touch index
     printf '[c]\\ndatabase=index\\nserial=serial\\npolicy=p\\n[p]\\ncommonName=supplied\\n' >config
     openssl ca -batch -config config -name c -create_serial -outdir . -md sha256 -cert ca -keyfile ca.key \
