@@ -229,6 +229,12 @@ impl GrantState {
         })
     }
 
+    /// Whether the current term has a number that `seize` gives to this node.
+    pub(super) fn is_seized(&self) -> bool {
+        let number = self.record.term.number;
+        number >= 2 * JUMP && number % JUMP == u64::from(self.me.0)
+    }
+
     /// Gives up the permission to write alone. The peer must know that permission's current version
     /// (term), or it would not accept the next one.
     pub(super) fn return_grant(

@@ -231,6 +231,7 @@ impl LocalReplica {
         };
         heard
             .or_else(answered)
+            .or_else(|| self.raise_forced_term(cluster, index, peer))
             .or_else(|| match self.needs_grant(cluster, index, peer) {
                 _ if grant_state.has_grant() => self.return_grant(cluster, index, peer),
                 Some(GrantRequest::AsPrimary)
@@ -244,6 +245,25 @@ impl LocalReplica {
                 Some(request) => self.acquire_grant(cluster, index, peer, request),
                 None => None,
             })
+    }
+
+    /// Forces the grant again, if it was forced without knowledge of the peer's term. The peer
+    /// ignores a term below its own, so it would never set its data aside and rejoin.
+    fn raise_forced_term(
+        &self,
+        cluster: &Cluster,
+        index: usize,
+        peer: &Peer,
+    ) -> Option<GrantRecord> {
+        let theirs = self.announcement_of(peer)?.term;
+        let is_ignored = theirs.number >= self.term().number && theirs != self.term();
+        if !is_ignored || !cluster.settings.rules.include(Rules::LateEvidence) {
+            return None;
+        }
+
+        let is_primary = self.grant.has_grant() && cluster.groups[index].hold().is_some();
+        let is_forced = self.settings.grant_on_timeout || self.grant.is_seized();
+        (is_primary && is_forced).then(|| self.grant.seize(theirs.number))
     }
 
     /// Who should permit a node to write alone if its peer is unreachable. Recorded when the
