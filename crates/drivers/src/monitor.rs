@@ -84,7 +84,8 @@ async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> Servic
                 ));
             }
             OutageCause::StoppedByUpgrade => {
-                return ServiceOutage::Stopped(format!("{why}, during a package upgrade"));
+                // The end of a long reason is cut off.
+                return ServiceOutage::Stopped(format!("during a package upgrade, {why}"));
             }
             OutageCause::Failure => {
                 report_unanswered_time(runner, agent);

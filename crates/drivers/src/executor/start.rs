@@ -88,7 +88,7 @@ impl GroupRunner {
     /// ban this node. A database driver refuses to start then, and the package's scripts stop its server.
     async fn report_upgrade(&self, agent: &ServiceAgent, error: &MemberStartError) {
         if agent.replica.is_some() && packages::is_upgrading().await {
-            let why = format!("{}: {error}, during a package upgrade", agent.label);
+            let why = format!("during a package upgrade, {}: {error}", agent.label);
             self.shared.stopped(self.id, &why);
         }
     }
