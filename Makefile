@@ -21,7 +21,7 @@ PROGRAMS = --package systole --package systoled
 PROGRAM = $(or $(SYSTOLE_PROGRAM),$${CARGO_TARGET_DIR:-target}/release/systole)
 
 # The parts of make test-long.
-LONG_CHECKS = test-first-run advisories fuzz-replay arm test-deb upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-volume test-rented release test-release test-arm \
+LONG_CHECKS = test-extended test-first-run advisories fuzz-replay arm test-deb upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-volume test-rented release test-release test-arm \
 	test-power-cuts chaos chaos-data chaos-site chaos-compose stalls interop test-keepalived soak sim sim-supervisor mutants fuzz \
 	$(if $(wildcard /sys/fs/cgroup/cpu/cpu.rt_runtime_us),test-cgroup-v1)
 
@@ -123,7 +123,7 @@ test-in-root: setup-test-release ## run make test with its set-up in a minimal D
 	scripts/build.sh test --locked --workspace --no-run
 	$(SUDO) env PATH="$$PATH" scripts/test/fresh-root.sh --host-build trixie test
 
-test-full: setup-test-full ## run all other tests with real daemons, and pairs with the two newest releases
+test-full: setup-test-full ## run the tests with real daemons and databases, and pairs with the two newest releases
 	$(RUN_TESTS)
 
 # Naming a test selects the same library features as make test, so that this reuses its build.
@@ -180,7 +180,10 @@ deny: cargo-deny ## check the licences, duplicates and sources of dependencies
 	cargo deny --locked check --hide-inclusion-graph licenses bans sources
 
 ## Parts of make test-long
-.PHONY: test-first-run advisories fuzz-replay fuzz arm test-arm test-deb test-release upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-volume test-power-cuts interop test-keepalived soak stalls chaos chaos-data chaos-site chaos-compose sim mutants test-cgroup-v1
+.PHONY: test-extended test-first-run advisories fuzz-replay fuzz arm test-arm test-deb test-release upgrade test-manual test-ansible test-postgresql test-debian-13 test-newest test-drbd test-volume test-power-cuts interop test-keepalived soak stalls chaos chaos-data chaos-site chaos-compose sim mutants test-cgroup-v1
+
+test-extended: setup-test-full ## run the slow variations of the tests in make test-full
+	$(RUN_TESTS)
 
 test-first-run: setup-test-release ## run make demo and make test from nothing, in minimal roots of Debian 12 and 13 (option: ONLY=trixie)
 	status=0; for suite in $(or $(ONLY),bookworm trixie); do $(SUDO) scripts/test/fresh-root.sh $$suite demo test || status=1; done; exit $$status

@@ -39,9 +39,11 @@ pub fn main(root: &Path, arguments: &[String]) -> Result<ExitCode> {
         bail!("name a make target, such as test or test-full")
     };
     let launcher = Launcher::new(prefix)?;
+    let every_seed = ("EVERY_SEED", "1".to_owned());
     let outcome = match target.as_str() {
         "test" => run_tier(root, &launcher, Tier::Quick)?,
-        FULL => run_full_tier(root, &launcher.with(("EVERY_SEED", "1".to_owned())))?,
+        FULL => run_full_tier(root, &launcher.with(every_seed))?,
+        "test-extended" => run_tier(root, &launcher.with(every_seed), Tier::Extended)?,
         UPGRADE => run_with_releases(root, launcher, &released()?, &[FULL, UPGRADE])?,
         _ => run_long_tests(&build::all(root)?, &launcher, target)?,
     };

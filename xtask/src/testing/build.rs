@@ -38,7 +38,9 @@ pub fn each(root: &Path, tier: Tier, mut ready: impl FnMut(TestProgram)) -> Resu
     };
     match tier {
         Tier::Quick => build(root, DAEMON_TESTS, &mut once)?,
-        Tier::Full => build(root, &[DAEMON_TESTS, DRIVER_TESTS].concat(), &mut once)?,
+        Tier::Full | Tier::Extended => {
+            build(root, &[DAEMON_TESTS, DRIVER_TESTS].concat(), &mut once)?
+        }
     }
     build(root, &[], &mut once)
 }

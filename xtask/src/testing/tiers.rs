@@ -1,5 +1,5 @@
-//! Splits the ordinary tests between `make test` and `make test-full`, by the table in
-//! `xtask/tiers.txt`.
+//! Splits the ordinary tests among `make test`, `make test-full` and `make test-extended`, by the
+//! table in `xtask/tiers.txt`.
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -12,9 +12,11 @@ pub enum Tier {
     Quick,
     /// `make test-full`
     Full,
+    /// `make test-extended`, which is part of `make test-long`
+    Extended,
 }
 
-/// One line of xtask/tiers.txt, which assigns tests to `make test` or `make test-full`.
+/// One line of xtask/tiers.txt, which assigns tests to tiers.
 #[derive(Debug)]
 struct TierRule<'a> {
     program: &'a str,
@@ -42,8 +44,7 @@ impl Tier {
             .iter()
             .filter(|rule| rule.program == program)
             .collect();
-        // Every rule must match a test. Otherwise a renamed test would silently move between
-        // `make test` and `make test-full`.
+        // Every rule must match a test. Otherwise a renamed test would silently change its tier.
         for TierRule { prefix, .. } in &rules {
             ensure!(
                 tests.iter().any(|test| test.starts_with(prefix)),
@@ -95,10 +96,10 @@ fn parse(table: &str) -> Result<Vec<TierRule<'_>>> {
             [] => continue,
             ["quick", prefix] => (&[Tier::Quick], prefix),
             ["full", prefix] => (&[Tier::Full], prefix),
-            ["both", prefix] => (&[Tier::Quick, Tier::Full], prefix),
-            _ => bail!(
-                "xtask/tiers.txt: expected quick, full or both and a test name, found: {line}"
-            ),
+            ["extended", prefix] => (&[Tier::Extended], prefix),
+            ["quick+full", prefix] => (&[Tier::Quick, Tier::Full], prefix),
+            ["quick+extended", prefix] => (&[Tier::Quick, Tier::Extended], prefix),
+            _ => bail!("xtask/tiers.txt: expected a tier and a test name, found: {line}"),
         };
         let program = heading.with_context(|| {
             format!("xtask/tiers.txt: missing [program] heading before: {line}")
@@ -116,8 +117,7 @@ fn parse(table: &str) -> Result<Vec<TierRule<'_>>> {
 mod tests {
     use super::*;
 
-    const SAMPLE: &str =
-        "# A comment.\n[daemons]\nquick web::one # the page\nfull *\n[core]\nboth seeds::\n";
+    const SAMPLE: &str = "# A comment.\n[daemons]\nquick web::one # the page\nfull *\n[core]\nquick+full seeds::\n[sim]\nfull *\nextended slow\n";
 
     fn selected(tier: Tier, program: &str, tests: &[&str]) -> Result<Vec<String>> {
         tier.select_by(
@@ -144,6 +144,11 @@ mod tests {
         assert_eq!(
             selected(Tier::Full, "core", &["plain", "seeds::all"])?,
             ["seeds::all"]
+        );
+        assert_eq!(selected(Tier::Full, "sim", &["fast", "slow"])?, ["fast"]);
+        assert_eq!(
+            selected(Tier::Extended, "sim", &["fast", "slow"])?,
+            ["slow"]
         );
         Ok(())
     }

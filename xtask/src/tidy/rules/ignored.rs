@@ -40,7 +40,8 @@ fn test_targets(tree: &SourceTree) -> impl Iterator<Item = &str> {
                 target = line.split(':').next().unwrap_or_default();
             }
             let runs_ignored = line.contains("$(RUN_TESTS)") || line.contains(" --ignored");
-            (line.starts_with('\t') && runs_ignored && target != "test").then_some(target)
+            (line.starts_with('\t') && runs_ignored && !matches!(target, "test" | "test-extended"))
+                .then_some(target)
         })
 }
 

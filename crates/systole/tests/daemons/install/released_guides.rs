@@ -83,7 +83,7 @@ fn guides_of_0_4_work() {
 }
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn guides_of_0_5_work() {
     follow_manual("4cc5a136", &["monitoring.md", "changes.md", "operate.md"]);
 }
@@ -135,7 +135,7 @@ fn loose_examples() -> Vec<Vec<String>> {
 }
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn loose_examples_of_all_released_manuals_work() {
     let examples = loose_examples();
     assert!(examples.len() >= 10, "{examples:?}");
