@@ -200,7 +200,7 @@ impl QuorumState {
     pub(crate) fn may_fail_over(&self, cx: RuleContext<'_>) -> bool {
         cx.settings.is_pair()
             || self.rule(cx.settings) == QuorumRule::Majority
-            || cx.peers.values().any(|peer| self.is_newcomer(cx, peer))
+            || self.has_newcomer(cx)
     }
 }
 

@@ -67,10 +67,11 @@ impl QuorumState {
     /// Whether the peer was added to a pair's configuration and has never been seen. It cannot hold
     /// a group without a vote, so the other two act as a pair until all three have been in contact.
     pub(crate) fn is_newcomer(&self, cx: RuleContext<'_>, peer: &Peer) -> bool {
-        if !is_unknown(peer) {
-            return false;
-        }
+        is_unknown(peer) && self.has_newcomer(cx)
+    }
 
+    /// Whether one of the peers is such a third node.
+    pub(crate) fn has_newcomer(&self, cx: RuleContext<'_>) -> bool {
         let is_growing = cx.uses_extended_votes()
             && cx.third_voter() == Some(&ThirdVoter::Node)
             && self.rule(cx.settings) == QuorumRule::Pair;

@@ -1,10 +1,13 @@
 //! A sorted map from a node's newest thousand message numbers to values.
 
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 use systole_types::{Generation, Sequence};
 
 /// The maximum number of entries in a `SequenceMap`.
 const NUMBERS_MAX: usize = 1000;
+/// The number of newest entries that are tried before a binary search.
+const RECENT: usize = 8;
 
 /// A map from message numbers to values. It is a sorted queue, because nearly all insertions and
 /// look-ups are at the newest end.
@@ -20,13 +23,14 @@ impl<T> Default for SequenceMap<T> {
 impl<T> SequenceMap<T> {
     /// Returns the index of a number, or the index at which to insert it.
     fn search(&self, number: (Generation, Sequence)) -> Result<usize, usize> {
-        match self.0.back() {
-            Some((newest, _)) if *newest == number => Ok(self.0.len() - 1),
-            Some((newest, _)) if *newest > number => {
-                self.0.binary_search_by(|(known, _)| known.cmp(&number))
+        for (index, (known, _)) in self.0.iter().enumerate().rev().take(RECENT) {
+            match known.cmp(&number) {
+                Ordering::Less => return Err(index + 1),
+                Ordering::Equal => return Ok(index),
+                Ordering::Greater => {}
             }
-            _ => Err(self.0.len()),
         }
+        self.0.binary_search_by(|(known, _)| known.cmp(&number))
     }
 
     /// Inserts a number, unless it is present.
