@@ -6,18 +6,19 @@ use super::name_server::{
 };
 use super::*;
 
+const TTL: &str = "300s";
 const UNPROVEN: &str = "that clients get the updates of www.example.com";
 
 fn pair_for(host: &str) -> (TestPair, TestNode) {
-    pair_with(THIRD, &format!("{host}.example.com"))
+    pair_with(THIRD, &format!("{host}.example.com"), TTL)
 }
 
-fn pair_with(server: &str, names: &str) -> (TestPair, TestNode) {
+fn pair_with(server: &str, names: &str, ttl: &str) -> (TestPair, TestNode) {
     let (mut pair, third) = routed_pair("rfc2136", "");
     let group = example("haresources", "rfc2136")
         .replace("www.example.com", names)
         .replace(THIRD, &format!("{server}:{PRIMARY_PORT}"));
-    pair.write("haresources", &format!("{group} ttl=300s\n"), 0o644);
+    pair.write("haresources", &format!("{group} ttl={ttl}\n"), 0o644);
     pair.write("dns.key", &key_file(), 0o600);
     for member in pair.both() {
         use_resolver(&member.node);
@@ -94,7 +95,9 @@ fn secondary_without_transfers_is_reported_before_any_failover() {
 
 #[test]
 fn primary_that_cannot_write_is_reported_before_any_failover() {
-    let (mut pair, third) = pair_for("www");
+    // The nodes share a resolver. If a test write falls between their first queries, the second node
+    // gets its proof only when the cached answer has expired.
+    let (mut pair, third) = pair_with(THIRD, "www.example.com", "2s");
     pair.set_timer("route-test-update", Duration::from_secs(1));
     let _servers = start_name_servers(&third.node, Primary::Bind, "www");
     start(&mut pair);
@@ -134,7 +137,7 @@ fn view_that_only_the_nodes_see_is_reported() {
 #[test]
 fn name_follows_although_the_resolver_and_another_name_fail() {
     const SERVER: &str = "primary.www.example.com";
-    let (mut pair, third) = pair_with(SERVER, "a.example.org,www.example.com");
+    let (mut pair, third) = pair_with(SERVER, "a.example.org,www.example.com", TTL);
     let [_primary, resolver] = start_name_servers(&third.node, Primary::Bind, "www");
     nsupdate(pair.client.pid(), &format!("add {SERVER} 1 A {THIRD}"));
     let address = || dig(&third.node, PRIMARY_PORT, "www.example.com");
@@ -152,7 +155,7 @@ fn name_follows_although_the_resolver_and_another_name_fail() {
 #[test]
 fn primary_on_a_node_is_reported() {
     const WORDS: &str = "fails together with a node";
-    let (mut pair, _third) = pair_with(NODE_ADDRESSES[0], "www.example.com");
+    let (mut pair, _third) = pair_with(NODE_ADDRESSES[0], "www.example.com", TTL);
     let checked = pair.beta.systole(&["check"]);
     assert!(
         format!("{}{}", checked.out, checked.err).contains(WORDS),
