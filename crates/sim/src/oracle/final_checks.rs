@@ -10,6 +10,7 @@ use crate::oracle::InvariantViolation;
 use crate::run::{check_served, nanos};
 use crate::script::LastingFault;
 use crate::world::SimWorld;
+use systole_types::util::backoff::backoff_delay;
 use systole_types::{ClusterRequest, Failback, GroupSettings};
 
 /// The longest time that a healthy resource agent takes to start or stop a group.
@@ -110,9 +111,7 @@ fn come_back(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation
         .nodes
         .iter()
         .all(|n| n.settings.digest == settings.digest);
-    // Skip the failback check if a group has moved for lack of connectivity. Failback then has a
-    // growing delay, which the core's own tests cover.
-    if !same_configuration || world.has_failback_backoff() {
+    if !same_configuration {
         return world.check_invariants();
     }
     let on = settings.failback != Failback::Off;
@@ -125,6 +124,10 @@ fn come_back(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation
     let owed: Vec<usize> = (0..world.plan.groups().len())
         .filter(|group| on && home(group))
         .collect();
+    if world.connectivity_moves() > 0 {
+        return await_delayed_failback(world, node, &owed);
+    }
+
     let holds = |group: &usize| world.nodes[node].resources[*group].holds;
     let back = owed.iter().filter(|group| holds(group)).count();
     let moved = (world.starts - before.0, world.stops - before.1);
@@ -138,6 +141,32 @@ fn come_back(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation
         world.oracle.violate(Invariant::S10, world.now, what);
     }
     check_served(world, Invariant::S10)
+}
+
+/// Checks a failback after moves for lack of connectivity, each of which doubles its delay. Other
+/// groups may fail back late too, so the starts and stops are not counted.
+fn await_delayed_failback(
+    world: &mut SimWorld,
+    node: usize,
+    owed: &[usize],
+) -> Result<(), InvariantViolation> {
+    let moves = u32::try_from(world.connectivity_moves() + 1).unwrap_or(u32::MAX);
+    let delay = backoff_delay(world.plan.timing().deadtime(), moves);
+    let deadline = world.now + nanos(delay) / 50 * 51;
+
+    world.oracle.applied.count(Invariant::S10);
+    for group in owed {
+        while !world.nodes[node].resources[*group].holds {
+            if world.now > deadline {
+                let name = &world.nodes[node].name;
+                let what = format!("group {group} has not failed back to {name} after {delay:?}");
+                world.oracle.violate(Invariant::S10, world.now, what);
+                return world.check_invariants();
+            }
+            world.run(SECOND)?;
+        }
+    }
+    world.run(AGENT_NS + world.promotion_delay())
 }
 
 /// Checks invariant L1: when one of two or three nodes loses power for good, the others run all

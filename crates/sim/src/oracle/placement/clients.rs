@@ -37,9 +37,9 @@ impl SimWorld {
         }
     }
 
-    /// Returns whether a move for lack of connectivity may delay a failback.
-    pub(crate) fn has_failback_backoff(&self) -> bool {
-        self.ping_moves + self.cut_off > 0
+    /// Returns an upper bound on the number of moves for lack of connectivity.
+    pub(crate) fn connectivity_moves(&self) -> u64 {
+        self.ping_moves + self.cut_off
     }
 
     /// Checks that a node which stops a group because it is cut off really is cut off. Also records
