@@ -160,7 +160,7 @@ impl SimWorld {
             );
             decided.until_asleep(&mut core, now);
         }
-        while now < end {
+        while now < end && !decided.has_ended {
             core.handle(now, Input::Tick);
             now = decided
                 .until_asleep(&mut core, now)
@@ -182,6 +182,7 @@ struct ObservedDecisions {
     /// True if the core has raised its generation, the number that identifies this run of the
     /// daemon.
     raised: bool,
+    has_ended: bool,
 }
 
 impl ObservedDecisions {
@@ -205,6 +206,11 @@ impl ObservedDecisions {
                 }
                 Output::Send(_) | Output::Report(Event::OldGeneration { .. }) => {}
                 Output::Report(Event::GenerationRaised { .. }) => self.raised = true,
+                // A core that has ended ignores ticks, and keeps its last wake-up time.
+                output @ (Output::Exit | Output::Restart { .. }) => {
+                    self.work.push(format!("{} ms {output:?}", now.as_ms()));
+                    self.has_ended = true;
+                }
                 output => self.work.push(format!("{} ms {output:?}", now.as_ms())),
             }
         }
