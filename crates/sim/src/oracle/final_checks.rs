@@ -49,6 +49,8 @@ pub(crate) fn hand_over(world: &mut SimWorld) -> Result<(), InvariantViolation> 
 pub(super) fn leave(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation> {
     step_down(world, node)?;
     let incarnation = world.nodes[node].incarnation;
+    // The node stays off until the handover is judged, or a quick failback would be mixed up with it.
+    let restarts = std::mem::replace(&mut world.restarts, false);
     world.submit(node, ClusterRequest::Shutdown);
     world.run(2 * AGENT_NS + SLACK_NS + 2 * transit(world) + world.promotion_delay())?;
     check_served(world, Invariant::L7)?;
@@ -63,6 +65,11 @@ pub(super) fn leave(world: &mut SimWorld, node: usize) -> Result<(), InvariantVi
                 world.nodes[node].name
             ),
         );
+    }
+
+    world.restarts = restarts;
+    if world.nodes[node].core.is_none() {
+        world.start_again(node, 20_000);
     }
     for _ in 0..400 {
         // `incarnation` rises once at the shutdown and once at the boot, so a rise of two means
