@@ -40,6 +40,8 @@ pub struct SimResource {
     pub(crate) reported_failure: Option<u64>,
     /// An operator has stopped the group by hand, and no job has changed it since.
     pub taken_away: bool,
+    /// A new hands process has found such a group stopped, and no job has changed it since.
+    pub(crate) was_found_taken_away: bool,
     /// The address is removed until the node regains quorum.
     pub(crate) addresses_disabled: bool,
     /// The group was released without stopping its service.
@@ -106,6 +108,7 @@ impl SimResource {
             is_half_stopped: false,
             reported_failure: None,
             taken_away: false,
+            was_found_taken_away: false,
             addresses_disabled: false,
             lingers: false,
             expired: None,

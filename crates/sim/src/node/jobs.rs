@@ -56,6 +56,7 @@ impl SimWorld {
         resource.newest = newest;
         resource.moves.is_voluntary_stop = job.voluntary;
         resource.taken_away &= job.kind == JobKind::Inspect;
+        resource.was_found_taken_away &= job.kind == JobKind::Inspect;
         resource.expired = None;
         self.supervise_job(index, group, job);
     }
@@ -122,7 +123,10 @@ impl SimWorld {
             .iter()
             .zip(&mut self.nodes[index].resources)
         {
-            resource.taken_away &= !found.contains(&(group.id, GroupCondition::Stopped));
+            if resource.taken_away && found.contains(&(group.id, GroupCondition::Stopped)) {
+                resource.taken_away = false;
+                resource.was_found_taken_away = true;
+            }
         }
         let watch = &mut self.oracle.observations[index];
         let until = |condition: &GroupCondition| match condition {

@@ -170,6 +170,15 @@ impl SimWorld {
         observed.leftovers.contains_key(&before.group) || observed.not_handed_over.contains(&group)
     }
 
+    /// Returns whether a start is no takeover: the node has the group, or restores what was stopped by
+    /// hand while it kept its claim.
+    pub(crate) fn restarts_own_group(&self, index: usize, group: usize) -> bool {
+        let resource = &self.nodes[index].resources[group];
+        let claim = self.oracle.claims[index].own_claim(self.plan.groups()[group].id);
+        let is_claimed = claim.is_some_and(|claim| claim.state == ClaimState::Running);
+        resource.holds || resource.taken_away || resource.was_found_taken_away && is_claimed
+    }
+
     fn check_change(&mut self, index: usize, group: usize, before: Option<&Claim>, claim: &Claim) {
         let resource = &self.nodes[index].resources[group];
         let name = &self.nodes[index].name;

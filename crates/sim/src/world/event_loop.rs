@@ -493,10 +493,7 @@ impl SimWorld {
         let others: Vec<usize> = (0..self.nodes.len())
             .filter(|i| *i != index && self.nodes[*i].resources[group].holds)
             .collect();
-        // A start is not a takeover if the node already has the group, or is restoring resources
-        // that were removed by hand.
-        let had_it = self.nodes[index].resources[group].holds
-            || self.nodes[index].resources[group].taken_away;
+        let had_it = self.restarts_own_group(index, group);
         if !had_it {
             self.count_takeover(index);
             self.check_led_start(index, group);
