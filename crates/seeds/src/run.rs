@@ -16,7 +16,7 @@ use crate::generate::{
 };
 use systole_sim::clock::SECOND;
 use systole_sim::oracle::placement::moves::check_move;
-use systole_sim::oracle::{Invariant, outage, ready};
+use systole_sim::oracle::{Invariant, InvariantViolation, outage, ready};
 use systole_sim::run::{
     LEFTOVERS, RunReport, apply_script, await_end_of_maintenance, check_loss_of_nodes,
     check_served, converge, nanos, play, play_in,
@@ -145,17 +145,8 @@ pub fn run_data(seed: u64, traced: bool) -> RunReport {
         world.repair_all();
         world.run(LEFTOVERS + 40 * SECOND)?;
         await_end_of_maintenance(world)?;
-        // The node that was allowed to write alone may have lost its record of that, so its group
-        // may stay down.
         if world.may_have_lost_a_grant() {
-            world.run(3 * nanos(world.plan.timing().deadtime()) + 30 * SECOND)?;
-            if world
-                .replicated_groups()
-                .into_iter()
-                .any(|group| world.nodes.iter().all(|node| !node.resources[group].holds))
-            {
-                world.submit(0, ClusterRequest::AcceptLoss);
-            }
+            choose_data_by_hand(world)?;
         }
         converge(world)?;
         world.run(5 * SECOND)?;
@@ -170,4 +161,29 @@ pub fn run_data(seed: u64, traced: bool) -> RunReport {
         )
         .0
     }
+}
+
+/// Acts as the operator of a pair that has lost records of the write grant: clears failed stops, which
+/// block any takeover, and accepts the loss if a group stays down or its commits wait.
+fn choose_data_by_hand(world: &mut SimWorld) -> Result<(), InvariantViolation> {
+    for node in 0..world.nodes.len() {
+        world.submit(node, ClusterRequest::Cleanup { group: None });
+    }
+    world.run(3 * nanos(world.plan.timing().deadtime()) + 30 * SECOND)?;
+
+    for group in world.replicated_groups() {
+        let active = world.nodes.iter().position(|it| it.resources[group].holds);
+        if active.is_none_or(|node| reports_waiting_commits(world, node, group)) {
+            world.submit(active.unwrap_or(0), ClusterRequest::AcceptLoss);
+        }
+    }
+    Ok(())
+}
+
+fn reports_waiting_commits(world: &SimWorld, node: usize, group: usize) -> bool {
+    let Some(status) = world.status_of(node) else {
+        return false;
+    };
+    let replica = status.groups[group].replica.as_ref();
+    replica.is_some_and(|replica| replica.frozen.is_some())
 }
