@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, RuleContext};
 use crate::group::{ManagedGroup, safety};
 use crate::node::commands;
 use crate::node::requests::PendingMaintenance;
-use crate::peer::{Peer, PeerProtocol};
+use crate::peer::{Peer, PeerPresence, PeerProtocol};
 use std::time::Duration;
 use systole_types::api::command::SuggestedCommand::{
     EndMaintenance, ProlongMaintenance, ShowStatus,
@@ -164,11 +164,34 @@ pub(crate) fn end(cluster: &mut Cluster) -> ClusterResponse {
             said: "maintenance is already off".into(),
         };
     }
-    cluster.end_maintenance();
-    ClusterResponse::Done {
-        said: "maintenance is over: failover is enabled again, and services that are not running will be started"
-            .into(),
+
+    let mut said = "maintenance is over: failover is enabled again, and services that are not running will be started"
+        .to_owned();
+    for peer in cluster.peers.values() {
+        if may_keep_groups(cluster, peer) {
+            said += &format!(
+                ". {} is unreachable. If it is only cut off, it keeps its groups until the planned end, even \
+                 without quorum, and both nodes run them: power it off or reconnect it",
+                peer.name
+            );
+        }
     }
+    cluster.end_maintenance();
+    ClusterResponse::Done { said }
+}
+
+/// Returns whether the peer fell silent with a group under maintenance, for which it needs no lease.
+fn may_keep_groups(cluster: &Cluster, peer: &Peer) -> bool {
+    let is_silent = matches!(peer.presence, PeerPresence::Dead(_));
+    if !is_silent || !cluster.settings.rules.include(Rules::LateEvidence) {
+        return false;
+    }
+
+    cluster.groups.iter().any(|group| {
+        let id = group.settings.id;
+        let was_held = peer.last_claim(id).is_some_and(|it| it.state.is_held());
+        was_held && group.is_free() && cluster.maintenance.covers(id)
+    })
 }
 
 impl Cluster {
