@@ -98,6 +98,8 @@ pub struct InvariantOracle {
     pub(crate) forged_at: Vec<Option<u64>>,
     /// When a clone of each node last sent a heartbeat. `None` once its peers have recovered.
     pub(crate) cloned_at: Vec<Option<u64>>,
+    /// On which node, and when, an operator last ended maintenance.
+    maintenance_ended: Option<(usize, u64)>,
     /// The groups that an operator has moved.
     pub(crate) placed: BTreeMap<usize, manual::ManualPlacement>,
     /// The groups that were handed over to their active node, and whether by a switchover.
@@ -139,6 +141,7 @@ impl InvariantOracle {
             ports_at: None,
             forged_at: vec![None; nodes],
             cloned_at: vec![None; nodes],
+            maintenance_ended: None,
             placed: BTreeMap::new(),
             handed_over: BTreeMap::new(),
             stopped_by_operator: BTreeSet::new(),

@@ -44,6 +44,9 @@ impl SimWorld {
 
     /// Records an operator's command.
     pub(crate) fn note_command(&mut self, index: usize, id: RequestId, request: &ClusterRequest) {
+        if matches!(request, ClusterRequest::EndMaintenance) {
+            self.oracle.maintenance_ended = Some((index, self.now));
+        }
         match request {
             ClusterRequest::Force(request) => {
                 return self.note_command(index, id, &request.clone().into());

@@ -33,7 +33,9 @@ impl SimWorld {
     pub(crate) fn check_vote(&mut self, index: usize, other: usize, group: usize) {
         let as_a_pair = self.acts_as_pair(index);
         let excused = self.plan.third_voter().is_some()
-            && (self.is_misled() || self.could_not_release(index, other, group));
+            && (self.is_misled()
+                || self.could_not_release(index, other, group)
+                || self.has_missed_maintenance_end(other, group));
         // The holder of a write grant needs no lease, so an operator who overrides the grant can
         // cause a split brain.
         let is_forced =
@@ -48,6 +50,21 @@ impl SimWorld {
             self.rule_of(index)
         );
         self.oracle.violate(Invariant::V1, self.now, what);
+    }
+
+    /// Returns whether the node keeps a group under maintenance, and has not heard the node on which an
+    /// operator has ended it.
+    pub(super) fn has_missed_maintenance_end(&self, index: usize, group: usize) -> bool {
+        let Some((ended_on, ended_at)) = self.oracle.maintenance_ended else {
+            return false;
+        };
+        let core = self.nodes[index].core.as_ref();
+        let Some((kept, _)) = core.and_then(NodeLogic::maintenance_addresses) else {
+            return false;
+        };
+        ended_on != index
+            && self.oracle.last_received_sent_at(index, ended_on) < Some(ended_at)
+            && kept.contains(&self.plan.groups()[group].id)
     }
 
     pub(super) fn acts_as_pair(&self, index: usize) -> bool {
