@@ -4,7 +4,7 @@
 //! See [`systole_types::probe_schedule`] for the schedule, and signs.rs for when missing replies
 //! mean that a peer is dead.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, borrow_context};
 use crate::group::ManagedGroup;
 use crate::peer::detection::failover_sources;
 use crate::peer::{HostCheckState, HostProbeState, Peer, ProbeOutage, SilenceTimer};
@@ -18,7 +18,7 @@ use systole_types::names::{LinkName, NodeName, is_serial};
 use systole_types::probe_schedule::{HostProbeChange, HostProbeProtocol};
 use systole_types::settings::rules::Rules;
 use systole_types::status::HostProbeStatus;
-use systole_types::time::ms;
+use systole_types::time::{Moment, ms};
 
 impl Cluster {
     /// Tells the hands (worker) process on which links to ping each peer's host, whenever those
@@ -40,6 +40,9 @@ impl Cluster {
         let changes: Vec<(NodeName, Vec<LinkName>)> =
             self.peers.values().filter_map(changed).collect();
         for (node, links) in changes {
+            if links.is_empty() {
+                self.quorum.keep_suspicion(borrow_context!(self), &node);
+            }
             if let Some(peer) = self.peers.get_mut(&node) {
                 peer.set_probed_links(links.clone(), self.settings.rules);
             }
@@ -148,6 +151,12 @@ impl Cluster {
 }
 
 impl Peer {
+    /// When this live peer's host was found not to answer, if it has not answered since.
+    pub(crate) fn probe_missed_at(&self) -> Option<Moment> {
+        let outage = self.host_probe.outage?;
+        (self.is_alive() && self.host_probe.is_missing).then_some(outage.noticed)
+    }
+
     fn set_probed_links(&mut self, links: Vec<LinkName>, rules: Rules) {
         // A running probe continues on the other links. A new one would not report a host that failed
         // before its first reply.

@@ -15,6 +15,7 @@ use std::time::Duration;
 use systole_types::api::network::ArpProbeMode;
 use systole_types::api::output::Event;
 use systole_types::message::beat::ClaimState;
+use systole_types::names::NodeName;
 use systole_types::settings::ClusterSettings;
 use systole_types::settings::rules::Rules;
 use systole_types::time::{Moment, ms32};
@@ -182,6 +183,16 @@ impl QuorumState {
         self.persistence = RulePersistence::Unknown;
         self.store.pending = None;
         self.challenges.pending = None;
+    }
+
+    /// Keeps reporting a peer as missed, if its host probe ends while it is unanswered. The third voter
+    /// would otherwise think that this node is unaware of a partition, and allow a fast failover.
+    pub(crate) fn keep_suspicion(&mut self, cx: RuleContext<'_>, node: &NodeName) {
+        if !cx.settings.rules.include(Rules::LateEvidence) || !self.may_withdraw(cx) {
+            return;
+        }
+        let missed_at = cx.peers.get(node).and_then(Peer::probe_missed_at);
+        self.probes_lost = self.probes_lost.max(missed_at);
     }
 
     /// Records an operator's assertion that both other voters are down. It applies once this node
