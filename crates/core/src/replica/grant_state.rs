@@ -153,6 +153,24 @@ impl GrantState {
         }
     }
 
+    /// Returns the record that gives the peer the term for which both nodes have asked the witness.
+    /// If the witness still decides for this node, each node may think that the other has the grant.
+    pub(super) fn concede(
+        &self,
+        other: GrantAnnouncement,
+        holder: GroupHolder,
+    ) -> Option<GrantRecord> {
+        let is_contested = self.record.request == GrantRequest::Arbiter
+            && other.request == GrantRequest::Arbiter
+            && other.term == self.record.term;
+        let gives_way = match holder {
+            GroupHolder::Local => false,
+            GroupHolder::Peer => true,
+            GroupHolder::Unknown | GroupHolder::NotLocal => self.me > self.other(),
+        };
+        (is_contested && gives_way).then(|| self.adopt(self.next(WriteGrant::Of(self.other()))))
+    }
+
     /// Whether this node can tell that it has not written alone since the peer's `term`, and will not.
     fn may_grant(&self, term: GrantTerm, holder: GroupHolder) -> bool {
         if holder == GroupHolder::Local {

@@ -33,7 +33,7 @@ enum GrantBug {
     /// The witness forgets which node it has permitted to write alone, but keeps its identity.
     Forgetful,
     /// A node that has asked the witness for permission to write alone also gives that same
-    /// permission to its peer.
+    /// permission to its peer, and still accepts the witness's answer.
     NoPromise,
     /// A database boots as a standalone primary.
     BootsStandalone,
@@ -151,6 +151,10 @@ fn agree(
             .and_then(|announcement| grant_state.on_announcement(announcement, me.holder())),
         me.received
             .and_then(|announcement| hasty.return_grant(announcement, arbiter)),
+        // A heartbeat of any age may say that the peer runs the group.
+        me.received
+            .filter(|_| !me.writes())
+            .and_then(|announcement| grant_state.concede(announcement, GroupHolder::Peer)),
         grant_state.request(request, me.received),
         grant_state
             .request(GrantRequest::Arbiter, me.received)

@@ -231,6 +231,7 @@ impl LocalReplica {
         };
         heard
             .or_else(answered)
+            .or_else(|| self.settle_without_witness(cluster, peer, holder))
             .or_else(|| self.raise_forced_term(cluster, index, peer))
             .or_else(|| match self.needs_grant(cluster, index, peer) {
                 _ if grant_state.has_grant() => self.return_grant(cluster, index, peer),
@@ -245,6 +246,20 @@ impl LocalReplica {
                 Some(request) => self.acquire_grant(cluster, index, peer, request),
                 None => None,
             })
+    }
+
+    /// Lets the peer have the grant, if both nodes have asked a witness that has lost its records
+    /// and will never decide.
+    fn settle_without_witness(
+        &self,
+        cluster: &Cluster,
+        peer: &Peer,
+        holder: GroupHolder,
+    ) -> Option<GrantRecord> {
+        let record = self.grant.concede(self.announcement_of(peer)?, holder)?;
+        let identity = cluster.quorum.witness_identity(cluster.context())?;
+        let is_replaced = self.grant.arbiter() != Some(GrantArbiter::Witness(identity));
+        (is_replaced && cluster.settings.rules.include(Rules::LateEvidence)).then_some(record)
     }
 
     /// Forces the grant again, if it was forced without knowledge of the peer's term. The peer
@@ -421,6 +436,7 @@ impl LocalReplica {
         let arbiter = self.arbiter(cluster);
         let wanted = match group.claim_state() {
             ClaimState::Idle => true,
+            ClaimState::Want => waits_for_preferred_peer(cluster, index),
             ClaimState::Running => {
                 arbiter != GrantArbiter::Nobody
                     && self.sync_state() == Some(SyncState::InSync)
@@ -440,6 +456,16 @@ impl LocalReplica {
             None
         }
     }
+}
+
+/// Returns whether both nodes want the group, and the peer has priority. It cannot start while this
+/// node keeps the grant.
+fn waits_for_preferred_peer(cluster: &Cluster, index: usize) -> bool {
+    cluster.settings.rules.include(Rules::LateEvidence)
+        && matches!(
+            safety::examine(cluster, index),
+            Err(StartBlocker::WantedBy { .. })
+        )
 }
 
 /// Returns whether a node without a record of the write grant is suspected of having lost it.
