@@ -327,13 +327,20 @@ impl SimWorld {
                     self.pull(node, link, false);
                 }
             }
-            for resource in &mut self.nodes[node].resources {
+            for (group, resource) in self
+                .plan
+                .groups()
+                .iter()
+                .zip(&mut self.nodes[node].resources)
+            {
                 resource.faults = AgentFaultCounts::default();
                 resource.moves.faults = MoveFaultCounts::default();
                 // An agent that faked a start may fake its status too, so an operator starts that
                 // service by hand.
                 resource.holds |= std::mem::take(&mut resource.taken_away);
-                if std::mem::take(&mut resource.lied) {
+                let belongs_here =
+                    resource.holds || group.warm || resource.found != GroupCondition::Stopped;
+                if std::mem::take(&mut resource.lied) && belongs_here {
                     resource.runs = true;
                     resource.found = if resource.holds {
                         GroupCondition::Running
