@@ -246,6 +246,12 @@ impl InvariantOracle {
         self.forged_at[node].is_some_and(|at| now.saturating_sub(at) <= dead)
     }
 
+    /// Returns whether replayed frames may look newer to the node than the real ones of `peer`, whose
+    /// generation has gone backwards.
+    pub(crate) fn may_believe_older_run(&self, node: usize, peer: usize, now: u64) -> bool {
+        self.forgetful[peer] && self.may_believe_forgery(node, now)
+    }
+
     pub(crate) fn booted(&mut self, node: usize, generation: u64, now: u64, name: &NodeName) {
         if self.newest[node].0.0 >= generation && !self.forgetful[node] {
             let what = format!(

@@ -196,7 +196,9 @@ impl SimWorld {
             && (0..self.nodes.len())
                 .filter(|other| *other != index)
                 .filter(fenced)
-                .any(|o| runs(&o))
+                .any(|other| {
+                    runs(&other) && !self.oracle.may_believe_older_run(index, other, self.now)
+                })
         {
             let what = format!(
                 "{} starts group {group}, which still runs on an unfenced node",
