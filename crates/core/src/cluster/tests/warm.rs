@@ -62,6 +62,16 @@ fn failed_warm_service_is_restarted_after_a_switchover() {
 }
 
 #[test]
+fn failed_warm_service_is_not_ready_if_a_release_interrupts_its_restart() {
+    let mut world = warm_pair();
+    fails(&mut world, "a");
+    world.input("a", Input::AddressesExpired);
+
+    assert_eq!(world.here("a"), ClaimState::Stopping);
+    assert!(world.node("a").core.as_ref().unwrap().groups[0].lacks_warm_services());
+}
+
+#[test]
 fn warm_service_that_dies_during_a_release_is_restarted_first() {
     let mut world = warm_pair();
     let started = world.nodes[&name("a")].starts;
