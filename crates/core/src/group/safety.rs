@@ -440,10 +440,12 @@ impl SafetyCheck<'_> {
         if cut.is_none() && !self.group.is_ordered_here() {
             self.check_maintenance_addresses(peer, arp)?;
         }
+        let needs_deadtime =
+            unread.is_none() || self.cluster.settings.rules.include(Rules::LateEvidence);
+        if down && needs_deadtime && self.waits_for_silence(peer) {
+            return Err(StartBlocker::DataNeedsDeadtime { silent });
+        }
         match unread {
-            None if down && self.waits_for_silence(peer) => {
-                Err(StartBlocker::DataNeedsDeadtime { silent })
-            }
             None => Ok(match cut {
                 Some(cut) => StartEvidence::PowerCut {
                     dead: silent,
