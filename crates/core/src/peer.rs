@@ -124,6 +124,10 @@ pub(crate) struct Peer {
     /// Since when the peer reports that it holds no group and reaches no other voter.
     #[serde(default)]
     pub(crate) isolated_since: Option<Moment>,
+    /// Whether any run of the peer has acknowledged this daemon. Until then, all that it seems to have
+    /// sent may be a replay.
+    #[serde(default)]
+    pub(crate) was_proven: bool,
     /// For each local interface, the hardware address that last answered for a group of this peer.
     /// For display only.
     #[serde(default)]
@@ -170,6 +174,7 @@ impl Peer {
             remembered: false,
             fencing: PeerFencing::default(),
             isolated_since: None,
+            was_proven: false,
             hardware_addresses: BTreeMap::new(),
             failed_stops: FailedStops::remembered(unstopped),
         }
@@ -245,6 +250,7 @@ impl Peer {
     /// then replace those from before its restart.
     fn prove(&mut self) {
         self.incarnation.proof.given = true;
+        self.was_proven = true;
         self.failed_stops.clear();
     }
 

@@ -213,6 +213,11 @@ impl LocalReplica {
     ) -> Option<GrantRecord> {
         let last = self.last_announcement(peer)?;
         let is_primary = group.hold().is_some() || !doubts_lost_records(cluster.context());
+        // A replayed heartbeat may date from before the peer fenced this node and wrote alone.
+        let is_recent = peer.was_proven || !cluster.settings.rules.include(Rules::LateEvidence);
+        if !is_primary && !is_recent {
+            return None;
+        }
         self.grant.fenced(last, is_primary)
     }
 
