@@ -1,9 +1,12 @@
 //! Lists, reads and exports binary logs and relay logs, without a server.
 
+mod edit;
 mod scan;
 mod statement;
 
+pub use edit::StatementEdit;
 pub use scan::{LogScan, MAGIC};
+pub use statement::Statement;
 
 use super::gtid::{Gtid, GtidState};
 use crate::error::{IoContext, Result};
@@ -80,15 +83,6 @@ impl LogScan {
 
     /// Writes the transactions durably, as one log that `mariadb-binlog` can read.
     pub fn export(&self, path: &Path) -> Result<()> {
-        let format = self
-            .transactions
-            .first()
-            .map(|transaction| &transaction.format);
-        let extents = format.into_iter().chain(
-            self.transactions
-                .iter()
-                .flat_map(|transaction| &transaction.extents),
-        );
         let write = || {
             let file = File::options()
                 .write(true)
@@ -98,14 +92,28 @@ impl LogScan {
                 .open(path)?;
             let mut output = BufWriter::new(file);
             output.write_all(MAGIC)?;
-            for Extent { file, bytes } in extents {
-                let mut input = File::open(&self.paths[*file])?;
-                input.seek(SeekFrom::Start(bytes.start))?;
-                std::io::copy(&mut input.take(bytes.end - bytes.start), &mut output)?;
+            if let Some(first) = self.transactions.first() {
+                self.copy(&first.format, &mut output)?;
+            }
+            for transaction in &self.transactions {
+                for extent in &transaction.extents {
+                    self.copy(extent, &mut output)?;
+                }
+                output.write_all(&transaction.edited_event)?;
             }
             output.into_inner()?.sync_all()
         };
         write().context("write", path)
+    }
+
+    fn copy(
+        &self,
+        Extent { file, bytes }: &Extent,
+        output: &mut impl Write,
+    ) -> std::io::Result<()> {
+        let mut input = File::open(&self.paths[*file])?;
+        input.seek(SeekFrom::Start(bytes.start))?;
+        std::io::copy(&mut input.take(bytes.end - bytes.start), output).map(drop)
     }
 }
 
@@ -207,6 +215,34 @@ mod tests {
             .export(&path)
             .unwrap();
         assert_eq!(std::fs::read(path).unwrap(), log(&[begin(2, 0), commit()]));
+    }
+
+    #[test]
+    fn an_export_has_the_edited_form_of_a_statement() {
+        const TEXT: &str = "DROP VIEW v";
+        let directory = tempfile::tempdir().unwrap();
+        let log_with = |flags: u8, text: &str| {
+            let fixed = [9, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 5, 0, 0, 0, 0, 0, flags];
+            let query = event(QUERY, &[&fixed, &b"shop\0"[..], text.as_bytes()].concat());
+            let ddl = [begin(1, STANDALONE | DDL), query].concat();
+            log(&[ddl, begin(2, 0), event(XID, b"x")])
+        };
+
+        for (edit, expected) in [
+            (StatementEdit::Skip, log_with(1, "DO 0")),
+            (StatementEdit::IfExists, log_with(0x11, TEXT)),
+        ] {
+            let mut scan = scan(directory.path(), &[&log_with(1, TEXT)]);
+            let statement = scan.statement(0).unwrap().unwrap();
+            assert_eq!(statement.database, b"shop");
+            assert_eq!(statement.text, TEXT.as_bytes());
+            assert_eq!(scan.statement(1).unwrap(), None);
+
+            scan.edit_statement(0, edit).unwrap();
+            let path = directory.path().join("export");
+            scan.export(&path).unwrap();
+            assert_eq!(std::fs::read(path).unwrap(), expected, "{edit:?}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 mod dump;
 mod emptied;
 mod floats;
+mod interrupted_ddl;
 pub mod physical;
 pub mod position_table;
 pub mod rebuild;

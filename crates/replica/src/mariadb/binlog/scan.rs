@@ -1,6 +1,6 @@
 //! Finds the complete transactions in a binary log or relay log. It decodes no rows.
 
-use super::{Gtid, GtidState, statement};
+use super::{Gtid, GtidState, Statement};
 use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -9,6 +9,9 @@ use std::path::PathBuf;
 pub const MAGIC: &[u8] = b"\xfebin";
 pub(super) const HEADER: usize = 19;
 pub(super) const CHECKSUM: usize = 4;
+/// The offsets of an event's kind and length in its header.
+pub(super) const KIND: usize = 4;
+pub(super) const LENGTH: usize = 9;
 
 pub(super) const QUERY: u8 = 2;
 pub(super) const STOP: u8 = 3;
@@ -47,8 +50,14 @@ pub struct LoggedTransaction {
     pub changes_no_data: bool,
     /// For how long its DDL ran on the primary.
     pub statement_seconds: u32,
+    /// It is DDL that a crash had interrupted, and that crash recovery has finished.
+    pub is_from_recovery: bool,
     pub format: Extent,
     pub extents: Vec<Extent>,
+    /// The last event, if the transaction is one statement such as DDL.
+    pub(super) statement: Option<Extent>,
+    /// An edited last event, which an export appends to the `extents`.
+    pub(super) edited_event: Vec<u8>,
 }
 
 impl LoggedTransaction {
@@ -98,7 +107,7 @@ impl LogScan {
         while offset + HEADER as u64 <= size {
             let mut header = [0; HEADER];
             reader.read_exact(&mut header)?;
-            let length = u32_at(&header, 9).unwrap_or(0);
+            let length = u32_at(&header, LENGTH).unwrap_or(0);
             let end = offset + u64::from(length);
             if (length as usize) < HEADER || end > size {
                 break;
@@ -129,7 +138,7 @@ impl LogScan {
     /// Returns `None` for a damaged event.
     fn accept(&mut self, event: &[u8], extent: Extent) -> Option<()> {
         let (content, checksum) = event.split_last_chunk::<CHECKSUM>()?;
-        let kind = *event.get(4)?;
+        let kind = *event.get(KIND)?;
         match kind {
             // The server changes or invents these events, so their checksums need not match.
             FORMAT => {
@@ -168,8 +177,11 @@ impl LogScan {
                     empties_memory_table: false,
                     changes_no_data: false,
                     statement_seconds: 0,
+                    is_from_recovery: false,
                     format,
                     extents: vec![extent],
+                    statement: None,
+                    edited_event: Vec::new(),
                 });
             }
             _ => self.continue_transaction(kind, body, extent),
@@ -183,12 +195,20 @@ impl LogScan {
             Some(last) if last.file == extent.file && last.bytes.end == extent.bytes.start => {
                 last.bytes.end = extent.bytes.end;
             }
-            _ => open.extents.push(extent),
+            _ => open.extents.push(extent.clone()),
         }
         open.empties_memory_table = kind == QUERY && body.ends_with(EMPTIED);
-        if matches!(kind, QUERY | COMPRESSED_QUERY) && open.flags & STANDALONE != 0 {
-            open.changes_no_data = kind == QUERY && statement::changes_no_data(body);
-            open.statement_seconds = statement::seconds(body).unwrap_or(0);
+        if matches!(kind, QUERY | COMPRESSED_QUERY)
+            && open.flags & STANDALONE != 0
+            && let Some(statement) = Statement::parse(body)
+        {
+            open.changes_no_data = kind == QUERY && statement.changes_no_data();
+            open.is_from_recovery = statement.is_from_recovery();
+            // Crash recovery counts its seconds from 1970.
+            if !open.is_from_recovery {
+                open.statement_seconds = statement.seconds;
+            }
+            open.statement = Some(extent);
         }
         let is_last = match kind {
             QUERY | COMPRESSED_QUERY if open.flags & STANDALONE != 0 => true,

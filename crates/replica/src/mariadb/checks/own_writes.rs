@@ -94,7 +94,7 @@ pub fn are_harmless(instance: &MariaInstance, replica: &ServerObservation) -> Re
 
     let record = Examined {
         sequence: last.sequence,
-        is_harmless: only_harmless_between(&logs, known, last)?,
+        is_harmless: only_harmless_between(&logs, known, last, &[])?,
         log: binlog::number(newest).unwrap_or_default(),
         created: creation_time(newest)?,
     };
@@ -108,8 +108,14 @@ pub fn are_harmless(instance: &MariaInstance, replica: &ServerObservation) -> Re
     Ok(record.is_harmless)
 }
 
-/// Whether every transaction after `known` and up to `last` is found, and changes no data.
-fn only_harmless_between(logs: &[PathBuf], known: u64, last: Gtid) -> Result<bool> {
+/// Whether every transaction after `known` and up to `last` is found, and changes no data or is one
+/// of the `accounted` ones.
+fn only_harmless_between(
+    logs: &[PathBuf],
+    known: u64,
+    last: Gtid,
+    accounted: &[Gtid],
+) -> Result<bool> {
     let mut next = last.sequence;
     for path in logs.iter().rev() {
         let scan = LogScan::of(std::slice::from_ref(path))?;
@@ -117,7 +123,8 @@ fn only_harmless_between(logs: &[PathBuf], known: u64, last: Gtid) -> Result<boo
             if entry.gtid.domain != last.domain || entry.gtid.sequence > last.sequence {
                 continue;
             }
-            if entry.gtid.sequence != next || !entry.changes_no_data {
+            let is_harmless = entry.changes_no_data || accounted.contains(&entry.gtid);
+            if entry.gtid.sequence != next || !is_harmless {
                 return Ok(false);
             }
             next = next.saturating_sub(1);
@@ -132,26 +139,65 @@ fn only_harmless_between(logs: &[PathBuf], known: u64, last: Gtid) -> Result<boo
 /// Removes harmless transactions from the history of a replica whose applier is stopped, because the
 /// primary would not accept it with them. That deletes its binary logs.
 pub fn erase_harmless(instance: &MariaInstance, replica: &mut MariaSession) -> Result<()> {
-    // No real write may come between the examination and the reset.
-    replica.execute("FLUSH TABLES WITH READ LOCK")?;
-    let erased = erase_under_lock(instance, replica);
-    erased.and(replica.execute("UNLOCK TABLES"))
+    without_writes(replica, |replica| {
+        let observation = ServerObservation::take(replica)?;
+        if !are_harmless(instance, &observation)? {
+            return Ok(());
+        }
+        reset_log(instance, replica, &without_own_writes(&observation))
+    })
 }
 
-fn erase_under_lock(instance: &MariaInstance, replica: &mut MariaSession) -> Result<()> {
-    let observation = ServerObservation::take(replica)?;
-    if !are_harmless(instance, &observation)? {
-        return Ok(());
-    }
+/// Deletes the binary logs of a replica whose applier is stopped. The `accounted` transactions have only
+/// done what the primary's did. If it has other real writes, its history keeps showing them.
+pub fn restart_log(
+    instance: &MariaInstance,
+    replica: &mut MariaSession,
+    accounted: &[Gtid],
+) -> Result<()> {
+    without_writes(replica, |replica| {
+        let observation = ServerObservation::take(replica)?;
+        let logs = binlog::list(&instance.directory, BINARY)?;
+        let known = observation.replicated.sequence(0);
+        let mut history = without_own_writes(&observation);
+        for last in observation.own_writes(instance.identity()?) {
+            if last.domain != 0 || !only_harmless_between(&logs, known, last, accounted)? {
+                history.add(last);
+            }
+        }
+        reset_log(instance, replica, &history)
+    })
+}
 
-    let mut kept: GtidState = observation.replicated;
-    for gtid in observation.logged.all().filter(|gtid| gtid.domain != 0) {
-        kept.add(gtid);
+/// Keeps real writes from coming between an examination and the reset of the log.
+fn without_writes(
+    replica: &mut MariaSession,
+    step: impl FnOnce(&mut MariaSession) -> Result<()>,
+) -> Result<()> {
+    // Their locks would prevent ours.
+    replica.disconnect_clients()?;
+    replica.execute("FLUSH TABLES WITH READ LOCK")?;
+    let result = step(replica);
+    result.and(replica.execute("UNLOCK TABLES"))
+}
+
+fn without_own_writes(replica: &ServerObservation) -> GtidState {
+    let mut history = replica.replicated.clone();
+    for gtid in replica.logged.all().filter(|gtid| gtid.domain != 0) {
+        history.add(gtid);
     }
+    history
+}
+
+fn reset_log(
+    instance: &MariaInstance,
+    replica: &mut MariaSession,
+    history: &GtidState,
+) -> Result<()> {
     forget(instance)?;
     // After a crash between these, the position is restored from `gtid_slave_pos`.
     replica.execute("RESET MASTER")?;
-    replica.execute(&format!("SET GLOBAL gtid_binlog_state = '{kept}'"))
+    replica.execute(&format!("SET GLOBAL gtid_binlog_state = '{history}'"))
 }
 
 /// On a new primary, tells the peer which of its transactions as a replica are known to be harmless.

@@ -1,6 +1,7 @@
 //! Makes this node a replica of the primary: as it is if possible, otherwise after rolling back its
 //! unconfirmed commits, otherwise from a full copy.
 
+use super::interrupted_ddl::InterruptedDdl;
 use super::rebuild::rebuild;
 use super::staging::Staging;
 use super::{emptied, relay, watermark};
@@ -161,13 +162,14 @@ fn compare(
     Ok(Outcome::Compared(relation))
 }
 
-/// Erases the replica's own statements if none has changed data, and returns its history.
+/// Erases the replica's own statements if none has made its data differ, and returns its history.
 fn history_without_harmless_writes(instance: &MariaInstance) -> Result<GtidState> {
     let mut session = primary::running_session(instance)?;
-    if own_writes::are_harmless(instance, &ServerObservation::take(&mut session)?)? {
+    let replica = ServerObservation::take(&mut session)?;
+    if own_writes::are_harmless(instance, &replica)?
+        || !InterruptedDdl::find(instance, &replica)?.is_empty()
+    {
         relay::drain(instance, &mut session)?;
-        // Their locks would prevent ours.
-        session.disconnect_clients()?;
         own_writes::erase_harmless(instance, &mut session)?;
     }
     relay::history(instance, Some(&mut session))

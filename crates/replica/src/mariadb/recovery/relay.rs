@@ -4,15 +4,17 @@
 //! threads are never started again. A second replication connection, without a receiver, applies a
 //! copy instead.
 
+use super::interrupted_ddl::InterruptedDdl;
 use super::{position_table, standstill};
 use crate::files;
 use crate::mariadb::binlog::{self, LogScan, RELAY};
+use crate::mariadb::checks::own_writes;
 use crate::mariadb::error::{Error, Result};
 use crate::mariadb::finding::MariaFinding;
 use crate::mariadb::gate;
 use crate::mariadb::gtid::GtidState;
 use crate::mariadb::instance::MariaInstance;
-use crate::mariadb::observation::{Applier, Upstream};
+use crate::mariadb::observation::{Applier, ServerObservation, Upstream};
 use crate::mariadb::server::SLOW_STEP;
 use crate::mariadb::session::{MariaSession, QUERY_TIMEOUT};
 use crate::mariadb::settings::{RequiredSetting, STANDBY};
@@ -153,6 +155,39 @@ fn apply_received(instance: &MariaInstance, session: &mut MariaSession) -> Resul
 
 fn replay(instance: &MariaInstance, session: &mut MariaSession, identity: u32) -> Result<()> {
     end_replay(instance, session)?;
+    complete_interrupted_ddl(instance, session, identity)?;
+    let pending = pending_transactions(instance, session, identity)?;
+    apply(instance, session, &pending)
+}
+
+/// Applies the relay log up to the last statement that crash recovery has finished, if there is one.
+fn complete_interrupted_ddl(
+    instance: &MariaInstance,
+    session: &mut MariaSession,
+    identity: u32,
+) -> Result<()> {
+    let interrupted = InterruptedDdl::find(instance, &ServerObservation::take(session)?)?;
+    if interrupted.is_empty() {
+        return Ok(());
+    }
+    let mut pending = pending_transactions(instance, session, identity)?;
+    let accounted = interrupted.adapt(&mut pending)?;
+    if accounted.is_empty() {
+        return Ok(());
+    }
+
+    apply(instance, session, &pending)?;
+    // The peer must not repeat those statements either. It needs nothing that precedes them, because
+    // its crash recovery never rolls back past DDL.
+    own_writes::restart_log(instance, session, &accounted)
+}
+
+/// Returns the transactions of the relay log that are not applied yet.
+fn pending_transactions(
+    instance: &MariaInstance,
+    session: &mut MariaSession,
+    identity: u32,
+) -> Result<LogScan> {
     let applied = applied(session)?;
     let mut pending = scan(instance)?.missing_from(&applied);
     let replicated: GtidState = session.value("@@gtid_slave_pos")?;
@@ -160,9 +195,6 @@ fn replay(instance: &MariaInstance, session: &mut MariaSession, identity: u32) -
     pending.transactions.retain(|entry| {
         entry.gtid.domain != identity || entry.gtid.sequence > replicated.sequence(identity)
     });
-    if pending.transactions.is_empty() {
-        return Ok(());
-    }
     let ours = pending
         .transactions
         .iter()
@@ -171,6 +203,14 @@ fn replay(instance: &MariaInstance, session: &mut MariaSession, identity: u32) -
         if transaction.gtid.sequence != previous + 1 {
             return Err(Error::RelayGap(previous));
         }
+    }
+    Ok(pending)
+}
+
+/// Has the second connection apply a copy of these transactions.
+fn apply(instance: &MariaInstance, session: &mut MariaSession, pending: &LogScan) -> Result<()> {
+    if pending.transactions.is_empty() {
+        return Ok(());
     }
     let mut end = GtidState::default();
     pending

@@ -11,6 +11,7 @@ mod failover;
 mod gate;
 mod health;
 mod identical;
+mod interrupted_ddl;
 mod power_cuts;
 mod recipes;
 mod rejoin;
@@ -41,6 +42,7 @@ const PRELUDE: &str = r#"exec 2>&1; cd /srv; export LC_ALL=C HOME=/root
     }"#;
 const DRIVER: &str = "/usr/lib/systole/systole-replica";
 const COPYING: &str = "step: copying the database";
+const EARLIER_COMMIT: &str = "Waiting for prior transaction to commit";
 
 impl DatabaseVersion for DebianMariaDb {
     const LOGS: &str =
@@ -190,6 +192,26 @@ impl MariaNode<'_> {
             "",
         );
         self.until("sql 'SHOW STATUS LIKE \"%master_wait_sessions\"'", "\t1");
+    }
+
+    /// Catches up, and then holds the lock that each applier needs in order to commit.
+    fn block_appliers(self) {
+        self.sh("driver catch-up
+            sql 'LOCK TABLES mysql.gtid_slave_pos WRITE; DO SLEEP(999)' &>/dev/null &");
+        self.await_state("User sleep", 1);
+    }
+
+    #[track_caller]
+    fn await_state(self, state: &str, count: u32) {
+        self.await_threads(&format!("state = \"{state}\""), count);
+    }
+
+    #[track_caller]
+    fn await_threads(self, condition: &str, count: u32) {
+        let query = format!(
+            "SELECT COUNT(*) >= {count} FROM information_schema.processlist WHERE {condition}"
+        );
+        self.until(&format!("sql '{query}'"), "1");
     }
 
     /// Ends MariaDB as a power cut would: silently, and without its unsynced data or the files in
