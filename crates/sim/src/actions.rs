@@ -250,6 +250,10 @@ impl SimWorld {
         {
             self.nodes[node].unplugged_at = Some(now);
         }
+        let mut others = (0..self.links.len()).filter(|other| *other != link);
+        if before && !after && others.all(|other| self.lacks_carrier(node, other)) {
+            self.nodes[node].environment.replugged_at = Some(now);
+        }
         for (from, to) in pairs(self.nodes.len()).filter(|(from, to)| *from == node || *to == node)
         {
             let wire = self.wire(from, to, link);

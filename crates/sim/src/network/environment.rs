@@ -23,6 +23,8 @@ pub(crate) struct NodeEnvironment {
     /// For each direct cable, whether its signal showed the peer as powered when last reported to
     /// the core.
     pub(crate) live: Vec<Option<bool>>,
+    /// When a cable was last plugged in while no other link had a carrier.
+    pub(crate) replugged_at: Option<u64>,
     /// For each link, the number of active faults that silence its switch port.
     pub(crate) blocked_ports: Vec<u32>,
     /// The interfaces on which the node probes its neighbours, and an ID that grows with each
@@ -59,6 +61,13 @@ impl SimWorld {
                 SimLinkKind::Serial { .. } => self.plan.null_modem,
                 SimLinkKind::Lan => self.plan.direct && link > 0 && !serves(),
             }
+    }
+
+    /// Returns whether the link is unplugged, or is a direct cable to a peer without power.
+    pub(crate) fn lacks_carrier(&self, node: usize, link: usize) -> bool {
+        let node = &self.nodes[node];
+        node.pulled[link] > 0
+            || self.links[link].1 == SimLinkKind::Lan && node.environment.live[link] == Some(false)
     }
 
     /// Reports to the cores any change in the signal of direct cables.

@@ -97,7 +97,8 @@ impl SimWorld {
     /// no other host, and suspects a blocked switch port.
     pub(crate) fn may_wait_for_silence(&self, index: usize) -> bool {
         let is_replugged = self.nodes[index]
-            .unplugged_at
+            .environment
+            .replugged_at
             .is_some_and(|at| self.now < at + PORT_BLOCKED_NS);
         let may_be_blocked =
             is_replugged && !self.plan.neighbours && self.injected.times(SimFaultKind::Router) > 0;
