@@ -2,7 +2,9 @@
 
 use super::world::{KEY, TestCluster, name, secs};
 use systole_types::api::output::GroupChange;
-use systole_types::{ClaimState, ClusterRequest, Event, Fitness, GroupId, Input, WarmState};
+use systole_types::{
+    ClaimState, ClusterRequest, Event, Fitness, GroupId, Input, RetryLimit, WarmState,
+};
 
 const WHY: &str = "apache2: its main process has ended";
 
@@ -69,6 +71,19 @@ fn failed_warm_service_is_not_ready_if_a_release_interrupts_its_restart() {
 
     assert_eq!(world.here("a"), ClaimState::Stopping);
     assert!(world.node("a").core.as_ref().unwrap().groups[0].lacks_warm_services());
+}
+
+#[test]
+fn warm_service_that_fails_too_often_is_not_ready_when_its_group_moves() {
+    let mut world = warm_pair();
+    for _ in 0..RetryLimit::default().count {
+        fails(&mut world, "a");
+        world.until(secs(1), "a serves again", |w| w.serves("a"));
+    }
+    fails(&mut world, "a");
+
+    assert_eq!(world.here("a"), ClaimState::Stopping);
+    assert!(world.core("a").groups[0].lacks_warm_services());
 }
 
 #[test]
