@@ -5,12 +5,15 @@
 //! failover.
 
 use crate::cluster::RuleContext;
+use crate::group::ManagedGroup;
 use crate::group::safety::StartBlocker;
 use crate::peer::{Peer, PeerPresence, Peers};
 use crate::quorum::QuorumState;
 use systole_types::api::decision::SilenceTimeline;
 use systole_types::message::beat::ClaimState;
+use systole_types::names::NodeName;
 use systole_types::settings::ClusterSettings;
+use systole_types::settings::rules::Rules;
 use systole_types::status::TimeoutReason;
 use systole_types::time::Moment;
 use systole_types::vote::{ExclusionCause, ExclusionRequest, QuorumRule, ThirdVoter};
@@ -45,20 +48,39 @@ impl QuorumState {
             None
         };
         let asked = target.and_then(|peer| Some((&peer.name, self.exclusion_cause(cx, peer)?)));
-        let taken = || {
-            let mut holds = cx.groups.iter().filter_map(|group| group.hold());
-            let from = holds.find_map(|hold| {
-                hold.taken_from
-                    .as_ref()
-                    .map(|(node, _)| node)
-                    .or(hold.conflicting_peer.as_ref())
-            });
-            from.map(|node| (node, ExclusionCause::Taken))
-        };
-        asked.or_else(taken).map(|(node, cause)| ExclusionRequest {
+        let (node, cause) = asked.or_else(|| self.exclusion_by_active_node(cx))?;
+        Some(ExclusionRequest {
             against: cx.node_index(node),
             cause,
         })
+    }
+
+    /// Returns the peer that must lose its vote for this node to keep its groups.
+    fn exclusion_by_active_node<'a>(
+        &self,
+        cx: RuleContext<'a>,
+    ) -> Option<(&'a NodeName, ExclusionCause)> {
+        if let Some(node) = cx.groups.iter().find_map(|group| displaced_node(cx, group)) {
+            return Some((node, ExclusionCause::Taken));
+        }
+        if !self.needs_vote_back(cx) {
+            return None;
+        }
+
+        // Only the peer can lift this node's exclusion, and it may not reach the witness. The witness
+        // grants this request only in that case, and the next vote lifts the new exclusion.
+        let peer = cx.partner().filter(|peer| peer.is_alive())?;
+        Some((&peer.name, ExclusionCause::Silence))
+    }
+
+    /// Whether this node is active although the witness daemon still excludes it, so that its groups
+    /// would stop if the peer failed.
+    fn needs_vote_back(&self, cx: RuleContext<'_>) -> bool {
+        self.is_excluded(cx)
+            && cx.settings.rules.include(Rules::LateEvidence)
+            && matches!(cx.third_voter(), Some(ThirdVoter::Daemon(_)))
+            && cx.groups.iter().any(|group| group.hold().is_some())
+            && self.has_lease(cx)
     }
 
     fn exclusion_cause(&self, cx: RuleContext<'_>, peer: &Peer) -> Option<ExclusionCause> {
@@ -205,6 +227,24 @@ impl QuorumState {
                 .values()
                 .any(|peer| self.gone_since(cx, peer).is_some() && heard(peer))
     }
+}
+
+/// Returns the node from which this node has taken or won the group, for as long as it may run the
+/// group too. Once it reports a stop, even a failed one, it needs its vote for its other groups.
+fn displaced_node<'a>(cx: RuleContext<'_>, group: &'a ManagedGroup) -> Option<&'a NodeName> {
+    let hold = group.hold()?;
+    let node = match &hold.taken_from {
+        Some((node, _)) => node,
+        None => hold.conflicting_peer.as_ref()?,
+    };
+
+    let live_peer = cx.peers.get(node).filter(|peer| peer.is_alive());
+    let claim = live_peer.and_then(|peer| peer.claim(group.settings.id));
+    let has_given_up = claim.is_some_and(|claim| !claim.state.runs());
+    if has_given_up && cx.settings.rules.include(Rules::LateEvidence) {
+        return None;
+    }
+    Some(node)
 }
 
 fn third_node<'a>(peers: &'a Peers, beside: &'a Peer) -> Option<&'a Peer> {

@@ -106,7 +106,8 @@ impl WitnessModelState {
                 state.seconded[me] &= !crashed;
                 next.push(state);
             }
-            if node.silent_ticks < parameters.timeout {
+            // An active node may ask at any time, to get its own vote back.
+            if node.silent_ticks < parameters.timeout && !node.holds {
                 continue;
             }
             let mut asked = self;
