@@ -237,7 +237,7 @@ impl LocalReplica {
         heard
             .or_else(answered)
             .or_else(|| self.settle_without_witness(cluster, peer, holder))
-            .or_else(|| self.raise_forced_term(cluster, index, peer))
+            .or_else(|| self.raise_ignored_term(cluster, index, peer))
             .or_else(|| match self.needs_grant(cluster, index, peer) {
                 _ if grant_state.has_grant() => self.return_grant(cluster, index, peer),
                 Some(GrantRequest::AsPrimary)
@@ -267,9 +267,9 @@ impl LocalReplica {
         (is_replaced && cluster.settings.rules.include(Rules::LateEvidence)).then_some(record)
     }
 
-    /// Forces the grant again, if it was forced without knowledge of the peer's term. The peer
-    /// ignores a term below its own, so it would never set its data aside and rejoin.
-    fn raise_forced_term(
+    /// Lets the primary force a term above the peer's. The peer ignores a term below its own, so it
+    /// would never set its data aside and rejoin.
+    fn raise_ignored_term(
         &self,
         cluster: &Cluster,
         index: usize,
@@ -281,9 +281,15 @@ impl LocalReplica {
             return None;
         }
 
-        let is_primary = self.grant.has_grant() && cluster.groups[index].hold().is_some();
-        let is_forced = self.settings.grant_on_timeout || self.grant.is_seized();
-        (is_primary && is_forced).then(|| self.grant.seize(theirs.number))
+        // This node has forced the grant without knowledge of the peer's term.
+        let is_forced =
+            self.grant.has_grant() && (self.settings.grant_on_timeout || self.grant.is_seized());
+        // The nodes were in sync, but the witness has told the peer of a term that both had lost. By
+        // that term, the peer is stale and never writes.
+        let is_forgotten = theirs.grant == self.grant.own_grant()
+            && matches!(self.grant.arbiter(), Some(GrantArbiter::Witness(_)));
+        let is_primary = cluster.groups[index].hold().is_some();
+        (is_primary && (is_forced || is_forgotten)).then(|| self.grant.seize(theirs.number))
     }
 
     /// Who should permit a node to write alone if its peer is unreachable. Recorded when the
