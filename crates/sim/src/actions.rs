@@ -342,15 +342,11 @@ impl SimWorld {
                 // An agent that faked a start may fake its status too, so an operator starts that
                 // service by hand.
                 resource.holds |= std::mem::take(&mut resource.taken_away);
-                let belongs_here =
-                    resource.holds || group.warm || resource.found != GroupCondition::Stopped;
+                let is_stopped =
+                    resource.found == GroupCondition::Stopped || resource.was_found_taken_away;
+                let belongs_here = resource.holds || group.warm || !is_stopped;
                 if std::mem::take(&mut resource.lied) && belongs_here {
-                    resource.runs = true;
-                    resource.found = if resource.holds {
-                        GroupCondition::Running
-                    } else {
-                        resource.found
-                    };
+                    resource.start_by_hand();
                 }
             }
             self.repair_disk_and_key(node);

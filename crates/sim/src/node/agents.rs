@@ -126,6 +126,17 @@ impl SimResource {
         self.holds && self.found == GroupCondition::Running && self.faults.port_refuses == 0
     }
 
+    /// Starts the service without the daemon. The group is whole as soon as it has its address.
+    pub(crate) fn start_by_hand(&mut self) {
+        self.runs = true;
+        if self.holds || self.addresses_disabled {
+            self.found = GroupCondition::Running;
+        }
+        if let Some(before_expiry) = &mut self.expired {
+            *before_expiry = GroupCondition::Running;
+        }
+    }
+
     /// Removes the address because its lifetime has ended.
     pub(crate) fn expire(&mut self) {
         let before = self.found;
