@@ -17,6 +17,7 @@ use systole_types::api::network::{
 use systole_types::api::output::{Event, Output};
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::GroupId;
+use systole_types::settings::rules::Rules;
 use systole_types::time::{Moment, ms};
 
 /// The longest duration of a round of three probes. Below this limit, a round takes a quarter of
@@ -321,11 +322,21 @@ fn suspects(
         return None;
     }
 
+    let before_limit = peer.contact.silence.reaches(limit - spans(limit).1);
     Some(match rounds.first {
+        FirstRound::At(_) if is_bystander(cluster, peer) => before_limit,
         FirstRound::At(since) => since,
-        FirstRound::Before(_, None) => peer.contact.silence.reaches(limit - spans(limit).1),
+        FirstRound::Before(_, None) => before_limit,
         FirstRound::Before(before, Some(early)) => peer.contact.silence.reaches(early - before),
     })
+}
+
+/// Returns whether the early probes are due to another peer. This one may send its own for the same
+/// group, and each of the two nodes would take the other for the active one.
+fn is_bystander(cluster: &Cluster, peer: &Peer) -> bool {
+    !cluster.settings.is_pair()
+        && cluster.settings.rules.include(Rules::LateEvidence)
+        && peer.fast_arp_schedule(cluster).is_none()
 }
 
 /// Returns whether a peer that has priority over this node wants the group.
