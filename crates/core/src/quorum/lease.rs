@@ -185,8 +185,9 @@ impl QuorumState {
         self.challenges.pending = None;
     }
 
-    /// Keeps reporting a peer as missed, if its host probe ends while it is unanswered. The third voter
-    /// would otherwise think that this node is unaware of a partition, and allow a fast failover.
+    /// Keeps reporting a peer as missed, if its host probe ends or is superseded while it is unanswered.
+    /// The third voter would otherwise think that this node is unaware of a partition, and allow a fast
+    /// failover.
     pub(crate) fn keep_suspicion(&mut self, cx: RuleContext<'_>, node: &NodeName) {
         if !cx.settings.rules.include(Rules::LateEvidence) || !self.may_withdraw(cx) {
             return;
