@@ -123,7 +123,7 @@ test-in-root: setup-test-release ## run make test with its set-up in a minimal D
 	scripts/build.sh test --locked --workspace --no-run
 	$(SUDO) env PATH="$$PATH" scripts/test/fresh-root.sh --host-build trixie test
 
-test-full: setup-test-full ## run the tests with real daemons and databases, and pairs with the two newest releases
+test-full: setup-test-full ## run the tests with real daemons and databases, and pairs with the newest release
 	$(RUN_TESTS)
 
 # Naming a test selects the same library features as make test, so that this reuses its build.
@@ -328,10 +328,10 @@ sim-mutants: ## check that the simulator detects each deliberate bug in the core
 # Prerequisites of the targets above.
 .PHONY: help programs released-programs cargo-deny
 
-# The two newest releases. make test-full builds them itself if they are missing.
+# The newest release. make test-full builds it itself if it is missing.
 XTASK = cargo xtask
 released-programs:
-	set -e; for commit in $$(printf '%s\n' $(RELEASED) | tail -n 2); do $(XTASK) earlier $$commit systole; done
+	$(XTASK) earlier $(lastword $(RELEASED)) systole
 
 setup-test:
 	scripts/setup-test.sh

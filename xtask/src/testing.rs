@@ -22,9 +22,8 @@ use std::process::ExitCode;
 use std::thread::ScopedJoinHandle;
 use tiers::Tier;
 
-/// The make target that tests with the newest releases, and how many of them it builds.
+/// The make target that tests with the newest release.
 const FULL: &str = "test-full";
-const NEWEST_RELEASES: usize = 2;
 /// The make target that repeats those tests with all releases, and adds its own.
 const UPGRADE: &str = "upgrade";
 
@@ -85,11 +84,10 @@ fn run_tier(root: &Path, launcher: &Launcher, tier: Tier) -> Result<TestResults>
     })
 }
 
-/// Runs `make test-full`. The tests with released versions join the others as soon as those
-/// versions are built.
+/// Runs `make test-full`. The tests with the newest release join the others as soon as it is built.
 fn run_full_tier(root: &Path, launcher: &Launcher) -> Result<TestResults> {
     let all = released()?;
-    let newest = &all[all.len().saturating_sub(NEWEST_RELEASES)..];
+    let newest = &all[all.len().saturating_sub(1)..];
     std::thread::scope(|scope| {
         let mixed = scope.spawn(|| run_with_releases(root, launcher.clone(), newest, &[FULL]));
         let mut outcome = run_tier(root, launcher, Tier::Full)?;

@@ -11,7 +11,7 @@ fn mixed_pair_with_0_4_mirrors_in_both_directions() {
 }
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn mixed_pair_with_0_5_mirrors_in_both_directions() {
     mirror_in_both_directions(&Pair::with("4cc5a136"));
 }
@@ -23,7 +23,7 @@ fn mixed_pair_with_0_6_mirrors_in_both_directions() {
 }
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn mixed_pair_with_0_5_copies_databases_in_both_directions() {
     let Pair { alpha, beta, .. } = &Pair::with("4cc5a136");
     sqlite::create(alpha, "wal", 10);

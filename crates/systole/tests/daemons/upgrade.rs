@@ -1,6 +1,6 @@
 //! Rolling upgrades: each released version paired with the current one in both roles, and the
-//! upgrade itself under client load. `make test-full` builds the two newest releases. `make
-//! upgrade` repeats its tests with all, and adds those that need an older one.
+//! upgrade itself under client load. `make test-full` builds the newest release. `make upgrade`
+//! repeats its tests with all, and adds those that need an older one.
 
 mod files;
 pub mod manual;

@@ -54,7 +54,7 @@ fn a_site_of_0_4_moves_both_ways_during_its_upgrade_and_loses_nothing() {
 }
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn a_site_of_0_5_moves_both_ways_during_its_upgrade_and_loses_nothing() {
     upgrade_site("4cc5a136");
 }

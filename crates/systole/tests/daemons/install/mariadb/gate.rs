@@ -136,7 +136,7 @@ fn relay_logs_beyond_their_budget_are_applied_before_more_arrive() {
 }
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn a_pair_with_one_node_of_version_0_5_keeps_every_commit_on_both_disks() {
     with_servers(|fixture, alpha, beta| {
         for node in [alpha, beta] {

@@ -129,7 +129,7 @@ fn own_certificates_are_verified_by_their_authority_or_else_reported() {
 }
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn an_upgrade_repairs_a_pair_of_version_0_5_without_a_restart() {
     with_servers(|fixture, alpha, beta| {
         for node in [alpha, beta] {
