@@ -261,6 +261,7 @@ impl SimWorld {
             wire.broken_at = Some(now);
         }
         if before != after {
+            self.nodes[node].environment.cable_changed_at[link] = Some(now);
             let interface = self.links[link].0.0.clone();
             self.input(
                 node,

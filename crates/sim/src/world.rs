@@ -288,6 +288,7 @@ impl SimWorld {
             unplugged_at: None,
             environment: NodeEnvironment {
                 live: vec![None; self.links.len()],
+                cable_changed_at: vec![None; self.links.len()],
                 blocked_ports: vec![0; self.links.len()],
                 host_probes: vec![None; self.plan.count()],
                 ..NodeEnvironment::default()

@@ -25,6 +25,8 @@ pub(crate) struct NodeEnvironment {
     pub(crate) live: Vec<Option<bool>>,
     /// When a cable was last plugged in while no other link had a carrier.
     pub(crate) replugged_at: Option<u64>,
+    /// For each link, when its cable was last pulled or plugged in.
+    pub(crate) cable_changed_at: Vec<Option<u64>>,
     /// For each link, the number of active faults that silence its switch port.
     pub(crate) blocked_ports: Vec<u32>,
     /// The interfaces on which the node probes its neighbours, and an ID that grows with each

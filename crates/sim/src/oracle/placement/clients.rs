@@ -73,6 +73,7 @@ impl SimWorld {
         let changed = self
             .oracle
             .ports_at
+            .max(self.nodes[index].environment.cable_changed_at[link])
             .max(Some(self.conditions_changed_at).filter(|at| *at > 0));
         let just_changed = changed.is_some_and(|at| self.now - at < 2 * SECOND);
         self.oracle.applied.count_if(
