@@ -343,9 +343,8 @@ impl SimWorld {
                 // An agent that faked a start may fake its status too, so an operator starts that
                 // service by hand.
                 resource.holds |= std::mem::take(&mut resource.taken_away);
-                let is_stopped =
-                    resource.found == GroupCondition::Stopped || resource.was_found_taken_away;
-                let belongs_here = resource.holds || group.warm || !is_stopped;
+                let belongs_here =
+                    resource.holds || group.warm || resource.found != GroupCondition::Stopped;
                 if std::mem::take(&mut resource.lied) && belongs_here {
                     resource.start_by_hand();
                 }

@@ -126,6 +126,7 @@ impl SimWorld {
             if resource.taken_away && found.contains(&(group.id, GroupCondition::Stopped)) {
                 resource.taken_away = false;
                 resource.was_found_taken_away = true;
+                resource.found = GroupCondition::Stopped;
             }
         }
         let watch = &mut self.oracle.observations[index];
