@@ -170,9 +170,9 @@ impl SimWorld {
         observed.leftovers.contains_key(&before.group) || observed.not_handed_over.contains(&group)
     }
 
-    /// Returns whether a start is no takeover: the node has the group, or restores what was stopped by
-    /// hand while it kept its claim.
-    pub(crate) fn restarts_own_group(&self, index: usize, group: usize) -> bool {
+    /// Returns whether the node has the group, or has kept its claim although the group was stopped by
+    /// hand.
+    pub(crate) fn has_own_group(&self, index: usize, group: usize) -> bool {
         let resource = &self.nodes[index].resources[group];
         let claim = self.oracle.claims[index].own_claim(self.plan.groups()[group].id);
         let is_claimed = claim.is_some_and(|claim| claim.state == ClaimState::Running);

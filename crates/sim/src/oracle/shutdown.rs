@@ -32,12 +32,12 @@ impl SimWorld {
             let since = *self.oracle.observations[index]
                 .leaves_since
                 .get_or_insert(self.now);
-            // A primary keeps serving while its replica catches up. Its clock may be one percent
-            // slow.
+            // A primary keeps serving while its replica catches up, even if it has yet to notice a stop
+            // by hand. Its clock may be one percent slow.
             let is_primary = self
                 .replicated_groups()
                 .into_iter()
-                .any(|group| node.resources[group].holds);
+                .any(|group| self.has_own_group(index, group));
             let preparation = if is_primary {
                 nanos(SHUTDOWN_PREPARE_TIMEOUT) / 100 * 102
             } else {

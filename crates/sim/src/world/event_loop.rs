@@ -493,7 +493,7 @@ impl SimWorld {
         let others: Vec<usize> = (0..self.nodes.len())
             .filter(|i| *i != index && self.nodes[*i].resources[group].holds)
             .collect();
-        let had_it = self.restarts_own_group(index, group);
+        let had_it = self.has_own_group(index, group);
         if !had_it {
             self.count_takeover(index);
             self.check_led_start(index, group);
