@@ -377,7 +377,7 @@ impl SimWorld {
         };
         self.excuse_release(index, *group, *cause);
         self.note_voluntary_stop(*group, *cause);
-        self.note_stop_cause(*group, *cause);
+        self.note_stop_cause(index, *group, *cause);
         let to = self
             .nodes
             .iter()

@@ -55,12 +55,26 @@ impl SimWorld {
         self.oracle.observations[index].moves.insert(id.0, request);
     }
 
-    /// Records whether a group stops for an operator.
-    pub(crate) fn note_stop_cause(&mut self, group: GroupId, cause: StopCause) {
-        if cause == StopCause::Operator {
-            self.oracle.stopped_by_operator.insert(group);
-        } else {
-            self.oracle.stopped_by_operator.remove(&group);
+    /// Records whether a group stops for an operator, which replaces any earlier move.
+    pub(crate) fn note_stop_cause(&mut self, index: usize, id: GroupId, cause: StopCause) {
+        if cause != StopCause::Operator {
+            self.oracle.stopped_by_operator.remove(&id);
+            return;
+        }
+        self.oracle.stopped_by_operator.insert(id);
+
+        let Some(group) = self.plan.groups().iter().position(|g| g.id == id) else {
+            return;
+        };
+        self.oracle.placed.remove(&group);
+        // The command that brought the group here may still wait for other groups.
+        let held_since = self.nodes[index].resources[group].held_since;
+        for observed in &mut self.oracle.observations {
+            for request in observed.moves.values_mut() {
+                if request.at < held_since {
+                    request.groups.remove(&group);
+                }
+            }
         }
     }
 
