@@ -114,7 +114,7 @@ impl SimWorld {
             for claim in beat
                 .claims
                 .iter()
-                .filter(|claim| claim.fitness != Fitness::Fit)
+                .filter(|claim| claim.fitness != Fitness::Fit || beat.back_within_ms.is_some())
             {
                 self.oracle.observations[to]
                     .peer_unfit_at

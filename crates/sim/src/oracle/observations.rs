@@ -31,7 +31,7 @@ pub(crate) struct NodeObservations {
     /// When each group failed to start. It is not retried for a while, unless an operator asks or
     /// no peer can run it.
     pub(super) failed: BTreeMap<usize, u64>,
-    /// When each peer last reported that it cannot run a group.
+    /// When each peer last reported that it cannot run a group, or that its daemon restarts.
     pub(super) peer_unfit_at: BTreeMap<(usize, GroupId), u64>,
     /// When any part of each group last failed.
     pub(super) failures: BTreeMap<usize, u64>,
