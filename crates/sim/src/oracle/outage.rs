@@ -65,12 +65,14 @@ fn has_released_in_vain(world: &SimWorld, slow_world: &SimWorld, group: usize) -
     has_lost_lease && world.plan.bound && world.plan.groups()[group].warm
 }
 
-/// Returns how much a failover varies by chance if an unplugged node still reaches a witness store.
+/// Returns how much a failover varies by chance if a cut-off node still reaches a witness store.
 /// Its last renewal, and the read that finds it, can each fall anywhere in the renewal interval.
 fn store_jitter(world: &SimWorld) -> u64 {
     let has_store = matches!(world.plan.third_voter(), Some(ThirdVoter::Store { .. }));
-    let was_unplugged = world.injected.times(SimFaultKind::Carrier) > 0;
-    if has_store && world.plan.witness_apart && was_unplugged {
+    let was_cut_off = [SimFaultKind::Carrier, SimFaultKind::Port]
+        .into_iter()
+        .any(|fault| world.injected.times(fault) > 0);
+    if has_store && world.plan.witness_apart && was_cut_off {
         2 * nanos(world.plan.timing().renewal())
     } else {
         0
