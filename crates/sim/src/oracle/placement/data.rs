@@ -2,6 +2,7 @@
 //! for them.
 
 use crate::clock::SECOND;
+use crate::node::logic::NodeLogic;
 use crate::world::SimWorld;
 use systole_types::grant::{GrantArbiter, GrantRecord, GrantRequest, WriteGrant};
 
@@ -103,11 +104,26 @@ impl SimWorld {
             {
                 false
             }
-            (WriteGrant::Both(GrantArbiter::Fence), Some(peer)) => self.could_fence(index, peer),
+            (WriteGrant::Both(GrantArbiter::Fence), Some(peer)) => {
+                self.was_answered_by(index, peer) && self.could_fence(index, peer)
+            }
             (WriteGrant::Both(GrantArbiter::Witness(identity)), Some(_)) => {
                 self.witness.grant_identity() == Some(identity)
                     && self.has_witness_since(index, self.now.saturating_sub(WITNESS_RETRY))
             }
         }
+    }
+
+    /// Returns whether the peer's last heartbeat acknowledges the node's running daemon. Otherwise it
+    /// may be a replay from before the peer wrote alone.
+    fn was_answered_by(&self, index: usize, peer: usize) -> bool {
+        let node = &self.nodes[index];
+        let generation = node.core.as_ref().and_then(NodeLogic::generation);
+        let Some(beat) = &self.oracle.latest[index][peer].beat else {
+            return false;
+        };
+        beat.acks
+            .iter()
+            .any(|ack| ack.node == node.name && Some(ack.generation) == generation)
     }
 }
