@@ -133,11 +133,23 @@ impl QuorumState {
     /// Whether a peer could take the group by fast failure detection, so that this node must
     /// withdraw its addresses when cut off.
     fn withdraws_when_cut_off(&self, cx: RuleContext<'_>, group: &ManagedGroup) -> bool {
+        self.withdraws_outside_maintenance(cx, group) && !is_exempt_from_lease(cx, group)
+    }
+
+    fn withdraws_outside_maintenance(&self, cx: RuleContext<'_>, group: &ManagedGroup) -> bool {
         let early = !group.settings.has_data && group.settings.probe == ArpProbeMode::On;
-        early
-            && group.has_addresses()
-            && self.rule(cx.settings) != QuorumRule::Pair
-            && !is_exempt_from_lease(cx, group)
+        early && group.has_addresses() && self.rule(cx.settings) != QuorumRule::Pair
+    }
+
+    /// Whether a sign of a partition makes this node ask the other voters. It asks in maintenance too,
+    /// because there is no time left for that when maintenance ends.
+    fn asks_when_cut_off(&self, cx: RuleContext<'_>) -> bool {
+        if !cx.settings.rules.include(Rules::LateEvidence) {
+            return self.may_withdraw(cx);
+        }
+        cx.groups
+            .iter()
+            .any(|group| self.withdraws_outside_maintenance(cx, group))
     }
 
     pub(crate) fn may_withdraw(&self, cx: RuleContext<'_>) -> bool {
@@ -192,8 +204,16 @@ impl QuorumState {
         if !cx.settings.rules.include(Rules::LateEvidence) || !self.may_withdraw(cx) {
             return;
         }
-        let missed_at = cx.peers.get(node).and_then(Peer::probe_missed_at);
-        self.probes_lost = self.probes_lost.max(missed_at);
+        let Some(peer) = cx.peers.get(node) else {
+            return;
+        };
+        let Some(missed_at) = peer.probe_missed_at() else {
+            return;
+        };
+
+        // Only the first sign made this node ask for a vote. A later time would seem unanswered.
+        let first_sign = peer.first_sign(cx, self).unwrap_or(missed_at);
+        self.probes_lost = self.probes_lost.max(Some(first_sign.min(missed_at)));
     }
 
     /// Records an operator's assertion that both other voters are down. It applies once this node
@@ -337,7 +357,7 @@ impl QuorumState {
     /// replied in time.
     fn update_withdrawal(&mut self, cx: RuleContext<'_>) -> bool {
         let lease = self.lease(cx.settings);
-        let grace = if lease.is_needed() && self.may_withdraw(cx) {
+        let grace = if lease.is_needed() && self.asks_when_cut_off(cx) {
             withdrawal_grace(cx.settings)
         } else {
             None
@@ -361,7 +381,7 @@ impl QuorumState {
         let before = before.filter(|at| persists || cx.clock.now >= *at + grace);
         self.unanswered_sign_at = before.or(signs);
         self.unanswered_sign_at
-            .is_some_and(|at| cx.clock.due(at + grace))
+            .is_some_and(|at| self.may_withdraw(cx) && cx.clock.due(at + grace))
     }
 }
 
