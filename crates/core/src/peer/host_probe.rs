@@ -192,7 +192,11 @@ impl Peer {
             return true;
         }
 
-        let is_shutting_down = cluster.incarnation.is_leaving() || self.is_leaving();
+        // The peers rely on a withdrawal for as long as this node has addresses, even in a shutdown.
+        let may_withdraw = cluster.quorum.may_withdraw(cluster.context());
+        let keeps_watching = may_withdraw && cluster.settings.rules.include(Rules::LateEvidence);
+        let is_shutting_down =
+            self.is_leaving() || cluster.incarnation.is_leaving() && !keeps_watching;
         let detects_sooner = HostProbeProtocol::Icmp.min_detection_time() < cluster.deadtime()
             && self
                 .min_fast_timeout(cluster.context(), &cluster.quorum)
@@ -201,8 +205,8 @@ impl Peer {
             return false;
         }
 
-        self.has_group_for_fast_failover(cluster)
-            || cluster.quorum.may_withdraw(cluster.context())
+        may_withdraw
+            || self.has_group_for_fast_failover(cluster)
             || replica::is_primary_for(&cluster.groups, self)
             || self.could_fence_us(cluster)
     }
