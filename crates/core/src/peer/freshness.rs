@@ -316,6 +316,9 @@ impl Cluster {
     /// Persists the peer's sequence number and the groups that it failed to stop, if a write is
     /// due.
     pub(super) fn persist_peer(&mut self, node: &NodeName, at_once: bool) {
+        if self.quorum.awaits_first_record(self.context()) {
+            return;
+        }
         let Some(peer) = self.peers.get_mut(node) else {
             return;
         };

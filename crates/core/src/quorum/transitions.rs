@@ -10,6 +10,7 @@ use crate::peer::{Peer, PeerPresence};
 use std::time::Duration;
 use systole_types::api::output::{Event, Output};
 use systole_types::settings::ClusterSettings;
+use systole_types::settings::rules::Rules;
 use systole_types::time::Moment;
 use systole_types::vote::{QuorumRecord, QuorumRule, ThirdVoter, Vote};
 
@@ -31,6 +32,16 @@ impl QuorumState {
             Some(_) => QuorumRule::in_force(self.agreed.number, self.peer_number),
             None => QuorumRule::Pair,
         }
+    }
+
+    /// Whether a new node follows the majority rule, and has yet to persist that. It must persist no
+    /// peer until then, because a stored peer without a stored rule means the two-node rule.
+    pub(crate) fn awaits_first_record(&self, cx: RuleContext<'_>) -> bool {
+        self.persistence != RulePersistence::Written
+            && self.agreed == QuorumRecord::UNKNOWN
+            && cx.incarnation.identity.known.is_empty()
+            && cx.settings.quorum.is_some()
+            && cx.settings.rules.include(Rules::LateEvidence)
     }
 
     /// Reads the peer's counter of quorum mode changes. A new value is accepted only from a
