@@ -48,15 +48,16 @@ impl Cluster {
 }
 
 impl ManagedGroup {
-    /// Marks the group for failback if `node` is its home, unless an operator may have moved it
-    /// since that node restarted.
-    pub(crate) fn note_peer_restart(&mut self, node: &NodeName) {
+    /// Restarts the wait before a failback, if `node` is the group's home. If that node `has_failed`,
+    /// marks the group for failback, unless an operator may have moved it since.
+    pub(crate) fn note_peer_incarnation(&mut self, node: &NodeName, has_failed: bool) {
         if self.settings.home() != Some(node) {
             return;
         }
 
         self.others.home_fit_since = None;
-        if let Some(hold) = self.hold_mut()
+        if has_failed
+            && let Some(hold) = self.hold_mut()
             && hold.pinned_after.is_none()
         {
             hold.failback_pending = true;

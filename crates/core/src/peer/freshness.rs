@@ -13,6 +13,7 @@ use systole_types::api::output::{Event, Output};
 use systole_types::message::{Message, MessageBody};
 use systole_types::names::{GroupId, LinkName, NodeName, Sequence};
 use systole_types::settings::Failback;
+use systole_types::settings::rules::Rules;
 use systole_types::time::ms;
 
 /// The rate limit for reporting messages from earlier runs of a peer's daemon, which an attacker
@@ -261,9 +262,11 @@ impl Cluster {
             _ => Vec::new(),
         };
         peer.begin_incarnation(generation, self.sender.last_sequence, self.clock.now);
+        // After a long freeze of this node, the peer's sequence numbers jump although it has kept running.
+        let has_failed = restarted || !self.settings.rules.include(Rules::LateEvidence);
         if !announced {
             for group in &mut self.groups {
-                group.note_peer_restart(from);
+                group.note_peer_incarnation(from, has_failed);
             }
         }
         if restarted && heard_before {
