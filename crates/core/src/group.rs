@@ -163,6 +163,9 @@ pub(crate) struct PeerObservations {
     stopped_on: Option<(NodeName, u64)>,
     /// The time at which the active peer first reported that it was stopping the group.
     pub(crate) stopping_since: Option<Moment>,
+    /// The kind of outside host of which that peer reached fewer than this node during the stop.
+    #[serde(default)]
+    releaser_lacked: Option<reachability::OutsideHostKind>,
     /// Until this time, maintenance may keep the service addresses up on an unreachable peer, even
     /// without its daemon.
     #[serde(default)]

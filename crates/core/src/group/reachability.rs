@@ -7,12 +7,13 @@ use crate::cluster::Cluster;
 use crate::group::safety::SafeToTake;
 use crate::group::{ManagedGroup, StopReason, placement};
 use crate::peer::Peer;
-use std::cmp::Ordering;
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use systole_types::api::output::Event;
 use systole_types::message::NodeState;
 use systole_types::message::beat::ClaimState;
 use systole_types::names::NodeName;
+use systole_types::settings::rules::Rules;
 
 /// A difference in reachability must last for three probes, as the nodes do not notice a dead host
 /// at the same instant. The router is probed every 150 ms, other neighbours in every seventh round.
@@ -33,7 +34,7 @@ pub(crate) struct ReachComparison {
 
 /// The kind of host that was probed. For routers and neighbours the count is 1 if any of them
 /// answers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum OutsideHostKind {
     Pings,
     Router,
@@ -129,6 +130,38 @@ impl Cluster {
         self.groups[index].reach.note(more, deadtime, now);
     }
 
+    /// Remembers that a peer reaches fewer hosts while it stops the group. It may have recovered by the
+    /// end of the stop, which would then look like an operator's move.
+    pub(super) fn watch_reach_of_releaser(&mut self, index: usize) {
+        let group = &self.groups[index];
+        if group.others.stopping_since.is_none() || !group.is_free() {
+            self.groups[index].others.releaser_lacked = None;
+            return;
+        }
+        if !self.settings.rules.include(Rules::LateEvidence) {
+            return;
+        }
+
+        let is_stopping = |peer: &&Peer| {
+            peer.claim(group.settings.id)
+                .is_some_and(|claim| claim.state == ClaimState::Stopping)
+        };
+        let releaser = self.peers.values().find(is_stopping);
+        if let Some(hosts) = releaser.and_then(|peer| self.hosts_lacked_by(peer, group)) {
+            self.groups[index].others.releaser_lacked = Some(hosts);
+        }
+    }
+
+    /// Returns the kind of host of which the peer reaches fewer than this node.
+    pub(super) fn hosts_lacked_by(
+        &self,
+        peer: &Peer,
+        group: &ManagedGroup,
+    ) -> Option<OutsideHostKind> {
+        let comparison = self.compare_reach(peer, group)?;
+        (comparison.ours > comparison.theirs).then_some(comparison.of)
+    }
+
     /// Lets an operator keep the group here although a peer reaches more ping nodes. An operator
     /// cannot override the loss of all neighbours.
     pub(crate) fn accept_reach(&mut self, index: usize) {
@@ -149,22 +182,24 @@ impl Cluster {
         let Some(releaser) = proof.releaser().and_then(|node| self.peers.get(node)) else {
             return false;
         };
-        let Some(ReachComparison { ours, theirs, of }) =
-            self.compare_reach(releaser, &self.groups[index])
-        else {
-            return false;
-        };
-        let is_home = self.groups[index].settings.home() == Some(&releaser.name);
+        let group = &self.groups[index];
+        let is_home = group.settings.home() == Some(&releaser.name);
+        let is_behind = proof.is_for_reach() || self.hosts_lacked_by(releaser, group).is_some();
+        let comparison = self.compare_reach(releaser, group);
+
+        // A move with another cause, such as carrier loss, does not count towards the backoff.
         let reach = &mut self.groups[index].reach;
-        match ours.cmp(&theirs) {
-            Ordering::Greater if proof.is_for_reach() => reach.note_move(deadtime, now),
-            // Tolerate reaching fewer ping nodes, but move the group back if this node reaches no
-            // neighbour.
-            Ordering::Less if of == OutsideHostKind::Pings => reach.accept(theirs - ours),
-            // The move had another cause, such as carrier loss, so it does not count towards the
-            // backoff.
-            Ordering::Greater | Ordering::Less | Ordering::Equal => {}
+        if proof.is_for_reach() {
+            reach.note_move(deadtime, now);
         }
-        ours > theirs && is_home
+        // Tolerate reaching fewer ping nodes, but move the group back if this node reaches no
+        // neighbour.
+        if let Some(comparison) = comparison
+            && comparison.of == OutsideHostKind::Pings
+            && comparison.more() > 0
+        {
+            reach.accept(comparison.more());
+        }
+        is_behind && is_home
     }
 }

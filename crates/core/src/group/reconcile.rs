@@ -29,6 +29,7 @@ impl Cluster {
             self.watch_pin(index);
             self.age_failures(index);
             self.watch_reach(index);
+            self.watch_reach_of_releaser(index);
             self.recheck_deferred_failure(index);
             self.reconcile_lingering(index);
             self.reconcile_adoption(index);

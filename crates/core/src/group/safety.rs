@@ -10,7 +10,7 @@ mod proof;
 pub(crate) use blocker::StartBlocker;
 
 use crate::cluster::{Cluster, RuleContext};
-use crate::group::reachability::{OutsideHostKind, ReachComparison};
+use crate::group::reachability::OutsideHostKind;
 use crate::group::{ManagedGroup, placement};
 use crate::peer::{self, Peer, PeerPresence, PeerProtocol};
 use crate::{legacy, quorum, replica};
@@ -661,9 +661,7 @@ fn release_reason(
     group: &ManagedGroup,
     cluster: &Cluster,
 ) -> ReleaseReason {
-    let behind = cluster
-        .compare_reach(peer, group)
-        .filter(|comparison| comparison.ours > comparison.theirs);
+    let lacked = cluster.hosts_lacked_by(peer, group);
     match fitness {
         _ if peer.is_leaving() => ReleaseReason::Leaving,
         Fitness::NoCarrier => ReleaseReason::NoCarrier,
@@ -676,13 +674,10 @@ fn release_reason(
         }
         Fitness::Unable if group.settings.follows => ReleaseReason::NotLeader,
         Fitness::Unable => ReleaseReason::Planned,
-        Fitness::Fit => match behind {
+        Fitness::Fit => match lacked.or(group.others.releaser_lacked) {
             None => ReleaseReason::Planned,
-            Some(ReachComparison {
-                of: OutsideHostKind::Pings,
-                ..
-            }) => ReleaseReason::FewerPings,
-            Some(_) => ReleaseReason::CutOff,
+            Some(OutsideHostKind::Pings) => ReleaseReason::FewerPings,
+            Some(OutsideHostKind::Router | OutsideHostKind::Neighbours) => ReleaseReason::CutOff,
         },
     }
 }
