@@ -22,7 +22,7 @@ use systole_types::vote::QuorumRule;
 pub(super) const HOST_CHECK_FIRST: Duration = Duration::from_millis(500);
 /// The time after which the router has been probed despite the ARP rate limit. Until then it counts
 /// as answering.
-const ROUTER_PROBED_AFTER: Duration = Duration::from_millis(1200);
+pub(super) const ROUTER_PROBED_AFTER: Duration = Duration::from_millis(1200);
 /// The time after which every neighbour has been probed at least twice.
 const CUT_OFF_AFTER: Duration = Duration::from_millis(3500);
 

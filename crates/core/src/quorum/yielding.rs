@@ -6,7 +6,7 @@
 //! standby takes over by the usual rules, so no signal can cause a split brain.
 
 use super::QuorumState;
-use super::port_check::{HOST_CHECK_FIRST, PortState};
+use super::port_check::{HOST_CHECK_FIRST, PortState, ROUTER_PROBED_AFTER};
 use super::store_view::StoreIntent;
 use crate::cluster::RuleContext;
 use crate::node::service_links;
@@ -35,6 +35,9 @@ pub(super) struct YieldState {
     /// The signal in the store request in progress, and the one that has reached the store.
     writing: Option<ReachSignal>,
     written: Option<ReachSignal>,
+    /// Since when the peer has offered to take over.
+    #[serde(default)]
+    offered_at: Option<Moment>,
     /// Set while this node leaves the groups to its peer: the time at which it last held one.
     yielded_at: Option<Moment>,
 }
@@ -148,15 +151,19 @@ impl QuorumState {
         };
         self.port_check = Some(check);
 
-        let yields = check.state == PortState::CutOff && self.has_offer(cx);
+        let offered_at = check.yielding.offered_at.unwrap_or(cx.clock.now);
+        check.yielding.offered_at = self.has_offer(cx).then_some(offered_at);
+        let yields = check.state == PortState::CutOff
+            && self.has_offer(cx)
+            && has_probed_since(cx, offered_at);
         if yields {
             self.received_signal = None;
             check.yielding = YieldState {
                 yielded_at: Some(cx.clock.now),
                 ..YieldState::default()
             };
-            self.port_check = Some(check);
         }
+        self.port_check = Some(check);
         yields
     }
 
@@ -235,6 +242,13 @@ impl QuorumState {
             _ => {}
         }
     }
+}
+
+/// Whether the router has been probed since the peer's offer. It may have failed for both nodes, and
+/// the peer may merely be the first to see it return.
+fn has_probed_since(cx: RuleContext<'_>, offered_at: Moment) -> bool {
+    !cx.settings.rules.include(Rules::LateEvidence)
+        || cx.clock.due(offered_at + ROUTER_PROBED_AFTER)
 }
 
 /// Whether every group of this node could move, and serves only networks whose neighbours are
