@@ -250,7 +250,6 @@ impl Peer {
     /// then replace those from before its restart.
     fn prove(&mut self) {
         self.incarnation.proof.given = true;
-        self.was_proven = true;
         self.failed_stops.clear();
     }
 

@@ -70,6 +70,9 @@ impl Cluster {
             && !peer
                 .incarnation
                 .has_acknowledged(me, generation, self.sender.arrived());
+        peer.was_proven |= peer
+            .incarnation
+            .has_acknowledged(me, generation, self.sender.first());
         let enough = peer.incarnation.proof.beats >= BEATS_ENOUGH && !peer.incarnation.flow_control;
         let is_legacy = peer.is_legacy();
         let Some(peer) = self.peers.get(from) else {
