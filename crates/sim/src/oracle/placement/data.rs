@@ -4,6 +4,7 @@
 use crate::clock::SECOND;
 use crate::node::logic::NodeLogic;
 use crate::world::SimWorld;
+use systole_types::GroupId;
 use systole_types::grant::{GrantArbiter, GrantRecord, GrantRequest, WriteGrant};
 
 /// A standby waits five seconds before it fences, and the device takes up to two.
@@ -89,6 +90,12 @@ impl SimWorld {
             .unwrap_or(&GrantRecord::UNKNOWN);
         match (record.term.grant, dead.next()) {
             (WriteGrant::Of(holder), _) => usize::from(holder.0) == index,
+            // Once both nodes have asked the witness, only the witness can decide.
+            (WriteGrant::Both(GrantArbiter::Witness(_)), None)
+                if self.have_all_asked_the_witness(replica.id) =>
+            {
+                self.has_witness_since(index, self.now.saturating_sub(WITNESS_RETRY))
+            }
             (WriteGrant::Both(_), None) => record.term.number > 0,
             (WriteGrant::Both(GrantArbiter::Nobody), Some(_)) => false,
             (WriteGrant::Both(GrantArbiter::Silence), Some(_)) => true,
@@ -112,6 +119,13 @@ impl SimWorld {
                     && self.has_witness_since(index, self.now.saturating_sub(WITNESS_RETRY))
             }
         }
+    }
+
+    fn have_all_asked_the_witness(&self, replica: GroupId) -> bool {
+        self.nodes.iter().all(|node| {
+            let record = node.disk.grants.get(&replica);
+            record.is_some_and(|record| record.request == GrantRequest::Arbiter)
+        })
     }
 
     /// Returns whether the peer's last heartbeat acknowledges the node's running daemon. Otherwise it
