@@ -102,13 +102,10 @@ impl SimWorld {
 
     /// A failed change is not repeated, and a node that is barred from a group keeps none of it warm.
     fn may_be_incomplete(&self, index: usize, group: &ResourceGroup) -> bool {
-        if self.claims_blocked(index, group.id) {
+        if self.claims_blocked(index, group.id) || self.has_rejected_change(index, group.id) {
             return true;
         }
-        if self.is_active(index, group) {
-            return self.has_rejected_change(index, group.id);
-        }
-        self.claims_failed(index, group.id)
+        !self.is_active(index, group) && self.claims_failed(index, group.id)
     }
 
     fn reports_failed_stop(&self, index: usize) -> bool {
