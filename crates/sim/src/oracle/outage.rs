@@ -61,6 +61,10 @@ fn has_released_in_vain(world: &SimWorld, slow_world: &SimWorld, group: usize) -
     if world.cut_off > 0 || has_lost_lease && slow_world.oracle.lease_losses == 0 {
         return true;
     }
+    // The group had to leave, and the outage of moving back is the administrator's choice.
+    if has_lost_lease && world.failbacks > 0 {
+        return true;
+    }
     // A warm service that needs its address is ready only on the node that has lost its lease.
     has_lost_lease && world.plan.bound && world.plan.groups()[group].warm
 }
