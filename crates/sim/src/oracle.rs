@@ -241,7 +241,7 @@ impl InvariantOracle {
     }
 
     /// Returns whether the node has received a forged or replayed frame within `deadtime`.
-    fn may_believe_forgery(&self, node: usize, now: u64) -> bool {
+    pub(crate) fn may_believe_forgery(&self, node: usize, now: u64) -> bool {
         let dead = crate::run::nanos(self.timing.deadtime()) / 100 * 102;
         self.forged_at[node].is_some_and(|at| now.saturating_sub(at) <= dead)
     }

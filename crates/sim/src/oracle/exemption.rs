@@ -22,6 +22,7 @@ enum Exemption {
     CannotStop,
     Maintenance,
     LyingAgent,
+    PendingInspection,
     HomeSeemedDown,
     PairRule,
     MisledQuorum,
@@ -50,7 +51,7 @@ const EXEMPTIONS: &[(Invariant, &[Exemption])] = {
     use Exemption::*;
     use Invariant::*;
     &[
-        (S1, &[Partition, UnnoticedFreeze, LostGeneration]),
+        (S1, &[Partition, UnnoticedFreeze, LostGeneration, Forgery]),
         (S2, &[Partition, BadNetwork, ClonedPeer, CannotStop]),
         (S4, &[UnnoticedFreeze, LostGeneration, Forgery]),
         (S5, &[UnnoticedFreeze, DoubtfulPeer, Forgery]),
@@ -78,7 +79,7 @@ const EXEMPTIONS: &[(Invariant, &[Exemption])] = {
                 AwaitsSilence,
             ],
         ),
-        (L14, &[LyingAgent]),
+        (L14, &[LyingAgent, PendingInspection]),
         (
             V1,
             &[
@@ -155,6 +156,7 @@ impl SimWorld {
             Exemption::CannotStop => self.node_running_group(node, group).excused,
             Exemption::Maintenance => self.is_in_maintenance(node),
             Exemption::LyingAgent => self.nodes[node].resources[group].lied,
+            Exemption::PendingInspection => self.awaits_inspection(node, group),
             Exemption::HomeSeemedDown => self.has_home_seemed_down(group),
             Exemption::PairRule => self.acts_as_pair(node),
             Exemption::MisledQuorum => self.is_misled(),

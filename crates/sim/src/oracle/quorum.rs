@@ -67,7 +67,7 @@ impl SimWorld {
             && kept.contains(&self.plan.groups()[group].id)
     }
 
-    pub(super) fn acts_as_pair(&self, index: usize) -> bool {
+    pub(crate) fn acts_as_pair(&self, index: usize) -> bool {
         self.nodes.len() == 2 && self.rule_of(index) == QuorumRule::Pair
     }
 
@@ -84,10 +84,9 @@ impl SimWorld {
             .plan
             .lifetime_s()
             .map(|seconds| u64::from(seconds) * SECOND);
-        let detected_early = self
-            .oracle
-            .last_heard(index, other)
-            .is_some_and(|at| self.now - at < dead / 100 * 98);
+        // After a forgery, the oracle has no record of the last heartbeat.
+        let heard_at = self.oracle.last_heard(index, other).or(active_node.away_at);
+        let detected_early = heard_at.is_some_and(|at| self.now - at < dead / 100 * 98);
         let kernel_late = detected_early
             || lifetime.is_none_or(|lifetime| lifetime < nanos(timing.lease()) + SECOND);
         let is_maintained = active_node

@@ -7,7 +7,7 @@ use crate::world::SimWorld;
 use systole_types::status::GroupStatus;
 use systole_types::{
     Claim, ClaimState, ClusterRequest, ClusterResponse, ClusterStatus, Fitness, GroupCondition,
-    Input, Output, RequestId, WarmState,
+    Input, JobKind, Output, RequestId, WarmState,
 };
 
 /// The longest detection time: an HTTP health check runs every ten seconds, and must time out twice
@@ -64,7 +64,8 @@ impl SimWorld {
                 .dead
                 .entry(group)
                 .or_insert((self.now, 0));
-            if self.now - since <= DETECTION_NS || self.now - asked < STATUS_INTERVAL_NS {
+            let is_due = self.now - since > DETECTION_NS && self.now - asked >= STATUS_INTERVAL_NS;
+            if !is_due || self.awaits_inspection(index, group) {
                 continue;
             }
             self.oracle.observations[index]
@@ -84,6 +85,14 @@ impl SimWorld {
                 self.oracle.violate(Invariant::L14, self.now, what);
             }
         }
+    }
+
+    /// Returns whether an agent has yet to say whether the group runs on the node.
+    pub(super) fn awaits_inspection(&self, index: usize, group: usize) -> bool {
+        matches!(
+            self.nodes[index].resources[group].job,
+            Some((_, JobKind::Inspect))
+        )
     }
 
     /// Does the node claim that the group runs or is ready, while its service is detectably dead?

@@ -506,7 +506,11 @@ impl SimWorld {
             let since = self.silent_since(index, other);
             // A node without any carrier must assume that it is the one that is cut off.
             let isolated = self.is_isolated(index);
-            let young = self.oracle.last_heard(index, other).is_none() && self.is_young(index);
+            // A replayed report of isolation lets a vote replace the wait. V1 judges that vote.
+            let has_vote = !self.acts_as_pair(index) && self.plan.third_voter().is_some();
+            let young = self.oracle.last_heard(index, other).is_none()
+                && self.is_young(index)
+                && !(has_vote && self.oracle.may_believe_forgery(index, self.now));
             // A machine that answers no probe, and whose cable loses its signal at the same moment,
             // looks like one that lost power.
             let received_own = self.oracle.last_received_own(index, other);
