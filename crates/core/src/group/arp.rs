@@ -117,6 +117,13 @@ impl Cluster {
             )
     }
 
+    /// Returns whether the start of a wanted group needs ARP probes, because the peer is isolated.
+    pub(super) fn probes_for_isolated_peer(&self, group: &ManagedGroup, peer: &Peer) -> bool {
+        group.claim_state() == ClaimState::Want
+            && self.settings.rules.include(Rules::LateEvidence)
+            && self.quorum.isolated_since(self.context(), peer).is_some()
+    }
+
     /// Starts the rounds of ARP probes that are due.
     pub(crate) fn start_arp_probes(&mut self) {
         let now = self.clock.now;
@@ -258,6 +265,8 @@ fn suspected_since(cluster: &Cluster, index: usize, rounds: ProbeSchedule) -> Op
     if group.claim_state() == ClaimState::Want {
         for peer in cluster.peers.values() {
             if peer.lacks_group(group.settings.id)
+                || cluster.probes_for_isolated_peer(group, peer)
+                    && !is_wanted_with_priority(group, cluster)
                 || (!cluster.quorum.may_fail_over(cluster.context()) && peer.is_declared_off(group))
             {
                 return Some(cluster.clock.now);
@@ -339,9 +348,11 @@ fn is_bystander(cluster: &Cluster, peer: &Peer) -> bool {
         && peer.fast_arp_schedule(cluster).is_none()
 }
 
-/// Returns whether a peer that has priority over this node wants the group.
+/// Returns whether a peer that has priority over this node wants the group, and is not isolated.
 fn is_wanted_with_priority(group: &ManagedGroup, cluster: &Cluster) -> bool {
     cluster.peers.values().any(|peer| {
-        peer.wants(group.settings.id) && placement::has_priority(&group.settings, cluster, peer)
+        peer.wants(group.settings.id)
+            && placement::has_priority(&group.settings, cluster, peer)
+            && !cluster.probes_for_isolated_peer(group, peer)
     })
 }

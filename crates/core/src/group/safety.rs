@@ -309,12 +309,23 @@ impl SafetyCheck<'_> {
             PeerPresence::NeverSeen => Err(StartBlocker::NoHeartbeatYet { node: name() }),
             PeerPresence::Alive { .. } => {
                 match cluster.quorum.isolated_since(cluster.context(), peer) {
-                    Some(_) => Ok(StartEvidence::Isolated { node: name() }),
+                    Some(_) => self.check_isolated_peer(peer),
                     None => self.check_live_peer(peer),
                 }
             }
             PeerPresence::Left | PeerPresence::Dead(_) => self.check_absent_peer(peer),
         }
+    }
+
+    /// Checks that no host answers for the addresses. A peer that hears nobody acknowledges nothing, so
+    /// its report of holding no group may be a replay.
+    fn check_isolated_peer(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
+        if self.cluster.probes_for_isolated_peer(self.group, peer) {
+            self.arp_evidence(peer)?;
+        }
+        Ok(StartEvidence::Isolated {
+            node: peer.name.clone(),
+        })
     }
 
     /// Checks that a peer that has shut down or is dead does not run the group.
@@ -392,11 +403,8 @@ impl SafetyCheck<'_> {
         self.group.settings.probe == ArpProbeMode::On
     }
 
-    /// Checks the ARP probes. Missing heartbeats are not enough, because a live host may still have
-    /// the service addresses.
-    fn check_arp_probe(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
-        let silent = peer.name.clone();
-        let unread = peer.rejection(self.cluster.context());
+    /// Returns what the ARP probes have shown, unless they are pending or forbid the start.
+    fn arp_evidence(&self, peer: &Peer) -> Result<ArpEvidence, StartBlocker> {
         let arp = match self.arp {
             // A node without quorum sends no ARP probe, so report the missing vote as the obstacle.
             ArpProbeProgress::Pending
@@ -418,8 +426,8 @@ impl SafetyCheck<'_> {
                 let by = by.clone();
                 let serves = *serves;
                 return Err(StartBlocker::AddressAlive {
-                    silent,
-                    unread,
+                    silent: peer.name.clone(),
+                    unread: peer.rejection(self.cluster.context()),
                     address,
                     by,
                     serves,
@@ -430,6 +438,15 @@ impl SafetyCheck<'_> {
             ArpProbeProgress::Finished(ArpProbeResult::Useless { .. })
             | ArpProbeProgress::Disabled => ArpEvidence::Nothing,
         };
+        Ok(arp)
+    }
+
+    /// Checks the ARP probes. Missing heartbeats are not enough, because a live host may still have
+    /// the service addresses.
+    fn check_arp_probe(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
+        let silent = peer.name.clone();
+        let unread = peer.rejection(self.cluster.context());
+        let arp = self.arp_evidence(peer)?;
         let down = peer.is_shown_down(&self.cluster.network);
         let lost_power = down && peer.is_dead_by(TimeoutReason::Powerless);
         let cut = if lost_power {
