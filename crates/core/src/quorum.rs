@@ -138,6 +138,9 @@ struct WitnessContact {
     /// When this node was last partitioned from its peer. Losing the witness at that time does not
     /// mean that the witness failed.
     partitioned_at: Option<Moment>,
+    /// When this standby last lacked both the witness and the heartbeats on its service network.
+    #[serde(default)]
+    cut_off_at: Option<Moment>,
     /// The witness store's latest error, for display.
     error: Option<String>,
     /// The number of requests in a row that a store has failed.

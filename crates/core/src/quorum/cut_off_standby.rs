@@ -10,6 +10,22 @@ use std::time::Duration;
 use systole_types::settings::rules::Rules;
 
 impl QuorumState {
+    pub(super) fn track_cut_off_standby(&mut self, cx: RuleContext<'_>, witness_answers: bool) {
+        if !witness_answers && self.is_standby_cut_off(cx, cx.keepalive() / 2) {
+            self.witness.cut_off_at = Some(cx.clock.now);
+        }
+    }
+
+    /// Whether the standby is cut off, or has sent no heartbeat since. When its network returns, it may
+    /// hear the peer before the witness.
+    pub(super) fn was_standby_cut_off(&self, cx: RuleContext<'_>) -> bool {
+        self.is_standby_cut_off(cx, cx.keepalive() / 2)
+            || self
+                .witness
+                .cut_off_at
+                .is_some_and(|at| !cx.clock.due(at + cx.max_heartbeat_gap()))
+    }
+
     /// Whether the node that lacks the witness runs no group, and each group's network has lost the
     /// heartbeats for longer than `gap`.
     pub(super) fn is_standby_cut_off(&self, cx: RuleContext<'_>, gap: Duration) -> bool {

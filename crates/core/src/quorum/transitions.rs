@@ -143,7 +143,7 @@ impl QuorumState {
             }
             _ => {
                 !self.is_witness_lost(cx)
-                    || self.is_standby_cut_off(cx, cx.keepalive() / 2)
+                    || self.was_standby_cut_off(cx)
                     || self
                         .witness
                         .partitioned_at
@@ -165,6 +165,7 @@ impl QuorumState {
         let apart = apart || !self.disabled_groups.is_empty();
         let apart = apart
             || !answers && self.is_standby_cut_off(cx, cx.max_heartbeat_gap() + LOST_AFTER / 2);
+        self.track_cut_off_standby(cx, answers);
         let contact = &mut self.witness;
         contact.partitioned_at = contact.partitioned_at.max(apart.then_some(now));
         contact.steady_since = answers.then_some(contact.steady_since.unwrap_or(now));
