@@ -367,12 +367,27 @@ impl LocalReplica {
         }
         match safety::examine(cluster, index) {
             Err(StartBlocker::NoWriteGrant { .. }) => true,
-            // The peer has priority, but waits for a grant that a node without a record may never give.
-            Err(StartBlocker::WantedBy { .. }) if doubts_lost_records(cluster.context()) => {
-                self.term().number == 0 && self.grant_override == Some(GrantOverride::AcceptLoss)
+            Err(StartBlocker::WantedBy { .. }) => {
+                self.grant_override == Some(GrantOverride::AcceptLoss)
+                    && self.may_peer_wait_for_ever(cluster, peer)
             }
             _ => false,
         }
+    }
+
+    /// Whether lost records may keep the grant from a peer that wants the group. A node without a record
+    /// may never give it, and a peer accepts no term that skips those after its own.
+    fn may_peer_wait_for_ever(&self, cluster: &Cluster, peer: &Peer) -> bool {
+        let term = self.term().number;
+        if term == 0 {
+            return doubts_lost_records(cluster.context());
+        }
+        let is_far_behind = self
+            .announcement_of(peer)
+            .is_some_and(|theirs| theirs.term.number + 1 < term);
+        is_far_behind
+            && self.grant.is_stale()
+            && cluster.settings.rules.include(Rules::LateEvidence)
     }
 
     fn acquire_grant(
