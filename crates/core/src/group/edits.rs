@@ -23,6 +23,14 @@ impl ManagedGroup {
         matches!(state, ClaimState::Starting | ClaimState::Stopping) || self.job.is_some()
     }
 
+    /// Returns whether an edit has yet to be applied, or maintenance has left the group incomplete.
+    pub(super) fn may_differ_from_its_settings(&self) -> bool {
+        let is_incomplete = self
+            .hold()
+            .is_some_and(|hold| hold.deferred_failure.is_some());
+        self.is_edited || self.change_pending || is_incomplete
+    }
+
     /// Takes over the settings of a reload. The interfaces stay, because the hands process reports
     /// each change of them.
     pub(crate) fn continue_with(&mut self, settings: GroupSettings, is_edited: bool) {

@@ -19,7 +19,11 @@ impl Cluster {
     /// Decides whether the release that follows leaves the group's services running.
     pub(crate) fn decide_lingering(&mut self, index: usize, reason: &StopReason) {
         let group = &self.groups[index];
-        let is_harmless = self.settings.rules.include(Rules::NoHarm) && group.settings.stateless;
+        let rules = self.settings.rules;
+        // The settings describe the edited group, but a service that the edit has removed may still run.
+        let may_run_more =
+            rules.include(Rules::LateEvidence) && group.may_differ_from_its_settings();
+        let is_harmless = rules.include(Rules::NoHarm) && group.settings.stateless && !may_run_more;
         let has_started = group.claim_state() == ClaimState::Running || group.lingers;
 
         self.groups[index].lingers = is_harmless
