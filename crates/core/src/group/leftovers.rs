@@ -9,8 +9,9 @@ use crate::group::placement;
 use crate::group::reconcile::highest_epoch;
 use crate::group::safety::{self, SafeToTake, StartBlocker};
 use crate::peer::{PeerPresence, PeerProtocol};
-use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::message::beat::{Claim, ClaimState, Fitness};
 use systole_types::names::NodeName;
+use systole_types::settings::rules::Rules;
 
 /// What to do with a group that the previous daemon left running.
 enum LeftoverAction {
@@ -68,13 +69,9 @@ fn leftover_action(cluster: &Cluster, index: usize) -> LeftoverAction {
         .peers
         .values()
         .find(|p| p.claim(id).is_some_and(|claim| claim.state.runs()));
-    // After a split brain, a peer may also have found the group running at startup. It then reports
-    // `Stopping` and `Fit`; a peer that has not inspected the group yet reports `Unable`.
     let twin = cluster.peers.values().find(|p| {
-        let found = p
-            .claim(id)
-            .is_some_and(|c| c.state == ClaimState::Stopping && c.fitness == Fitness::Fit);
-        found
+        p.claim(id)
+            .is_some_and(|claim| reports_leftover(cluster, claim))
             && p.incarnation.proof.given
             && !p.incarnation.lags
             && placement::has_priority(&group.settings, cluster, p)
@@ -126,6 +123,13 @@ fn leftover_action(cluster: &Cluster, index: usize) -> LeftoverAction {
         Err(blocker) if cluster.clock.due(leftover.until) => left(&why_unknown(&blocker)),
         Err(_) => LeftoverAction::Wait,
     }
+}
+
+/// Returns whether a peer has found the group running at startup too, as after a split brain. A peer
+/// that has yet to inspect the group is `Unable`, and one that merely stops it has learned an epoch.
+fn reports_leftover(cluster: &Cluster, claim: &Claim) -> bool {
+    let has_just_started = claim.epoch == 0 || !cluster.settings.rules.include(Rules::LateEvidence);
+    claim.state == ClaimState::Stopping && claim.fitness == Fitness::Fit && has_just_started
 }
 
 /// Returns whether every live peer has had time to send a heartbeat since this daemon started.
