@@ -798,10 +798,14 @@ pub(crate) fn is_sent_here(group: &ManagedGroup, proof: &SafeToTake, cluster: &C
     is_requested && is_home_alive(group, cluster)
 }
 
-/// Returns whether a peer with worse connectivity has released the group for a voluntary move, and
-/// not because of its connectivity.
+/// Returns whether a peer with worse connectivity, or without carrier, has released the group for a
+/// voluntary move, and not because of its connectivity.
 fn is_handed_over(group: &ManagedGroup, proof: &SafeToTake, cluster: &Cluster) -> bool {
-    if !proof.is_for_reach() || !cluster.settings.rules.include(Rules::OneWayLoss) {
+    let rules = cluster.settings.rules;
+    let is_behind = proof.is_for_reach() && rules.include(Rules::OneWayLoss);
+    let is_unplugged =
+        proof.cause() == StartCause::PeerNoCarrier && rules.include(Rules::LateEvidence);
+    if !is_behind && !is_unplugged {
         return false;
     }
     let source = proof.releaser().and_then(|name| cluster.peers.get(name));
