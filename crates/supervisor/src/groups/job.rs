@@ -193,7 +193,7 @@ impl Supervisor {
     }
 
     /// Tells the next daemon whether the warm services run.
-    fn save_warm_state(&mut self, handle: GroupHandle) {
+    pub(super) fn save_warm_state(&mut self, handle: GroupHandle) {
         let group = self.group(handle);
         let id = group.definition.id;
         let has_changed = if group.has_warm_services() && group.warm == WarmServices::Stopped {

@@ -5,6 +5,7 @@ use super::state::{GroupHandle, MemberRef, Origin, Presence, Storage, Usage, War
 use super::supervisor::Supervisor;
 use std::time::Duration;
 use systole_config::AddressSpec;
+use systole_types::Moment;
 
 /// A failure noticed this soon after a restart is attributed to the previous run of the service.
 const RESTART_GRACE: Duration = Duration::from_secs(2);
@@ -30,6 +31,29 @@ impl Supervisor {
     pub(super) fn other_user(&self, member: MemberRef) -> Option<GroupHandle> {
         let user = self.sharers(member).find(|sharer| self.needs(*sharer))?;
         Some(user.group)
+    }
+
+    /// Returns another group that serves with the member's service, because maintenance postpones the
+    /// edit that removes it from that group.
+    pub(super) fn postponed_user(&self, member: MemberRef, now: Moment) -> Option<GroupHandle> {
+        let resource = self.service(member)?.resource;
+        let own = self.successor_of(member.group);
+
+        for handle in self.configured_groups() {
+            let is_postponed =
+                self.group(handle).presence == Presence::Present && !self.may_act(handle, now);
+            if handle == own || !is_postponed {
+                continue;
+            }
+            let Some(earlier) = self.earlier(handle) else {
+                continue;
+            };
+            let mut services = self.group(earlier).services();
+            if services.any(|(_, it)| it.resource == resource && it.usage != Usage::Released) {
+                return Some(handle);
+            }
+        }
+        None
     }
 
     pub(super) fn has_present_sharer(&self, member: MemberRef) -> bool {
@@ -73,16 +97,21 @@ impl Supervisor {
     /// Iterates over the members of other groups that name the same service. An outdated definition
     /// does not share with its own successor.
     fn sharers(&self, member: MemberRef) -> impl Iterator<Item = MemberRef> {
-        let own = match self.group(member.group).origin {
-            Origin::RemovedFrom(successor) => successor,
-            _ => member.group,
-        };
+        let own = self.successor_of(member.group);
         let users = match self.service(member) {
             Some(service) => self.resource(service.resource).users.as_slice(),
             None => &[],
         };
         let users = users.iter().copied();
         users.filter(move |user| user.group != own)
+    }
+
+    /// Returns the group from which an edit has removed these resources, or else the group itself.
+    fn successor_of(&self, group: GroupHandle) -> GroupHandle {
+        match self.group(group).origin {
+            Origin::RemovedFrom(successor) => successor,
+            _ => group,
+        }
     }
 
     /// Returns whether the group is active here or keeps the service warm, and has not released it.

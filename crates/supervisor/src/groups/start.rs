@@ -188,6 +188,7 @@ impl GroupStart {
             }
             StartScope::Warm if group.warm == WarmServices::Stopped => {
                 group.warm = WarmServices::Unknown;
+                supervisor.save_warm_state(self.group);
             }
             StartScope::Warm => {}
         }

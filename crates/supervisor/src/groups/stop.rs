@@ -10,7 +10,7 @@ use super::state::{
 use super::supervisor::Supervisor;
 use std::collections::VecDeque;
 use std::ops::ControlFlow::Continue;
-use systole_types::JobOutcome;
+use systole_types::{JobOutcome, Moment};
 
 /// The members that a stop applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -253,7 +253,7 @@ impl StopSequence {
         }
         let has_failed = group.failure.is_some_and(|it| it.index == member.index);
 
-        if let Some(text) = self.reason_to_keep(supervisor, member) {
+        if let Some(text) = self.reason_to_keep(supervisor, member, turn.now) {
             supervisor.log(Severity::Info, text);
             forget_failure(supervisor, member);
             end_usage(supervisor, member);
@@ -272,8 +272,16 @@ impl StopSequence {
     }
 
     /// Returns the log line that explains why a service keeps running for another group.
-    fn reason_to_keep(&self, supervisor: &Supervisor, member: MemberRef) -> Option<String> {
-        let other = &supervisor.definition(supervisor.other_user(member)?).key;
+    fn reason_to_keep(
+        &self,
+        supervisor: &Supervisor,
+        member: MemberRef,
+        now: Moment,
+    ) -> Option<String> {
+        let user = supervisor
+            .other_user(member)
+            .or_else(|| supervisor.postponed_user(member, now))?;
+        let other = &supervisor.definition(user).key;
         let name = &supervisor.member(member)?.name;
 
         let first = match self.purpose {
@@ -320,11 +328,10 @@ fn conclude_service(
     result: Result<(), String>,
 ) -> Result<(), String> {
     let member = stop.member;
-    forget_failure(supervisor, member);
-
     if let Err(why) = result {
         let service = supervisor.service(member);
         if !service.is_some_and(|service| service.ignores_failed_stops) {
+            // Its failure stays, or the next start would take a hung service for a running one.
             return Err(why);
         }
         let text = format!(
@@ -335,6 +342,7 @@ fn conclude_service(
         supervisor.log(Severity::Critical, text);
     }
 
+    forget_failure(supervisor, member);
     supervisor.resource_mut(stop.resource).state = ResourceState::NotStarted;
     end_usage(supervisor, member);
     Ok(())

@@ -21,6 +21,26 @@ fn line(services: &[&str]) -> ResourceGroup {
     group
 }
 
+/// Returns a line that differs from [`line`] in its address and ID.
+fn other_line(services: &[&str]) -> ResourceGroup {
+    let mut group = line(services);
+    group.id = super::haresources::id_of(1);
+    group.key = "10.0.1.1".to_owned();
+    group.resources[0] = resource(&group.key);
+    group
+}
+
+fn maintenance() -> Maintenance {
+    let record = MaintenanceRecord {
+        number: 1,
+        left_ms: 60_000,
+        echo_ms: 0,
+        groups: Vec::new(),
+        why: String::new(),
+    };
+    Maintenance::new(&record, Moment(0))
+}
+
 /// A daemon with one group.
 struct Node {
     supervisor: Supervisor,
@@ -307,17 +327,9 @@ fn crash_is_postponed_only_soon_after_a_last_resort_start() {
 
 #[test]
 fn maintenance_spares_only_the_services_that_somebody_else_has_started() {
-    let record = MaintenanceRecord {
-        number: 1,
-        left_ms: 60_000,
-        echo_ms: 0,
-        groups: Vec::new(),
-        why: String::new(),
-    };
     let restart_in_maintenance = |node: Node| {
         let mut node = Node::start(&["app"], node.supervisor.saved_state(), node.machine);
-        node.supervisor
-            .set_maintenance(Maintenance::new(&record, Moment(0)));
+        node.supervisor.set_maintenance(maintenance());
         node
     };
 
@@ -339,11 +351,7 @@ fn maintenance_spares_only_the_services_that_somebody_else_has_started() {
 
 #[test]
 fn addition_that_another_group_has_stopped_is_started_again() {
-    let mut first = line(&["filesystem", "shared"]);
-    first.id = super::haresources::id_of(1);
-    first.key = "10.0.1.1".to_owned();
-    first.resources[0] = resource(&first.key);
-
+    let first = other_line(&["filesystem", "shared"]);
     let mut node = Node::start(&["app"], SavedState::default(), Machine::default());
     node.run(JobKind::Start);
     node.reload(&[first, line(&["app", "shared"])]);
@@ -439,4 +447,57 @@ fn service_that_was_started_without_its_volume_is_never_adopted() {
 #[test]
 fn services_on_a_mounted_volume_keep_running() {
     assert_eq!(start_with_volume(&[VOLUME, "db"], None, None), "+app");
+}
+
+#[test]
+fn next_daemon_knows_that_a_start_of_warm_services_has_begun() {
+    let mut node = Node::start(&["warm"], SavedState::default(), Machine::default());
+    let outcome = node.run(JobKind::Cool);
+    node.supervisor
+        .conclude_job(node.group, JobKind::Cool, &outcome);
+    assert!(!node.supervisor.saved_state().cooled.is_empty());
+
+    node.run_with(JobKind::Warm, |supervisor, _| {
+        assert!(supervisor.saved_state().cooled.is_empty());
+    });
+    assert!(node.machine.running.contains("warm"));
+}
+
+#[test]
+fn hung_service_that_has_failed_to_stop_is_stopped_by_the_next_start() {
+    let mut node = Node::start(&["warm"], SavedState::default(), Machine::default());
+    node.run(JobKind::Warm);
+    node.supervisor
+        .member_failed(node.group.member(1), "it hangs", Moment(0));
+    node.machine.failing_stops.insert("warm".to_owned());
+    assert!(matches!(node.run(JobKind::Warm), JobOutcome::Stuck { .. }));
+
+    node.machine.failing_stops.clear();
+    let mut stops = 0;
+    node.run_with(JobKind::Warm, |_, action| {
+        stops += usize::from(matches!(action, Action::StopService(_)));
+    });
+    assert_eq!(stops, 1);
+}
+
+#[test]
+fn shared_service_keeps_running_while_maintenance_postpones_its_removal() {
+    let mut node = Node::start(
+        &["app", "shared"],
+        SavedState::default(),
+        Machine::default(),
+    );
+    node.run(JobKind::Start);
+    node.reload(&[other_line(&["shared"]), line(&["app", "shared"])]);
+    node.run(JobKind::Start);
+
+    node.supervisor.set_maintenance(maintenance());
+    node.reload(&[other_line(&["shared"]), line(&["app"])]);
+    node.run(JobKind::Stop);
+    assert!(node.machine.running.contains("shared"));
+
+    node.supervisor.set_maintenance(Maintenance::default());
+    node.group = node.supervisor.configured_groups()[1];
+    node.run(JobKind::Start);
+    assert!(!node.machine.running.contains("shared"));
 }
