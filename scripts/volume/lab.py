@@ -106,7 +106,7 @@ class Lab:
         self.namespace.destroy()
         if not (self.directory / "namespace.process").exists():
             return
-        for pattern in "*.vd[abc]", "*.port?", "*.qmp", ".*.lock", "*.pulled", "*.process", "hosts", "kernel", "initrd", "root.img":
+        for pattern in "*.vd[abc]*", "*.port?", "*.qmp", ".*.lock", "*.pulled", "*.process", "hosts", "kernel", "initrd", "root.img":
             for path in self.directory.glob(pattern):
                 path.unlink()
         for name in "transfer", "witness-state":
@@ -164,6 +164,18 @@ class Lab:
     def wait_booted(self, node: str) -> None:
         """Waits until systemd has finished starting a guest's enabled units."""
         self.run(node, "systemctl start multi-user.target", timeout=600)
+
+    def take_snapshot(self, node: str) -> None:
+        """Copies the disks of a running guest, as a power cut would leave them. Its peer pauses too, and so notices nothing."""
+        both(lambda each: self.pause(each, stop_clock=True))
+        for disk in self._machine(node).disks:
+            execute("cp", disk, f"{disk}.snapshot")
+        both(self.resume)
+
+    def restore_snapshot(self, node: str) -> None:
+        """Puts those disks back into a guest that is off."""
+        for disk in self._machine(node).disks:
+            os.replace(f"{disk}.snapshot", disk)
 
     def pull(self, node: str) -> None:
         """Unplugs a guest's eth0, which loses its carrier. It stays unplugged after a power cut."""

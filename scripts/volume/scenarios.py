@@ -12,6 +12,7 @@ from pathlib import Path
 
 import failures
 import loads
+import restores
 import sites
 import tasks
 from lab import BUILT, NODES, Lab, LabError
@@ -37,6 +38,8 @@ FOLLOWERS: dict[Scenario, list[Scenario]] = {
     sites.start_host_site: [failures.host_pair, tasks.refusals, tasks.repeated_setup, tasks.added_to_running_pair, loads.file_soak],
     failures.host_pair: [failures.power_cut, failures.hung_standby, failures.isolated_primary, failures.accepted_loss]
     + [failures.shutdown, failures.file_system_error, tasks.upkeep, tasks.new_directory]
+    + [restores.crashed_primary, restores.restored_standby, restores.restored_primary, restores.restored_primary_alone]
+    + [restores.failed_disk, restores.enlarged_beside_snapshot]
     + [tasks.later_changes, tasks.small_replacement, tasks.leave],
     large_disks: [sites.start_project, loads.mysql_on_volume, loads.mariadb_on_volume, loads.mariadb_with_driver],
     sites.start_project: [failures.guide],

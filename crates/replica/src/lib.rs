@@ -18,6 +18,7 @@ mod mounts;
 mod names;
 mod postgresql;
 mod protocol;
+mod random;
 mod reserved;
 mod store;
 mod switchover;
@@ -37,7 +38,7 @@ pub mod parsers {
     pub use crate::postgresql::conf::{assignment, quote};
     pub use crate::postgresql::page::compare as compare_pages;
     pub use crate::postgresql::wal::Lsn;
-    pub use crate::volume::{DeviceStatus, Manifest};
+    pub use crate::volume::{CopyDescription, DeviceStatus, Manifest};
 }
 
 /// Runs the action that the command line names.

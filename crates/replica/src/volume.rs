@@ -4,6 +4,7 @@
 //! The script `drbd` promotes, demotes and reconnects the device. This driver adds what an administrator would
 //! do around it: the `disk` below, a WireGuard `tunnel` to the peer, and the `file_system` above.
 
+mod comparison;
 mod copy;
 mod directory;
 mod disk;
@@ -13,8 +14,11 @@ mod error;
 mod exports;
 mod file_system;
 mod finding;
+mod history;
+mod history_service;
 mod manifest;
 mod move_in;
+mod outdated;
 mod owners;
 mod patch;
 mod plan;
@@ -33,6 +37,7 @@ use crate::switchover::HandOver;
 pub use drbd::status::DeviceStatus;
 use error::{Result, VolumeError};
 use finding::VolumeFinding;
+pub use history_service::CopyDescription;
 pub use manifest::Manifest;
 use state::{Volume, VolumeName};
 use std::process::ExitCode;
@@ -51,6 +56,9 @@ pub fn run(name: &str, verb: &str) -> ExitCode {
             Volume::open(&name).and_then(|volume| role::abort_blocked_writes(&volume))
         }
         None if verb == survey::VERB => Volume::open(&name).and_then(|volume| survey::run(&volume)),
+        None if verb == history_service::VERB => {
+            Volume::open(&name).and_then(|volume| history_service::run(&volume))
+        }
         _ => return protocol::dispatch(&name, verb),
     })
 }

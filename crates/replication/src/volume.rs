@@ -1,5 +1,6 @@
 //! Decides what may be overwritten on the disk of a replicated volume.
 
+use crate::history::Relation;
 use crate::rejoin::SafeToDiscard;
 
 /// A volume with less than this percentage of its space or inodes free is nearly full.
@@ -65,13 +66,48 @@ pub fn may_format(contact: FirstContact) -> Option<SafeToDiscard> {
         .then_some(SafeToDiscard(()))
 }
 
-/// Why a standby's blocks would be replaced with the primary's.
+/// What a standby knows when it cannot simply connect to its peer.
+#[derive(Debug, Clone, Copy)]
+pub struct RefusedDisk {
+    /// The result of comparing the histories. If they are continuous, DRBD has found a split brain.
+    pub relation: Relation,
+    /// No resync has begun to overwrite the disk.
+    pub is_whole: bool,
+    /// Its newest writes came from the peer, and so were all confirmed.
+    pub is_follower: bool,
+    /// The peer was promoted although this node may have had the write grant.
+    pub is_overridden: bool,
+}
+
+/// How such a disk becomes a replica again.
+#[derive(Debug, PartialEq, Eq)]
+pub enum RejoinPlan {
+    /// Replace the blocks that either node has changed.
+    Resync(SafeToDiscard),
+    /// Replace every block.
+    Copy(SafeToDiscard),
+    SaveAndCopy,
+}
+
+/// Discards unsaved only an ancestor of the peer's copy, and the writes that waited for a write grant.
+pub fn plan_rejoin(disk: RefusedDisk) -> RejoinPlan {
+    let may_have_commits = disk.is_follower || disk.is_overridden;
+    match disk.relation {
+        Relation::RolledBack => RejoinPlan::Copy(SafeToDiscard(())),
+        Relation::Continuous if !(disk.is_whole && may_have_commits) => {
+            RejoinPlan::Resync(SafeToDiscard(()))
+        }
+        Relation::Continuous | Relation::PeerRolledBack | Relation::Forked => {
+            RejoinPlan::SaveAndCopy
+        }
+    }
+}
+
+/// Why all blocks of a standby would be replaced, although it may have commits of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Replacement {
-    /// The peer has the write grant, so writes that only this node has were never confirmed.
-    Rejoin,
-    /// The administrator has promoted the peer, although this node may have committed writes that it lacks.
-    AfterForcedTakeover { are_files_saved: bool },
+    /// The plan is [`RejoinPlan::SaveAndCopy`].
+    Diverged { are_files_saved: bool },
     /// The administrator asks for a new copy.
     Rebuild { has_complete_primary: bool },
 }
@@ -79,8 +115,7 @@ pub enum Replacement {
 /// Allows a replacement if every committed write exists elsewhere.
 pub fn may_replace(reason: Replacement) -> Option<SafeToDiscard> {
     let exists_elsewhere = match reason {
-        Replacement::Rejoin => true,
-        Replacement::AfterForcedTakeover { are_files_saved } => are_files_saved,
+        Replacement::Diverged { are_files_saved } => are_files_saved,
         Replacement::Rebuild {
             has_complete_primary,
         } => has_complete_primary,
@@ -156,8 +191,31 @@ mod tests {
     }
 
     #[test]
+    fn a_rejoin_saves_whatever_may_have_been_confirmed() {
+        use RejoinPlan::{Copy, Resync, SaveAndCopy};
+        use Relation::{Continuous, Forked, PeerRolledBack, RolledBack};
+        for (relation, is_whole, is_follower, is_overridden, expected) in [
+            (Continuous, true, false, false, Resync(SafeToDiscard(()))),
+            (Continuous, false, true, true, Resync(SafeToDiscard(()))),
+            (Continuous, true, true, false, SaveAndCopy),
+            (Continuous, true, false, true, SaveAndCopy),
+            (RolledBack, true, true, true, Copy(SafeToDiscard(()))),
+            (PeerRolledBack, true, false, false, SaveAndCopy),
+            (Forked, true, false, false, SaveAndCopy),
+        ] {
+            let disk = RefusedDisk {
+                relation,
+                is_whole,
+                is_follower,
+                is_overridden,
+            };
+            assert_eq!(plan_rejoin(disk), expected, "{disk:?}");
+        }
+    }
+
+    #[test]
     fn the_only_copy_of_a_committed_write_is_not_replaced() {
-        let forced = |are_files_saved| Replacement::AfterForcedTakeover { are_files_saved };
+        let forced = |are_files_saved| Replacement::Diverged { are_files_saved };
         let rebuild = |has_complete_primary| Replacement::Rebuild {
             has_complete_primary,
         };

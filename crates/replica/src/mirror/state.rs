@@ -7,11 +7,9 @@
 use super::error::{MirrorError, Result};
 use super::position::Position;
 use super::wire::Standing;
-use crate::error::IoContext;
 use crate::files;
 use std::fmt::Display;
 use std::fs::File;
-use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -333,13 +331,4 @@ pub fn hash(parts: &[&[u8]]) -> u64 {
         }
     }
     hash
-}
-
-/// Returns unpredictable bytes.
-pub fn random<const N: usize>() -> Result<[u8; N]> {
-    let mut bytes = [0; N];
-    File::open("/dev/urandom")
-        .and_then(|mut file| file.read_exact(&mut bytes))
-        .context("read", "/dev/urandom")?;
-    Ok(bytes)
 }

@@ -69,20 +69,30 @@ pub fn locate(record: &NodeRecord) -> Result<PathBuf> {
         return Ok(named.clone());
     }
 
-    let options = ["--cache-file=/dev/null", "--output=device", "--match-token"];
-    let search = ExternalProgram::privileged("blkid").args(options);
-    match search.arg(format!("UUID={:x}", record.disk_id)).output() {
-        // Two disks with one ID are a disk and its snapshot, and either may be outdated.
-        Ok(found) if found.lines().count() == 1 => return Ok(found.into()),
-        Ok(_) | Err(SystemError::Failed { .. }) => {}
-        Err(error) => return Err(error.into()),
-    }
+    let is_candidate = is_present && named_id.is_none() && Manifest::read_below(named).is_ok();
+    let Some(found) = find_by_id(record.disk_id)? else {
+        // An enlarged device has its metadata before the end. DRBD moves them, and attaches no disk without any.
+        return is_candidate
+            .then(|| named.clone())
+            .ok_or_else(|| VolumeError::DiskMissing(named.clone()));
+    };
 
-    // An enlarged device has its metadata before the end. DRBD moves them, and attaches no disk without any.
-    if is_present && named_id.is_none() && Manifest::read_below(named).is_ok() {
+    // A snapshot from before the enlargement still shows the ID.
+    if is_candidate && uuid_of(named, "ext4")? == uuid_of(&found, "ext4")? {
         return Ok(named.clone());
     }
-    Err(VolumeError::DiskMissing(named.clone()))
+    Ok(found)
+}
+
+fn find_by_id(id: u64) -> Result<Option<PathBuf>> {
+    let options = ["--cache-file=/dev/null", "--output=device", "--match-token"];
+    let search = ExternalProgram::privileged("blkid").args(options);
+    match search.arg(format!("UUID={id:x}")).output() {
+        // Two disks with one ID are a disk and its snapshot, and either may be outdated.
+        Ok(found) if found.lines().count() == 1 => Ok(Some(found.into())),
+        Ok(_) | Err(SystemError::Failed { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Opens a device that nothing else uses, and returns it with its size.
@@ -149,14 +159,18 @@ pub fn initialise(record: &NodeRecord, _proof: SafeToDiscard) -> Result<()> {
 
     let attached = attach(device)?;
     let id = format!("{:016X}", record.disk_id);
-    for words in [&["create-md"][..], &["write-dev-uuid", &id]] {
-        ExternalProgram::privileged("drbdmeta")
-            .args(["--force", &record.settings.port.to_string(), "v08"])
-            .arg(&attached)
-            .arg("internal")
-            .args(words)
-            .output()?;
-    }
+    edit_metadata(record, &attached, &["create-md"])?;
+    edit_metadata(record, &attached, &["write-dev-uuid", &id])
+}
+
+/// Runs a command of `drbdmeta` on a block device that DRBD does not use.
+pub fn edit_metadata(record: &NodeRecord, attached: &Path, words: &[&str]) -> Result<()> {
+    ExternalProgram::privileged("drbdmeta")
+        .args(["--force", &record.settings.port.to_string(), "v08"])
+        .arg(attached)
+        .arg("internal")
+        .args(words)
+        .output()?;
     Ok(())
 }
 

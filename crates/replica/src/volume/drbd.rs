@@ -2,10 +2,11 @@
 
 pub mod status;
 
+use super::disk;
 use super::error::{Result, VolumeError};
 use super::file_system::FileSystem;
 use super::state::Volume;
-use super::{disk, tunnel};
+use super::tunnel::{self, Admission, DRBD_PORT};
 use crate::command::{self, ExternalProgram};
 use crate::error::IoContext;
 use crate::files;
@@ -20,8 +21,6 @@ use systole_replication::script::variable;
 const WRITE_STALL_MAX: Duration = Duration::from_secs(3);
 /// This exceeds the time for which the script tries to connect.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(300);
-/// DRBD's port inside the tunnel. Only root can listen on it.
-const TCP_PORT: u16 = 694;
 /// The generation of a disk that has never held data.
 const JUST_CREATED: &str = "0000000000000004:";
 
@@ -94,6 +93,16 @@ pub fn invalidate(volume: &Volume, _proof: SafeToDiscard) -> Result<()> {
     adm(volume, &["invalidate"]).map(drop)
 }
 
+/// Makes the disk of a device that is down count as new, so that it receives every block. After an
+/// invalidation, DRBD would still refuse a disk whose generations the peer has forgotten.
+pub fn forget_generations(volume: &Volume, _proof: SafeToDiscard) -> Result<()> {
+    // The three earlier generations, and seven flags. The last one claims a crash, after which DRBD sends only
+    // the blocks whose checksums differ.
+    let generations = format!("{JUST_CREATED}0:0:0:0:0:0:0:0:0:1");
+    let attached = disk::attach(&disk::locate(&volume.record)?)?;
+    disk::edit_metadata(&volume.record, &attached, &["set-gi", &generations])
+}
+
 /// Whether the local disk has never held data.
 pub fn is_new(volume: &Volume) -> Result<bool> {
     let generations = adm(volume, &["get-gi"])?;
@@ -143,6 +152,8 @@ pub fn bring_up(volume: &Volume) -> Result<()> {
         apart.unmount(&disk)?;
     }
     write_configuration(volume, &disk)?;
+    // An earlier comparison says nothing about the disk that is attached here.
+    tunnel::set_admission(volume, Admission::Closed)?;
     adm(volume, &["up"]).map(drop)
 }
 
@@ -170,8 +181,8 @@ resource {resource} {{
     device minor {port};
     disk "{disk}";
     meta-disk internal;
-    floating {own}:{TCP_PORT};
-    floating {peer}:{TCP_PORT};
+    floating {own}:{DRBD_PORT};
+    floating {peer}:{DRBD_PORT};
     handlers {{ fence-peer "{systole} outdate-peer"; }}
     disk {{
         fencing resource-and-stonith;

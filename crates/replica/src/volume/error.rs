@@ -156,6 +156,19 @@ pub enum VolumeError {
     )]
     DiskFailed,
     #[error(
+        "the volume's disk on this node lacks confirmed writes, because it failed or was restored, and must be \
+         copied from the peer. If the peer's data are lost for good, run: rm {0}"
+    )]
+    Outdated(PathBuf),
+    #[error(
+        "the two disks of the volume have different histories. This one is kept until the peer is the primary."
+    )]
+    AwaitsPrimary,
+    #[error(
+        "another program uses TCP port {0} on the peer, which the volume needs. Stop it, or change its port."
+    )]
+    ForeignListener(u16),
+    #[error(
         "the volume cannot reach the peer. On both nodes, allow UDP port {port} and all input on {interface}. A new disk may also be too small; see dmesg on the peer."
     )]
     Unreachable { port: u16, interface: String },

@@ -16,8 +16,13 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-const FILE: &str = "manifest";
+/// The name of the file, at the top of the volume.
+pub const FILE: &str = "manifest";
 const FILE_BYTES: usize = 32 << 10;
+/// The size of the volume's history, which is the file's last sector.
+pub const HISTORY_BYTES: usize = 512;
+/// Where the history begins.
+pub const HISTORY_OFFSET: usize = FILE_BYTES - HISTORY_BYTES;
 
 /// The description of a volume. The active node has a copy in its run directory while it has mounted all of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +41,14 @@ impl RunFile for Manifest {
     const NAME: &str = "mounted";
 }
 
+/// Returns the file's text, among the messages of debugfs, without mounting the disk.
+pub fn text_below(disk: &Path) -> Result<String> {
+    // -c skips the bitmaps, which change, and -D the page cache, which DRBD does not update.
+    let options = ["-c", "-D", "-R", &format!("cat /{FILE}")];
+    let debugfs = ExternalProgram::privileged("debugfs").args(options);
+    Ok(debugfs.arg(disk).output()?)
+}
+
 impl Manifest {
     /// Finds the manifest in the file's text, or in the output of debugfs.
     pub fn parse(text: &str) -> Option<Manifest> {
@@ -45,13 +58,7 @@ impl Manifest {
 
     /// Reads the manifest from an unmounted disk, or from the one below DRBD.
     pub fn read_below(disk: &Path) -> Result<Manifest> {
-        // -c skips the bitmaps, which change, and -D the page cache, which DRBD does not update.
-        let options = ["-c", "-D", "-R", &format!("cat /{FILE}")];
-        let text = ExternalProgram::privileged("debugfs")
-            .args(options)
-            .arg(disk)
-            .output()?;
-        Manifest::parse(&text).ok_or(VolumeError::NoManifest)
+        Manifest::parse(&text_below(disk)?).ok_or(VolumeError::NoManifest)
     }
 
     /// Reads the manifest of a mounted volume. `None` if a power cut has damaged it.
@@ -59,21 +66,22 @@ impl Manifest {
         Ok(files::read_optional_text(root.join(FILE))?.and_then(|text| Manifest::parse(&text)))
     }
 
-    /// Overwrites the manifest of a mounted volume.
+    /// Overwrites the manifest of a mounted volume, and keeps its history.
     pub fn write(&self, root: &Path) -> Result<()> {
         let path = root.join(FILE);
         let write = || {
             let mut bytes = serde_json::to_vec(self)?;
-            if bytes.len() >= FILE_BYTES {
+            if bytes.len() >= HISTORY_OFFSET {
                 return Err(std::io::ErrorKind::FileTooLarge.into());
             }
             bytes.push(b'\n');
-            bytes.resize(FILE_BYTES, b' ');
             let mut file = File::options()
                 .write(true)
                 .create(true)
                 .truncate(false)
                 .open(&path)?;
+            let is_new = file.metadata()?.len() < FILE_BYTES as u64;
+            bytes.resize(if is_new { FILE_BYTES } else { HISTORY_OFFSET }, b' ');
             file.write_all(&bytes)?;
             file.sync_all()
         };

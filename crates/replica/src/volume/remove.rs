@@ -10,7 +10,7 @@ use super::error::{Result, VolumeError};
 use super::file_system::{Area, FileSystem};
 use super::manifest::Manifest;
 use super::state::{Stage, Transfer, Volume, VolumeName};
-use super::{disk, drbd, role, tunnel};
+use super::{disk, drbd, outdated, role, tunnel};
 use crate::command::ExternalProgram;
 use crate::files;
 use crate::protocol::{VerbEnvironment, print};
@@ -102,11 +102,13 @@ pub fn run(name: &VolumeName, request: &VerbEnvironment) -> Result<()> {
         Err(VolumeError::DiskMissing(_)) if !needs_data => {}
         Err(error) => return Err(error),
     }
+    outdated::clear(&volume)?;
     volume.delete_record()
 }
 
 fn end_replication(volume: &mut Volume, needs_data: bool) -> Result<()> {
     if needs_data {
+        outdated::require_current(volume)?;
         drbd::bring_up(volume)?;
         if !matches!(
             drbd::status(volume)?.disk,

@@ -1,22 +1,25 @@
 //! The actions `fit` and `check`. The daemon calls `fit` regularly on both nodes, so it also keeps the tunnel
 //! and the device up.
 
+use super::comparison::{self, Comparison};
 use super::directory::PinnedDirectory;
 use super::drbd::status::{DeviceStatus, DiskState, Link};
 use super::error::{Result, VolumeError};
 use super::file_system::{self, FileSystem};
 use super::finding::VolumeFinding;
+use super::history_service::{self, PeerAnswer};
 use super::manifest::Manifest;
 use super::owners;
 use super::settings::VolumeSettings;
 use super::state::{RunFile, Stage, Volume, VolumeName, uptime};
 use super::survey::{self, LeavingLink};
-use super::{disk, drbd, exports, plan, role, tunnel};
+use super::{disk, drbd, exports, outdated, plan, role, tunnel};
 use crate::error::IoContext;
 use crate::protocol::{self, Bytes, DriverReport, DriverSyncState, VerbEnvironment};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use systole_replication::history::Relation;
 use systole_replication::volume::VOLUME_FREE_PERCENT_MIN;
 
 /// How long `fit` waits for a change of a volume that is in sync, and how often it looks.
@@ -33,7 +36,7 @@ const BACKOFF: Duration = Duration::from_secs(60);
 /// What `fit` remembers between calls. The times are seconds since the boot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-struct History {
+struct FitMemory {
     was_replicating: bool,
     drops: Vec<u64>,
     backoff_until: u64,
@@ -43,13 +46,15 @@ struct History {
     survey_due: u64,
     /// The last audit has found a directory that only the peer can move in.
     lacks_directory: bool,
+    /// The peer has not described its copy in the last audit.
+    is_peer_silent: bool,
 }
 
-impl RunFile for History {
+impl RunFile for FitMemory {
     const NAME: &str = "history";
 }
 
-impl History {
+impl FitMemory {
     fn record(&mut self, status: &DeviceStatus, now: u64) {
         self.drops.retain(|at| at + BACKOFF.as_secs() > now);
         if self.was_replicating && status.is_primary && !status.is_connected() {
@@ -78,14 +83,20 @@ pub fn fit(
         wait_for_change(volume)?;
     }
 
-    let before = volume.name.recall::<History>()?.unwrap_or_default();
-    let mut history = before.clone();
-    let repair = keep_up(volume, request, &mut history);
+    // A failure makes the daemon call `status` at once.
+    if let Some(status) = drbd::find(volume)? {
+        role::require_own_disk(volume, &status)?;
+    }
+
+    let before = volume.name.recall::<FitMemory>()?.unwrap_or_default();
+    let mut memory = before.clone();
+    let repair = keep_up(volume, request, &mut memory);
+    let comparison = compare_disks(volume);
     let Some(status) = drbd::find(volume)? else {
         return repair.and(Err(VolumeError::Down));
     };
     report.is_primary = status.is_primary;
-    report.position = position(&status);
+    report.position = position(&status, comparison.as_ref().ok());
     if let (Link::Resyncing, false, Some(progress)) =
         (status.link, status.is_primary, status.progress())
     {
@@ -94,20 +105,20 @@ pub fn fit(
 
     // No problem of these checks may hide the state of the replication.
     let mut findings = Vec::from_iter(repair.err().map(VolumeFinding::from));
-    findings.extend(device_findings(&status, &history));
-    let audited = audit(volume, request, &status, &mut history);
+    findings.extend(device_findings(&status, &memory));
+    findings.extend(comparison.err().map(VolumeFinding::from));
+    let currency = outdated::clear_if_repaired(volume, &status)
+        .and_then(|()| outdated::require_current(volume));
+    let is_outdated = matches!(currency, Err(VolumeError::Outdated(_)));
+    findings.extend(currency.err().map(VolumeFinding::from));
+    let audited = audit(volume, request, &status, &mut memory);
     findings.extend(audited.unwrap_or_else(|error| vec![error.into()]));
     findings.extend(measure(volume, report).unwrap_or_else(|error| Some(error.into())));
-    if history != before {
-        findings.extend(
-            volume
-                .name
-                .remember(&history)
-                .err()
-                .map(VolumeFinding::from),
-        );
+    if memory != before {
+        findings.extend(volume.name.remember(&memory).err().map(VolumeFinding::from));
     }
-    report.is_incomplete = history.lacks_directory && status.disk != DiskState::Inconsistent;
+    report.is_incomplete =
+        is_outdated || memory.lacks_directory && status.disk != DiskState::Inconsistent;
     report.add(findings);
     Ok(status.sync_state())
 }
@@ -120,7 +131,7 @@ fn wait_for_change(volume: &Volume) -> Result<()> {
     Ok(())
 }
 
-fn keep_up(volume: &Volume, request: &VerbEnvironment, history: &mut History) -> Result<()> {
+fn keep_up(volume: &Volume, request: &VerbEnvironment, memory: &mut FitMemory) -> Result<()> {
     let is_connected = drbd::find(volume)?.is_some_and(|status| status.is_connected());
     let Some(_lock) = volume.name.try_lock()? else {
         return tunnel::protect(volume);
@@ -129,10 +140,10 @@ fn keep_up(volume: &Volume, request: &VerbEnvironment, history: &mut History) ->
     drbd::bring_up(volume)?;
 
     let (status, now) = (drbd::status(volume)?, uptime());
-    history.record(&status, now);
+    memory.record(&status, now);
 
     // DRBD stops connecting after it has refused the peer. A standby leaves that to `rejoin`.
-    let backs_off = now < history.backoff_until;
+    let backs_off = now < memory.backoff_until;
     match status.link {
         _ if !status.is_primary || status.is_suspended => {}
         Link::StandAlone if !backs_off => _ = drbd::adm(volume, &["connect"])?,
@@ -142,8 +153,21 @@ fn keep_up(volume: &Volume, request: &VerbEnvironment, history: &mut History) ->
     tunnel
 }
 
-/// DRBD compares the disks when they connect, so a position only has to tell current data from others.
-fn position(status: &DeviceStatus) -> Option<(u32, u64)> {
+fn compare_disks(volume: &Volume) -> Result<Comparison> {
+    drbd::status(volume)?;
+    history_service::ensure_running(volume)?;
+    comparison::admit_peer(volume)
+}
+
+/// The disks have been compared already, so a position only has to tell current data from others.
+fn position(status: &DeviceStatus, comparison: Option<&Comparison>) -> Option<(u32, u64)> {
+    if let Some(Comparison::Differs(difference)) = comparison {
+        return match difference.relation {
+            Relation::RolledBack => Some((1, 0)),
+            Relation::PeerRolledBack => Some((1, 1)),
+            Relation::Continuous | Relation::Forked => None,
+        };
+    }
     match status.disk {
         _ if status.is_primary || !status.is_connected() => None,
         DiskState::UpToDate => Some((1, 1)),
@@ -152,7 +176,7 @@ fn position(status: &DeviceStatus) -> Option<(u32, u64)> {
     }
 }
 
-fn device_findings(status: &DeviceStatus, history: &History) -> Vec<VolumeFinding> {
+fn device_findings(status: &DeviceStatus, memory: &FitMemory) -> Vec<VolumeFinding> {
     let mut findings = Vec::new();
     if status.disk == DiskState::Absent {
         findings.push(VolumeError::DiskFailed.into());
@@ -162,10 +186,10 @@ fn device_findings(status: &DeviceStatus, history: &History) -> Vec<VolumeFindin
     }
 
     let (now, limit) = (uptime(), DISK_HUNG_AFTER.as_secs());
-    if history.busy.is_some_and(|(_, since)| now >= since + limit) {
+    if memory.busy.is_some_and(|(_, since)| now >= since + limit) {
         findings.push(VolumeFinding::DiskHangs(limit));
     }
-    if now < history.backoff_until && !status.is_connected() {
+    if now < memory.backoff_until && !status.is_connected() {
         findings.push(VolumeFinding::SlowStandby(BACKOFF.as_secs()));
     }
     findings
@@ -176,7 +200,7 @@ fn audit(
     volume: &Volume,
     request: &VerbEnvironment,
     status: &DeviceStatus,
-    history: &mut History,
+    memory: &mut FitMemory,
 ) -> Result<Vec<VolumeFinding>> {
     let settings = VolumeSettings::from_environment(&request.node)?;
     let mounted = volume.name.recall::<Manifest>()?;
@@ -198,33 +222,44 @@ fn audit(
         if let Some(LeavingLink(link)) = volume.name.recall()? {
             findings.push(VolumeFinding::LeavingLink(link));
         }
-        audit_owners(volume, manifest, status, history)?;
+        audit_owners(volume, manifest, status, memory)?;
     }
 
-    let is_due = status.is_peer_primary && status.is_in_sync() && uptime() >= history.audit_due;
-    if is_due || history.lacks_directory {
+    let is_due = status.is_peer_primary && status.is_in_sync() && uptime() >= memory.audit_due;
+    if is_due || memory.lacks_directory {
         let result = require_usable_files(volume);
-        history.lacks_directory = matches!(result, Err(VolumeError::NotMovedIn(_)));
+        memory.lacks_directory = matches!(result, Err(VolumeError::NotMovedIn(_)));
         result?;
-        history.audit_due = uptime() + AUDIT_PERIOD.as_secs();
+        require_history_service(volume, memory)?;
+        memory.audit_due = uptime() + AUDIT_PERIOD.as_secs();
     }
     Ok(findings)
+}
+
+/// Checks on a standby that the disks could be compared after the next interruption.
+fn require_history_service(volume: &Volume, memory: &mut FitMemory) -> Result<()> {
+    let is_silent = matches!(history_service::ask_peer(volume)?, PeerAnswer::Silent);
+    let was_silent = std::mem::replace(&mut memory.is_peer_silent, is_silent);
+    if is_silent && was_silent {
+        return Err(tunnel::unreachable(volume));
+    }
+    Ok(())
 }
 
 fn audit_owners(
     volume: &Volume,
     manifest: &Manifest,
     status: &DeviceStatus,
-    history: &mut History,
+    memory: &mut FitMemory,
 ) -> Result<()> {
     let now = uptime();
-    if now >= history.survey_due && !status.is_suspended && !volume.record.settings.numeric_ids {
-        history.survey_due = now + AUDIT_PERIOD.as_secs();
+    if now >= memory.survey_due && !status.is_suspended && !volume.record.settings.numeric_ids {
+        memory.survey_due = now + AUDIT_PERIOD.as_secs();
         survey::begin(volume)?;
     }
-    if now >= history.audit_due {
+    if now >= memory.audit_due {
         owners::require_same_owners(&manifest.owners)?;
-        history.audit_due = now + AUDIT_PERIOD.as_secs();
+        memory.audit_due = now + AUDIT_PERIOD.as_secs();
     }
     Ok(())
 }
@@ -308,15 +343,15 @@ pub fn check(name: &VolumeName, request: &VerbEnvironment) -> Result<Vec<VolumeF
 #[test]
 fn only_repeated_drops_within_a_minute_keep_a_standby_disconnected() {
     let backoff_after = |drops: &[u64]| {
-        let mut history = History::default();
+        let mut memory = FitMemory::default();
         for now in drops {
             for link in ["SyncSource", "WFConnection", "WFConnection"] {
                 let table =
                     format!("1: cs:{link} ro:Primary/- ds:UpToDate/- C r\ndw:0 dr:0 lo:0 oos:0");
-                history.record(&DeviceStatus::parse(&table, 1)?, *now);
+                memory.record(&DeviceStatus::parse(&table, 1)?, *now);
             }
         }
-        Some(history.backoff_until)
+        Some(memory.backoff_until)
     };
     assert_eq!(backoff_after(&[10, 20]), Some(0));
     assert_eq!(backoff_after(&[10, 50, 90, 130]), Some(0));

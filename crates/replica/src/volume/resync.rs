@@ -1,39 +1,60 @@
 //! Brings a standby's disk in line with the primary's, and compares the two.
 
+use super::comparison::{self, Comparison};
 use super::copy::{self, Pass};
 use super::directory::{self, BACKUPS};
 use super::drbd::status::{DeviceStatus, DiskState, Link};
 use super::error::{Result, VolumeError};
 use super::file_system::{Area, FileSystem};
 use super::state::Volume;
-use super::{disk, drbd, report, tunnel};
+use super::{disk, drbd, history, report, tunnel};
 use crate::files;
 use crate::protocol::{self, Bytes, StepProgress, VerbEnvironment, print};
 use crate::switchover::BacklogWatch;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use systole_replication::volume::{Replacement, may_replace};
+use systole_replication::history::Relation;
+use systole_replication::volume::{RefusedDisk, RejoinPlan, Replacement, may_replace, plan_rejoin};
 
 const POLL: Duration = Duration::from_millis(250);
 /// A peer counts as unreachable after this time.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Tries to connect, without discarding anything. The link is then standalone if DRBD has refused the peer.
-pub fn connect(volume: &Volume, request: &VerbEnvironment) -> Result<DeviceStatus> {
+/// The result of an attempt to connect.
+#[derive(Debug)]
+pub enum Contact {
+    Connected(DeviceStatus),
+    /// The histories have this relation. If they are continuous, DRBD itself has refused the peer.
+    Refused(Relation),
+}
+
+/// Tries to connect, without discarding anything.
+pub fn connect(volume: &Volume, request: &VerbEnvironment) -> Result<Contact> {
     if drbd::status(volume)?.link == Link::StandAlone {
         drbd::adm(volume, &["connect"])?;
     }
     let begun = Instant::now();
+    let mut comparison = Comparison::Pending;
     loop {
         let status = drbd::status(volume)?;
         tunnel::maintain(volume, request, status.is_connected())?;
-        if status.link != Link::Connecting {
-            return Ok(status);
+        if status.is_connected() {
+            return Ok(Contact::Connected(status));
         }
-        if begun.elapsed() > CONNECT_TIMEOUT {
-            return Err(tunnel::unreachable(volume));
+        if comparison == Comparison::Pending {
+            comparison = comparison::admit_peer(volume)?;
         }
-        std::thread::sleep(POLL);
+        match comparison {
+            Comparison::Differs(difference) if difference.is_peer_primary => {
+                return Ok(Contact::Refused(difference.relation));
+            }
+            Comparison::Differs(_) => return Err(VolumeError::AwaitsPrimary),
+            Comparison::Admitted if status.link == Link::StandAlone => {
+                return Ok(Contact::Refused(Relation::Continuous));
+            }
+            _ if begun.elapsed() > CONNECT_TIMEOUT => return Err(tunnel::unreachable(volume)),
+            _ => std::thread::sleep(POLL),
+        }
     }
 }
 
@@ -41,30 +62,47 @@ pub fn connect(volume: &Volume, request: &VerbEnvironment) -> Result<DeviceStatu
 pub fn rejoin(volume: &Volume, request: &VerbEnvironment) -> Result<()> {
     let _lock = volume.name.lock()?;
     drbd::bring_up(volume)?;
-    let status = connect(volume, request)?;
-    if status.disk == DiskState::Absent {
+    let contact = connect(volume, request)?;
+    let disk = drbd::status(volume)?.disk;
+    if disk == DiskState::Absent {
         return Err(VolumeError::DiskFailed);
     }
-    if status.is_connected() {
+    let Contact::Refused(relation) = contact else {
         return Ok(());
-    }
+    };
 
-    if request.overridden && status.disk != DiskState::Inconsistent {
-        drbd::take_down(volume)?;
-        let saved = save_files(volume);
-        drbd::bring_up(volume)?;
-        let are_files_saved = saved.is_ok();
-        let Some(proof) = may_replace(Replacement::AfterForcedTakeover { are_files_saved }) else {
-            return saved;
-        };
-        // Replaying the journal has changed blocks without DRBD's knowledge.
-        drbd::adm(volume, &["disconnect", "--force"])?;
-        drbd::invalidate(volume, proof)?;
+    let refused = RefusedDisk {
+        relation,
+        is_whole: disk != DiskState::Inconsistent,
+        is_follower: history::read_below(volume)?.is_follower(history::writer(volume)),
+        is_overridden: request.overridden,
+    };
+    let given_up = match plan_rejoin(refused) {
+        RejoinPlan::Resync(proof) => return drbd::rejoin(volume, proof),
+        RejoinPlan::Copy(proof) => {
+            protocol::step("copying the whole volume, because this disk has gone back in time");
+            drbd::take_down(volume)?;
+            drbd::forget_generations(volume, proof)
+        }
+        RejoinPlan::SaveAndCopy => save_and_give_up(volume),
+    };
+    given_up.and(drbd::bring_up(volume))?;
+
+    match connect(volume, request)? {
+        Contact::Connected(_) => Ok(()),
+        Contact::Refused(_) => Err(VolumeError::Refused),
     }
-    drbd::rejoin(
-        volume,
-        may_replace(Replacement::Rejoin).ok_or(VolumeError::Refused)?,
-    )
+}
+
+fn save_and_give_up(volume: &Volume) -> Result<()> {
+    protocol::step("saving the files of this disk, which may have writes that the peer lacks");
+    drbd::take_down(volume)?;
+    let saved = save_files(volume);
+    let are_files_saved = saved.is_ok();
+    match may_replace(Replacement::Diverged { are_files_saved }) {
+        Some(proof) => drbd::forget_generations(volume, proof),
+        None => saved,
+    }
 }
 
 /// Copies the files of a disk that has diverged from the primary's.

@@ -1,11 +1,11 @@
 //! Starts and stops a volume.
 
-use super::drbd::status::DiskState;
+use super::drbd::status::{DeviceStatus, DiskState};
 use super::error::{Result, VolumeError};
 use super::file_system::{self, FileSystem};
 use super::manifest::Manifest;
 use super::state::{RunFile, Stage, Volume, VolumeName};
-use super::{drbd, move_in};
+use super::{drbd, history, move_in, outdated};
 use crate::error::IoContext;
 use crate::files;
 use crate::protocol::{Verb, print};
@@ -41,6 +41,8 @@ fn error_count(volume: &Volume) -> Result<ErrorCount> {
 pub fn start(mut volume: Volume) -> Result<()> {
     let _lock = volume.name.lock()?;
     drbd::bring_up(&volume)?;
+    outdated::clear_if_repaired(&volume, &drbd::status(&volume)?)?;
+    outdated::require_current(&volume)?;
     let is_first_start = volume.record.stage == Stage::Origin;
     if is_first_start {
         drbd::set_fencing(&volume, true)?;
@@ -64,6 +66,7 @@ pub fn start(mut volume: Volume) -> Result<()> {
     if Manifest::read(&file_system.root)?.as_ref() != Some(&manifest) {
         manifest.write(&file_system.root)?;
     }
+    history::begin_period(&volume)?;
     volume.name.remember(&error_count(&volume)?)?;
     volume.name.remember(&manifest)
 }
@@ -82,7 +85,9 @@ pub fn is_mounted(name: &VolumeName) -> Result<bool> {
         }
     }
 
-    let errors = error_count(&Volume::open(name)?)?;
+    let volume = Volume::open(name)?;
+    require_own_disk(&volume, &drbd::status(&volume)?)?;
+    let errors = error_count(&volume)?;
     let has_new_error = name
         .recall::<ErrorCount>()?
         .is_some_and(|at_start| errors > at_start);
@@ -90,6 +95,15 @@ pub fn is_mounted(name: &VolumeName) -> Result<bool> {
         return Err(VolumeError::ReadOnly);
     }
     Ok(true)
+}
+
+/// Fails a primary without a disk, so that its group moves and the write grant goes to the only current copy.
+pub fn require_own_disk(volume: &Volume, status: &DeviceStatus) -> Result<()> {
+    if !status.writes_only_to_peer() {
+        return Ok(());
+    }
+    outdated::mark(volume)?;
+    Err(VolumeError::DiskFailed)
 }
 
 /// The setup promotes a new volume without serving from it.

@@ -1,20 +1,22 @@
 //! The actions `setup` and `grow`. Neither stops the site, and both can be interrupted and repeated.
 
+use super::comparison::{self, Comparison};
 use super::directory::PinnedDirectory;
 use super::drbd::status::{DeviceStatus, DiskState};
 use super::error::{Result, VolumeError};
 use super::file_system::{self, FileSystem};
 use super::manifest::Manifest;
 use super::owners;
+use super::resync::Contact;
 use super::settings::VolumeSettings;
 use super::state::{NodeRecord, Stage, Volume, VolumeName};
 use super::{disk, drbd, move_in, plan, resync, role, tunnel};
 use crate::error::IoContext;
 use crate::protocol::{Bytes, VerbEnvironment, print};
+use crate::random::random;
 use crate::wait::Deadline;
 use std::collections::BTreeMap;
-use std::io::Read;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use systole_replication::rejoin::SafeToDiscard;
 use systole_replication::volume::{DiskPlan, FirstContact, may_format, plan_disk};
 
@@ -123,7 +125,7 @@ fn prepare_disk(
 
     let mut record = NodeRecord {
         settings,
-        disk_id: random_id()?,
+        disk_id: u64::from_be_bytes(random()?),
         is_first: request.node < request.peer,
         stage: Stage::Joining,
         is_removed: false,
@@ -173,14 +175,6 @@ fn ask(warning: &str) -> Result<bool> {
     Ok(answer.trim() == "yes")
 }
 
-fn random_id() -> Result<u64> {
-    let mut bytes = [0; 8];
-    std::fs::File::open("/dev/urandom")
-        .and_then(|mut source| source.read_exact(&mut bytes))
-        .context("read", "/dev/urandom")?;
-    Ok(u64::from_be_bytes(bytes))
-}
-
 /// Only the peer's disk shows whether this is a new pair, or a new disk in an existing one.
 fn wait_for_peer(volume: &Volume, request: &VerbEnvironment) -> Result<DeviceStatus> {
     print(format_args!(
@@ -190,8 +184,8 @@ fn wait_for_peer(volume: &Volume, request: &VerbEnvironment) -> Result<DeviceSta
     let mut has_advised = false;
     loop {
         match resync::connect(volume, request) {
-            Ok(status) if status.is_connected() => return Ok(status),
-            Ok(_) => return Err(VolumeError::Refused),
+            Ok(Contact::Connected(status)) => return Ok(status),
+            Ok(Contact::Refused(_)) => return Err(VolumeError::Refused),
             Err(VolumeError::Unreachable { .. }) if has_advised => {}
             Err(error @ VolumeError::Unreachable { .. }) => {
                 print(format_args!("If it is waiting too, {error}"));
@@ -242,10 +236,17 @@ fn as_primary(
 fn follow(volume: &Volume, request: &VerbEnvironment) -> Result<()> {
     print(format_args!("Receiving the volume from {}.", request.peer));
     let disk = disk::locate(&volume.record)?;
-    let mut disconnected_for = Duration::ZERO;
+    let mut last_connected = Instant::now();
     let manifest = loop {
         let status = drbd::status(volume)?;
         tunnel::maintain(volume, request, status.is_connected())?;
+        if let Comparison::Differs(_) = comparison::admit_peer(volume)? {
+            print(
+                "This disk and the peer's have different histories. The daemon chooses one, and saves any writes \
+                 that only the other has. See: systole status",
+            );
+            return Ok(());
+        }
         if status.progress().is_some() {
             resync::wait_for_copy(volume, Duration::MAX)?;
         }
@@ -253,10 +254,10 @@ fn follow(volume: &Volume, request: &VerbEnvironment) -> Result<()> {
             return Err(VolumeError::DiskFailed);
         }
         // Only the peer learns why it has refused a disk, and it keeps trying.
-        if !status.is_connected() {
-            disconnected_for += POLL;
+        if status.is_connected() {
+            last_connected = Instant::now();
         }
-        if disconnected_for > resync::CONNECT_TIMEOUT {
+        if last_connected.elapsed() > resync::CONNECT_TIMEOUT {
             return Err(tunnel::unreachable(volume));
         }
         if matches!(status.disk, DiskState::UpToDate | DiskState::Consistent)

@@ -10,6 +10,7 @@ use crate::files;
 use crate::protocol::{VerbEnvironment, source_address};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use choice::{TunnelChoice, TunnelFacts, TunnelSearch};
+pub use filter::{Admission, DRBD_PORT};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
@@ -70,7 +71,7 @@ pub fn create_interface(volume: &Volume) -> Result<()> {
     }
 
     let name = interface(volume.port());
-    filter::install(&name, (own, peer))?;
+    set_admission(volume, Admission::Closed)?;
     let mut commands = Vec::new();
     if !exists(volume.port())? {
         volume.name.forget::<TunnelSearch>()?;
@@ -86,6 +87,15 @@ pub fn create_interface(volume: &Volume) -> Result<()> {
     ip(&commands)
 }
 
+/// Allows or forbids a new connection of DRBD.
+pub fn set_admission(volume: &Volume, admission: Admission) -> Result<()> {
+    Ok(filter::install(
+        &interface(volume.port()),
+        addresses(volume),
+        admission,
+    )?)
+}
+
 /// Restores the packet filter if a firewall has flushed it.
 pub fn protect(volume: &Volume) -> Result<()> {
     let now = uptime();
@@ -98,7 +108,7 @@ pub fn protect(volume: &Volume) -> Result<()> {
     }
     let name = interface(volume.port());
     if !filter::is_installed(&name) {
-        filter::install(&name, addresses(volume))?;
+        set_admission(volume, Admission::Closed)?;
     }
     volume
         .name

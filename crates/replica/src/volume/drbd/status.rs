@@ -26,6 +26,13 @@ pub enum DiskState {
     Unknown,
 }
 
+impl DiskState {
+    /// Whether the disk has a usable file system, of any age.
+    pub fn is_whole(self) -> bool {
+        matches!(self, Self::Outdated | Self::Consistent | Self::UpToDate)
+    }
+}
+
 /// The state of a DRBD device on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceStatus {
@@ -89,6 +96,11 @@ impl DeviceStatus {
     /// Whether both disks have every write.
     pub fn is_in_sync(&self) -> bool {
         self.is_connected() && [self.disk, self.peer_disk] == [DiskState::UpToDate; 2]
+    }
+
+    /// Whether this is a primary that confirms writes which its own disk does not get.
+    pub fn writes_only_to_peer(&self) -> bool {
+        self.is_primary && self.disk == DiskState::Absent && self.peer_disk == DiskState::UpToDate
     }
 
     /// Returns the state for the daemon. A peer can take over from a primary whose disk has failed.
