@@ -26,6 +26,7 @@ mod notice;
 mod observation;
 mod password;
 mod peer;
+mod period;
 mod primary;
 mod recovery;
 mod server;

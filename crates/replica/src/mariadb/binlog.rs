@@ -74,10 +74,17 @@ impl LogScan {
         Ok(scan)
     }
 
-    /// Keeps only the transactions that `history` lacks.
+    /// Keeps only the transactions that `history` lacks. After a copy it names only its last period,
+    /// but has all that precedes a transaction of that period.
     pub fn missing_from(mut self, history: &GtidState) -> LogScan {
+        let mut known = GtidState::default();
+        for transaction in &self.transactions {
+            if history.contains(transaction.gtid) {
+                known.add(transaction.gtid);
+            }
+        }
         self.transactions
-            .retain(|transaction| !history.contains(transaction.gtid));
+            .retain(|it| it.gtid.sequence > known.sequence(it.gtid.domain));
         self
     }
 

@@ -8,6 +8,7 @@ mod definitions;
 pub mod disk;
 pub mod monitor;
 pub mod own_writes;
+pub mod released;
 mod sync;
 pub mod variables;
 pub mod verify;

@@ -67,6 +67,10 @@ pub enum Error {
     NotRunning,
     #[error("MariaDB did not start: {0}. See: journalctl -u mariadb")]
     StartFailed(String),
+    #[error(
+        "MariaDB cannot roll back its waiting commits, because a write without a transaction follows one."
+    )]
+    TruncationRefused,
     #[error("the temporary MariaDB server that loads the copy has failed: {0}")]
     TemporaryServer(String),
     #[error("MariaDB is not started while its package is being upgraded")]

@@ -108,6 +108,10 @@ pub enum MariaFinding {
     )]
     Stalled,
     #[error(
+        "KILL has made MariaDB confirm {0} waiting commit(s), which a failover can lose. Restore the replica or the witness."
+    )]
+    Released(u64),
+    #[error(
         "the replica has held commits up for seconds, so they do not wait for it for a while. Split large transactions, or check the standby's disk and the network."
     )]
     TooSlow,

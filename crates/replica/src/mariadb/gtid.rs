@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+/// By how much a primary raises its sequence number when it has lost its log.
+pub const SEQUENCE_JUMP: u64 = 1 << 32;
+
 /// The ID of a transaction. Sequence numbers grow within a domain, whichever server writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Gtid {

@@ -119,6 +119,8 @@ pub struct ServerObservation {
     pub confirming_replicas: u64,
     pub waiting_commits: u64,
     pub confirmed_commits: u64,
+    /// The commits that have succeeded without the replica's confirmation.
+    pub released_commits: u64,
 }
 
 impl ServerObservation {
@@ -146,6 +148,7 @@ impl ServerObservation {
             confirming_replicas: status.get("Rpl_semi_sync_master_clients")?,
             waiting_commits: status.get("Rpl_semi_sync_master_wait_sessions")?,
             confirmed_commits: status.get("Rpl_semi_sync_master_yes_tx")?,
+            released_commits: status.get("Rpl_semi_sync_master_no_tx")?,
             variables,
         })
     }

@@ -4,7 +4,7 @@ use super::access;
 use super::error::{Error, Result};
 use super::instance::MariaInstance;
 use super::session::{MariaSession, QUERY_TIMEOUT, literal};
-use super::{encryption, gate, password, settings};
+use super::{encryption, gate, password, period};
 use crate::protocol::VerbEnvironment;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::path::Path;
@@ -70,6 +70,7 @@ impl MariaPeer {
     /// Connects to the peer, whatever its role.
     pub fn find(instance: &MariaInstance, request: &VerbEnvironment) -> Result<MariaPeer> {
         let name = || request.peer.clone();
+        let own_id = period::own_server_id(instance, &request.node)?;
         let mut failure = None;
         // The server gets an address, because its unit may have no access to DNS.
         for address in request
@@ -81,7 +82,7 @@ impl MariaPeer {
             let error = match MariaPeer::at(instance, &host, QUERY_TIMEOUT) {
                 Ok(mut peer) => match peer.session.value::<u32>("@@global.server_id")? {
                     // An address behind NAT can lead back to this node.
-                    id if id == settings::server_id(&request.node) => Error::SameServerId,
+                    id if id == own_id => Error::SameServerId,
                     _ => return Ok(peer),
                 },
                 Err(error) => error,

@@ -1,16 +1,16 @@
 //! The script actions for the primary: `start` (promote), `stop` (demote), `alone` and `both`.
 
-use super::checks::{audit, disk, own_writes, verify};
+use super::checks::{audit, disk, own_writes, released, verify};
 use super::error::{Error, Result};
 use super::events;
 use super::includes::IncludedFile;
 use super::instance::{MariaInstance, RuntimeFlag};
 use super::observation::{ServerObservation, Upstream};
-use super::recovery::{relay, watermark};
+use super::recovery::{crashed_tables, relay, watermark};
 use super::server::{self, CrashRecovery, KilledServer};
 use super::session::{HEALTH_CHECK_TIMEOUT, MariaSession, QUERY_TIMEOUT};
 use super::settings::{DURABLE, SEMI_SYNC, WAITING};
-use super::{catch_up, confirmation};
+use super::{catch_up, confirmation, period};
 use crate::store::DataMarker;
 use crate::{command, protocol, wait};
 use std::time::Duration;
@@ -69,11 +69,13 @@ pub fn start(instance: &MariaInstance) -> Result<()> {
         DataMarker::Suspect,
         DataMarker::Unsynced,
     ])?;
+    crashed_tables::forget(instance)?;
     // At worst the peer takes a full copy, which is no reason to serve nobody.
     own_writes::announce_harmless(instance, &mut session).unwrap_or_else(protocol::print);
+    period::begin(&mut session)?;
     session.execute(&format!("SET GLOBAL gtid_domain_id = {identity}"))?;
     if observation.variables.text("read_only") != "0" && !observation.commits_wait {
-        // A session keeps the GTID domain with which it began.
+        // A session keeps the GTID domain and the server ID with which it began.
         session.disconnect_clients()?;
     }
     session.apply(&DURABLE)?;
@@ -144,6 +146,8 @@ pub fn alone(instance: &MariaInstance) -> Result<()> {
     RuntimeFlag::Standalone.set(true)?;
     RuntimeFlag::InSync.set(false)?;
     session.apply(&[(SEMI_SYNC, "0")])?;
+    // A snapshot with the machine's memory brings a server back without a start.
+    period::begin(&mut session)?;
     watermark::skip_used_numbers(&mut session, instance.identity()?)
 }
 
@@ -164,9 +168,11 @@ fn make_commits_wait(session: &mut MariaSession) -> Result<()> {
             session.apply(&[(SEMI_SYNC, "0")])?;
             session.apply(&[(SEMI_SYNC, "1")])?;
         }
-        if !ServerObservation::take(session)?.is_synchronous() {
+        let observation = ServerObservation::take(session)?;
+        if !observation.is_synchronous() {
             return Err(Error::NotApplied(SEMI_SYNC));
         }
+        released::reset(&observation);
     }
     RuntimeFlag::Standalone.set(false)
 }

@@ -1,6 +1,7 @@
 //! Brings the local data up to date: from the relay log, by replication, or from a copy of the
 //! primary.
 
+pub mod crashed_tables;
 mod dump;
 mod emptied;
 mod floats;

@@ -5,13 +5,13 @@ use super::error::{Error, Result};
 use super::finding::MariaFinding;
 use super::includes::{self, IncludedFile};
 use super::instance::{MariaInstance, RuntimeFlag};
+use super::recovery::crashed_tables;
 use super::settings::{self, ServerOptions};
 use super::{apparmor, encryption, upkeep};
 use crate::account::as_root;
 use crate::command::ExternalProgram;
 use crate::error::IoContext;
 use crate::identity::{self, Process};
-use crate::store::DataMarker;
 use crate::unit::{self, DatabaseUnit};
 use crate::{files, wait};
 use rustix::process::{Signal, kill_process};
@@ -204,13 +204,21 @@ pub fn ensure_running(instance: &MariaInstance, recovery: CrashRecovery) -> Resu
     RuntimeFlag::MayStart.set(false)?;
     IncludedFile::Truncation.remove()?;
     match started {
-        Err(error) if unit.systemctl("is-failed").output().is_ok() => Err(Error::StartFailed(
+        Err(error) if unit.systemctl("is-failed").output().is_ok() => Err(start_failure(
             logged_error(&unit).unwrap_or(error.to_string()),
         )),
         // Someone may have cancelled the start, which says nothing about the data.
         Err(error) => end_cancelled_start(instance, &unit).and(Err(error.into())),
         Ok(_) => Ok(()),
     }
+}
+
+/// MariaDB reports its refusal to truncate only in its log, and without a code.
+fn start_failure(cause: String) -> Error {
+    if cause.contains("as unsafe statement is found") {
+        return Error::TruncationRefused;
+    }
+    Error::StartFailed(cause)
 }
 
 /// A server that gets SIGTERM while it starts can hang, and with it a package upgrade, until the
@@ -301,13 +309,8 @@ fn repair_files(instance: &MariaInstance) -> Result<()> {
         .pop()
         .filter(|_| scan.is_in_use)
     {
-        if !RuntimeFlag::Flushed.is_set()?
-            && scan
-                .transactions
-                .iter()
-                .any(|entry| entry.changes_unprotected_rows())
-        {
-            instance.store().set(DataMarker::Suspect)?;
+        if !RuntimeFlag::Flushed.is_set()? {
+            crashed_tables::record(instance, &scan)?;
         }
         // MariaDB leaves a torn end in place, and then cannot send that file to a replica.
         if last.metadata().context("read", &last)?.len() > scan.intact_length {

@@ -1,6 +1,8 @@
 //! Finds the complete transactions in a binary log or relay log. It decodes no rows.
 
 use super::{Gtid, GtidState, Statement};
+use crate::mariadb::gtid::SEQUENCE_JUMP;
+use std::collections::BTreeSet;
 use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -18,6 +20,7 @@ pub(super) const STOP: u8 = 3;
 pub(super) const ROTATE: u8 = 4;
 pub(super) const FORMAT: u8 = 15;
 pub(super) const XID: u8 = 16;
+pub(super) const TABLE_MAP: u8 = 19;
 pub(super) const XA_PREPARE: u8 = 38;
 pub(super) const CHECKPOINT: u8 = 161;
 pub(super) const GTID: u8 = 162;
@@ -66,7 +69,8 @@ impl LoggedTransaction {
         self.flags & (TRANSACTIONAL | DDL) == TRANSACTIONAL
     }
 
-    /// Whether it changes rows of a table that cannot roll back, such as MyISAM.
+    /// Whether MariaDB has flagged it as changing a table that cannot roll back, such as MyISAM. It
+    /// does not if the same statement changes an InnoDB table.
     pub fn changes_unprotected_rows(&self) -> bool {
         self.flags & (TRANSACTIONAL | DDL | STANDALONE) == 0
     }
@@ -81,8 +85,11 @@ pub struct LogScan {
     pub transactions: Vec<LoggedTransaction>,
     /// The history at the end of a binary log, including earlier files.
     pub state: GtidState,
-    /// The transactions whose predecessor in their GTID domain is missing.
+    /// The transactions whose predecessor in their GTID domain is missing, except after a
+    /// deliberate `SEQUENCE_JUMP`.
     pub after_gaps: Vec<Gtid>,
+    /// The tables whose rows were written, as `DATABASE.TABLE`.
+    pub written_tables: BTreeSet<String>,
     /// The length of the last file without a torn event or an unfinished transaction.
     pub intact_length: u64,
     /// The server has not closed the last file.
@@ -95,6 +102,15 @@ fn field<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
 
 fn u32_at(bytes: &[u8], offset: usize) -> Option<u32> {
     field(bytes, offset).map(u32::from_le_bytes)
+}
+
+/// Reads a table map: eight fixed bytes, and two names that each have a length and a final zero.
+fn mapped_table(body: &[u8]) -> Option<String> {
+    let (length, rest) = body.get(8..)?.split_first()?;
+    let (database, rest) = rest.split_at_checked(usize::from(*length))?;
+    let (length, rest) = rest.get(1..)?.split_first()?;
+    let table = rest.get(..usize::from(*length))?;
+    String::from_utf8([database, table].join(&b'.')).ok()
 }
 
 impl LogScan {
@@ -197,6 +213,9 @@ impl LogScan {
             }
             _ => open.extents.push(extent.clone()),
         }
+        if kind == TABLE_MAP {
+            self.written_tables.extend(mapped_table(body));
+        }
         open.empties_memory_table = kind == QUERY && body.ends_with(EMPTIED);
         if matches!(kind, QUERY | COMPRESSED_QUERY)
             && open.flags & STANDALONE != 0
@@ -216,9 +235,9 @@ impl LogScan {
             _ => matches!(kind, XID | XA_PREPARE),
         };
         if is_last {
-            if (1..open.gtid.sequence.saturating_sub(1))
-                .contains(&self.state.sequence(open.gtid.domain))
-            {
+            let previous = self.state.sequence(open.gtid.domain);
+            let distance = open.gtid.sequence.saturating_sub(previous);
+            if previous > 0 && (2..SEQUENCE_JUMP).contains(&distance) {
                 self.after_gaps.push(open.gtid);
             }
             self.state.add(open.gtid);

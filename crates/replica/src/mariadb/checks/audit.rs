@@ -207,18 +207,10 @@ pub fn content(instance: &MariaInstance, session: &mut MariaSession) -> Result<V
 
 /// Finds transactions that an administrator made the replica skip. They leave no trace but a gap in
 /// its binary log.
-fn skipped_transactions(
-    instance: &MariaInstance,
-    domain: u32,
-    own_id: u32,
-) -> Result<Option<MariaFinding>> {
+fn skipped_transactions(instance: &MariaInstance, domain: u32) -> Result<Option<MariaFinding>> {
     let store = instance.store();
     let scan = LogScan::newest(&instance.directory)?;
-    if scan
-        .after_gaps
-        .iter()
-        .any(|gtid| gtid.domain == domain && gtid.server != own_id)
-    {
+    if scan.after_gaps.iter().any(|gtid| gtid.domain == domain) {
         // The marker outlasts that log.
         store.set(DataMarker::Suspect)?;
     }
@@ -266,11 +258,7 @@ fn server_findings(
         let version: ServerVersion = session.value("@@version")?;
         findings.extend(version.compare(&primary.session.value("@@version")?));
         findings.extend(version.review_logins());
-        findings.extend(skipped_transactions(
-            instance,
-            primary.identity,
-            session.value("@@server_id")?,
-        )?);
+        findings.extend(skipped_transactions(instance, primary.identity)?);
         findings.extend(variables::remote_clients(&mut primary.session)?);
         findings.extend(missing_plugins(&mut session, &mut primary.session)?);
         findings.extend(

@@ -1,6 +1,7 @@
 //! Lets a primary find out whether its replica has every commit. MariaDB's own status is ON even
 //! without a replica, so the primary asks the replica what it has received.
 
+use super::released;
 use crate::mariadb::error::{Error, Result};
 use crate::mariadb::finding::MariaFinding;
 use crate::mariadb::instance::{MariaInstance, RuntimeFlag};
@@ -62,14 +63,17 @@ impl ReplicaWatch<'_> {
             }
         }
         RuntimeFlag::InSync.set(state == DriverSyncState::InSync)?;
-        Ok((
-            state,
-            finding
-                .into_iter()
-                .chain(unreadable)
-                .chain(first.primary_findings())
-                .collect(),
-        ))
+
+        let mut findings = Vec::new();
+        if state == DriverSyncState::InSync {
+            released::reset(&first);
+        } else if first.is_synchronous() && !RuntimeFlag::Standalone.is_set()? {
+            findings.extend(released::finding(&first));
+        }
+        findings.extend(finding);
+        findings.extend(unreadable);
+        findings.extend(first.primary_findings());
+        Ok((state, findings))
     }
 
     /// Returns the replica's upstream, if it confirms commits.

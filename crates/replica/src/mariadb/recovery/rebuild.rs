@@ -2,9 +2,9 @@
 //!
 //! The old data stay until the copy is complete, if there is room for both.
 
-use super::dump;
 use super::physical::receiver;
 use super::staging::{STEP, Staging};
+use super::{crashed_tables, dump};
 use crate::command::ExternalProgram;
 use crate::files;
 use crate::mariadb::checks::{own_writes, variables, verify, version::ServerVersion};
@@ -72,6 +72,7 @@ pub fn rebuild(
     )?;
     verify::forget(instance)?;
     own_writes::forget(instance)?;
+    crashed_tables::forget(instance)?;
     instance.store().complete()?;
     staging.remove().map(|()| aside)
 }

@@ -4,7 +4,7 @@
 use super::interrupted_ddl::InterruptedDdl;
 use super::rebuild::rebuild;
 use super::staging::Staging;
-use super::{emptied, relay, watermark};
+use super::{crashed_tables, emptied, relay, watermark};
 use crate::files;
 use crate::mariadb::binlog::LogScan;
 use crate::mariadb::checks::{audit, own_writes};
@@ -187,6 +187,7 @@ fn resume(
     if Upstream::observe(&mut session)?.is_some_and(|upstream| upstream.skipping().is_some()) {
         store.set(DataMarker::Suspect)?;
     }
+    crashed_tables::judge(instance, &mut session)?;
     if store.has(DataMarker::Suspect)? {
         protocol::step(
             "a full copy is needed after a replication filter, or a crash soon after a write to a sequence, Aria or MyISAM table",
@@ -241,7 +242,8 @@ fn roll_back(
         .try_for_each(|path| files::remove(path))?;
     watermark::clear()?;
     match server::ensure_running(instance, CrashRecovery::Truncate) {
-        // MariaDB refuses to truncate a log in which DDL follows a waiting commit.
+        Err(Error::TruncationRefused) => return Ok(Outcome::Unusable),
+        // With `log_error`, the cause is not in the journal.
         Err(Error::StartFailed(_))
             if tail
                 .transactions

@@ -3,7 +3,7 @@
 
 use crate::files;
 use crate::mariadb::error::{Error, Result};
-use crate::mariadb::gtid::GtidState;
+use crate::mariadb::gtid::{GtidState, SEQUENCE_JUMP};
 use crate::mariadb::instance::runtime_file;
 use crate::mariadb::session::MariaSession;
 use std::path::Path;
@@ -56,7 +56,7 @@ pub fn skip_used_numbers(session: &mut MariaSession, identity: u32) -> Result<()
     {
         session.execute(&format!(
             "SET gtid_seq_no = {}",
-            had.saturating_add(1 << 32)
+            had.saturating_add(SEQUENCE_JUMP)
         ))?;
         // Any logged statement would do.
         session.execute("FLUSH PRIVILEGES")?;

@@ -15,6 +15,7 @@ mod interrupted_ddl;
 mod power_cuts;
 mod recipes;
 mod rejoin;
+mod restored;
 mod rights;
 mod setup;
 mod slow;

@@ -102,6 +102,59 @@ fn statements_that_cannot_roll_back_lead_to_a_copy() {
 }
 
 #[test]
+fn a_crash_costs_a_copy_only_after_a_write_to_myisam_and_raises_no_alarm() {
+    with_pair(|alpha, beta| {
+        alpha.sql("CREATE TABLE search (id INT PRIMARY KEY) ENGINE=MyISAM");
+        beta.sh("driver catch-up");
+        beta.cut_power();
+        // Unless the kernel happened to write it, a new index file is empty after a power cut.
+        beta.sh(": >$DATA/shop/search.MYI");
+        beta.boot();
+        beta.rejoin(true, false);
+
+        alpha.order(1);
+        beta.sh("driver catch-up");
+        beta.cut_power();
+        beta.boot();
+        beta.rejoin(false, false);
+
+        // MariaDB flags such an order as transactional.
+        alpha.sql("CREATE TRIGGER fill AFTER INSERT ON orders FOR EACH ROW INSERT INTO search VALUES (NEW.id)");
+        alpha.sh("sync -f $DATA");
+        alpha.order(2);
+        alpha.cut_power();
+        beta.promote();
+        alpha.boot();
+        alpha.rejoin(true, false);
+        assert_eq!(alpha.sql("SELECT id FROM search"), "2");
+
+        // The replica receives one group with an order and a MyISAM row, but not the next order.
+        beta.sql("DROP TRIGGER fill; SET GLOBAL binlog_commit_wait_count = 2, binlog_commit_wait_usec = 60000000");
+        beta.sh("sql 'INSERT INTO orders (id) VALUES (3)' &>/dev/null &");
+        beta.await_threads("info LIKE \"INSERT%\" AND state = \"Commit\"", 1);
+        alpha.isolate();
+        beta.leave_waiting("INSERT INTO search VALUES (3)");
+        alpha.until("sql 'SELECT MAX(id) FROM search'", "3");
+        beta.isolate();
+        beta.leave_waiting(
+            "SET GLOBAL binlog_commit_wait_count = 0; INSERT INTO orders (id) VALUES (4)",
+        );
+        beta.cut_power();
+        alpha.promote();
+        alpha.boot();
+        beta.boot();
+        beta.rejoin(true, false);
+
+        alpha.isolate();
+        alpha.leave_waiting("INSERT INTO orders (id) VALUES (5)");
+        let waiting =
+            alpha.sql("SELECT id FROM information_schema.processlist WHERE info LIKE 'INSERT%'");
+        alpha.sql(&format!("KILL QUERY {waiting}"));
+        alpha.shows("confirm 1 waiting commit");
+    });
+}
+
+#[test]
 fn emptied_memory_table_is_named_and_is_no_write_to_set_aside() {
     with_pair(|alpha, beta| {
         let finding = "MEMORY tables break replication";
