@@ -76,6 +76,9 @@ impl SimWorld {
                 ms,
                 noticed: told,
             } => self.freeze(*node, ms * MS, *told),
+            SimAction::SaveState { node } => {
+                self.nodes[*node].backup = self.nodes[*node].disk.clone()
+            }
             SimAction::Harm { node, damage } => self.damage_state(*node, *damage),
             SimAction::Revert { node, back_ms } => self.revert_node(*node, back_ms * MS),
             SimAction::StepClock { node, seconds } => self.step_clock(*node, *seconds),

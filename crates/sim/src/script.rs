@@ -97,6 +97,8 @@ pub enum SimAction {
     /// Freezes the whole node, including its clock and address lifetimes. If `noticed`, the node
     /// detects the freeze afterwards, as after a suspend; a paused VM does not.
     Freeze { node: usize, ms: u64, noticed: bool },
+    /// Copies persistent state for [`StateDamage::Old`], which otherwise restores that of the first boot.
+    SaveState { node: usize },
     /// Damages persistent state, which the daemon notices at its next start.
     Harm { node: usize, damage: StateDamage },
     /// Cuts the power and rolls back disk and clock, as on a read-only image, so that the daemon
@@ -175,7 +177,8 @@ impl SimAction {
             SimAction::Harm {
                 damage: StateDamage::Old,
                 ..
-            } => SimFaultKind::StateOld,
+            }
+            | SimAction::SaveState { .. } => SimFaultKind::StateOld,
             SimAction::Revert { .. } => SimFaultKind::Revert,
             SimAction::StepClock { .. } => SimFaultKind::WallClock,
             SimAction::CommandToAll { .. } => SimFaultKind::Both,

@@ -142,6 +142,7 @@ fn format_action(action: &SimAction, plan: &ClusterPlan) -> String {
         SimAction::ByHand { node, group } => {
             format!("by-hand {} {}", name(*node), plan.groups()[*group].key)
         }
+        SimAction::SaveState { node } => format!("save-state {}", name(*node)),
         SimAction::SyncFails { node } => format!("sync-fails {}", name(*node)),
         SimAction::PauseAll { ms } => format!("pause-all{}", lasting(Some(*ms))),
         SimAction::Freeze { node, ms, noticed } => {
@@ -407,6 +408,7 @@ fn read_action(
                 noticed: word == "suspend",
             }
         }
+        ["save-state", name] => SimAction::SaveState { node: node(name)? },
         ["lose-state", name] => SimAction::Harm {
             node: node(name)?,
             damage: StateDamage::Lost,
