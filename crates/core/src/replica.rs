@@ -59,7 +59,7 @@ pub(crate) struct LocalReplica {
     /// Whether it has been reported that this primary now writes without its replica.
     standalone_reported: bool,
     /// Whether this daemon has seen the local data as primary or in sync. If so, no power failure
-    /// can have truncated the log unnoticed.
+    /// can have truncated the log unnoticed. It expires when a standby loses its peer.
     #[serde(default)]
     verified: bool,
     /// When the nodes began to compare their data. Set only while neither holds the group.

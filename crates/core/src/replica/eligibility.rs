@@ -82,7 +82,7 @@ impl ManagedGroup {
         let Some((replica, peer)) = self.replica_and_peer(cx) else {
             return false;
         };
-        let is_candidate = match replica.promotion(cx.clock, self, peer) {
+        let is_candidate = match replica.promotion(cx, self, peer) {
             PromotionDecision::Refused(_) => return true,
             PromotionDecision::Preferred | PromotionDecision::Pending => true,
             // A node whose data were chosen for promotion stays eligible while it waits for
@@ -130,7 +130,7 @@ pub(crate) fn check_write_grant(cluster: &Cluster, index: usize) -> Result<(), S
     };
     let has = replica.grant.has_grant() && matches!(cluster.grant_store, GrantPersistence::Written);
     let has = has
-        && replica.promotion(&cluster.clock, &cluster.groups[index], peer)
+        && replica.promotion(cluster.context(), &cluster.groups[index], peer)
             != PromotionDecision::Pending;
     if has || replica.bypasses_grants(peer) {
         Ok(())

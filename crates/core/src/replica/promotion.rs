@@ -5,13 +5,15 @@
 
 use super::{GrantOverride, LocalReplica};
 use crate::clock::CoreClock;
+use crate::cluster::RuleContext;
 use crate::group::ManagedGroup;
 use crate::peer::Peer;
 use std::time::Duration;
 use systole_types::api::command::SuggestedCommand::{AcceptLoss, ShowStatus};
-use systole_types::grant::GrantRequest;
+use systole_types::grant::{GrantArbiter, GrantRequest, SyncState};
 use systole_types::message::beat::Fitness;
 use systole_types::replication::{DataComparison, DetailKind};
+use systole_types::settings::rules::Rules;
 
 /// A database that starts at boot reports its position, or its crash recovery, within this time.
 const POSITION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -79,6 +81,37 @@ impl LocalReplica {
         both.is_some_and(|(ours, theirs)| theirs.extends(&ours))
     }
 
+    /// Whether the local data still need no comparison. A peer that was out of contact may have written
+    /// alone, and return with a restored record that denies it.
+    pub(super) fn stays_verified(
+        &self,
+        cx: RuleContext<'_>,
+        group: &ManagedGroup,
+        peer: &Peer,
+    ) -> bool {
+        if !cx.settings.rules.include(Rules::LateEvidence) {
+            return self.verified;
+        }
+        if peer.is_alive() {
+            let follows =
+                peer.holds(group.settings.id) && self.sync_state() == Some(SyncState::InSync);
+            return self.verified || follows;
+        }
+        let takes_over =
+            self.grant.has_grant() || self.grant.record.request != GrantRequest::Nobody;
+        self.verified && (takes_over || !group.is_free())
+    }
+
+    /// Whether the peer has lost its record, so that it cannot be promoted. The witness knows whether
+    /// its longer log has commits.
+    fn leaves_choice_to_witness(&self, cx: RuleContext<'_>, peer: &Peer) -> bool {
+        cx.settings.rules.include(Rules::LateEvidence)
+            && matches!(self.grant.arbiter(), Some(GrantArbiter::Witness(_)))
+            && self
+                .announcement_of(peer)
+                .is_some_and(|theirs| theirs.term.number == 0)
+    }
+
     fn compare(&self, peer: &Peer, in_sync: bool) -> DataComparison {
         let both = self
             .data()
@@ -90,7 +123,7 @@ impl LocalReplica {
 
     pub(super) fn promotion(
         &self,
-        clock: &CoreClock,
+        cx: RuleContext<'_>,
         group: &ManagedGroup,
         peer: &Peer,
     ) -> PromotionDecision {
@@ -105,9 +138,9 @@ impl LocalReplica {
         if decided || !self.is_comparing(group, peer) {
             PromotionDecision::AsUsual
         } else if self.term().number == 0 {
-            self.first_promotion(clock, peer)
+            self.first_promotion(cx.clock, peer)
         } else {
-            self.later_promotion(clock, group, peer)
+            self.later_promotion(cx, group, peer)
         }
     }
 
@@ -146,7 +179,7 @@ impl LocalReplica {
 
     fn later_promotion(
         &self,
-        clock: &CoreClock,
+        cx: RuleContext<'_>,
         group: &ManagedGroup,
         peer: &Peer,
     ) -> PromotionDecision {
@@ -167,13 +200,15 @@ impl LocalReplica {
                 PromotionDecision::Refused(PromotionObjection::PeerIsAhead)
             }
             _ if self.grant.has_grant() && !self.verified && !peer_is_out => {
-                self.promotion_with_grant(clock, peer)
+                self.promotion_with_grant(cx.clock, peer)
             }
             _ if self.verified || !in_sync => PromotionDecision::AsUsual,
             DataComparison::Diverged => PromotionDecision::Refused(PromotionObjection::Diverged),
-            _ if peer_is_out => PromotionDecision::AsUsual,
+            _ if peer_is_out || self.leaves_choice_to_witness(cx, peer) => {
+                PromotionDecision::AsUsual
+            }
             DataComparison::Behind => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
-            DataComparison::Unknown if self.expects_position(clock, peer) => {
+            DataComparison::Unknown if self.expects_position(cx.clock, peer) => {
                 PromotionDecision::Pending
             }
             DataComparison::Ahead | DataComparison::Equal | DataComparison::Unknown => {

@@ -49,7 +49,7 @@ impl ManagedGroup {
         let (replica, peer) = self.replica_and_peer(cx)?;
         let other = &peer.name;
         let serves = peer.holds(self.settings.id);
-        if let PromotionDecision::Refused(objection) = replica.promotion(cx.clock, self, peer) {
+        if let PromotionDecision::Refused(objection) = replica.promotion(cx, self, peer) {
             return Some(objection.explain(peer));
         }
         let failed = peer
@@ -118,7 +118,8 @@ pub(crate) fn why_grant_is_pending(cluster: &Cluster, index: usize) -> Option<St
                 .to_owned(),
         );
     }
-    if replica.promotion(&cluster.clock, &cluster.groups[index], peer) == PromotionDecision::Pending
+    if replica.promotion(cluster.context(), &cluster.groups[index], peer)
+        == PromotionDecision::Pending
     {
         return Some(format!(
             "waiting for the databases here and on {} to start, to promote the one with more data",

@@ -343,7 +343,7 @@ impl LocalReplica {
     fn standby_needs_grant(&self, cluster: &Cluster, index: usize, peer: &Peer) -> bool {
         let group = &cluster.groups[index];
         if matches!(
-            self.promotion(&cluster.clock, group, peer),
+            self.promotion(cluster.context(), group, peer),
             PromotionDecision::Pending | PromotionDecision::Refused(_)
         ) {
             return false;

@@ -38,6 +38,7 @@ pub(crate) struct RolePlan {
     keep_primary: bool,
     /// Neither node holds the group, and they compare their data.
     comparing: bool,
+    verified: bool,
 }
 
 impl LocalReplica {
@@ -163,7 +164,9 @@ impl LocalReplica {
             grant: grant_state,
             keep_primary,
             comparing,
+            verified,
         } = plan;
+        self.verified = verified;
         self.comparing_since = comparing.then_some(self.comparing_since.unwrap_or(clock.now));
         if std::mem::replace(&mut self.grant, grant_state) != grant_state {
             sender.send_now();
@@ -363,5 +366,6 @@ pub(crate) fn plan_role(cluster: &Cluster, index: usize) -> Option<RolePlan> {
         grant: grant_state,
         keep_primary,
         comparing,
+        verified: replica.stays_verified(cluster.context(), &cluster.groups[index], peer),
     })
 }
