@@ -14,6 +14,7 @@ use crate::service_options::hook::GroupHook;
 use crate::service_options::node_check::NodeCheck;
 use crate::service_options::{CheckSpec, ServiceOptions};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -77,6 +78,20 @@ pub struct Configuration {
     #[serde(default)]
     #[serde(rename = "watching")]
     pub service_defaults: ServiceOptions,
+    /// The host's part of [`Configuration::data_map`].
+    #[serde(default, skip_serializing_if = "DatabaseDirectories::is_empty")]
+    pub database_directories: DatabaseDirectories,
+}
+
+/// The data directories of the database servers on this host, by the name of their service or its instance.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseDirectories(pub BTreeMap<String, Vec<PathBuf>>);
+
+impl DatabaseDirectories {
+    /// Returns whether no directory is known.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
 }
 
 fn yes() -> bool {

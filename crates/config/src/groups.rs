@@ -5,6 +5,7 @@ mod boot;
 mod client_route;
 mod compose;
 pub(crate) mod coupling;
+pub mod data_map;
 mod duplicates;
 mod exclusive;
 mod follow;
@@ -295,11 +296,16 @@ impl GroupBuilder<'_> {
     ) -> Option<RetryLimit> {
         let mut retries = entry.retries;
         let mut given = GivenOptions::of(entry);
+        let mut words = Vec::new();
         for overrides in &entry.overrides {
             retries = overrides.retries.or(retries);
             if let Some(position) = self.apply_overrides(overrides, resources) {
                 given.add(self.source, position, overrides, self.found);
+                words.extend(overrides.words.iter().map(|word| (position, word)));
             }
+        }
+        for (position, word) in words.into_iter().rev() {
+            self.add_volume_list(resources, position, word);
         }
         retries
     }

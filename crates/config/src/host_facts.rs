@@ -3,7 +3,7 @@
 
 pub(crate) mod service_names;
 
-use crate::configuration::LinkConfig;
+use crate::configuration::{DatabaseDirectories, LinkConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
@@ -24,6 +24,7 @@ pub struct HostFacts {
     /// Serial ports that exist.
     pub ttys: Vec<PathBuf>,
     pub catalogue: ResourceCatalogue,
+    pub database_directories: DatabaseDirectories,
     /// Services that the init system starts by itself at boot: `apache2` (no `.service`).
     pub enabled_units: Vec<String>,
     /// Local users.

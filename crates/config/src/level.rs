@@ -65,7 +65,7 @@ impl Configuration {
             probed: settings.probe == ArpProbeMode::On,
             needs_grant: settings.replica.is_some(),
             mirrored: group.resources.iter().any(|resource| resource.is_mirror),
-            storage: match storage::of(&group.resources, settings.replica, settings.follows) {
+            storage: match storage::of(&self.data_map(group), settings.replica) {
                 StorageKind::SharedDisk if group.resources.iter().any(ignores_failed_stop) => {
                     StorageKind::UnsafeSharedDisk
                 }

@@ -57,6 +57,7 @@ pub use extension::table::{EXTENSIONS, Extension, SettingScope as ExtensionScope
 pub use extension::witness::{EtcdConfig, StoreLocation, WitnessConfig};
 pub use fix::{FixResult, FixedFile, fix};
 pub use groups::coupling::Coupling;
+pub use groups::data_map;
 pub use ha_cf::per_node::{
     AdaptedHaCf, PerNodeConflict, adapt_ha_cf, rename_link_devices, shared_fingerprint,
 };

@@ -182,6 +182,7 @@ fn read_with(sources: &ConfigSources, facts: &HostFacts, node_lines: NodeLines) 
                         Some(Configuration {
                             protection,
                             idle_fence_lines,
+                            database_directories: facts.database_directories.clone(),
                             ..configuration
                         }),
                         Some(keys),
@@ -480,6 +481,7 @@ fn assemble(head: CheckedHaCf, mut groups: BuiltGroups, path: &Path) -> Option<C
         notify: file.notify,
         accepted: file.accepted,
         service_defaults: file.services.options,
+        database_directories: Default::default(),
     })
 }
 

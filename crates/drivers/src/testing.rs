@@ -346,6 +346,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
         notify: vec![],
         accepted: vec![],
         service_defaults: systole_config::ServiceOptions::default(),
+        database_directories: Default::default(),
         witness: None,
         idle_fence_lines: Vec::new(),
         fences: vec![],

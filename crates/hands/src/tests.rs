@@ -88,6 +88,7 @@ pub fn startup_message(dir: &Path) -> StartupMessage {
         notify: vec![],
         accepted: vec![],
         service_defaults: systole_config::ServiceOptions::default(),
+        database_directories: Default::default(),
         witness: None,
         idle_fence_lines: Vec::new(),
         fences: vec![],

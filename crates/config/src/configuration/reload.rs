@@ -118,6 +118,7 @@ fn check_fixed_settings(before: &Configuration, after: &Configuration) -> Result
         notify: _,
         accepted: _,
         service_defaults: _,
+        database_directories: _,
     } = before;
     let ClusterSettings {
         me,

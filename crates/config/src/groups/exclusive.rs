@@ -3,6 +3,7 @@
 
 use crate::configuration::{Resource, ResourceKind};
 use crate::host_facts::service_names;
+use std::path::PathBuf;
 
 /// Name prefixes of the scripts, units and agents that mount, promote or export a disk.
 const DISKS: &[&str] = &[
@@ -130,25 +131,43 @@ pub(super) fn is_database(resource: &Resource) -> bool {
     is_exclusive(resource) && !resource.is_disk() && !name(resource).is_some_and(exempt)
 }
 
-/// Returns the type and mount options of a `Filesystem` resource, if it specifies a type.
-pub(super) fn file_system(resource: &Resource) -> Option<(String, String)> {
-    let positional = !matches!(resource.kind, ResourceKind::Ocf { .. });
-    let argument = |position: usize, key: &str| {
-        let named =
-            |argument: &String| Some(argument.strip_prefix(key)?.strip_prefix('=')?.to_owned());
-        if positional {
-            resource.arguments.get(position).cloned()
-        } else {
-            resource.arguments.iter().find_map(named)
-        }
-    };
+/// Returns an argument of a `Filesystem` resource. The OCF agent takes it by name.
+fn mount_argument<'a>(resource: &'a Resource, position: usize, key: &str) -> Option<&'a str> {
     if name(resource) != Some("Filesystem") {
         return None;
     }
-    let kind = argument(2, "fstype")?;
+    if !matches!(resource.kind, ResourceKind::Ocf { .. }) {
+        return resource.arguments.get(position).map(String::as_str);
+    }
+    let mut arguments = resource.arguments.iter();
+    arguments.find_map(|argument| argument.strip_prefix(key)?.strip_prefix('='))
+}
+
+/// Returns the type and mount options of a `Filesystem` resource, if it specifies a type.
+pub(super) fn file_system(resource: &Resource) -> Option<(String, String)> {
+    let kind = mount_argument(resource, 2, "fstype")?;
+    let options = mount_argument(resource, 3, "options").unwrap_or_default();
+    Some((kind.to_lowercase(), options.to_owned()))
+}
+
+/// Returns where a `Filesystem` resource or a mount unit mounts.
+pub(super) fn mount_point(resource: &Resource) -> Option<PathBuf> {
+    let Some(unit) = name(resource)?.strip_suffix(".mount") else {
+        return mount_argument(resource, 1, "directory").map(PathBuf::from);
+    };
+    let path = unit.replace('-', "/").replace("\\x2d", "-");
+    (!path.contains('\\')).then(|| format!("/{path}").into())
+}
+
+/// Returns the source and the target of a bind mount.
+pub(super) fn bind_mount(resource: &Resource) -> Option<(PathBuf, PathBuf)> {
+    let mut options = mount_argument(resource, 3, "options")?.split(',');
+    if !options.any(|option| matches!(option, "bind" | "rbind")) {
+        return None;
+    }
     Some((
-        kind.to_lowercase(),
-        argument(3, "options").unwrap_or_default(),
+        mount_argument(resource, 0, "device")?.into(),
+        mount_point(resource)?,
     ))
 }
 

@@ -1,7 +1,8 @@
 //! Reports an option that a group's `#@ RESOURCE:` lines set twice.
 //!
 //! The last value is used, even for a list. Adding lists up would change what a file means during an
-//! upgrade, and a mirror whose two ends disagree about `exclude=` deletes files.
+//! upgrade, and a mirror whose two ends disagree about `exclude=` deletes files. Only a volume's lists add
+//! up (volume.rs), because a directory that is left out loses its data in a failover.
 
 use crate::diagnostic::{Diagnostic, Severity, SourceText, too_many};
 use crate::extension::ResourceOverrides;
@@ -70,6 +71,9 @@ impl<'a> GivenOptions<'a> {
         value: &'a str,
     ) -> Option<(&'static str, String)> {
         const REMOVE: &str = "remove one of the two";
+        if matches!(name, "sync" | "buffered") {
+            return None;
+        }
         if name == "retries" {
             let limit = service_options::retries(value).ok()?;
             let earlier = self.retries.replace(limit)?;

@@ -1,66 +1,36 @@
 //! Classifies a group's storage, and warns about databases whose data is at risk.
 
 use super::GroupBuilder;
-use super::exclusive::{
-    is_database, is_harmless_mount, is_in_memory, is_replicated_disk, unknown_file_system,
-};
+use super::data_map::{self, Carrier, DataLocation};
+use super::exclusive::unknown_file_system;
 use super::replica::span_of;
-use crate::configuration::{Resource, ResourceGroup};
+use crate::configuration::Resource;
 use crate::diagnostic::Severity;
 use crate::haresources::GroupEntry;
 use std::ops::Range;
 use systole_types::grant::ReplicaSettings;
 use systole_types::level::StorageKind;
 
-/// Classifies a group's storage. If the group has a disk, its database is assumed to store its
-/// files there.
-pub(crate) fn of(
-    resources: &[Resource],
-    replica: Option<ReplicaSettings>,
-    follows: bool,
-) -> StorageKind {
-    let disks = || {
-        resources.iter().filter(|resource| {
-            resource.is_disk() && !is_harmless_mount(resource) && !is_in_memory(resource)
-        })
-    };
-    let is_replicated = |disk: &Resource| disk.replica_script.is_some() || is_replicated_disk(disk);
-    match replica.filter(|_| resources.iter().any(Resource::is_synchronous_replica)) {
-        _ if disks().next().is_none() && database(resources, follows).is_some() => {
-            StorageKind::Local
-        }
-        // Database replication does not protect an unreplicated disk in the same group, so the
-        // group counts as using a shared disk.
-        Some(ReplicaSettings {
-            grant_on_timeout: false,
-            ..
-        }) if disks().next().is_some() && !disks().any(is_replicated) => StorageKind::SharedDisk,
-        Some(ReplicaSettings {
-            grant_on_timeout: false,
-            ..
-        }) => StorageKind::Replica,
-        Some(_) => StorageKind::UnsafeReplica,
-        None if disks().any(is_replicated_disk) => StorageKind::UnmanagedReplica,
-        None if disks().next().is_some() => StorageKind::SharedDisk,
-        None => StorageKind::None,
+/// Classifies a group's storage by the map of its data.
+pub(crate) fn of(map: &[DataLocation<'_>], replica: Option<ReplicaSettings>) -> StorageKind {
+    if map.iter().any(DataLocation::is_unreplicated) {
+        return StorageKind::Local;
     }
-}
-
-/// Returns the first unreplicated database. A group with `follow=`, which tracks a leader such as
-/// Patroni's, is assumed to have its own replication.
-fn database(resources: &[Resource], follows: bool) -> Option<&Resource> {
-    resources
+    let has = |carrier| map.iter().any(|it| it.carrier == carrier);
+    let has_replicated_disk = has(Carrier::Volume) || has(Carrier::ReplicatedDisk);
+    let has_shared_database = map
         .iter()
-        .find(|resource| !follows && resource.replica_script.is_none() && is_database(resource))
-}
+        .any(|it| it.is_plain_database() && it.carrier == Carrier::Share);
+    // Replication does not protect a shared disk in the same group.
+    let is_shared = has_shared_database || has(Carrier::Share) && !has_replicated_disk;
+    let is_managed = map.iter().any(|it| it.resource.is_synchronous_replica());
 
-impl ResourceGroup {
-    /// Returns the databases whose data stay behind when the group moves.
-    pub fn unreplicated_databases(&self) -> impl Iterator<Item = &Resource> {
-        let is_local = of(&self.resources, None, self.follow.is_some()) == StorageKind::Local;
-        self.resources.iter().filter(move |resource| {
-            is_local && resource.replica_script.is_none() && is_database(resource)
-        })
+    match replica.filter(|_| is_managed) {
+        Some(settings) if settings.grant_on_timeout => StorageKind::UnsafeReplica,
+        None if has_replicated_disk => StorageKind::UnmanagedReplica,
+        _ if is_shared => StorageKind::SharedDisk,
+        Some(_) => StorageKind::Replica,
+        None => StorageKind::None,
     }
 }
 
@@ -89,21 +59,40 @@ impl GroupBuilder<'_> {
         resources: &[Resource],
         replica: Option<ReplicaSettings>,
     ) {
-        let follows = entry.follow.is_some();
-        let Some(database) = database(resources, follows) else {
-            return;
-        };
-        let span = span_of(entry, database);
-        let name = &database.word;
+        let map = data_map::of(
+            resources,
+            entry.follow.is_some(),
+            &self.facts.database_directories,
+        );
+        let storage = of(&map, replica);
+        for database in map.iter().filter(|it| it.is_plain_database()) {
+            self.check_database(entry, database, storage);
+        }
+    }
+
+    fn check_database(
+        &mut self,
+        entry: &GroupEntry,
+        database: &DataLocation<'_>,
+        storage: StorageKind,
+    ) {
+        let span = span_of(entry, database.resource);
+        let name = &database.resource.word;
         let warning =
             |code, message: String| self.source.at(Severity::Warning, code, &span, message);
-        let diagnostic = match of(resources, replica, follows) {
-            StorageKind::Local => {
+        let diagnostic = match (database.carrier, storage) {
+            _ if database.is_unreplicated() => {
+                let label = match &database.directory {
+                    Some(directory) => {
+                        format!("each node has its own data in {}", directory.display())
+                    }
+                    None => "each node has its own data".to_owned(),
+                };
                 let message = format!(
                     "`{name}` is not replicated: it loses writes at each failover and failback"
                 );
                 warning("database-not-replicated", message)
-                    .label("each node has its own data")
+                    .label(label)
                     .note(
                         "use a synchronous replica (`mariadb-replica`, `postgresql-replica`, `volume::NAME`) with a \
                          witness, or a shared disk with a fence",
@@ -113,7 +102,9 @@ impl GroupBuilder<'_> {
                          #@ {name}: warm=yes"
                     ))
             }
-            StorageKind::SharedDisk if !self.guards.fence => {
+            (Carrier::Share, _) | (Carrier::Unverified, StorageKind::SharedDisk)
+                if !self.guards.fence =>
+            {
                 let message = format!(
                     "`{name}` is on a shared disk without a fence: a split brain corrupts its data"
                 );

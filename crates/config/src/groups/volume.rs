@@ -4,12 +4,16 @@
 use super::GroupBuilder;
 use super::replica::span_of;
 use crate::configuration::{Resource, ResourceKind};
-use crate::diagnostic::Severity;
+use crate::diagnostic::{Severity, too_many};
 use crate::haresources::GroupEntry;
+use crate::service_options::volume::directories;
+use crate::syntax::words::SourceWord;
 use std::path::Path;
 use systole_types::NodeName;
 
 const SCRIPT: &str = "volume";
+/// Adding lists up takes cubic time, and a manifest could not hold many more directories.
+const DIRECTORIES_MAX: usize = 200;
 
 #[derive(Debug, thiserror::Error)]
 enum VolumeFault {
@@ -23,6 +27,8 @@ enum VolumeFault {
     UnknownNode(String),
     #[error("a group can have only one volume")]
     Second,
+    #[error("repeated lists add up to at most {DIRECTORIES_MAX} directories")]
+    TooMany,
     #[error("two volumes use port {0}")]
     SamePort(u16),
     #[error("{inner} is inside {outer}, which is on a volume already")]
@@ -45,6 +51,7 @@ impl VolumeFault {
             Self::Incomplete => "add a line such as: #@ volume: device=/dev/sdb sync=/var/www",
             Self::UnknownNode(_) => "use the name from the `node` line",
             Self::Second => "list all directories in the first one",
+            Self::TooMany => "name their parent directories instead",
             Self::SamePort(_) => "give this one another, for example: #@ volume: port=7789",
             Self::Overlap { .. } => "remove one of them; subdirectories are included",
             Self::StartsEarlier(_) => "move the volume to the left of the services",
@@ -89,6 +96,62 @@ impl GroupBuilder<'_> {
                 self.found.push(error.label(fault.fix()));
             }
         }
+    }
+
+    /// Adds the directories of a `sync=` or `buffered=` that a later one has replaced. One that does not fit is
+    /// only a warning, because version 0.6 runs such a file.
+    pub(super) fn add_volume_list(
+        &mut self,
+        group: &mut [Resource],
+        position: usize,
+        word: &SourceWord,
+    ) {
+        let Some((name @ ("sync" | "buffered"), value)) = word.text.split_once('=') else {
+            return;
+        };
+        for directory in directories(value).into_iter().flatten().rev() {
+            if too_many(self.source, self.found) {
+                return;
+            }
+            match self.with_directory(&group[position], name, &directory, group) {
+                Ok(volume) => group[position] = volume,
+                Err(fault) => {
+                    let message = format!("{directory} is left off the volume: {fault}");
+                    let warning =
+                        self.source
+                            .at(Severity::Warning, "given-twice", &word.span, message);
+                    self.found.push(warning.label(fault.fix()));
+                }
+            }
+        }
+    }
+
+    fn with_directory(
+        &self,
+        volume: &Resource,
+        list: &str,
+        directory: &str,
+        group: &[Resource],
+    ) -> Result<Resource, VolumeFault> {
+        let mut volume = volume.clone();
+        let options = &mut volume.options.volume;
+        if options
+            .directories()
+            .any(|outer| Path::new(directory).starts_with(outer))
+        {
+            return Ok(volume);
+        }
+        if options.directories().count() >= DIRECTORIES_MAX {
+            return Err(VolumeFault::TooMany);
+        }
+
+        let list = match list {
+            "sync" => &mut options.sync,
+            _ => &mut options.buffered,
+        };
+        list.get_or_insert_default().insert(0, directory.to_owned());
+        self.check_conflicts(&volume, group)?;
+        Ok(volume)
     }
 
     fn check_conflicts(&self, volume: &Resource, group: &[Resource]) -> Result<(), VolumeFault> {

@@ -73,6 +73,7 @@ pub fn machine(uname: &str) -> HostFacts {
     };
     let init = |name: &str| (name.to_owned(), format!("/etc/init.d/{name}").into());
     HostFacts {
+        database_directories: Default::default(),
         uname: uname.into(),
         my_uid: 0,
         nodeinfo: None,

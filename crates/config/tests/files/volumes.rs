@@ -1,6 +1,7 @@
 //! Tests for the settings of a replicated volume.
 
 use crate::replicas::parse_group;
+use systole_config::data_map::Carrier;
 use systole_config::{Configuration, Severity};
 use systole_types::level::ceiling;
 
@@ -19,12 +20,85 @@ fn parse(line: &str, more: &str) -> Result<Configuration, String> {
 #[test]
 fn database_on_a_volume_loses_no_commit_and_waits_for_deadtime() {
     let configuration = parse("volume::data mariadb", "").unwrap();
-    assert_eq!(configuration.groups[0].unreplicated_databases().count(), 0);
     assert!(configuration.core.groups[0].has_data);
     assert_eq!(
         ceiling(&configuration.safeguards(), &Default::default()).level(),
         4
     );
+}
+
+#[test]
+fn database_is_carried_only_by_what_holds_its_directory() {
+    let share = "Filesystem::nas:/db::/mnt/db::nfs";
+    let bind = "Filesystem::/srv/shop/uploads/db::/mnt/db::none::bind";
+    let drbd = "drbd::r0 Filesystem::/dev/drbd0::/mnt/db::ext4";
+    for (more, directory, carrier, is_safe) in [
+        ("", Some("/var/lib/mysql"), Carrier::Volume, true),
+        ("", Some("/var/lib/mysql2"), Carrier::Nothing, false),
+        ("", None, Carrier::Unverified, true),
+        ("mirror::/srv", Some("/srv/db"), Carrier::Mirror, false),
+        (
+            "mirror::/srv",
+            Some("/srv/shop/uploads/db"),
+            Carrier::Volume,
+            false,
+        ),
+        (share, Some("/mnt/db/a"), Carrier::Share, false),
+        (bind, Some("/mnt/db"), Carrier::Volume, true),
+        (drbd, Some("/mnt/db"), Carrier::ReplicatedDisk, true),
+        (drbd, Some("/mnt/other"), Carrier::Nothing, false),
+    ] {
+        let mut configuration = parse(&format!("volume::data {more} mariadb"), "").unwrap();
+        let known = directory.map(|it| ("mariadb".to_owned(), vec![it.into()]));
+        configuration.database_directories.0.extend(known);
+
+        let database = configuration
+            .data_map(&configuration.groups[0])
+            .pop()
+            .unwrap();
+        let level = ceiling(&configuration.safeguards(), &Default::default()).level();
+        assert_eq!(
+            (database.carrier, level == 4),
+            (carrier, is_safe),
+            "{more} {directory:?}"
+        );
+    }
+}
+
+#[test]
+fn repeated_lists_add_up_and_refuse_nothing() {
+    for (more, expected, warns) in [
+        ("buffered=/a", "/srv/shop/uploads /var/lib/mysql /a", false),
+        (
+            "sync=/a,/b sync=/c",
+            "/srv/shop/uploads /a /b /c /var/lib/mysql",
+            false,
+        ),
+        ("sync=/srv", "/srv /var/lib/mysql", false),
+        (
+            "sync=/var/lib/mysql buffered=/a",
+            "/srv/shop/uploads /var/lib/mysql /a",
+            false,
+        ),
+        (
+            "sync=/srv/shop/uploads/a",
+            "/srv/shop/uploads/a /var/lib/mysql",
+            true,
+        ),
+    ] {
+        let parsed = parse_group(
+            WITNESS,
+            &format!("volume::data\n{SETTINGS}\n#@ volume: {more}"),
+        );
+        let configuration = parsed.configuration.unwrap();
+        let volume = &configuration.groups[0].resources[0].options.volume;
+        assert_eq!(
+            Vec::from_iter(volume.directories().cloned()).join(" "),
+            expected
+        );
+        let has_warning = parsed.diagnostics.iter().any(|it| it.code == "given-twice");
+        assert_eq!(has_warning, warns, "{more}");
+    }
 }
 
 #[test]

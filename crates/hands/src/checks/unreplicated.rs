@@ -1,6 +1,7 @@
 //! Names the databases whose data stay behind in a failover.
 
 use systole_config::Configuration;
+use systole_config::data_map::DataLocation;
 use systole_protocol::{Finding, FindingKind};
 
 /// Returns a remark for each such database. It does not degrade the status, because the data may be
@@ -11,8 +12,11 @@ pub fn findings(configuration: &Configuration) -> Vec<Finding> {
         if settings.nodes.len() < 2 {
             continue;
         }
-        for database in group.unreplicated_databases() {
-            let name = database.word.split("::").next().unwrap_or_default();
+        let mut map = configuration.data_map(group);
+        map.retain(DataLocation::is_unreplicated);
+        map.dedup_by_key(|database| database.resource);
+        for database in map {
+            let name = database.owner();
             let text = format!(
                 "the data of {name} are not replicated, so every move loses writes. If they are disposable, add \
                  `#@ accept` with this key to ha.cf"

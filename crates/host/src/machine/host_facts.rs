@@ -1,6 +1,7 @@
 //! Reads the configuration files, and gathers the host facts that systole-config needs to validate
 //! them. Runs no external programs.
 
+pub mod databases;
 pub mod interfaces;
 mod names;
 mod services;
@@ -85,6 +86,7 @@ pub fn gather_facts(paths: &Paths, sources: &ConfigSources) -> HostFacts {
         ttys: ttys(&plain),
         enabled_units: without_pending_adoption(services::enabled(&catalogue), paths),
         catalogue,
+        database_directories: databases::directories(Path::new("/"), &haresources),
         users: recipients(),
         mailer: Path::new("/usr/sbin/sendmail").exists()
             || listening::is_taken((Ipv4Addr::LOCALHOST, SMTP).into()),

@@ -2,6 +2,7 @@
 //! resource.
 
 use std::path::Path;
+use systole_config::data_map::DataLocation;
 use systole_config::{Configuration, Resource, ResourceKind, duration};
 use systole_drivers::network::{HandoverError, can_hand_over};
 use systole_hands::hooks::STATUS;
@@ -91,6 +92,7 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
                 of_kind(resource)
             ));
         }
+        text.extend(configuration.data_map(group).iter().map(data_line));
         text.extend(failover_time(core, settings));
         text.extend(
             group
@@ -117,6 +119,18 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
     text.push_str(&hooks(&configuration.directory.join("rc.d")));
     text.push('\n');
     text
+}
+
+fn data_line(location: &DataLocation<'_>) -> String {
+    let place = match &location.directory {
+        Some(directory) => format!(" in {}", directory.display()),
+        None => String::new(),
+    };
+    format!(
+        "          data of {}{place}: {}\n",
+        location.owner(),
+        location.carrier
+    )
 }
 
 /// Describes the group's failure detection time. `None` if the group has no automatic failover.

@@ -5,6 +5,7 @@ use clap::ValueEnum;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use systole_drivers::kinds::compose::volumes::DATABASE_FILES;
+use systole_host::machine::host_facts::databases::SERVERS;
 use systole_host::machine::manager::query_systemd;
 use systole_io::files;
 
@@ -27,21 +28,6 @@ const WEB_SERVERS: [(&str, &str); 3] = [
     ("apache", "/etc/apache2"),
     ("httpd", "/etc/httpd"),
     ("nginx", "/etc/nginx"),
-];
-
-/// The services of database servers, with the places where their packages keep the data.
-const DATABASE_DIRECTORIES: [(&[&str], &[&str]); 5] = [
-    (
-        &["mariadb", "mysql", "mysqld"],
-        &["/var/lib/mariadb", "/var/lib/mysql"],
-    ),
-    (&["postgresql"], &["/var/lib/postgresql", "/var/lib/pgsql"]),
-    (&["redis", "redis-server"], &["/var/lib/redis"]),
-    (&["valkey", "valkey-server"], &["/var/lib/valkey"]),
-    (
-        &["mongod", "mongodb"],
-        &["/var/lib/mongodb", "/var/lib/mongo"],
-    ),
 ];
 
 /// The value of `--database`.
@@ -119,15 +105,19 @@ impl SiteFinder<'_> {
     }
 
     fn usual_directory(&self, service: &str) -> Option<&'static Path> {
-        let (_, places) = DATABASE_DIRECTORIES
+        let server = SERVERS
             .iter()
-            .find(|(names, _)| names.contains(&base_name(service)))?;
-        places.iter().map(Path::new).find(|path| self.has(path))
+            .find(|server| server.services.contains(&base_name(service)))?;
+        server
+            .usual_directories
+            .iter()
+            .map(Path::new)
+            .find(|path| self.has(path))
     }
 
     /// Returns whether a directory belongs to a database server.
     pub fn is_database(&self, directory: &Path) -> bool {
-        let mut usual = DATABASE_DIRECTORIES.iter().flat_map(|(_, places)| *places);
+        let mut usual = SERVERS.iter().flat_map(|server| server.usual_directories);
         usual.any(|place| directory.starts_with(place))
             || DATABASE_FILES
                 .iter()
