@@ -96,6 +96,23 @@ impl ChangeKind {
     }
 }
 
+/// The refusals that the operator has overruled.
+#[derive(Debug, Clone, Copy)]
+pub struct Overrides {
+    pub force: bool,
+    pub allow_empty: bool,
+}
+
+impl Overrides {
+    /// For a command that has no `--allow-empty`, and so only warns of an empty file.
+    pub fn of_force(force: bool) -> Overrides {
+        Overrides {
+            force,
+            allow_empty: true,
+        }
+    }
+}
+
 /// The input of the rules.
 struct Change<'a> {
     kind: ChangeKind,
@@ -126,7 +143,7 @@ impl NodePlan {
         kind: ChangeKind,
         paths: &Paths,
         sources: &ConfigSources,
-        force: bool,
+        overrides: Overrides,
     ) -> Result<NodePlan> {
         let facts = host_facts::gather_facts(paths, sources);
         let ParseResult {
@@ -180,12 +197,16 @@ impl NodePlan {
         if has_new_blocking_warning(&change, diagnostics, running.as_ref()) {
             obstacles.push(Obstacle::NotReady);
         }
+        let has_groups = running_groups.as_ref().is_some_and(|it| !it.is_empty());
+        if has_groups && !overrides.allow_empty && has_empty_haresources(sources) {
+            obstacles.push(Obstacle::EmptyFile);
+        }
 
         let mut reasons = Vec::new();
         for obstacle in obstacles {
             match obstacle.severity(kind) {
                 ObstacleSeverity::Warning => warnings.push(format!("warning: {obstacle}")),
-                ObstacleSeverity::NeedsForce if force => {}
+                ObstacleSeverity::NeedsForce if overrides.force => {}
                 ObstacleSeverity::NeedsForce => {
                     reasons.push(format!("{obstacle}\nTo continue anyway, add --force"));
                 }
@@ -219,6 +240,15 @@ impl NodePlan {
             eprintln!("{warning}\n");
         }
     }
+}
+
+/// Returns whether the file has only white space. Groups that are commented out show intent.
+pub fn has_empty_haresources(sources: &ConfigSources) -> bool {
+    let plain = sources.plain();
+    plain
+        .haresources
+        .as_ref()
+        .is_ok_and(|file| file.text.trim_ascii().is_empty())
 }
 
 /// A problem that the running configuration has too must not block an unrelated change.

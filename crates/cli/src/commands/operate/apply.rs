@@ -19,6 +19,7 @@ use super::switchover::report;
 use crate::commands::client::{ControlClient, StatusQuery};
 use crate::commands::output;
 use crate::commands::plan::consent::{ChangeOutcome, ConsentArgs};
+use crate::commands::plan::has_empty_haresources;
 use crate::commands::plan::interrupt;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
@@ -26,6 +27,7 @@ use nodes::Participants;
 use review::{ClusterPlan, report_lines};
 use std::process::ExitCode;
 use std::time::Duration;
+use systole_host::machine::host_facts;
 use systole_host::paths::Paths;
 use systole_protocol::apply::{ApplyOptions, ApplyPhase, ApplyStep};
 use systole_protocol::exit;
@@ -51,7 +53,7 @@ pub struct ApplyArgs {
     /// a peer's change would be lost
     #[arg(long)]
     force: bool,
-    /// Has no effect, because a haresources without any group is only a warning
+    /// Accept an empty haresources, which stops every group
     #[arg(long)]
     allow_empty: bool,
     /// Discard changes that were made on a peer without this node
@@ -60,14 +62,14 @@ pub struct ApplyArgs {
 }
 
 impl ApplyArgs {
-    fn options(&self) -> ApplyOptions {
+    fn options(&self, paths: &Paths) -> ApplyOptions {
         ApplyOptions {
             restart: self.restart,
             overwrite: self.overwrite,
             dry_run: self.consent.dry_run,
             force: self.force,
-            // Version 0.5 refuses an empty haresources without this.
-            allow_empty: true,
+            // Version 0.5 needs this for a file with only comments too.
+            allow_empty: self.allow_empty || !has_empty_haresources(&host_facts::sources(paths)),
             allow_outdated: self.allow_outdated || self.force,
             replace_scripts: self.replace_scripts,
             ..ApplyOptions::default()
@@ -102,7 +104,7 @@ fn apply(
 
     let plan = ClusterPlan::collect(
         &mut participants,
-        arguments.options(),
+        arguments.options(paths),
         consent,
         paths,
         status,

@@ -5,7 +5,7 @@ use super::change_result;
 use super::restart::{self, KEYS, RestartError, RestartPaths};
 use crate::commands::client::{ClientError, ControlClient, ReadKeys, Reload, StatusQuery};
 use crate::commands::plan::placement::SoleAuthority;
-use crate::commands::plan::{self, ChangeKind, changes};
+use crate::commands::plan::{self, ChangeKind, Overrides, changes};
 use crate::commands::status::StatusReport;
 use clap::Args;
 use std::process::ExitCode;
@@ -38,7 +38,7 @@ pub struct ReloadArgs {
     /// Continue even if a service or an address could end up on two machines
     #[arg(long)]
     force: bool,
-    /// Has no effect, because a haresources without any group is only a warning
+    /// Accept an empty haresources, which stops every group
     #[arg(long)]
     allow_empty: bool,
 }
@@ -109,7 +109,11 @@ fn try_reload(
         return Err(RestartError::UnknownFenceNode(clean(&name, 100)));
     }
     if caller == Caller::Operator {
-        restart::check_edits(ChangeKind::Reload, next, arguments.force)?;
+        let overrides = Overrides {
+            force: arguments.force,
+            allow_empty: arguments.allow_empty,
+        };
+        restart::check_edits(ChangeKind::Reload, next, overrides)?;
     }
 
     let changed_files = running::pid(&now.run_dir).map(|pid| running::changed_files(next, pid));

@@ -8,7 +8,7 @@ use crate::commands::directories;
 use crate::commands::output;
 use crate::commands::plan::changes::RestartChanges;
 use crate::commands::plan::placement::SoleAuthority;
-use crate::commands::plan::{self, ChangeKind, NodePlan, changes};
+use crate::commands::plan::{self, ChangeKind, NodePlan, Overrides, changes};
 use clap::Args;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -186,7 +186,11 @@ pub fn restart(arguments: &RestartArgs, paths: &Paths) -> ExitCode {
         );
     } else {
         work.lines.iter().for_each(|line| println!("{line}"));
-        if let Err(why) = check_edits(ChangeKind::Restart, &next, arguments.force) {
+        if let Err(why) = check_edits(
+            ChangeKind::Restart,
+            &next,
+            Overrides::of_force(arguments.force),
+        ) {
             return refused(&format!("{why}\nA restart would apply the edited files."));
         }
     }
@@ -269,14 +273,18 @@ pub(super) fn await_new_daemon(
 }
 
 /// Makes the plan for edited files. Other users than root can neither read the key nor send probes.
-pub(super) fn check_edits(kind: ChangeKind, next: &Paths, force: bool) -> Result<(), RestartError> {
+pub(super) fn check_edits(
+    kind: ChangeKind,
+    next: &Paths,
+    overrides: Overrides,
+) -> Result<(), RestartError> {
     if !rustix::process::geteuid().is_root()
         || running::uses_current_configuration(next) != Some(false)
     {
         return Ok(());
     }
     let sources = host_facts::sources(next);
-    let plan = NodePlan::make(kind, next, &sources, force).map_err(RestartError::Plan)?;
+    let plan = NodePlan::make(kind, next, &sources, overrides).map_err(RestartError::Plan)?;
     plan.print_warnings();
     Ok(())
 }

@@ -269,11 +269,15 @@ pub(super) fn deferred_changes(change: &Change<'_>, running: &[ResourceGroup]) -
     after.iter().filter_map(warning).collect()
 }
 
-/// Returns a group for which the daemon would refuse to reload, because no address of it expires.
+/// Returns a group for which the daemon would refuse the restart that the edit needs, because no
+/// address of it expires.
 fn active_without_address(change: &Change<'_>, running: &[ResourceGroup]) -> Option<String> {
-    let status = change
-        .status
-        .filter(|_| change.before != Some(change.after))?;
+    let status = change.status?;
+    if let Some(before) = change.before
+        && systole_config::edited_groups(before, change.after).is_ok()
+    {
+        return None;
+    }
     let lacks_address = |id| {
         running.iter().any(|group| {
             group.id == id && group.route.is_none() && addresses_of(group).next().is_none()

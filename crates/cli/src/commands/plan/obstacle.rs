@@ -69,7 +69,12 @@ pub(super) enum Obstacle {
     #[error("the new haresources has no group, so every service will stop")]
     NoGroups,
     #[error(
-        "{0} has no service address, so its active node cannot reload. Make the edit on both nodes. Then run \
+        "haresources is empty, as after a failed write, so every service would stop. Restore the file. If you mean \
+         to remove all groups, add --allow-empty"
+    )]
+    EmptyFile,
+    #[error(
+        "{0} has no service address, so it would not outlast the restart of the daemon that this edit needs. Make the edit on both nodes. Then run \
          `systole reload` on the standby, and on the active node `systole standby` and `systole reload`"
     )]
     NoAddress(String),
@@ -144,7 +149,11 @@ impl Obstacle {
     pub(super) fn severity(&self, kind: ChangeKind) -> ObstacleSeverity {
         use ChangeKind::{Apply, Init, Restart, Switch};
         let needs_force = match self {
-            Self::Errors | Self::NoCommonLink | Self::NoAddress(_) | Self::ReplicaNotReady => {
+            Self::Errors
+            | Self::EmptyFile
+            | Self::NoCommonLink
+            | Self::NoAddress(_)
+            | Self::ReplicaNotReady => {
                 return ObstacleSeverity::Fatal;
             }
 

@@ -6,7 +6,7 @@ use super::transaction::Upload;
 use crate::commands::operate::restart;
 use crate::commands::plan::attachments::Attachments;
 use crate::commands::plan::scripts::{self, Script, ScriptState};
-use crate::commands::plan::{ChangeKind, NodePlan};
+use crate::commands::plan::{ChangeKind, NodePlan, Overrides};
 use anyhow::{Context, anyhow, ensure};
 use serde::de::DeserializeOwned;
 use similar::{ChangeTag, TextDiff};
@@ -59,7 +59,10 @@ pub fn prepare(
             ChangeKind::Apply,
             paths,
             &sources(paths, &files),
-            options.force,
+            Overrides {
+                force: options.force,
+                allow_empty: options.allow_empty,
+            },
         )
     })?;
     let work = &plan.changes;

@@ -19,7 +19,7 @@ use super::steps::{REPLICA_STEPS, SetupPlan};
 use super::units;
 use crate::commands::plan::attachments::Attachments;
 use crate::commands::plan::consent::{ChangeOutcome, ConsentArgs, ask};
-use crate::commands::plan::{ChangeKind, NodePlan};
+use crate::commands::plan::{ChangeKind, NodePlan, Overrides};
 use crate::commands::setup::keys::KeyType;
 use crate::commands::setup::replica;
 use anyhow::{Context, Result, bail, ensure};
@@ -288,7 +288,7 @@ fn make_plan(plan: &mut SetupPlan<'_>, mut arguments: InitArgs) -> Result<(NodeP
         None => (new_files(plan, &mut arguments)?, arguments.force),
     };
     let sources = files.sources(&paths.config());
-    let node = NodePlan::make(plan.kind, paths, &sources, force)?;
+    let node = NodePlan::make(plan.kind, paths, &sources, Overrides::of_force(force))?;
     let volumes = replica::plan::describe(&node.configuration, paths)?;
     node.print_warnings();
     plan.set_up_node(&node, &files)?;

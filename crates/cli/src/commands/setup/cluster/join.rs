@@ -8,7 +8,7 @@ use super::{contact, distance, input};
 use crate::commands::check::render;
 use crate::commands::output;
 use crate::commands::plan::consent::{ChangeOutcome, ConsentArgs};
-use crate::commands::plan::{ChangeKind, NodePlan, scripts};
+use crate::commands::plan::{ChangeKind, NodePlan, Overrides, scripts};
 use crate::commands::setup::replica;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
@@ -143,7 +143,7 @@ fn make_plan(
             plan.kind,
             paths,
             &files.sources(&directory),
-            arguments.force,
+            Overrides::of_force(arguments.force),
         )?;
         replica::plan::require(&node.configuration, &attachments.volumes)?;
         plan.set_up_node(&node, &files)?;

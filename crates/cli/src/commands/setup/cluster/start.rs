@@ -6,7 +6,7 @@ use super::files::ClusterFiles;
 use super::installation::{self, unchanged};
 use super::steps::SetupPlan;
 use crate::commands::plan::consent::ConsentArgs;
-use crate::commands::plan::{ChangeKind, NodePlan};
+use crate::commands::plan::{ChangeKind, NodePlan, Overrides};
 use anyhow::Result;
 use systole_config::Configuration;
 use systole_host::machine::host_facts;
@@ -30,7 +30,7 @@ pub fn after_replica_setup(paths: &Paths) -> Result<()> {
 fn plan(paths: &Paths) -> Result<SetupPlan<'_>> {
     let mut plan = SetupPlan::new(ChangeKind::Start, paths)?;
     let sources = host_facts::sources(paths);
-    let node = NodePlan::make(plan.kind, paths, &sources, true)?;
+    let node = NodePlan::make(plan.kind, paths, &sources, Overrides::of_force(true))?;
     node.print_warnings();
 
     if let Some(peer) = awaited_peer(&node.configuration)

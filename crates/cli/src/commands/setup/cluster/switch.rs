@@ -8,7 +8,7 @@ use super::installation::{self, unchanged};
 use super::steps::{SetupPlan, SetupStep};
 use super::units::{self, KEEPALIVED, UnitState};
 use crate::commands::plan::consent::{ChangeOutcome, ConsentArgs};
-use crate::commands::plan::{ChangeKind, NodePlan, network};
+use crate::commands::plan::{ChangeKind, NodePlan, Overrides, network};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use std::net::IpAddr;
@@ -54,7 +54,7 @@ fn plan(force: bool, paths: &Paths) -> Result<(SetupPlan<'_>, NodePlan, Option<N
     let sources = host_facts::sources(paths);
     ClusterFiles::from_sources(&sources)
         .context("first copy the files of `systole import keepalived` to this node")?;
-    let node = NodePlan::make(plan.kind, paths, &sources, force)?;
+    let node = NodePlan::make(plan.kind, paths, &sources, Overrides::of_force(force))?;
     node.print_warnings();
 
     let configuration = &node.configuration;

@@ -105,7 +105,14 @@ fn risky_edit_is_a_warning_and_no_question() {
             at_terminal("reload")
         ),
     );
-    let said = pair.sh(ALPHA, &format!(": >haresources; {}", at_terminal("apply")));
+    for command in ["reload", "reload --dry-run", "apply --force"] {
+        let shell = format!("printf ' \\r\\n' >haresources; systole {command}");
+        pair.fails(ALPHA, &shell, &["haresources is empty", "--allow-empty"]);
+    }
+    let said = pair.sh(
+        ALPHA,
+        &format!("echo '# none' >haresources; {}", at_terminal("apply")),
+    );
     assert_in_order(&said, &["has no group", "will be stopped"]);
     pair.fails(ALPHA, "systole status", &["haresources has no group"]);
 }
