@@ -7,14 +7,20 @@ use super::error::Result;
 use super::instance::{MariaInstance, RuntimeFlag};
 use super::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
 use super::settings;
+use crate::protocol;
 use crate::random::random;
 
 /// Administrators give small numbers to their own replicas, and some clients read the ID as a signed number.
 const ID_MIN: u32 = 1 << 24;
 const ID_LIMIT: u32 = 1 << 31;
 
-/// Begins a period. Other sessions keep the ID with which they began.
-pub fn begin(primary: &mut MariaSession) -> Result<()> {
+/// Begins a period on a server that takes no writes yet.
+pub fn begin(primary: &mut MariaSession, was_replica: bool) -> Result<()> {
+    // `mariadb-backup` records `gtid_current_pos`, which takes the writes of other IDs from `gtid_slave_pos`.
+    // That is no reason to serve nobody, because the first commit corrects it.
+    if !was_replica && let Err(error) = primary.copy_variable("gtid_binlog_pos", "gtid_slave_pos") {
+        protocol::print(error);
+    }
     let id = ID_MIN + u32::from_be_bytes(random()?) % (ID_LIMIT - ID_MIN);
     primary.execute(&format!("SET GLOBAL server_id = {id}"))
 }

@@ -49,7 +49,8 @@ pub fn start(instance: &MariaInstance) -> Result<()> {
     let store = instance.store();
     let mut session = running_session(instance)?;
     IncludedFile::Truncation.remove()?;
-    if store.has(DataMarker::Replica)? {
+    let was_replica = store.has(DataMarker::Replica)?;
+    if was_replica {
         if let Some(finding) =
             Upstream::observe(&mut session)?.and_then(|upstream| upstream.skipping())
         {
@@ -72,9 +73,9 @@ pub fn start(instance: &MariaInstance) -> Result<()> {
     crashed_tables::forget(instance)?;
     // At worst the peer takes a full copy, which is no reason to serve nobody.
     own_writes::announce_harmless(instance, &mut session).unwrap_or_else(protocol::print);
-    period::begin(&mut session)?;
     session.execute(&format!("SET GLOBAL gtid_domain_id = {identity}"))?;
     if observation.variables.text("read_only") != "0" && !observation.commits_wait {
+        period::begin(&mut session, was_replica)?;
         // A session keeps the GTID domain and the server ID with which it began.
         session.disconnect_clients()?;
     }
@@ -146,8 +147,6 @@ pub fn alone(instance: &MariaInstance) -> Result<()> {
     RuntimeFlag::Standalone.set(true)?;
     RuntimeFlag::InSync.set(false)?;
     session.apply(&[(SEMI_SYNC, "0")])?;
-    // A snapshot with the machine's memory brings a server back without a start.
-    period::begin(&mut session)?;
     watermark::skip_used_numbers(&mut session, instance.identity()?)
 }
 

@@ -41,11 +41,12 @@ pub fn load(instance: &MariaInstance, peer: &mut MariaPeer, staging: &Staging) -
         .arg(&staging.directory)
         .timeout(SLOW_STEP)
         .each_line(|_| {})?;
-    let position = take_position(&staging.directory)?;
+    let (log, offset) = take_position(&staging.directory)?;
     version.record_in(&staging.directory)?;
 
     let mut server = staging.start_server()?;
     peer.reconnect(instance)?;
+    let position = gtid_position(&mut peer.session, &log, offset)?;
     server.session.execute("RESET MASTER")?;
     server.session.execute(&format!(
         "SET GLOBAL gtid_slave_pos = {}",
@@ -126,8 +127,18 @@ fn unpack(mut stream: Receiving, directory: &Path) -> Result<()> {
     Ok(written.context("write to", "mbstream")?)
 }
 
-/// Returns the GTID position of a backup, and removes the files that describe it.
-fn take_position(directory: &Path) -> Result<String> {
+/// The backup names a GTID position too, but that leaves out what earlier server IDs have written.
+fn gtid_position(primary: &mut MariaSession, log: &str, offset: u64) -> Result<String> {
+    let position: String =
+        primary.value(&format!("BINLOG_GTID_POS({}, {offset})", literal(log)))?;
+    if position.is_empty() {
+        return Err(Error::Unexpected("the position of the backup".to_owned()));
+    }
+    Ok(position)
+}
+
+/// Returns the binary log and the offset at which a backup ends, and removes the files that describe it.
+fn take_position(directory: &Path) -> Result<(String, u64)> {
     let mut position = None;
     for path in files::list(directory)? {
         let name = files::name(&path);
@@ -137,10 +148,10 @@ fn take_position(directory: &Path) -> Result<String> {
         }
 
         if name.ends_with("_binlog_info") {
-            position = files::read_text(&path)?
-                .split_whitespace()
-                .nth(2)
-                .map(str::to_owned);
+            let text = files::read_text(&path)?;
+            let mut words = text.split_whitespace();
+            let log = words.next().map(str::to_owned);
+            position = log.zip(words.next().and_then(|offset| offset.parse().ok()));
         }
         files::remove(&path)?;
     }

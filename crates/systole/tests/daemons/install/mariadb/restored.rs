@@ -26,6 +26,10 @@ fn a_restored_primary_forks_the_history_and_a_restored_replica_catches_up() {
         // The primary uses the number of order 2 again. The replica keeps trying to reconnect by itself.
         alpha.restore_snapshot();
         alpha.promote();
+        assert_eq!(
+            alpha.sql("SELECT @@gtid_current_pos = @@gtid_binlog_pos"),
+            "1"
+        );
         (3..6).for_each(|id| alpha.order(id));
         alpha.boot();
         beta.until("sql 'SHOW SLAVE STATUS'", "fatal error 1236");
