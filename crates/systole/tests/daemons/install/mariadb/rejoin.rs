@@ -132,7 +132,8 @@ fn a_crash_costs_a_copy_only_after_a_write_to_myisam_and_raises_no_alarm() {
         beta.sql("DROP TRIGGER fill; SET GLOBAL binlog_commit_wait_count = 2, binlog_commit_wait_usec = 60000000");
         beta.sh("sql 'INSERT INTO orders (id) VALUES (3)' &>/dev/null &");
         beta.await_threads("info LIKE \"INSERT%\" AND state = \"Commit\"", 1);
-        alpha.isolate();
+        // Without TCP's own acknowledgements, the primary would stop sending.
+        alpha.sh("nft 'table ip mute { chain out { type filter hook output priority 0; tcp dport 3307 tcp flags & psh == psh drop; }; }'");
         beta.leave_waiting("INSERT INTO search VALUES (3)");
         alpha.until("sql 'SELECT MAX(id) FROM search'", "3");
         beta.isolate();
@@ -141,7 +142,7 @@ fn a_crash_costs_a_copy_only_after_a_write_to_myisam_and_raises_no_alarm() {
         );
         beta.cut_power();
         alpha.promote();
-        alpha.boot();
+        alpha.sh("nft delete table ip mute");
         beta.boot();
         beta.rejoin(true, false);
 
