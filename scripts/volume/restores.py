@@ -95,7 +95,7 @@ def failed_disk(pair: Pair) -> None:
         for node in NODES:
             pair.lab.power_cut(node)
         pair.lab.power_on("alpha")
-        pair.wait_status("alpha", "lacks confirmed writes")
+        pair.wait_status("alpha", "lacks committed writes")
         pair.lab.power_on("beta")
         clients.wait_served("beta")
         fail_over(pair, clients, "beta", "alpha")

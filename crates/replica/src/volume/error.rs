@@ -156,7 +156,7 @@ pub enum VolumeError {
     )]
     DiskFailed,
     #[error(
-        "the volume's disk on this node lacks confirmed writes, because it failed or was restored, and must be \
+        "the volume's disk on this node lacks committed writes, because it failed or was restored, and must be \
          copied from the peer. If the peer's data are lost for good, run: rm {0}"
     )]
     Outdated(PathBuf),

@@ -1,4 +1,4 @@
-//! Remembers that the local disk lacks confirmed writes, although DRBD and the write grant may call it current.
+//! Remembers that the local disk lacks committed writes, although DRBD and the write grant may call it current.
 
 use super::drbd::status::{DeviceStatus, DiskState};
 use super::error::{Result, VolumeError};

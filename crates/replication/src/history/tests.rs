@@ -7,7 +7,7 @@ const WRITERS: [Writer; 2] = [Writer::First, Writer::Second];
 #[derive(Debug, Clone, Default)]
 struct Disk {
     history: History,
-    /// A bit for each confirmed write.
+    /// A bit for each committed write.
     writes: u64,
 }
 
