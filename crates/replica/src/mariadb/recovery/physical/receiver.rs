@@ -1,7 +1,7 @@
 //! The standby's side of a physical copy.
 
 use super::channel::{self, HANDSHAKE_TIMEOUT, Receiving};
-use super::{BACKUP, CHUNK_BYTES, OFFER_LOCK, REQUEST_LOCK};
+use super::{BACKUP, CHUNK_BYTES, EXACT_LOCK, OFFER_LOCK, REQUEST_LOCK};
 use crate::command::ExternalProgram;
 use crate::error::IoContext;
 use crate::files;
@@ -68,7 +68,9 @@ fn request(instance: &MariaInstance, host: &str) -> Result<Receiving> {
     let listener = TcpListener::bind((any, instance.port)).map_err(Error::Transfer)?;
     listener.set_nonblocking(true).map_err(Error::Transfer)?;
     // If a session from before a power cut still has the lock, it leads to the same port.
-    session.execute(&format!("DO GET_LOCK({REQUEST_LOCK}, 0)"))?;
+    session.execute(&format!(
+        "DO GET_LOCK({EXACT_LOCK}, 0), GET_LOCK({REQUEST_LOCK}, 0)"
+    ))?;
 
     let deadline = Deadline::new("the primary to connect", HANDSHAKE_TIMEOUT * 2);
     loop {

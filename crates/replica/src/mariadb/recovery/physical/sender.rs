@@ -5,12 +5,13 @@
 //! not free them, the copy is cancelled.
 
 use super::channel::{self, HANDSHAKE_TIMEOUT, Sending};
-use super::{BACKUP, CHUNK_BYTES, OFFER_LOCK, REQUEST_LOCK};
+use super::{BACKUP, CHUNK_BYTES, EXACT_LOCK, OFFER_LOCK, REQUEST_LOCK};
 use crate::command::{self, ExternalProgram, PipedProgram};
 use crate::error::SystemError;
 use crate::files;
 use crate::mariadb::error::{Error, Result};
 use crate::mariadb::finding::MariaFinding;
+use crate::mariadb::gtid::GtidState;
 use crate::mariadb::instance::{MariaInstance, RuntimeFlag, STORE, runtime_file};
 use crate::mariadb::password::Passwords;
 use crate::mariadb::peer;
@@ -65,7 +66,9 @@ pub fn serve(instance: &MariaInstance) -> Result<()> {
 
     let requester = format!("id = IS_USED_LOCK({REQUEST_LOCK}) AND user = 'systole'");
     while !RuntimeFlag::InSync.is_set()? {
-        if let Some(host) = peer::client_host(&mut session, &requester)? {
+        if let Some(host) = peer::client_host(&mut session, &requester)?
+            && gets_exact_position(&mut session)?
+        {
             match send(instance, &mut session, &host) {
                 Ok(()) => files::remove(&runtime_file(FAILURE))?,
                 Err(error) => files::write(&runtime_file(FAILURE), error.to_string(), 0o600)?,
@@ -74,6 +77,19 @@ pub fn serve(instance: &MariaInstance) -> Result<()> {
         thread::sleep(REQUEST_POLL);
     }
     Ok(())
+}
+
+/// Returns false if the standby would repeat transactions after its copy. Without an answer, it takes a dump.
+fn gets_exact_position(session: &mut MariaSession) -> Result<bool> {
+    if session.value::<u8>(&format!("IS_FREE_LOCK({EXACT_LOCK})"))? == 0 {
+        return Ok(true);
+    }
+    // In this order, a commit between the two queries does no harm.
+    let logged: GtidState = session.value("@@gtid_binlog_pos")?;
+    let recorded: GtidState = session.value("@@gtid_current_pos")?;
+    Ok(logged
+        .ends()
+        .all(|end| recorded.sequence(end.domain) >= end.sequence))
 }
 
 fn connect(host: &str, port: u16, password: &str) -> io::Result<Sending> {

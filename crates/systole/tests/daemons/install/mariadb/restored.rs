@@ -55,3 +55,30 @@ fn a_restored_primary_forks_the_history_and_a_restored_replica_catches_up() {
         assert_eq!(beta.orders(), "1,3,4,5,6,7");
     });
 }
+
+#[test]
+#[ignore = "make upgrade"]
+fn a_standby_of_version_0_6_does_not_repeat_what_an_earlier_server_id_has_written() {
+    super::with_servers(|fixture, alpha, beta| {
+        alpha.install_release(fixture, "daee8445");
+        for node in [alpha, beta] {
+            node.sh("driver setup");
+        }
+        alpha.sh("driver start");
+        alpha.synchronize();
+        alpha.sh("driver stop");
+
+        beta.sql("INSERT INTO orders (id) VALUES (1)");
+        beta.promote();
+        // That offers a physical copy.
+        beta.shows("\nunknown");
+        alpha.sh("driver rebuild");
+        alpha.expect("driver rejoin", 0, "falling back to a dump");
+        beta.synchronize();
+        beta.order(2);
+        alpha.until(
+            "sql 'SELECT GROUP_CONCAT(id ORDER BY id) FROM orders'",
+            "1,2",
+        );
+    });
+}
