@@ -5,6 +5,7 @@
 //! configuration files name. Nothing here knows a particular product. Both nodes describe an item with
 //! the same function, `MachineView::state_of`.
 
+mod author;
 mod backends;
 mod collect;
 mod compare;
@@ -15,6 +16,7 @@ mod mounts;
 mod packages;
 mod programs;
 mod setup;
+mod sources;
 #[cfg(test)]
 mod tests;
 
@@ -26,9 +28,9 @@ use crate::agent::ServiceAgent;
 use crate::executor::GroupRunner;
 use crate::monitor::ports::{RunningService, processes_by_service};
 use crate::task::BlockingWorker;
-use collect::{CollectionScope, ServiceSources};
 use machine::MachineView;
 use packages::PackageCache;
+use sources::{CollectionScope, ServiceSources};
 use std::path::PathBuf;
 use std::time::Duration;
 

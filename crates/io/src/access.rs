@@ -109,18 +109,33 @@ pub(crate) fn is_sticky(directory: &Metadata) -> bool {
     directory.mode() & 0o1000 != 0
 }
 
-/// Returns every directory, symbolic link and file that opening an absolute path passes through,
-/// each by its real path. The list ends with the file, or with the first entry that is missing.
-pub fn route(path: &Path) -> Result<Vec<PathBuf>> {
-    let mut passed = vec![PathBuf::from("/")];
+/// What opening a path passes through.
+#[derive(Debug)]
+pub struct PathWalk {
+    /// Every directory, symbolic link and file, each by its real path. The list ends with the file, or
+    /// with the first entry that is missing.
+    pub route: Vec<PathBuf>,
+    /// The user ID of each symbolic link.
+    pub link_owners: Vec<u32>,
+    /// The path without symbolic links, unless it is missing.
+    pub real: Option<PathBuf>,
+}
+
+/// Resolves an absolute path as the kernel does.
+pub fn walk(path: &Path) -> Result<PathWalk> {
+    let mut walk = PathWalk {
+        route: vec![PathBuf::from("/")],
+        link_owners: Vec::new(),
+        real: None,
+    };
     let mut current = PathBuf::from("/");
     let mut rest = path.to_owned();
-    let mut links = 0;
 
     loop {
         let mut components = rest.components();
         let Some(component) = components.next() else {
-            return Ok(passed);
+            walk.real = Some(current);
+            return Ok(walk);
         };
         let mut after = components.as_path().to_owned();
         match component {
@@ -129,15 +144,15 @@ pub fn route(path: &Path) -> Result<Vec<PathBuf>> {
             Component::CurDir | Component::Prefix(_) => {}
             Component::Normal(name) => {
                 let entry = current.join(name);
-                passed.push(entry.clone());
+                walk.route.push(entry.clone());
                 match files::symlink_metadata(&entry)? {
-                    None => return Ok(passed),
+                    None => return Ok(walk),
                     Some(found) if !found.is_symlink() => current = entry,
-                    Some(_) if links == LINKS_MAX => {
+                    Some(_) if walk.link_owners.len() == LINKS_MAX => {
                         return Err(FileError::new("examine", path, Errno::LOOP.into()));
                     }
-                    Some(_) => {
-                        links += 1;
+                    Some(link) => {
+                        walk.link_owners.push(link.uid());
                         let target = fs::read_link(&entry)
                             .map_err(|error| FileError::new("examine", &entry, error))?;
                         after = target.join(after);
@@ -152,7 +167,7 @@ pub fn route(path: &Path) -> Result<Vec<PathBuf>> {
 /// Returns the first file or directory through which a user other than root can change, replace or
 /// create the file at an absolute path.
 pub fn writable_by_others(path: &Path) -> Result<Option<PathBuf>> {
-    for entry in route(path)? {
+    for entry in walk(path)?.route {
         let found = files::symlink_metadata(&entry)?;
         if let Some(parent) = entry.parent()
             && let Some(directory) = files::metadata(parent)?

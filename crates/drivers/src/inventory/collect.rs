@@ -1,13 +1,13 @@
 //! Takes the inventory of one service on the active node.
 
+use super::author::{Author, ReachedPath, private_depth};
 use super::backends::{BACKENDS_MAX, HostNames};
 use super::config_files::{self, FILE_BYTES_MAX};
 use super::item::{Item, ItemKey, Need, ServiceInventory};
 use super::machine::{MachineView, StateError, metadata};
-use super::mounts::{self, has_files};
+use super::mounts::has_files;
 use super::programs::ServicePrograms;
-use crate::agent::ServiceAgent;
-use crate::executor::GroupRunner;
+use super::sources::{CollectionScope, ServiceSources};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::Metadata;
 use std::io::ErrorKind;
@@ -16,6 +16,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use systole_host::machine::processes::ProcessStat;
+use systole_io::access::{Readers, writable_by_others};
 
 /// The most files and directories that are listed for one service.
 pub(super) const PATHS_MAX: usize = 300;
@@ -53,71 +54,6 @@ const TOP_DIRECTORIES: [&str; 15] = [
     "/sbin", "/srv", "/usr", "/var",
 ];
 
-/// The limits of an inventory that depend on the cluster.
-#[derive(Debug, Default)]
-pub(super) struct CollectionScope {
-    /// The mount points of disks that move with a group.
-    pub moving_disks: Vec<PathBuf>,
-    pub is_encrypted: bool,
-}
-
-/// What is known of a service before its processes are examined.
-#[derive(Debug, Default)]
-pub(super) struct ServiceSources {
-    pub name: String,
-    /// The names after which its files in /etc may be called.
-    pub names: BTreeSet<String>,
-    pub unit: Option<String>,
-    /// The paths of the host that its containers read, or share with the other node.
-    pub container_paths: Vec<PathBuf>,
-    /// Whether a script of the group, up to this service, may mount or create anything when it starts.
-    pub follows_script: bool,
-    pub gaps: Vec<String>,
-}
-
-impl ServiceSources {
-    /// Describes the group's member at `index`. For a Compose project, this asks the engine.
-    pub async fn of(runner: &GroupRunner, index: usize, agent: &ServiceAgent) -> ServiceSources {
-        let mut earlier = runner.agents().take_while(|(at, _)| *at <= index);
-        let mut sources = ServiceSources {
-            name: agent.public_name().to_owned(),
-            unit: agent.unit().map(str::to_owned),
-            follows_script: earlier.any(|(_, agent)| is_unknown_script(agent)),
-            ..ServiceSources::default()
-        };
-
-        let Some(project) = agent.project() else {
-            sources.names.insert(agent.program_name());
-            return sources;
-        };
-        match project.host_paths().await {
-            Ok(paths) => sources.container_paths = paths,
-            Err(_) => sources.gaps.push("the mounts of its containers".to_owned()),
-        }
-        sources
-    }
-}
-
-impl CollectionScope {
-    /// Leaves out what the service's unit mounts or unmounts itself, which a standby rightly lacks.
-    pub fn exclude_mounts_of(&mut self, sources: &mut ServiceSources) {
-        let Some(unit) = &sources.unit else {
-            return;
-        };
-        match mounts::of_unit(unit) {
-            Ok(points) => self.moving_disks.extend(points),
-            Err(_) => sources.gaps.push("the commands of its unit".to_owned()),
-        }
-    }
-}
-
-fn is_unknown_script(agent: &ServiceAgent) -> bool {
-    agent.unit().is_none()
-        && agent.project().is_none()
-        && agent.web.is_none()
-        && agent.replica.is_none()
-}
-
 /// Lists what a service uses. What cannot be examined is named as a gap.
 pub(super) fn service(
     machine: &mut MachineView<'_>,
@@ -132,10 +68,11 @@ pub(super) fn service(
         started_at: programs.started_at,
         is_started_by_root: programs.users.contains(&0),
         keys: BTreeMap::from([(ItemKey::Release, Need::Unsure)]),
-        queue: VecDeque::new(),
+        queues: BTreeMap::new(),
         seen: BTreeMap::new(),
         required_units: BTreeSet::new(),
         prepared: BTreeSet::new(),
+        published: BTreeSet::new(),
         path_count: 0,
         hosts: HostNames::default(),
         backends: BTreeSet::new(),
@@ -145,11 +82,12 @@ pub(super) fn service(
         Ok(hosts) => collector.hosts = hosts,
         Err(_) => collector.gaps.push("the names of its backends".to_owned()),
     }
+    let of_process = programs.first_user.map_or(Author::Anybody, Author::of_user);
+    collector.enqueue(programs.paths.clone(), Origin::Named, of_process);
+    let granted = sources.container_paths.iter().chain(&programs.devices);
+    collector.enqueue(granted.cloned(), Origin::Named, Author::Root);
     if collector.add_programs(&sources, &programs).is_err() {
         collector.gaps.push("its packages".to_owned());
-    }
-    for path in sources.container_paths.iter().chain(&programs.paths) {
-        collector.queue.push_front((path.clone(), Origin::Named));
     }
     collector.follow_paths();
 
@@ -178,12 +116,14 @@ struct Collector<'a, 'b> {
     started_at: Option<SystemTime>,
     is_started_by_root: bool,
     keys: BTreeMap<ItemKey, Need>,
-    queue: VecDeque<(PathBuf, Origin)>,
-    seen: BTreeMap<PathBuf, BTreeSet<Origin>>,
+    queues: BTreeMap<Author, VecDeque<(PathBuf, Origin)>>,
+    seen: BTreeMap<PathBuf, BTreeSet<(Origin, Author)>>,
     /// The files and drop-in directories of the units that the service requires.
     required_units: BTreeSet<PathBuf>,
     /// The paths that a command may have created before the service's process began.
     prepared: BTreeSet<PathBuf>,
+    /// The paths that a world-readable file names.
+    published: BTreeSet<PathBuf>,
     path_count: usize,
     hosts: HostNames,
     backends: BTreeSet<SocketAddr>,
@@ -194,6 +134,26 @@ impl Collector<'_, '_> {
     fn add(&mut self, key: ItemKey, need: Need) {
         let known = self.keys.entry(key).or_insert(need);
         *known = need.max(*known);
+    }
+
+    fn enqueue(
+        &mut self,
+        paths: impl IntoIterator<Item = PathBuf>,
+        origin: Origin,
+        author: Author,
+    ) {
+        let queue = self.queues.entry(author).or_default();
+        queue.extend(paths.into_iter().map(|path| (path, origin)));
+    }
+
+    /// Root's paths come first, so that no other account can use up the limits.
+    fn next_path(&mut self) -> Option<(PathBuf, Origin, Author)> {
+        for (author, queue) in &mut self.queues {
+            if let Some((path, origin)) = queue.pop_front() {
+                return Some((path, origin, *author));
+            }
+        }
+        None
     }
 
     /// Adds the users, packages and programs, and queues the files that are named after them.
@@ -215,7 +175,7 @@ impl Collector<'_, '_> {
         for unit in sources.unit.iter().chain(units) {
             let places = config_files::of_unit(unit);
             self.add(ItemKey::Listing(places[0].clone()), Need::Unsure);
-            self.queue.extend(places.map(|path| (path, Origin::Listed)));
+            self.enqueue(places, Origin::Listed, Author::Root);
         }
 
         let mut names = sources.names.clone();
@@ -237,7 +197,10 @@ impl Collector<'_, '_> {
                 Some(package) => self.add(ItemKey::Library(package), Need::Required),
                 None => self.add(ItemKey::Program(path.clone()), Need::Unsure),
             }
-            if let Some(name) = path.file_name().filter(|_| is_program) {
+            // Another account could name its program after any file in /etc.
+            if is_program
+                && let (Some(name), Ok(None)) = (path.file_name(), writable_by_others(path))
+            {
                 names.insert(name.to_string_lossy().into_owned());
             }
         }
@@ -245,39 +208,52 @@ impl Collector<'_, '_> {
         for directory in config_files::local_modules(&names)? {
             self.add(ItemKey::Listing(directory), Need::Unsure);
         }
-        let named = config_files::named_after(&names)?.into_iter();
-        self.queue.extend(named.map(|path| (path, Origin::Listed)));
+        self.enqueue(
+            config_files::named_after(&names)?,
+            Origin::Listed,
+            Author::Root,
+        );
         owners?;
         Ok(())
     }
 
     fn follow_paths(&mut self) {
-        while let Some((path, origin)) = self.queue.pop_front() {
+        while let Some((path, origin, author)) = self.next_path() {
             if self.path_count >= PATHS_MAX || self.seen.len() >= TRIED_MAX {
                 self.gaps
                     .push(format!("more than {PATHS_MAX} of its files"));
                 return;
             }
-            if !self.seen.entry(path.clone()).or_default().insert(origin) {
+            if !self
+                .seen
+                .entry(path.clone())
+                .or_default()
+                .insert((origin, author))
+            {
                 continue;
             }
-            match self.visit(&path, origin) {
+            match self.visit(&path, origin, author) {
                 Ok(()) => {}
                 // A word may look like a path and be too long for one.
                 Err(StateError::File(error)) if error.kind() == ErrorKind::InvalidFilename => {}
                 Err(_) => {
                     self.path_count += 1;
-                    self.gaps.push(ItemKey::Path(path).to_string());
+                    self.add_gap(&ItemKey::Path(path));
                 }
             }
         }
     }
 
-    fn visit(&mut self, path: &Path, origin: Origin) -> Result<(), StateError> {
-        if self.is_excluded(path) || path.to_str().is_none() {
+    fn visit(&mut self, path: &Path, origin: Origin, author: Author) -> Result<(), StateError> {
+        if self.is_excluded(path) || path.to_str().is_none() || metadata(path)?.is_none() {
             return Ok(());
         }
-        let (Some(found), Ok(real)) = (metadata(path)?, path.canonicalize()) else {
+        let Some(ReachedPath {
+            real,
+            found,
+            author,
+        }) = author.reach(path)?
+        else {
             return Ok(());
         };
         if self.is_excluded(&real) {
@@ -288,7 +264,7 @@ impl Collector<'_, '_> {
             .parent()
             .filter(|_| found.is_file() && real.starts_with("/var/log"))
         {
-            self.queue.push_back((directory.to_owned(), Origin::Named));
+            self.enqueue([directory.to_owned()], Origin::Named, author);
             // Root can write any file, and rotation may give its logs to another user.
             if found.uid() != 0 && !self.is_started_by_root {
                 self.add(ItemKey::Log(path.to_owned()), Need::Unsure);
@@ -297,13 +273,21 @@ impl Collector<'_, '_> {
         }
 
         self.path_count += 1;
-        let need = self.need(&real, &found, origin);
-        self.add_mounts(&real)?;
+        // What another account has chosen must not make the standby unfit.
+        let need_max = if author == Author::Root {
+            Need::Required
+        } else {
+            Need::Unsure
+        };
+        let need = self.need(&real, &found, origin).min(need_max);
+        self.add_mounts(&real, need_max)?;
+        if !author.can_read(&found) {
+            self.add(ItemKey::Path(path.to_owned()), need);
+            return Ok(());
+        }
         if found.is_dir() && origin == Origin::Listed {
             self.add(ItemKey::Listing(path.to_owned()), Need::Unsure);
-            let entries = config_files::entries(path)?.into_iter();
-            self.queue
-                .extend(entries.map(|entry| (entry, Origin::Listed)));
+            self.enqueue(config_files::entries(path)?, Origin::Listed, author);
             return Ok(());
         }
         // A start leaves sockets, locks and mount points behind. They have no content that a standby could lack.
@@ -313,24 +297,33 @@ impl Collector<'_, '_> {
         if !self.is_configuration(path, &found, origin) {
             self.add(ItemKey::Path(path.to_owned()), need);
             if found.is_dir() && may_hold_application(&real) {
-                self.add_settings_in(path)?;
+                self.add_settings_in(path, author)?;
             }
             return Ok(());
         }
 
-        let content = config_files::read(path)?.unwrap_or_default();
-        if !content.contains(&0) {
-            let text = String::from_utf8_lossy(&content);
-            let named = config_files::named_paths(&text).into_iter();
-            self.queue.extend(named.map(|path| (path, Origin::Named)));
-            self.backends.extend(self.hosts.backends_in(&text));
-            for name in self.hosts.names_in(&text).into_iter().take(BACKENDS_MAX) {
-                self.add(ItemKey::Host(name.to_owned()), Need::Unsure);
-            }
-            self.add_preparations(path, &text);
+        if let Some(file) = config_files::read(path, author)?
+            && !file.content.contains(&0)
+        {
+            self.follow_text(path, &String::from_utf8_lossy(&file.content), file.author);
         }
         self.add_file(path, &found, need);
         Ok(())
+    }
+
+    fn follow_text(&mut self, file: &Path, text: &str, author: Author) {
+        let named = config_files::named_paths(text);
+        if matches!(Readers::of(file), Ok(Readers::Everyone)) && author == Author::Root {
+            self.published.extend(named.iter().cloned());
+        }
+        self.enqueue(named, Origin::Named, author);
+        for name in self.hosts.names_in(text).into_iter().take(BACKENDS_MAX) {
+            self.add(ItemKey::Host(name.to_owned()), Need::Unsure);
+        }
+        if author == Author::Root {
+            self.backends.extend(self.hosts.backends_in(text));
+            self.add_preparations(file, text);
+        }
     }
 
     /// Follows what a unit file has done before its service starts.
@@ -339,7 +332,7 @@ impl Collector<'_, '_> {
             let [drop_ins, own_file, _] = config_files::of_unit(unit);
             for path in [drop_ins, own_file] {
                 self.required_units.insert(path.clone());
-                self.queue.push_back((path, Origin::Listed));
+                self.enqueue([path], Origin::Listed, Author::Root);
             }
         }
 
@@ -370,9 +363,11 @@ impl Collector<'_, '_> {
     }
 
     /// What these files name is not followed, because a visitor may have uploaded one.
-    fn add_settings_in(&mut self, directory: &Path) -> Result<(), StateError> {
+    fn add_settings_in(&mut self, directory: &Path, author: Author) -> Result<(), StateError> {
         for path in config_files::settings_in(directory)? {
-            if let Some(found) = metadata(&path)?.filter(|_| path.to_str().is_some()) {
+            if let Some(found) =
+                metadata(&path)?.filter(|it| author.can_read(it) && path.to_str().is_some())
+            {
                 self.path_count += 1;
                 self.add_file(&path, &found, Need::Unsure);
             }
@@ -426,7 +421,7 @@ impl Collector<'_, '_> {
         }
     }
 
-    fn add_mounts(&mut self, real: &Path) -> Result<(), StateError> {
+    fn add_mounts(&mut self, real: &Path, need: Need) -> Result<(), StateError> {
         for mount in self.machine.mounts()?.used_by(real) {
             let key = ItemKey::Mount(mount.point.clone());
             let is_moving = self
@@ -434,20 +429,29 @@ impl Collector<'_, '_> {
                 .moving_disks
                 .iter()
                 .any(|disk| mount.point.starts_with(disk));
-            if is_moving || mount.point.starts_with("/dev") || self.keys.contains_key(&key) {
+            if is_moving || mount.point.starts_with("/dev") || self.keys.get(&key) >= Some(&need) {
                 continue;
             }
             if mount.is_network() || has_files(&mount.point)? {
-                self.add(key, Need::Required);
+                self.add(key, need);
                 self.add(ItemKey::Space(mount.point), Need::Unsure);
             }
         }
         Ok(())
     }
 
+    fn private_depth(&self, key: &ItemKey) -> Option<usize> {
+        private_depth(key.file().filter(|path| !self.published.contains(*path))?)
+    }
+
+    fn add_gap(&mut self, key: &ItemKey) {
+        self.gaps.push(key.public_name(self.private_depth(key)));
+    }
+
     fn finish(mut self, follows_script: bool) -> ServiceInventory {
         let mut items = Vec::new();
-        for (key, need) in self.keys {
+        let mut private = BTreeMap::new();
+        for (key, need) in std::mem::take(&mut self.keys) {
             let is_prepared = matches!(&key, ItemKey::File(path) | ItemKey::Path(path) if self.prepared.contains(path));
             let need = if follows_script || is_prepared {
                 Need::Unsure
@@ -455,13 +459,17 @@ impl Collector<'_, '_> {
                 need
             };
             match self.machine.state_of(&key) {
-                Ok(Some(state)) => items.push(Item(key, state, need)),
+                Ok(Some(state)) => {
+                    private.extend(self.private_depth(&key).map(|depth| (items.len(), depth)));
+                    items.push(Item(key, state, need));
+                }
                 Ok(None) => {}
-                Err(_) => self.gaps.push(key.to_string()),
+                Err(_) => self.add_gap(&key),
             }
         }
         ServiceInventory {
             items,
+            private,
             backends: self.backends,
             gaps: self.gaps,
             ..ServiceInventory::default()

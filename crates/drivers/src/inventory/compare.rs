@@ -18,6 +18,8 @@ pub struct ServiceComparison {
     pub missing: Vec<String>,
     /// The items that differ, perhaps for a good reason, or that could not be compared.
     pub different: Vec<String>,
+    /// The full names of those among them that are private.
+    pub private: Vec<String>,
     /// The same items as they are on this node.
     pub own_setup: NodeSetup,
 }
@@ -55,19 +57,27 @@ pub(super) fn service(
         ..ServiceComparison::default()
     };
     let mut absent = Vec::new();
-    for (Item(key, _, need), likeness) in results {
+    for (index, (Item(key, _, need), likeness)) in results.into_iter().enumerate() {
+        let depth = inventory.private.get(&index).copied();
+        let name = key.public_name(depth);
         let is_mount = matches!(key, ItemKey::Mount(_));
-        match (likeness, need) {
-            (Likeness::Same, _) => {}
+        let (list, text) = match (likeness, need) {
+            (Likeness::Same, _) => continue,
             (Likeness::Absent, Need::Required) if is_mount => {
-                comparison.missing_mounts.push(key.to_string())
+                (&mut comparison.missing_mounts, name)
             }
             (Likeness::Absent, Need::Required) if !runs_otherwise => {
-                comparison.missing.push(key.to_string())
+                (&mut comparison.missing, name)
             }
-            (Likeness::Absent, _) => absent.push(format!("{key} (absent)")),
-            (Likeness::Different, _) => comparison.different.push(key.to_string()),
-            (Likeness::Unknown, _) => comparison.different.push(format!("{key} (unreadable)")),
+            (Likeness::Absent, _) => (&mut absent, format!("{name} (absent)")),
+            (Likeness::Different, _) => (&mut comparison.different, name),
+            (Likeness::Unknown, _) => (&mut comparison.different, format!("{name} (unreadable)")),
+        };
+        if !list.contains(&text) {
+            list.push(text);
+        }
+        if depth.is_some() {
+            comparison.private.push(key.to_string());
         }
     }
 

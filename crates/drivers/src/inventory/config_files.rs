@@ -1,8 +1,10 @@
 //! Finds the configuration files of a service by their names, and the paths that they mention.
 
+use super::author::Author;
 use rustix::fs::{Mode, OFlags};
 use std::collections::BTreeSet;
 use std::io::Read as _;
+use std::os::fd::AsRawFd as _;
 use std::path::{Component, Path, PathBuf};
 use systole_io::files::{self, FileError};
 
@@ -110,19 +112,35 @@ fn is_left_over(name: &str) -> bool {
         || UNUSED_PARTS.iter().any(|part| name.contains(part))
 }
 
-/// Reads the beginning of a regular file. A pipe or device in its place has no content.
-pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
-    if !files::metadata(path)?.is_some_and(|found| found.is_file()) {
+/// The beginning of a file.
+#[derive(Debug)]
+pub(super) struct FileStart {
+    pub content: Vec<u8>,
+    /// Whoever could have written the content, or have chosen the file.
+    pub author: Author,
+}
+
+/// Reads a regular file that `reader` may read. A pipe or device in its place has no content.
+pub(super) fn read(path: &Path, reader: Author) -> Result<Option<FileStart>, FileError> {
+    let Some(reached) = reader.reach(path)?.filter(|it| it.found.is_file()) else {
         return Ok(None);
-    }
+    };
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     let read = || {
-        let file = std::fs::File::from(rustix::fs::open(path, flags, Mode::empty())?);
+        let file = std::fs::File::from(rustix::fs::open(&reached.real, flags, Mode::empty())?);
+        let found = file.metadata()?;
+        // A part of the path may have become a link meanwhile.
+        let opened = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
+        if opened != reached.real || !reached.author.can_read(&found) {
+            return Ok(None);
+        }
+
         let mut content = Vec::new();
         file.take(FILE_BYTES_MAX).read_to_end(&mut content)?;
-        Ok(content)
+        let author = reached.author.or(Author::of_file(&found));
+        Ok(Some(FileStart { content, author }))
     };
-    files::optional(read(), "read", path)
+    Ok(files::optional(read(), "read", path)?.flatten())
 }
 
 /// Returns the first of an application's own settings at the top of its directory, such as wp-config.php.

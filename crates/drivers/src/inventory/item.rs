@@ -1,10 +1,10 @@
 //! The content of an inventory. It is sent to peers, and holds no file's content.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use systole_protocol::text::clean;
 
 /// The longest name of an item in a message, in bytes.
@@ -26,6 +26,9 @@ pub struct ServiceInventory {
     pub(super) backends: BTreeSet<SocketAddr>,
     /// The parts that could not be listed.
     pub(super) gaps: Vec<String>,
+    /// For the index of each item with a private name: how many components of its path are public.
+    #[serde(default)]
+    pub(super) private: BTreeMap<usize, usize>,
 }
 
 /// Something that a service uses, its state on the active node, and what its absence means.
@@ -77,6 +80,7 @@ impl GroupInventory {
         let mut mounts = self.clone();
         for service in &mut mounts.services {
             service.gaps.clear();
+            service.private.clear();
             service.backends.clear();
             service
                 .items
@@ -97,6 +101,32 @@ impl GroupInventory {
     /// Returns whether no service has an item.
     pub fn is_empty(&self) -> bool {
         self.services.iter().all(|service| service.items.is_empty())
+    }
+}
+
+impl ItemKey {
+    /// Returns the path, if it can be private. Everybody can list the mounts.
+    pub fn file(&self) -> Option<&Path> {
+        match self {
+            ItemKey::File(path)
+            | ItemKey::Path(path)
+            | ItemKey::Log(path)
+            | ItemKey::Listing(path)
+            | ItemKey::Program(path) => Some(path),
+            _ => None,
+        }
+    }
+
+    /// Returns a name for the status, which shows only `depth` components of a private path.
+    pub fn public_name(&self, depth: Option<usize>) -> String {
+        let Some((path, depth)) = self.file().zip(depth) else {
+            return self.to_string();
+        };
+        let directory: PathBuf = path.components().take(depth).collect();
+        clean(
+            &format!("a private file in {}", directory.display()),
+            NAME_MAX,
+        )
     }
 }
 

@@ -1,5 +1,6 @@
 //! Describes items as they are on this machine. Everything here blocks.
 
+use super::author::Author;
 use super::backends::HostNames;
 use super::config_files;
 use super::item::ItemKey;
@@ -88,7 +89,8 @@ impl<'a> MachineView<'a> {
         let Some(found) = metadata(path)? else {
             return Ok(None);
         };
-        let content = config_files::read(path)?.unwrap_or_default();
+        let content =
+            config_files::read(path, Author::Root)?.map_or(Vec::new(), |file| file.content);
         Ok(Some(format!(
             "{} {}",
             digest(&content),

@@ -1,5 +1,6 @@
 //! The mounted file systems, and whether an absent one is a fault.
 
+use super::author::Author;
 use super::config_files;
 use crate::kinds::compose::volumes::NETWORK_FILE_SYSTEMS;
 use std::collections::VecDeque;
@@ -137,8 +138,9 @@ pub(super) fn of_unit(unit: &str) -> Result<Vec<PathBuf>, FileError> {
     let [drop_ins, unit_files @ ..] = config_files::of_unit(unit);
     let mut points = Vec::new();
     for path in config_files::entries(&drop_ins)?.iter().chain(&unit_files) {
-        let content = config_files::read(path)?.unwrap_or_default();
-        points.extend(mounted_by_commands(&String::from_utf8_lossy(&content)));
+        if let Some(file) = config_files::read(path, Author::Root)? {
+            points.extend(mounted_by_commands(&String::from_utf8_lossy(&file.content)));
+        }
     }
     Ok(points)
 }

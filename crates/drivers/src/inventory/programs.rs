@@ -21,8 +21,12 @@ pub(super) struct ServicePrograms {
     pub libraries: BTreeSet<PathBuf>,
     pub users: BTreeSet<u32>,
     pub units: BTreeSet<String>,
-    /// The working directory, the devices, and the paths among the arguments of the first process.
+    /// The working directory, and the paths among the arguments of the first process.
     pub paths: BTreeSet<PathBuf>,
+    /// The user of that process, who can change those.
+    pub first_user: Option<u32>,
+    /// The devices that it has open.
+    pub devices: BTreeSet<PathBuf>,
     pub started_at: Option<SystemTime>,
 }
 
@@ -34,6 +38,7 @@ impl ServicePrograms {
             return found;
         };
         found.started_at = SystemTime::now().checked_sub(age(first));
+        found.first_user = owner(first.pid);
         found.add_paths(first.pid);
 
         for process in processes
@@ -64,7 +69,7 @@ impl ServicePrograms {
         self.paths
             .extend(super::config_files::named_paths(arguments));
         let devices = open_files(pid).filter(|target| target.starts_with("/dev/"));
-        self.paths.extend(devices.map(PathBuf::from));
+        self.devices.extend(devices.map(PathBuf::from));
     }
 
     fn add_libraries(&mut self, pid: i32) {

@@ -39,11 +39,7 @@ impl Shop {
             ("/srv/shop/secret", "hunter2"),
             ("/srv/shop/unused", ""),
         ] {
-            fs::write(path, content).unwrap();
-            File::open(path)
-                .unwrap()
-                .set_modified(SystemTime::UNIX_EPOCH)
-                .unwrap();
+            write_old(path, content);
         }
         fs::set_permissions("/srv/shop/secret", fs::Permissions::from_mode(0o600)).unwrap();
 
@@ -87,6 +83,15 @@ impl Drop for Shop {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+/// Writes a file that seems older than the service.
+fn write_old(path: &str, content: &str) {
+    fs::write(path, content).unwrap();
+    File::open(path)
+        .unwrap()
+        .set_modified(SystemTime::UNIX_EPOCH)
+        .unwrap();
 }
 
 const NONE: &[&str] = &[];
@@ -264,5 +269,54 @@ fn full_disk_local_module_and_file_of_a_required_unit_are_named_without_an_alarm
             "the files in /usr/local/lib/tail/modules",
         ];
         assert_eq!(shop.compare(&inventory), [NONE, NONE, &different]);
+    });
+}
+
+#[test]
+fn file_that_others_can_write_reaches_nothing_private_and_requires_nothing() {
+    in_private_network(|| async {
+        let mut shop = Shop::start();
+        write_old("/srv/shop/secret", "/srv/shop/unused");
+        fs::set_permissions(CONFIG, fs::Permissions::from_mode(0o666)).unwrap();
+        let inventory = shop.inventory(&CollectionScope::default(), false);
+        assert!(!format!("{inventory:?}").contains("unused"));
+
+        fs::remove_file("/srv/shop/page.html").unwrap();
+        unmount("/srv/shop/photos", UnmountFlags::empty()).unwrap();
+        let [missing_mounts, missing, different] = shop.compare(&inventory);
+        assert_eq!([missing_mounts, missing], [NONE; 2]);
+        assert_eq!(
+            different[..2],
+            [
+                "/srv/shop/page.html (absent)",
+                "the mount /srv/shop/photos (absent)"
+            ]
+        );
+    });
+}
+
+#[test]
+fn name_in_a_private_directory_is_shown_only_if_a_public_file_has_it() {
+    in_private_network(|| async {
+        let mut shop = Shop::start();
+        fs::create_dir("/srv/keys").unwrap();
+        fs::set_permissions("/srv/keys", fs::Permissions::from_mode(0o700)).unwrap();
+        for (key, named_in) in [
+            ("/srv/keys/shop", "/srv/shop/page.html"),
+            ("/srv/keys/merger", "/srv/shop/secret"),
+        ] {
+            write_old(key, "key");
+            write_old(named_in, key);
+        }
+        let inventory = shop.inventory(&CollectionScope::default(), false);
+        let sent = serde_json::from_str(&serde_json::to_string(&inventory).unwrap()).unwrap();
+
+        fs::remove_dir_all("/srv/keys").unwrap();
+        let found = compare::service(&mut MachineView::new(&mut shop.packages), &sent);
+        assert_eq!(
+            found.missing,
+            ["a private file in /srv/keys", "/srv/keys/shop"]
+        );
+        assert_eq!(found.private, ["/srv/keys/merger"]);
     });
 }

@@ -61,6 +61,8 @@ struct GroupExchange {
     received: watch::Sender<Option<(NodeName, GroupInventory)>>,
     /// What each standby has found different, with the active node of that time.
     differences: BTreeMap<NodeName, (NodeName, Vec<String>)>,
+    /// The private files that differed in the last comparison.
+    private_differences: Vec<String>,
 }
 
 impl Inventories {
@@ -92,6 +94,7 @@ impl Inventories {
                         incoming: Assembly::default(),
                         received: edited.map(|group| group.received).unwrap_or_default(),
                         differences: BTreeMap::new(),
+                        private_differences: Vec::new(),
                     }
                 }
                 _ => continue,
@@ -160,6 +163,23 @@ impl Inventories {
         {
             group.received.send_replace(None);
         }
+    }
+
+    /// Logs what the status may not name, whenever that changes.
+    fn log_private_differences(&self, runner: &GroupRunner, files: Vec<String>) {
+        let mut groups = self.groups.lock();
+        let Some(group) = groups.get_mut(&runner.id) else {
+            return;
+        };
+        if !files.is_empty() && files != group.private_differences {
+            let text = format!(
+                "These private files of {} are missing or different on this node: {}",
+                runner.label,
+                files.join(", ")
+            );
+            runner.log(LogLevel::Info, text);
+        }
+        group.private_differences = files;
     }
 
     fn set_differences(&self, id: GroupId, standby: NodeName, active: NodeName, items: &[String]) {
@@ -236,6 +256,8 @@ impl Readiness {
         if let Some(setup) = findings::own_setup(&compared) {
             self.record_standby_setup(runner, setup);
         }
+        self.inventories
+            .log_private_differences(runner, findings::private_differences(&compared));
         self.share_differences(runner.id, active, &findings::differences(known, &compared));
         let results = findings::of_comparison(runner, active, &compared);
         Some(runner.standby().record_all(results, Some(&runner.key)))

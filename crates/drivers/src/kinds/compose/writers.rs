@@ -54,7 +54,7 @@ fn find_with(
 }
 
 fn writer(path: &Path, mounts: &[(&str, PathBuf)]) -> files::Result<Option<Writer>> {
-    let route = access::route(path)?;
+    let route = access::walk(path)?.route;
     for (service, mount) in mounts {
         if route.iter().any(|entry| entry.starts_with(mount)) {
             return Ok(Some(Writer::Container {

@@ -109,6 +109,15 @@ pub(super) fn differences(known: Vec<String>, compared: &Compared) -> Vec<String
     all
 }
 
+/// Returns the full names of the first private files that are missing or different.
+pub(super) fn private_differences(compared: &Compared) -> Vec<String> {
+    let all = compared
+        .iter()
+        .flatten()
+        .flat_map(|service| &service.private);
+    all.take(DIFFERENCES_MAX).cloned().collect()
+}
+
 /// Returns this node's state of the compared items, unless they could not be examined.
 pub(super) fn own_setup(compared: &Compared) -> Option<NodeSetup> {
     let mut setup = NodeSetup::default();

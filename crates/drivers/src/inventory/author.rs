@@ -1,0 +1,109 @@
+//! Keeps other accounts from using root's rights, through a file or link that the inventory follows.
+
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use systole_io::access::{PathWalk, walk};
+use systole_io::files::{self, FileError};
+
+const OTHERS_READ: u32 = 0o004;
+const OTHERS_SEARCH: u32 = 0o001;
+const GROUP_WRITE: u32 = 0o020;
+const OTHERS_WRITE: u32 = 0o002;
+
+/// Whoever could have chosen a path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Author {
+    Root,
+    Account(u32),
+    /// Any of several accounts.
+    Anybody,
+}
+
+/// A path that its author may know about.
+#[derive(Debug)]
+pub(super) struct ReachedPath {
+    /// The path without symbolic links.
+    pub real: PathBuf,
+    pub found: Metadata,
+    /// Includes the owners of the links on the way.
+    pub author: Author,
+}
+
+impl Author {
+    /// Returns the author with this user ID.
+    pub fn of_user(uid: u32) -> Author {
+        if uid == 0 {
+            Author::Root
+        } else {
+            Author::Account(uid)
+        }
+    }
+
+    /// Returns who can write a file's content.
+    pub fn of_file(file: &Metadata) -> Author {
+        let is_group_writer = file.mode() & GROUP_WRITE != 0 && file.gid() != 0;
+        if is_group_writer || file.mode() & OTHERS_WRITE != 0 {
+            return Author::Anybody;
+        }
+        Author::of_user(file.uid())
+    }
+
+    /// Returns the author of what either could have chosen.
+    pub fn or(self, other: Author) -> Author {
+        match (self, other) {
+            (Author::Root, only) | (only, Author::Root) => only,
+            _ if self == other => self,
+            _ => Author::Anybody,
+        }
+    }
+
+    /// Groups do not count, so this errs on the side of privacy.
+    pub fn can_read(self, file: &Metadata) -> bool {
+        self.has_right(file, OTHERS_READ)
+    }
+
+    fn has_right(self, file: &Metadata, of_others: u32) -> bool {
+        self == Author::Root || self == Author::Account(file.uid()) || file.mode() & of_others != 0
+    }
+
+    /// Resolves a path. Returns `None` if it is absent, or leads through a directory that is closed to its author.
+    pub fn reach(self, path: &Path) -> Result<Option<ReachedPath>, FileError> {
+        let PathWalk {
+            real, link_owners, ..
+        } = walk(path)?;
+        let Some(real) = real else {
+            return Ok(None);
+        };
+        let author = link_owners
+            .into_iter()
+            .map(Author::of_user)
+            .fold(self, Author::or);
+        for directory in real.ancestors().skip(1) {
+            if !files::metadata(directory)?.is_some_and(|it| author.has_right(&it, OTHERS_SEARCH)) {
+                return Ok(None);
+            }
+        }
+        Ok(files::symlink_metadata(&real)?.map(|found| ReachedPath {
+            real,
+            found,
+            author,
+        }))
+    }
+}
+
+/// Returns the number of components of the first directory above `path` that not everybody may list.
+pub(super) fn private_depth(path: &Path) -> Option<usize> {
+    const OPEN: u32 = OTHERS_READ | OTHERS_SEARCH;
+    let mut directory = PathBuf::new();
+    for (index, name) in path.parent()?.components().enumerate() {
+        directory.push(name);
+        if !directory
+            .metadata()
+            .is_ok_and(|found| found.mode() & OPEN == OPEN)
+        {
+            return Some(index + 1);
+        }
+    }
+    None
+}
