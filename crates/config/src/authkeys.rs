@@ -16,6 +16,10 @@ pub(crate) use lines::{MAKE_KEY, parse};
 pub use protection::{KeyName, KeySummary};
 pub use rotation::{KeyRotation, RotationError};
 
+/// The beginning of a `sealed` key that gives each replica driver its own secret. As a part of the key, it
+/// cannot differ between nodes that hear each other, and any version can still use the key for heartbeats.
+const SEPARATE_SECRETS: &[u8] = b"5e9a4a7e";
+
 /// The parsed contents of authkeys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuthKeys {
@@ -59,6 +63,20 @@ impl AuthKey {
             method,
             secret: Zeroizing::new(secret),
         }
+    }
+
+    /// Marks a new `sealed` key, which keeps 224 random bits. Other keys have none to spare.
+    pub fn separate_secrets(&mut self) {
+        if self.method == AuthMethod::Sealed
+            && let Some(start) = self.secret.get_mut(..SEPARATE_SECRETS.len())
+        {
+            start.copy_from_slice(SEPARATE_SECRETS);
+        }
+    }
+
+    /// Returns whether each replica driver gets its own secret from this key.
+    pub fn has_separate_secrets(&self) -> bool {
+        self.method == AuthMethod::Sealed && self.secret.starts_with(SEPARATE_SECRETS)
     }
 
     /// Returns the key's line for authkeys, including the secret and the newline.

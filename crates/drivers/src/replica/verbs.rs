@@ -142,11 +142,11 @@ impl ReplicaScript {
         self
     }
 
-    fn secret_use(&self) -> SecretUse {
+    fn secret_use(&self) -> SecretUse<'_> {
         if self.is_volume {
             SecretUse::Tunnel
         } else {
-            SecretUse::Passwords
+            SecretUse::Passwords(self.path.file_name().unwrap_or_default())
         }
     }
 

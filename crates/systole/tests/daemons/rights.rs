@@ -12,6 +12,8 @@ use pair::AuditedPair;
 fn local_users_gain_only_the_intended_access() {
     let mut pair = AuditedPair::install();
     pair.set_up();
+    pair.rotate_key();
+    pair.steer_inventory();
     pair.move_and_fail();
     pair.survey("running");
     pair.operate_while_users_hold_locks();

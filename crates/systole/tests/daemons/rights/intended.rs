@@ -105,15 +105,15 @@ const INTENDED: &[IntendedCase] = &[
         users: &["mysql"],
         actions: &[Learn],
         targets: &[
-            "database password in /etc/mysql/systole-client.cnf",
-            "database password in /var/lib/mysql/*master.info",
+            "MariaDB's password in /etc/mysql/systole-client.cnf",
+            "MariaDB's password in /var/lib/mysql/*master.info",
         ],
         reason: "The replica logs in to its primary.",
     },
     IntendedCase {
         users: &["postgres"],
         actions: &[Learn],
-        targets: &["database password in /etc/postgresql/*/systole.pgpass"],
+        targets: &["PostgreSQL's password in /etc/postgresql/*/systole.pgpass"],
         reason: "The replica logs in to its primary.",
     },
     IntendedCase {

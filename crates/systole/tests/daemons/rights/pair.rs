@@ -2,10 +2,11 @@
 
 use super::access::{Access, Action};
 use super::secrets::{
-    AGENT_PARAMETER, FENCE_PASSWORD, PAGE_TOKEN, SCRIPT_ARGUMENT, Secrets, SeenText, WEB_HOOK,
+    AGENT_PARAMETER, FENCE_PASSWORD, PAGE_TOKEN, PRIVATE_NAME, SCRIPT_ARGUMENT, Secrets, SeenText,
+    WEB_HOOK,
 };
 use crate::install::{PACKAGE, eventually, package_of};
-use crate::site::fixture::{WebSite, review_status, start_both, wait};
+use crate::site::fixture::{WebSite, review_status, rotate_key, start_both, wait};
 use crate::site::server::Server;
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -36,6 +37,7 @@ enum ProbeLine {
 
 pub struct AuditedPair {
     site: WebSite,
+    key: String,
     accesses: BTreeSet<Access>,
     texts: Vec<SeenText>,
 }
@@ -69,6 +71,7 @@ impl AuditedPair {
 
         let pair = AuditedPair {
             site,
+            key: String::new(),
             accesses: BTreeSet::new(),
             texts: Vec::new(),
         };
@@ -116,10 +119,48 @@ impl AuditedPair {
         self.site.wait_until_fine();
     }
 
+    /// Changes the key, which gives each database its own password.
+    pub fn rotate_key(&mut self) {
+        const PASSWORDS: &str = "grep ^password /etc/mysql/systole-client.cnf; cat /etc/postgresql/*/main/systole.pgpass";
+        let before = self.on_both(|server| server.sh(PASSWORDS));
+        self.key = rotate_key(self.site.servers.each_ref());
+        for (server, before) in self.site.servers.iter().zip(before) {
+            wait("new passwords", || {
+                server
+                    .sh(PASSWORDS)
+                    .lines()
+                    .take(2)
+                    .all(|line| !before.contains(line))
+            });
+        }
+        self.site.wait_until_fine();
+    }
+
+    /// Lets the web user name a private file, and a disk that only alpha has, in Apache's configuration.
+    pub fn steer_inventory(&self) {
+        let [alpha, _] = &self.site.servers;
+        alpha.sh("mkdir /srv/usb; mount -t tmpfs -o mode=755 usb /srv/usb; echo 1 >/srv/usb/backup; mkdir -m 700 /srv/private");
+        let private = format!("/srv/private/{PRIVATE_NAME}");
+        fs::write(alpha.path(&private), "1").unwrap();
+        fs::write(alpha.path("/srv/private/notes"), private).unwrap();
+        alpha.sh("touch -d yesterday /srv/private/notes; cd /etc/apache2; install -d -o www-data shop
+            setpriv --reuid=www-data sh -c 'echo /srv/private/notes /srv/usb >shop/paths; ln -s /srv/private/notes /srv/usb shop'");
+
+        let mut status = String::new();
+        wait("the comparison", || {
+            status = alpha.attempt("systole status --json").1;
+            status.contains("the mount /srv/usb (absent)")
+        });
+        assert!(
+            !status.contains("private") && !status.contains("notes (absent)"),
+            "{status}"
+        );
+    }
+
     /// Switches over, and lets the resources that have a password fail once.
     pub fn move_and_fail(&self) {
         let [alpha, beta] = &self.site.servers;
-        alpha.sh("systole standby");
+        alpha.sh("systole standby; rm -r /etc/apache2/shop /srv/private; umount /srv/usb");
         self.site.wait_until_fine();
 
         for state in ["/run/vault/ocf*", "/run/vault/shop"] {
@@ -245,16 +286,15 @@ impl AuditedPair {
 
     /// Returns all that the users could do, including the secrets that they could find.
     pub fn accesses(&self) -> BTreeSet<Access> {
-        let alpha = &self.site.servers[0];
-        let mut secrets = Secrets::with_key(&alpha.sh(r"sed -n 's/^1 \w* //p' /etc/ha.d/authkeys"));
+        let mut secrets = Secrets::with_key(&self.key);
         for server in &self.site.servers {
-            let passwords = server.sh(
-                r"sed -En 's/^(password|# local) *= *//p' /etc/mysql/systole*.cnf
-                sed 's/.*://' /etc/postgresql/*/main/systole.pgpass",
-            );
+            let passwords =
+                server.sh(r"sed -En 's/^(password|# local) *= *//p' /etc/mysql/systole*.cnf");
             for password in passwords.split_whitespace() {
-                secrets.add_stored("database password", password);
+                secrets.add_stored("MariaDB's password", password);
             }
+            let password = server.sh("sed -n '1s/.*://p' /etc/postgresql/*/main/systole.pgpass");
+            secrets.add_stored("PostgreSQL's password", &password);
             // The first lines of such a key are the same in all.
             let ssh_key = server.sh("sed -n 5p /var/lib/systole-mirror/id_ed25519");
             secrets.add_stored("mirror's key", &ssh_key);

@@ -84,6 +84,17 @@ pub fn review_status(server: &Server) -> bool {
     fine
 }
 
+/// Changes the cluster's key, and returns the new one.
+pub fn rotate_key([first, second]: [&Server; 2]) -> String {
+    first.sh("umask 077; : >/run/disk/key; systole keys rotate >/run/disk/key 2>/dev/null &");
+    wait("the new key", || {
+        first.attempt("grep sealed /run/disk/key").0
+    });
+    std::fs::copy(first.path("/run/disk/key"), second.path("/run/disk/key")).unwrap();
+    second.sh("systole keys rotate --join </run/disk/key");
+    first.sh("cut -d ' ' -f 3 /run/disk/key")
+}
+
 impl WebSite {
     /// Creates alpha with a working WordPress, and beta with only the packages.
     pub fn single_server() -> WebSite {

@@ -2,7 +2,7 @@
 //! the guide of a release is typed with the current package.
 
 use super::audit::Audit;
-use super::fixture::{WebSite, section_of, wait, wait_for_posts};
+use super::fixture::{WebSite, rotate_key, section_of, wait, wait_for_posts};
 use super::server::Server;
 use crate::upgrade::manual::ReleasedManual;
 use std::path::Path;
@@ -93,6 +93,8 @@ fn upgrade_site(commit: &str) {
         let (_, report) = beta.attempt("/usr/lib/systole/resource.d/mariadb-replica fit 2>&1");
         report.contains("identity:") && !report.contains("position:")
     });
+    // The released node would derive other passwords from a marked key.
+    assert!(!rotate_key([beta, alpha]).starts_with("5e9a4a7e"));
     for (source, target) in [(alpha, 1), (beta, 0)] {
         site.wait_until_fine();
         source.sh("systole standby");

@@ -30,6 +30,8 @@ const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 /// a warning.
 const SERIAL_DRAIN_TIME: Duration = Duration::from_secs(1);
 const LINE_MAX: u64 = 4096;
+/// The first version that gives each replica driver its own secret.
+const SEPARATE_SECRETS_FROM: (u32, u32) = (0, 7);
 
 struct RotationRun<'a> {
     client: ControlClient<'a>,
@@ -83,11 +85,10 @@ impl RotationRun<'_> {
                 if let Some(why) = refusal_reason(&status, handed.is_some()) {
                     bail!(why);
                 }
-                let free = || {
-                    file.free_number()
-                        .context("authkeys has no free key number; remove an old key")
+                let key = match handed {
+                    Some(key) => key,
+                    None => new_key(arguments, &file, &status)?,
                 };
-                let key = handed.map_or_else(|| arguments.method.generate(free()?), Ok)?;
                 self.write(&file.accepting(&key)?)?;
                 key
             }
@@ -191,6 +192,28 @@ impl RotationRun<'_> {
         };
         replace(&self.path, text).map_err(unwritten)
     }
+}
+
+fn new_key(arguments: &KeysArgs, file: &KeyRotation, status: &ClusterStatus) -> Result<AuthKey> {
+    let number = file
+        .free_number()
+        .context("authkeys has no free key number; remove an old key")?;
+    let mut key = arguments.method.generate(number)?;
+    // An earlier version would derive other passwords from a marked key than its peer.
+    if status
+        .nodes
+        .iter()
+        .all(|node| release_of(node) >= Some(SEPARATE_SECRETS_FROM))
+    {
+        key.separate_secrets();
+    }
+    Ok(key)
+}
+
+/// Returns the major and minor version of a node's daemon.
+fn release_of(node: &NodeStatus) -> Option<(u32, u32)> {
+    let mut numbers = node.version.as_deref()?.split('.');
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 /// Reads the key from the first line of standard input.
