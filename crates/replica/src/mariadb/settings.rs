@@ -369,6 +369,20 @@ pub fn update(instance: &MariaInstance) -> Result<()> {
     Ok(files::remove(&runtime_file("start.cnf"))?)
 }
 
+/// Quotes a path for a unit's command line. The server names its data directory, and root runs the unit.
+fn unit_argument(path: &Path) -> String {
+    let mut word = String::from('"');
+    for &byte in path.as_os_str().as_encoded_bytes() {
+        match byte {
+            b'%' => word += "%%",
+            b'$' => word += "$$",
+            _ if byte.is_ascii_alphanumeric() || b"/._-".contains(&byte) => word.push(byte.into()),
+            _ => word += &format!("\\x{byte:02x}"),
+        }
+    }
+    word + "\""
+}
+
 fn drop_in(
     instance: &MariaInstance,
     request: &VerbEnvironment,
@@ -378,15 +392,12 @@ fn drop_in(
         "# Written by `systole replica setup`.\n[Service]\n\
          # Only Systole knows whether a crashed primary must keep or roll back its unconfirmed commits.\n\
          Restart=no\n\
-         ExecCondition=/bin/sh -c 'test ! -e \"{unconfirmed}\" || test -e {may_start} || \
-         ! echo \"This server was the primary, so only Systole starts it. See: systole status\"'\n\
+         ExecCondition=/bin/sh -c 'test ! -e \"$$1\" || test -e {may_start} || \
+         ! echo \"This server was the primary, so only Systole starts it. See: systole status\"' sh {unconfirmed}\n\
          ExecStartPre=-+\"{driver}\" mariadb {before_start}\n\
          # A normal shutdown of a primary would confirm commits that the replica lacks.\n\
          ExecStop=-+\"{driver}\" mariadb stop\nSuccessExitStatus=SIGKILL\nSendSIGKILL=yes\n",
-        unconfirmed = instance
-            .store()
-            .marker_path(DataMarker::Unconfirmed)
-            .display(),
+        unconfirmed = unit_argument(&instance.store().marker_path(DataMarker::Unconfirmed)),
         may_start = RuntimeFlag::MayStart.path().display(),
         driver = std::env::current_exe()
             .context("read", "/proc/self/exe")?
@@ -439,6 +450,15 @@ pub fn install(instance: &MariaInstance, request: &VerbEnvironment) -> Result<()
         .overriding()
         .pop()
         .map_or(Ok(()), |finding| Err(finding.into()))
+}
+
+#[cfg(test)]
+#[test]
+fn data_directory_stays_one_argument() {
+    assert_eq!(
+        unit_argument(Path::new("/srv/o'neil 5%/${A}\"\\\nUser=root")),
+        r#""/srv/o\x27neil\x205%%/$$\x7bA\x7d\x22\x5c\x0aUser\x3droot""#
+    );
 }
 
 #[cfg(test)]
