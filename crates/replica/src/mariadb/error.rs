@@ -44,7 +44,13 @@ pub enum Error {
     CopyBlocksClients(std::time::Duration),
     #[error("the connection between the nodes failed: {0}")]
     Transfer(std::io::Error),
-    #[error("the replica's gate cannot listen on 127.0.33.7, at a TCP port from 1002 to 1007: {0}")]
+    #[error(
+        "the firewall keeps the replica from its gate. Allow TCP to 127.0.0.1, ports 1002 to 1007"
+    )]
+    GateBlocked,
+    #[error(
+        "the replica's gate cannot listen on the loopback interface, at a TCP port from 1002 to 1007: {0}"
+    )]
     NoGatePort(std::io::Error),
     #[error(
         "mariadbd does not read {}. If AppArmor confines it, permit that file in its profile. See: journalctl -k",

@@ -25,16 +25,19 @@ use crate::identity::Process;
 use crate::{command, files, tls};
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::ops::RangeInclusive;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// The name of the driver action that is the gate.
 pub const JOB: &str = "gate";
-/// Where the gate listens. As the replica's `Master_Host`, it shows that the gate is in use.
-pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 33, 7);
+/// Where the gate listens. Version 0.6 knows only the first, and some firewalls admit only the second.
+const ADDRESSES: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 33, 7), Ipv4Addr::LOCALHOST];
+/// The kernel answers at once on the loopback interface, unless a firewall drops the packet.
+const TRIAL_TIMEOUT: Duration = Duration::from_millis(500);
 /// Only root can listen on these, and no service is registered for them.
 const PORTS: RangeInclusive<u16> = 1002..=1007;
 
@@ -75,14 +78,14 @@ fn failure_file() -> PathBuf {
     runtime_file("gate.error")
 }
 
-/// Replaces any running gate by one for this primary, and returns its port. With `verifies`, it
+/// Replaces any running gate by one for this primary, and returns its address. With `verifies`, it
 /// accepts only a primary that the saved anchor vouches for.
 pub fn start(
     instance: &MariaInstance,
     replica: &mut MariaSession,
     primary: SocketAddr,
     verifies: bool,
-) -> Result<u16> {
+) -> Result<SocketAddr> {
     stop(instance)?;
     let settings = GateSettings {
         primary,
@@ -90,21 +93,40 @@ pub fn start(
         verifies,
     };
     settings.write(instance)?;
+
+    let (listener, address) = listen_where_admitted()?;
     if verifies {
-        let certificate = tls::of_pair(&[], &[ADDRESS.into()])?;
+        let certificate = tls::of_pair(&[], &[address.ip()])?;
         files::write(&certificate_file(instance), certificate, 0o600)?;
     }
-
     // The replica can connect as soon as this returns, because the gate inherits the socket.
-    let listener = as_root(|| Ok(listen()))??;
-    let port = listener.local_addr().map_err(Error::NoGatePort)?.port();
     command::in_background_with(&["mariadb", JOB], OwnedFd::from(listener).into())?;
-    Ok(port)
+    Ok(address)
 }
 
-fn listen() -> Result<TcpListener> {
+/// Returns whether a replica's `Master_Host` and `Master_Port` are those of a gate.
+pub fn is_at(host: &str, port: u16) -> bool {
+    host.parse().is_ok_and(|ip| ADDRESSES.contains(&ip)) && PORTS.contains(&port)
+}
+
+/// Listens on the first address that the server's account can connect to.
+fn listen_where_admitted() -> Result<(TcpListener, SocketAddr)> {
+    for ip in ADDRESSES {
+        let listener = as_root(|| Ok(listen(ip)))??;
+        let address = listener.local_addr().map_err(Error::NoGatePort)?;
+        if TcpStream::connect_timeout(&address, TRIAL_TIMEOUT).is_ok() {
+            // Otherwise the gate would pass the trial on, and the primary would count a failed login.
+            listener.set_nonblocking(true).map_err(Error::NoGatePort)?;
+            let _ = listener.accept();
+            return Ok((listener, address));
+        }
+    }
+    Err(Error::GateBlocked)
+}
+
+fn listen(ip: Ipv4Addr) -> Result<TcpListener> {
     for port in PORTS {
-        match TcpListener::bind((ADDRESS, port)) {
+        match TcpListener::bind((ip, port)) {
             Err(error) if error.kind() == ErrorKind::AddrInUse => {}
             result => return result.map_err(Error::NoGatePort),
         }

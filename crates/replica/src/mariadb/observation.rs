@@ -32,6 +32,7 @@ pub enum Applier {
 pub struct Upstream {
     /// Usually the gate. [`gate::primary_host`] has the primary's address.
     pub host: String,
+    pub port: u16,
     pub is_receiving: bool,
     pub receiver_error: (u16, String),
     /// The last complete transactions in the relay log.
@@ -56,6 +57,7 @@ impl Upstream {
         };
         Ok(Some(Upstream {
             host: row.get("Master_Host")?,
+            port: row.get("Master_Port")?,
             is_receiving: row.text("Slave_IO_Running") == "Yes"
                 && !row.text("Master_Log_File").is_empty(),
             receiver_error: (row.get("Last_IO_Errno")?, row.get("Last_IO_Error")?),
@@ -78,7 +80,7 @@ impl Upstream {
 
     /// Whether the replica connects through its gate.
     pub fn is_gated(&self) -> bool {
-        self.host.parse() == Ok(gate::ADDRESS)
+        gate::is_at(&self.host, self.port)
     }
 
     /// Reports a filter that may have dropped confirmed commits for good. A delay drops none.

@@ -114,13 +114,13 @@ impl MariaPeer {
             .parse()
             .map_err(|_| Error::PeerUnknown(self.host.clone()))?;
         let verifies = self.session.protection().save_anchor(instance)?.is_some();
-        let port = gate::start(instance, replica, (address, instance.port).into(), verifies)?;
+        let own_gate = gate::start(instance, replica, (address, instance.port).into(), verifies)?;
 
         let authority = verifies.then(|| gate::certificate_file(instance));
         self.change_master(
             replica,
-            &gate::ADDRESS.to_string(),
-            port,
+            &own_gate.ip().to_string(),
+            own_gate.port(),
             authority.as_deref(),
         )?;
         gate::take_over_syncs(replica, &mut self.session)

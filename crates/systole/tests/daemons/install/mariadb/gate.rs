@@ -65,8 +65,15 @@ fn a_gate_that_cannot_sync_confirms_nothing() {
         alpha.shows("\nunknown");
         alpha.sh("test ! -e confirmed; driver alone");
 
+        // The next gate finds an address that the firewall admits.
+        beta.sh("nft 'table ip wall { chain input { type filter hook input priority 0; tcp dport 1002-1007 drop; }; }'");
+        beta.expect("! driver rejoin", 0, "Allow TCP to 127.0.0.1");
+        beta.sh("nft insert rule ip wall input ip daddr 127.0.0.1 accept");
         beta.rejoin(false, false);
         assert!(!beta.shows("\ncomplete").contains("gate"));
+        beta.assert_verified();
+        assert_eq!(beta.sql(SYNCS), GATED);
+        alpha.order(2);
     });
 }
 
