@@ -18,6 +18,7 @@ pub use dns::readers::{ResolverAnswer, StoredCounter};
 pub use error::ClientRouteError;
 pub use names::ascii_name;
 pub use secret::check_file as check_secret_file;
+pub use systole_supervisor::route::Verification;
 
 use crate::agent::environment::ScriptEnvironment;
 use api::JsonApi;
@@ -150,7 +151,7 @@ impl ClientRouteDriver {
         }
     }
 
-    /// Points to this node what the last read found elsewhere.
+    /// Points to this node what the last read found elsewhere, or could not read.
     ///
     /// # Errors
     /// The provider has not confirmed the change. It may still happen.
@@ -169,14 +170,14 @@ impl ClientRouteDriver {
     ///
     /// # Errors
     /// A claim would probably fail, or other users can read the token.
-    pub async fn verify(&mut self) -> Result<(), ClientRouteError> {
+    pub async fn verify(&mut self, depth: Verification) -> Result<(), ClientRouteError> {
         if let Some(path) = &self.secret_file {
             secret::off_thread(path, secret::check_file).await?;
         }
         match &mut self.provider {
-            ProviderDriver::DynamicDns(dns) => dns.verify().await,
-            ProviderDriver::Cloudflare(cloudflare) => cloudflare.verify().await,
-            ProviderDriver::Hetzner(hetzner) => hetzner.verify().await,
+            ProviderDriver::DynamicDns(dns) => dns.verify(depth).await,
+            ProviderDriver::Cloudflare(cloudflare) => cloudflare.verify(depth).await,
+            ProviderDriver::Hetzner(hetzner) => hetzner.verify(depth).await,
             ProviderDriver::Balancer(balancer) => balancer.verify().await,
             ProviderDriver::Bird(bird) => bird.verify().await,
             ProviderDriver::Script(script) => script.verify().await,
@@ -252,29 +253,9 @@ impl ClientRouteDriver {
     pub fn server_addresses(&self) -> Vec<IpAddr> {
         match &self.provider {
             ProviderDriver::DynamicDns(dns) => dns.server.addresses(),
-            _ => self.api().map(JsonApi::addresses).unwrap_or_default(),
-        }
-    }
-
-    /// Waits until the provider's request budget allows a routine step.
-    pub async fn routine_turn(&self) {
-        if let Some(api) = self.api() {
-            api.routine_turn().await;
-        }
-    }
-
-    /// Ends the routine step, if one has begun.
-    pub fn end_routine_turn(&self) {
-        if let Some(api) = self.api() {
-            api.end_routine_turn();
-        }
-    }
-
-    fn api(&self) -> Option<&JsonApi> {
-        match &self.provider {
             ProviderDriver::Cloudflare(CloudflareRoute { api, .. })
-            | ProviderDriver::Hetzner(HetznerRoute { api, .. }) => Some(api),
-            _ => None,
+            | ProviderDriver::Hetzner(HetznerRoute { api, .. }) => api.addresses(),
+            _ => Vec::new(),
         }
     }
 }

@@ -161,7 +161,7 @@ impl Readiness {
             groups: Locked::default(),
             profiles: request::ProfileExchange::new(startup, peers.clone()),
             inventories: Inventories::open(&startup.state_dir, reports.clone()),
-            routes: ClientRoutes::default(),
+            routes: ClientRoutes::new(&startup.run_dir),
             found,
             evidence,
             peers,

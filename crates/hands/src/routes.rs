@@ -5,8 +5,10 @@
 
 mod forwarding;
 mod location;
+mod policy;
 mod publication;
 mod repair;
+mod saved;
 mod state;
 mod tasks;
 mod worker;
@@ -18,6 +20,7 @@ pub use tasks::RouteTasks;
 
 use crate::findings::OpenFindings;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use systole_config::Configuration;
 use systole_config::client_route::RouteProvider;
@@ -32,14 +35,25 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Notify, watch};
 
 /// The routes of all groups that this node may run. Clones share them.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct ClientRoutes {
     routes: Locked<BTreeMap<GroupId, Arc<GroupRoute>>>,
     pub owner_polls: OwnerPolls,
     changed: Arc<Notify>,
+    run_dir: PathBuf,
 }
 
 impl ClientRoutes {
+    /// Starts without any route.
+    pub fn new(run_dir: &Path) -> ClientRoutes {
+        ClientRoutes {
+            routes: Locked::default(),
+            owner_polls: OwnerPolls::default(),
+            changed: Arc::default(),
+            run_dir: run_dir.to_owned(),
+        }
+    }
+
     /// Takes over the routes of a configuration. The unchanged ones keep their state, and the groups
     /// of the others are not ready until those have been verified.
     pub fn configure(
@@ -55,8 +69,13 @@ impl ClientRoutes {
             if settings.rank(&core.me).is_none() {
                 continue;
             }
-            let Some(new) = GroupRoute::new(group, configuration, &self.owner_polls, reports)
-            else {
+            let Some(new) = GroupRoute::new(
+                group,
+                configuration,
+                &self.owner_polls,
+                &self.run_dir,
+                reports,
+            ) else {
                 continue;
             };
             let route = match self.of(group.id) {

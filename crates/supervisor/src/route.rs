@@ -3,8 +3,13 @@
 //! A route is outside state, such as a DNS record, that must point to the active node. These rules
 //! only follow the cluster's status, and give it no input, so a provider cannot stop a service.
 
+pub mod budget;
 pub mod publication;
+#[cfg(test)]
+mod tests;
 
+use budget::{CallPurpose, RouteBudget};
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use systole_types::status::GroupStatus;
 use systole_types::{ClaimState, ClusterStatus, Moment, NodeState};
@@ -13,6 +18,8 @@ use systole_types::{ClaimState, ClusterStatus, Moment, NodeState};
 /// previous node may still be under way.
 pub const WATCH_PERIOD: Duration = Duration::from_secs(60);
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+/// With a long `every=`, those reads are only this many times as frequent as the routine ones.
+const WATCH_SPEEDUP: u32 = 15;
 /// The pause between attempts to take the route doubles within these limits.
 const FIRST_RETRY: Duration = Duration::from_millis(500);
 const LONGEST_RETRY: Duration = Duration::from_secs(15);
@@ -24,11 +31,15 @@ const FAILURES: u32 = 2;
 const FUTILE_CLAIMS: u32 = 4;
 
 /// The intervals and properties of one kind of route.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RoutePolicy {
     /// The interval between reads on the active node. A standby reads half as often.
     pub read_every: Duration,
     pub verify_every: Duration,
+    /// The interval between verifications that write.
+    pub write_every: Duration,
+    /// The time in which the budget earns one call. It is zero if no provider is asked.
+    pub call_spacing: Duration,
     /// A claim invalidates all earlier ones, so a new active node claims even a correct route.
     pub has_counter: bool,
 }
@@ -73,7 +84,15 @@ pub enum RouteStep {
     /// Point the route here. The caller must check [`ClaimFrom::is_reached`] afresh before it.
     Claim,
     /// Test, without moving the route, that this node could claim it.
-    Verify,
+    Verify(Verification),
+}
+
+/// The depth of a verification.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verification {
+    ReadOnly,
+    /// Includes a write that changes nothing, because only that reveals a read-only token.
+    WithWrite,
 }
 
 /// The result of a step.
@@ -86,13 +105,16 @@ pub enum RouteOutcome {
     Failed,
 }
 
-/// The next step, and its time.
+/// The time before which a call must not be made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PlannedStep {
-    pub step: RouteStep,
-    pub at: Moment,
-    /// No client waits for the step, so it may wait for the request budget.
-    pub is_routine: bool,
+pub struct NotBefore(pub Moment);
+
+/// The state that outlives a restart of the daemon, and an edit of the route.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedRoute {
+    budget: RouteBudget,
+    /// The route has come to this node, and the group is not known to have left since.
+    has_arrived: bool,
 }
 
 /// A lasting problem of a route.
@@ -108,9 +130,12 @@ pub enum RouteFault {
 #[derive(Debug, Clone)]
 pub struct RouteReconciler {
     policy: RoutePolicy,
+    saved: SavedRoute,
     active: Option<ActiveRoute>,
     read_at: Moment,
     verify_at: Moment,
+    /// The time from which a verification includes a write.
+    write_at: Moment,
     failed_reads: u32,
     /// `None` until the first verification has ended.
     failed_verifications: Option<u32>,
@@ -121,6 +146,7 @@ struct ActiveRoute {
     is_here: bool,
     is_claim_due: bool,
     has_claimed: bool,
+    has_tried_read: bool,
     /// The claims since the route last pointed here.
     claims: u32,
     /// The earliest time for the read that precedes another claim.
@@ -131,15 +157,23 @@ struct ActiveRoute {
 
 impl RouteReconciler {
     /// Creates the state of a standby that has verified nothing.
-    pub fn new(policy: RoutePolicy, now: Moment) -> RouteReconciler {
+    pub fn new(policy: RoutePolicy, mut saved: SavedRoute, now: Moment) -> RouteReconciler {
+        saved.budget.limit_to_empty(now, policy.call_spacing);
         RouteReconciler {
             policy,
+            saved,
             active: None,
             read_at: now + 2 * policy.read_every,
             verify_at: now,
+            write_at: now,
             failed_reads: 0,
             failed_verifications: None,
         }
+    }
+
+    /// Returns the state for the next reconciler of this route.
+    pub fn saved(&self) -> SavedRoute {
+        self.saved
     }
 
     /// Returns whether the route should point here.
@@ -172,31 +206,84 @@ impl RouteReconciler {
         self.active = is_active.then(ActiveRoute::default);
         if is_active {
             self.read_at = now;
+        } else {
+            self.record_departure();
         }
     }
 
-    /// Returns the step to run next.
-    pub fn next(&self, now: Moment) -> PlannedStep {
-        let urgent = |step, at| PlannedStep {
-            step,
-            at,
-            is_routine: false,
-        };
-        match &self.active {
-            Some(active) if active.is_claim_due => urgent(RouteStep::Claim, now),
-            Some(active) if !active.is_here => urgent(RouteStep::Read, self.read_at),
-            _ if self.failed_verifications.is_none() => urgent(RouteStep::Verify, now),
-            _ if self.verify_at <= self.read_at => PlannedStep {
-                step: RouteStep::Verify,
-                at: self.verify_at,
-                is_routine: !self.is_watching(now),
-            },
-            _ => PlannedStep {
-                step: RouteStep::Read,
-                at: self.read_at,
-                is_routine: !self.is_watching(now),
-            },
+    /// Records that the group has left this node, so that its next start here is a takeover.
+    pub fn record_departure(&mut self) {
+        self.saved.has_arrived = false;
+    }
+
+    /// Charges the next step to the budget, and returns it.
+    ///
+    /// # Errors
+    /// No step is due, or the budget does not allow it yet.
+    pub fn begin_step(&mut self, now: Moment) -> Result<RouteStep, NotBefore> {
+        let (step, due) = self.next_step(now);
+        let at = due.max(self.affordable_at());
+        if now < at {
+            return Err(NotBefore(at));
         }
+        self.saved.budget.spend(now, self.policy.call_spacing);
+        Ok(step)
+    }
+
+    /// Charges a call that is made beside the steps.
+    ///
+    /// # Errors
+    /// The budget does not allow it yet.
+    pub fn begin_call(&mut self, now: Moment, purpose: CallPurpose) -> Result<(), NotBefore> {
+        let spacing = self.policy.call_spacing;
+        let at = self.saved.budget.allows_at(purpose, spacing);
+        if now < at {
+            return Err(NotBefore(at));
+        }
+        self.saved.budget.spend(now, spacing);
+        Ok(())
+    }
+
+    /// Returns for how much longer the budget holds back a step that is due.
+    pub fn budget_delay(&self, now: Moment) -> Option<Duration> {
+        let (_, due) = self.next_step(now);
+        let at = self.affordable_at();
+        (due <= now && now < at).then(|| at.since(now))
+    }
+
+    fn next_step(&self, now: Moment) -> (RouteStep, Moment) {
+        let verify = RouteStep::Verify(if now < self.write_at {
+            Verification::ReadOnly
+        } else {
+            Verification::WithWrite
+        });
+        match &self.active {
+            Some(active) if active.is_claim_due => (RouteStep::Claim, now),
+            Some(active) if !active.is_here => (RouteStep::Read, self.read_at),
+            _ if self.failed_verifications.is_none() => (verify, now),
+            _ if self.verify_at <= self.read_at => (verify, self.verify_at),
+            _ => (RouteStep::Read, self.read_at),
+        }
+    }
+
+    /// Returns the time from which the budget allows the next step.
+    fn affordable_at(&self) -> Moment {
+        let is_taking_over = !self.saved.has_arrived;
+        let purpose = match &self.active {
+            // The read before it has left room for the claim.
+            Some(active) if active.is_claim_due => return Moment::default(),
+            // A failover's first attempt never waits, however many failovers came before it.
+            Some(active) if is_taking_over && !active.has_tried_read => return Moment::default(),
+            Some(_) if is_taking_over => CallPurpose::Takeover,
+            // Somebody else has moved the route away.
+            Some(active) if !active.is_here && active.watch_until.is_some() => {
+                CallPurpose::Takeover
+            }
+            _ => CallPurpose::Check,
+        };
+        self.saved
+            .budget
+            .allows_at(purpose, self.policy.call_spacing)
     }
 
     /// Records the result of a step.
@@ -206,7 +293,7 @@ impl RouteReconciler {
             RouteStep::Read if outcome == RouteOutcome::Failed => self.read_failed(now),
             RouteStep::Read => self.read(now, is_done),
             RouteStep::Claim => self.claimed(now, is_done),
-            RouteStep::Verify => self.verified(now, is_done),
+            RouteStep::Verify(depth) => self.verified(now, depth, is_done),
         }
     }
 
@@ -233,16 +320,18 @@ impl RouteReconciler {
     }
 
     fn read_interval(&self, now: Moment) -> Duration {
+        let every = self.policy.read_every;
         match self.active {
-            Some(_) if self.is_watching(now) => WATCH_INTERVAL.min(self.policy.read_every),
-            Some(_) => self.policy.read_every,
-            None => 2 * self.policy.read_every,
+            Some(_) if self.is_watching(now) => WATCH_INTERVAL.clamp(every / WATCH_SPEEDUP, every),
+            Some(_) => every,
+            None => 2 * every,
         }
     }
 
     fn read(&mut self, now: Moment, points_here: bool) {
         self.failed_reads = 0;
         if let Some(active) = &mut self.active {
+            active.has_tried_read = true;
             active.is_here = points_here && (active.has_claimed || !self.policy.has_counter);
             if !active.is_here {
                 active.is_claim_due = now >= active.retry_at;
@@ -250,6 +339,7 @@ impl RouteReconciler {
                 return;
             }
             active.claims = 0;
+            self.saved.has_arrived = true;
             // A repair does not prolong the period, or another writer could use up the request limit.
             active.watch_until.get_or_insert(now + WATCH_PERIOD);
         }
@@ -264,6 +354,13 @@ impl RouteReconciler {
             pause_after_failure(self.failed_reads, self.read_interval(now))
         };
         self.read_at = now + pause;
+
+        // A provider may refuse reads and still accept a claim. A claim with a counter needs the read.
+        if let Some(active) = &mut self.active {
+            active.has_tried_read = true;
+            active.is_claim_due =
+                !self.saved.has_arrived && !active.has_claimed && !self.policy.has_counter;
+        }
     }
 
     fn claimed(&mut self, now: Moment, is_done: bool) {
@@ -277,7 +374,15 @@ impl RouteReconciler {
         self.read_at = if is_done { now } else { active.retry_at };
     }
 
-    fn verified(&mut self, now: Moment, is_done: bool) {
+    fn verified(&mut self, now: Moment, depth: Verification, is_done: bool) {
+        match depth {
+            Verification::WithWrite if is_done => self.write_at = now + self.policy.write_every,
+            Verification::WithWrite => self.write_at = now,
+            // A write has failed meanwhile, or has become due, and reads say nothing about that.
+            Verification::ReadOnly if is_done && self.write_at <= now => return,
+            Verification::ReadOnly => {}
+        }
+
         let standby_interval = 2 * self.policy.read_every;
         let mut failures = self.failed_verifications.unwrap_or(0);
         if !self.is_active() {
@@ -287,7 +392,7 @@ impl RouteReconciler {
         }
         if is_done {
             self.failed_verifications = Some(0);
-            self.verify_at = now + self.policy.verify_every;
+            self.verify_at = self.write_at.min(now + self.policy.verify_every);
             return;
         }
 

@@ -1,4 +1,4 @@
-//! Calls a provider's JSON API with a bearer token, within its request budget.
+//! Calls a provider's JSON API with a bearer token, and observes the pauses that it asks for.
 
 use super::error::ClientRouteError;
 use super::secret;
@@ -17,22 +17,12 @@ use systole_host::timer::FixedTimer;
 const TIMEOUT: FixedTimer = FixedTimer::new("route-request", Duration::from_secs(15));
 const BODY_MAX: usize = 2 << 20;
 const PAGES_MAX: u32 = 20;
-/// The most urgent requests that are paid for. A move's burst must not delay the next poll.
-const URGENT_COST_MAX: u32 = 6;
 
 /// One page of a list.
 pub(super) trait ListPage: DeserializeOwned {
     type Item;
     /// Returns the items, and whether the page with this number is the last.
     fn split(self, number: u32) -> (Vec<Self::Item>, bool);
-}
-
-/// The requests that have not been charged to the budget yet.
-#[derive(Debug, Default)]
-struct UnpaidRequests {
-    routine: u32,
-    urgent: u32,
-    is_routine_step: bool,
 }
 
 /// The client of one API.
@@ -42,7 +32,6 @@ pub(super) struct JsonApi {
     client: HttpClient,
     budget: RequestBudget,
     resolver: Arc<Resolver>,
-    unpaid: Locked<UnpaidRequests>,
     /// The words of the last refusal.
     refusal: Locked<String>,
 }
@@ -56,32 +45,8 @@ impl JsonApi {
             client: HttpClient::new(std::env::vars_os()),
             budget,
             resolver: Arc::new(Resolver::new(&settings.url)),
-            unpaid: Locked::default(),
             refusal: Locked::default(),
         }
-    }
-
-    /// Waits for the budget. Each step pays for the requests of the one before it.
-    pub(super) async fn routine_turn(&self) {
-        let cost = {
-            let unpaid = self.unpaid.lock();
-            unpaid.routine + unpaid.urgent.min(URGENT_COST_MAX)
-        };
-        self.budget.routine_turn(cost).await;
-        *self.unpaid.lock() = UnpaidRequests {
-            is_routine_step: true,
-            ..UnpaidRequests::default()
-        };
-    }
-
-    /// Counts the further requests as urgent.
-    pub(super) fn end_routine_turn(&self) {
-        self.unpaid.lock().is_routine_step = false;
-    }
-
-    /// Waits until the budget allows this many requests that belong to no step.
-    pub(super) async fn pay_for(&self, requests: u32) {
-        self.budget.routine_turn(requests).await;
     }
 
     /// Returns the last known addresses of the API.
@@ -139,7 +104,6 @@ impl JsonApi {
             ..HttpRequest::new(method, format!("{}{path}", self.settings.url))
         };
 
-        self.count_request();
         let response = self.client.send(&request).await?;
         self.budget.record(&response);
 
@@ -170,15 +134,6 @@ impl JsonApi {
             }
         }
     }
-
-    fn count_request(&self) {
-        let mut unpaid = self.unpaid.lock();
-        if unpaid.is_routine_step {
-            unpaid.routine = unpaid.routine.saturating_add(1);
-        } else {
-            unpaid.urgent = unpaid.urgent.saturating_add(1);
-        }
-    }
 }
 
 /// Finds the message in an error of Hetzner or Cloudflare, with the causes that the latter nests.
@@ -191,26 +146,4 @@ fn error_message(json: &Value) -> Option<String> {
         error = &error["error_chain"][0];
     }
     Some(message)
-}
-
-#[cfg(test)]
-#[tokio::test(start_paused = true)]
-async fn route_with_many_names_stays_within_the_budget() {
-    let api = JsonApi::new(&ProviderApi {
-        url: "https://many-names.test".to_owned(),
-        token: "/nonexistent".into(),
-    });
-    let end = tokio::time::Instant::now() + Duration::from_secs(10 * 3600);
-    let mut requests = 0;
-    while tokio::time::timeout_at(end, api.routine_turn())
-        .await
-        .is_ok()
-    {
-        for _ in 0..20 {
-            api.count_request();
-            requests += 1;
-        }
-        api.end_routine_turn();
-    }
-    assert!((1600..1800).contains(&requests), "{requests}");
 }

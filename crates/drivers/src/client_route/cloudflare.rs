@@ -16,13 +16,12 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use systole_config::client_route::ClientRoute;
+use systole_supervisor::route::Verification;
 use zone::CloudflareZone;
 
 /// The value of `ttl` with which Cloudflare chooses the TTL, and its choice in seconds.
 const AUTOMATIC_TTL: u64 = 1;
 const AUTOMATIC_TTL_S: u64 = 300;
-/// The requests of a test write.
-const TEST_WRITE_COST: u32 = 2;
 
 #[derive(Debug, Clone)]
 pub(super) struct CloudflareRoute {
@@ -37,8 +36,16 @@ pub(super) struct CloudflareRoute {
     zones: Locked<BTreeMap<String, CloudflareZone>>,
     /// The result of each name's last test write. Reading it from the API would cost requests.
     counters: Locked<BTreeMap<String, StoredCounter>>,
-    /// The path and body of each change that the last read found necessary.
-    changes: Vec<(String, Value)>,
+    /// For each name, the changes that point all its records here, for a claim after a failed read.
+    complete_changes: Locked<BTreeMap<String, Vec<RecordChange>>>,
+    /// The changes that the last read found necessary, or could not rule out.
+    changes: BTreeMap<String, Vec<RecordChange>>,
+}
+
+#[derive(Debug, Clone)]
+struct RecordChange {
+    path: String,
+    body: Value,
 }
 
 #[derive(Deserialize)]
@@ -88,13 +95,14 @@ impl CloudflareRoute {
             old_answers: OldAnswers::default(),
             zones: Locked::default(),
             counters: Locked::default(),
-            changes: Vec::new(),
+            complete_changes: Locked::default(),
+            changes: BTreeMap::new(),
             found: Vec::new(),
         }
     }
 
     pub(super) async fn read(&mut self) -> Result<bool, ClientRouteError> {
-        self.changes.clear();
+        self.changes.clone_from(&self.complete_changes.lock());
         self.found.clear();
         let mut parts = RouteParts::default();
         for name in self.names.clone() {
@@ -114,7 +122,7 @@ impl CloudflareRoute {
 
     /// Returns whether the records that exist need no change.
     fn plan_changes(&mut self, name: &str, path: &str, records: &[CloudflareRecord]) -> bool {
-        let mut is_here = true;
+        let (mut complete, mut necessary) = (Vec::new(), Vec::new());
         for address in &self.addresses {
             let is_current = |record: &CloudflareRecord| record.content.parse() == Ok(*address);
             let of_family = records
@@ -135,49 +143,64 @@ impl CloudflareRoute {
                 self.old_answers.record_ttl(old_ttl);
             }
 
+            let change = RecordChange {
+                path: format!("{path}/{}", record.id),
+                body: json!({ "name": name, "type": record.kind, "content": address, "ttl": ttl }),
+            };
             if !is_current(record) || record.ttl != ttl {
-                let change =
-                    json!({ "name": name, "type": record.kind, "content": address, "ttl": ttl });
-                self.changes.push((format!("{path}/{}", record.id), change));
-                is_here = false;
+                necessary.push(change.clone());
             }
+            complete.push(change);
         }
+
+        let is_here = necessary.is_empty();
+        self.complete_changes
+            .lock()
+            .insert(name.to_owned(), complete);
+        self.changes.insert(name.to_owned(), necessary);
         is_here
     }
 
     pub(super) async fn claim(&self) -> Result<(), ClientRouteError> {
+        if self.changes.is_empty() {
+            return Err(ClientRouteError::NeverRead);
+        }
         let mut result = Ok(());
-        for (path, change) in &self.changes {
-            let patched = self.patch(path, change.clone()).await;
-            result = result.and(patched);
+        for change in self.changes.values().flatten() {
+            match self.patch(&change.path, change.body.clone()).await {
+                // A timeout for each name would delay the next attempt by minutes.
+                Err(error) if error.affects_all() => return Err(error),
+                patched => result = result.and(patched),
+            }
         }
         result
     }
 
-    pub(super) async fn verify(&self) -> Result<(), ClientRouteError> {
+    pub(super) async fn verify(&mut self, depth: Verification) -> Result<(), ClientRouteError> {
+        self.found.clear();
         let mut zones = Vec::new();
-        for name in &self.names {
-            zones.push((name, self.find_zone(name).await?));
-            let (path, records) = self.address_records(name).await?;
-            self.check_records(name, &records)?;
-            // Only a write reveals a read-only token. It has the fields that the API requires, and
-            // omits the address, which may be moving.
-            if let Some(record) = records.first() {
+        for name in self.names.clone() {
+            let zone = self.find_zone(&name).await?;
+            let (path, records) = self.address_records(&name).await?;
+            self.plan_changes(&name, &path, &records);
+            self.check_records(&name, &records)?;
+            // The write has the fields that the API requires, and omits the address, which may be moving.
+            if let (Verification::WithWrite, Some(record)) = (depth, records.first()) {
                 let unchanged = json!({ "name": name, "type": record.kind, "ttl": record.ttl });
                 self.patch(&format!("{path}/{}", record.id), unchanged)
                     .await?;
             }
+            zones.push((name, zone));
         }
 
         for (name, zone) in zones {
-            zone.require_served(&self.api, name).await?;
+            zone.require_served(&self.api, &name).await?;
         }
         Ok(())
     }
 
     /// Raises the counter of a name. A partial zone gets none, because no client could read it.
     pub(super) async fn test_write(&self, name: &str) -> Result<(), ClientRouteError> {
-        self.api.pay_for(TEST_WRITE_COST).await;
         let zone = self.zone_of(name).await?;
         if zone.is_partial() {
             return Ok(());

@@ -50,6 +50,8 @@ pub enum ClientRouteError {
     },
     #[error("the API has asked for a pause, of which {seconds} s remain{words}")]
     Paused { seconds: u64, words: String },
+    #[error("the API has not told this node the IDs that a claim needs")]
+    NeverRead,
     #[error("the API's answer is empty")]
     Empty,
     #[error("the API's answer is malformed{words}")]

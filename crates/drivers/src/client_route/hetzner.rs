@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_protocol::text::clean;
+use systole_supervisor::route::Verification;
 use tokio::time::{Instant, sleep};
 
 /// The pauses before each request for the state of an action, in milliseconds.
@@ -27,8 +28,10 @@ pub(super) struct HetznerRoute {
     addresses: Vec<IpAddr>,
     /// The ID of this server. It is kept, so that a failover needs no request for it.
     server: Locked<Option<u64>>,
-    /// The IDs of the floating IPs that the last read found elsewhere.
-    misplaced: BTreeSet<u64>,
+    /// The IDs of the group's floating IPs in the last list, for a claim after a failed read.
+    listed: Locked<Option<BTreeSet<u64>>>,
+    /// The IDs of the floating IPs that the last read found elsewhere, or could not read.
+    misplaced: Option<BTreeSet<u64>>,
 }
 
 #[derive(Deserialize)]
@@ -92,20 +95,23 @@ impl HetznerRoute {
             api,
             addresses,
             server: Locked::default(),
-            misplaced: BTreeSet::new(),
+            listed: Locked::default(),
+            misplaced: None,
         }
     }
 
     pub(super) async fn read(&mut self) -> Result<bool, ClientRouteError> {
+        self.misplaced.clone_from(&self.listed.lock());
         let server = self.server_id().await?;
         let all = self.floating_ips().await?;
-        self.misplaced.clear();
+
+        let misplaced = self.misplaced.insert(BTreeSet::new());
         let mut parts = RouteParts::default();
         for address in &self.addresses {
             match floating_ip_of(&all, *address) {
                 Ok(floating) if floating.server == Some(server) => {}
                 Ok(floating) => {
-                    self.misplaced.insert(floating.id);
+                    misplaced.insert(floating.id);
                     parts.record(Ok(false));
                 }
                 Err(error) => parts.record(Err(error)),
@@ -117,7 +123,7 @@ impl HetznerRoute {
     pub(super) async fn claim(&self) -> Result<(), ClientRouteError> {
         // One address that cannot move must not hold back the others.
         let mut result = Ok(());
-        for id in &self.misplaced {
+        for id in self.misplaced.as_ref().ok_or(ClientRouteError::NeverRead)? {
             let assigned = self.assign(*id).await;
             // A server that is restored from a snapshot keeps its addresses, but gets another ID.
             if let Err(ClientRouteError::Status {
@@ -132,7 +138,7 @@ impl HetznerRoute {
         result
     }
 
-    pub(super) async fn verify(&self) -> Result<(), ClientRouteError> {
+    pub(super) async fn verify(&self, depth: Verification) -> Result<(), ClientRouteError> {
         let server = self.find_server().await?;
         let own_zone =
             network_zone(&server.location).or(network_zone(&server.datacenter["location"]));
@@ -151,18 +157,13 @@ impl HetznerRoute {
             {
                 return Err(ClientRouteError::OtherZone(address));
             }
-            // Only a write reveals a read-only token.
-            let unchanged = json!({ "labels": floating.labels });
-            let reply: FloatingIpReply = self
-                .api
-                .call(
-                    Method::PUT,
-                    &format!("/floating_ips/{}", floating.id),
-                    Some(unchanged),
-                )
-                .await?;
-            if reply.floating_ip.blocked {
+            if floating.blocked {
                 return Err(ClientRouteError::Blocked(address));
+            }
+            if depth == Verification::WithWrite {
+                let path = format!("/floating_ips/{}", floating.id);
+                let unchanged = json!({ "labels": floating.labels });
+                let _: FloatingIpReply = self.api.call(Method::PUT, &path, Some(unchanged)).await?;
             }
         }
 
@@ -237,9 +238,18 @@ impl HetznerRoute {
     }
 
     async fn floating_ips(&self) -> Result<Vec<FloatingIp>, ClientRouteError> {
-        self.api
+        let all = self
+            .api
             .list::<HetznerPage<FloatingIp>>("/floating_ips", "")
-            .await
+            .await?;
+        let mut listed = BTreeSet::new();
+        for address in &self.addresses {
+            if let Ok(floating) = floating_ip_of(&all, *address) {
+                listed.insert(floating.id);
+            }
+        }
+        *self.listed.lock() = Some(listed);
+        Ok(all)
     }
 
     async fn server_id(&self) -> Result<u64, ClientRouteError> {

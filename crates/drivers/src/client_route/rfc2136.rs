@@ -12,6 +12,7 @@ use domain::base::iana::{Class, Rtype};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use systole_config::client_route::ClientRoute;
+use systole_supervisor::route::Verification;
 
 /// The records besides addresses that a host name commonly gets from a wildcard.
 const INHERITED_TYPES: [Rtype; 4] = [Rtype::MX, Rtype::TXT, Rtype::CAA, Rtype::HTTPS];
@@ -195,8 +196,8 @@ impl DynamicDnsRoute {
             .await
     }
 
-    /// Deletes values that do not exist, which tests the permission and leaves the serial alone.
-    pub(super) async fn verify(&mut self) -> Result<(), ClientRouteError> {
+    /// The write deletes values that do not exist, which tests the permission and leaves the serial alone.
+    pub(super) async fn verify(&mut self, depth: Verification) -> Result<(), ClientRouteError> {
         let mut connection = self.server.connect().await?;
         for name in &self.names {
             let zone = connection.zone_of(name).await?;
@@ -220,7 +221,9 @@ impl DynamicDnsRoute {
                     });
                 }
             }
-            connection.update(&zone, name, &[], &deletions).await?;
+            if depth == Verification::WithWrite {
+                connection.update(&zone, name, &[], &deletions).await?;
+            }
             check_wildcard(&mut connection, &zone, name).await?;
             self.zones.insert(name.clone(), zone);
         }

@@ -64,7 +64,7 @@ impl ScriptRoute {
         self.run("claim", CLAIM_TIMEOUT).await.map(drop)
     }
 
-    /// Also reads, because no claim is made without that.
+    /// Also reads, because a claim cannot be confirmed without that.
     pub(super) async fn verify(&self) -> Result<(), ClientRouteError> {
         self.run("verify", TIMEOUT).await?;
         self.read().await.map(drop)

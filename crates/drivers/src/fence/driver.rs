@@ -102,7 +102,7 @@ impl FenceDriver {
             return;
         };
         if self.device.every.is_none() {
-            budget.routine_turn(1).await;
+            budget.routine_turn().await;
         }
         if let Some(pause) = budget.pause_left() {
             tokio::time::sleep(pause).await;

@@ -1,6 +1,7 @@
-//! The request budget of a rate-limited API, which all routes and fence devices of a node share.
+//! The request budget of a rate-limited API, which all fence devices of a node share.
 //!
 //! Only routine polls wait for the budget, so that a failover finds the provider's limit unused.
+//! Routes observe only the pauses; `systole_supervisor::route::budget` limits their calls.
 
 use super::HttpResponse;
 use crate::task::Locked;
@@ -9,12 +10,11 @@ use reqwest::header::{HeaderMap, RETRY_AFTER};
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
-use systole_host::timer::FixedTimer;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// The average time between two routine requests of a node: 171 an hour.
-const SPACING: FixedTimer = FixedTimer::new("request-spacing", Duration::from_secs(21));
+const SPACING: Duration = Duration::from_secs(21);
 /// The routine requests that may be sent ahead of that average.
 const BURST: u32 = 8;
 /// The longest `Retry-After` that is honoured. Cloudflare blocks for this long.
@@ -114,15 +114,14 @@ impl RequestBudget {
             .checked_duration_since(Instant::now())
     }
 
-    /// Waits until this many routine requests may be sent. Cancel safe.
-    pub async fn routine_turn(&self, requests: u32) {
+    /// Waits until a routine request may be sent. Cancel safe.
+    pub async fn routine_turn(&self) {
         let _turn = self.queue.lock().await;
         let spent_until = self.state.lock().spent_until.unwrap_or_else(Instant::now);
-        if let Some(due) = spent_until.checked_sub(SPACING.get() * BURST) {
+        if let Some(due) = spent_until.checked_sub(SPACING * BURST) {
             sleep_until(due).await;
         }
-        self.state.lock().spent_until =
-            Some(spent_until.max(Instant::now()) + SPACING.get() * requests);
+        self.state.lock().spent_until = Some(spent_until.max(Instant::now()) + SPACING);
     }
 }
 
@@ -132,7 +131,7 @@ async fn greedy_pollers_of_one_server_share_under_200_requests_an_hour() {
     let end = Instant::now() + Duration::from_secs(3600);
     let poll = async |url| {
         let mut count = 0;
-        while tokio::time::timeout_at(end, RequestBudget::of(url).routine_turn(1))
+        while tokio::time::timeout_at(end, RequestBudget::of(url).routine_turn())
             .await
             .is_ok()
         {
@@ -141,12 +140,12 @@ async fn greedy_pollers_of_one_server_share_under_200_requests_an_hour() {
         count
     };
 
-    let (route, fence) = tokio::join!(
-        poll("https://api.test/v1"),
+    let (first, second) = tokio::join!(
+        poll("https://api.test/v1/servers/2"),
         poll("https://api.test/v1/servers/1")
     );
     assert!(
-        route + fence < 200 && route > 80 && fence > 80,
-        "{route}, {fence}"
+        first + second < 200 && first > 80 && second > 80,
+        "{first}, {second}"
     );
 }

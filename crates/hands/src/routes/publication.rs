@@ -12,19 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use systole_config::client_route::RouteProvider;
 use systole_drivers::client_route::ClientRouteError;
+use systole_drivers::task::now;
 use systole_host::timer::FixedTimer;
 use systole_protocol::{Finding, FindingKind, RouteLocation};
+use systole_supervisor::route::publication::{WriteNeed, WriteSchedule};
 use systole_types::readiness::evidence::{Evidence, Thresholds};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 const INTERVAL: FixedTimer = FixedTimer::new("route-secondaries", Duration::from_secs(30));
-/// The interval between test writes to the user's own name server.
-const WRITE_INTERVAL: FixedTimer = FixedTimer::new("route-test-update", Duration::from_secs(90));
-/// With `every=`, a test write is made once in this many reads.
-const READS_PER_WRITE: u32 = 3;
-/// An API gets a test write once in this many intervals, or in the fewer while a fault is open.
-const API_WRITE_FACTOR: u32 = 40;
-const FAULTY_API_WRITE_FACTOR: u32 = 4;
 /// The pause before the first check, and before a failed write is repeated for the first time.
 const SHORT_PAUSE: Duration = Duration::from_secs(5);
 
@@ -63,17 +58,13 @@ async fn watch_announcer(route: &GroupRoute) {
 /// The evidence about one name.
 #[derive(Debug)]
 struct NameProof {
-    last_write: Option<Instant>,
+    schedule: WriteSchedule,
     writes: Evidence<ClientRouteError>,
     readers: NameReaders,
 }
 
 async fn watch_names(route: &GroupRoute) {
-    let write_interval = match route.settings.every {
-        Some(every) => every * READS_PER_WRITE,
-        None => WRITE_INTERVAL.get(),
-    };
-    let interval = INTERVAL.get().min(write_interval);
+    let interval = INTERVAL.get().min(route.policy.write_every);
     let is_api = matches!(route.settings.provider, RouteProvider::Cloudflare(_));
 
     let mut proofs = BTreeMap::new();
@@ -92,12 +83,7 @@ async fn watch_names(route: &GroupRoute) {
                 *proof = NameProof::new(is_api);
                 continue;
             }
-            let factor = match is_api {
-                true if proof.has_fault(route) => FAULTY_API_WRITE_FACTOR,
-                true => API_WRITE_FACTOR,
-                false => 1,
-            };
-            proof.write(route, name, write_interval * factor).await;
+            proof.write(route, name).await;
             proof.read_back(route, name).await;
             if proof.has_unconfirmed_failure() {
                 pause = interval.min(SHORT_PAUSE);
@@ -110,24 +96,30 @@ impl NameProof {
     /// A claim by RFC 2136 raises the counter too, so only an API needs a test write at once.
     fn new(is_api: bool) -> NameProof {
         NameProof {
-            last_write: (!is_api).then(Instant::now),
+            schedule: WriteSchedule::new((!is_api).then(now)),
             writes: Evidence::default(),
             readers: NameReaders::default(),
         }
     }
 
     /// Makes a test write if one is due, and if it cannot disturb a claim.
-    async fn write(&mut self, route: &GroupRoute, name: &str, interval: Duration) {
+    async fn write(&mut self, route: &GroupRoute, name: &str) {
         if route.active_location() != Some(RouteLocation::Here) {
             self.writes = Evidence::default();
             return;
         }
-        let is_due = self.last_write.is_none_or(|at| at.elapsed() >= interval);
-        if !is_due && !self.has_unconfirmed_failure() {
+        if !self
+            .schedule
+            .begin(now(), self.need(), route.policy.write_every)
+        {
             return;
         }
 
-        self.last_write = Some(Instant::now());
+        route.begin_check().await;
+        // The group may have left during that wait.
+        if route.active_location() != Some(RouteLocation::Here) {
+            return;
+        }
         let result = route.driver.test_write(name).await;
         self.writes.record(result, Thresholds::TWICE);
     }
@@ -136,7 +128,7 @@ impl NameProof {
         // The worker reports a failing provider, and the last result stands.
         if let Ok(Some(counter)) = route.driver.stored_counter(name).await {
             let grace = 2 * INTERVAL.get();
-            self.readers.read(&counter, route.now(), grace).await;
+            self.readers.read(&counter, now(), grace).await;
         }
     }
 
@@ -144,14 +136,21 @@ impl NameProof {
         self.writes.failures() > 0 && self.writes.fault().is_none()
     }
 
-    fn has_fault(&self, route: &GroupRoute) -> bool {
-        let fault = self.readers.worst_fault(route.now());
-        self.writes.fault().is_some() || fault.is_some_and(|fault| fault.is_stale())
+    fn need(&self) -> WriteNeed {
+        if self.has_unconfirmed_failure() {
+            WriteNeed::ConfirmFailure
+        } else if self.writes.fault().is_some() {
+            WriteNeed::Retry
+        } else if self.readers.has_caught_up_late(now()) {
+            WriteNeed::Recheck
+        } else {
+            WriteNeed::Routine
+        }
     }
 }
 
 fn publish(route: &GroupRoute, proofs: &BTreeMap<&str, NameProof>, is_api: bool) {
-    let now = route.now();
+    let now = now();
     let is_active = route.active_location().is_some();
     let mut problems = Vec::from_iter(dependency_on_node(route));
     let mut remarks = Vec::new();

@@ -1,8 +1,11 @@
 //! The state of one group's route on this node, and the finding that follows from it.
 
 use super::location::LocationEvidence;
+use super::policy;
 use super::repair::{PortResults, RecordRepair, RepairDecision};
+use super::saved::RouteFile;
 use std::net::IpAddr;
+use std::path::Path;
 use std::time::Duration;
 use systole_config::client_route::{ClientRoute, RouteProvider};
 use systole_config::{Configuration, ResourceGroup, WitnessConfig};
@@ -10,27 +13,26 @@ use systole_drivers::agent::environment::ScriptEnvironment;
 use systole_drivers::client_route::{
     ClientRouteDriver, ClientRouteError, OwnerPolls, cluster_addresses, service_addresses,
 };
-use systole_drivers::task::{Locked, poll_until};
+use systole_drivers::task::{Locked, now, poll_until};
 use systole_drivers::work::{CheckedPart, TaskReport};
 use systole_host::timer::FixedTimer;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::health::notes::{ClusterNotes, RouteNote, UnverifiedKind};
 use systole_protocol::{Finding, FindingKey, FindingKind, RouteLocation, RouteReport};
+use systole_supervisor::route::budget::CallPurpose;
 use systole_supervisor::route::{
-    ClaimFrom, PlannedStep, RouteFault, RouteOutcome, RoutePolicy, RouteReconciler, RouteStep,
+    ClaimFrom, NotBefore, RouteFault, RouteOutcome, RoutePolicy, RouteReconciler, RouteStep,
+    Verification,
 };
-use systole_types::{ClusterStatus, GroupId, Moment, NodeName, NodeState};
+use systole_types::{ClusterStatus, GroupId, NodeName, NodeState};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
+use tokio::time::sleep;
 
-const READ_INTERVAL: FixedTimer = FixedTimer::new("route-read", Duration::from_secs(30));
 /// The time in which the service probe reports a dead public address, even after a restart of the group.
 const PROBE_TIME: FixedTimer = FixedTimer::new("route-repair", Duration::from_secs(20));
-/// The interval for routes that can be checked without asking a provider.
-const LOCAL_INTERVAL: Duration = Duration::from_secs(10);
-/// An API is verified once in this many reads, because that takes several requests and a write.
-const READS_PER_API_VERIFICATION: u32 = 120;
+/// The longest wait of a move for the budget.
+const BUDGET_TIMEOUT: Duration = Duration::from_secs(300);
 /// A move is undone if its route takes longer. This is below the core's timeout for the step.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(100);
 const ARRIVAL_POLL: Duration = Duration::from_millis(50);
@@ -43,6 +45,10 @@ pub enum RouteMoveError {
         subject: String,
         cause: ClientRouteError,
     },
+    #[error(
+        "another move would use the calls that the route of {subject} reserves for a failover; try again in {minutes} min"
+    )]
+    OverBudget { subject: String, minutes: u64 },
     #[error("the route of {subject} did not follow: {cause}")]
     NotArrived { subject: String, cause: String },
 }
@@ -79,7 +85,7 @@ pub(crate) struct GroupRoute {
     /// Signals a new location, a change of the live peers, or a report from the peer.
     pub news: Notify,
     has_witness_machine: bool,
-    began: Instant,
+    pub policy: RoutePolicy,
     state: Locked<RouteProgress>,
     reports: UnboundedSender<TaskReport>,
 }
@@ -87,6 +93,7 @@ pub(crate) struct GroupRoute {
 #[derive(Debug)]
 struct RouteProgress {
     rules: RouteReconciler,
+    file: RouteFile,
     read_error: Option<String>,
     claim_error: Option<String>,
     verify_error: Option<String>,
@@ -104,11 +111,15 @@ struct RouteProgress {
 }
 
 impl RouteProgress {
+    fn save(&mut self) {
+        self.file.save(self.rules.saved());
+    }
+
     fn error_of(&mut self, step: RouteStep) -> &mut Option<String> {
         match step {
             RouteStep::Read => &mut self.read_error,
             RouteStep::Claim => &mut self.claim_error,
-            RouteStep::Verify => &mut self.verify_error,
+            RouteStep::Verify(_) => &mut self.verify_error,
         }
     }
 
@@ -124,33 +135,13 @@ impl RouteProgress {
     }
 }
 
-fn policy(route: &ClientRoute) -> RoutePolicy {
-    let read_every = route.every.unwrap_or(READ_INTERVAL.get());
-    let (read_every, verify_every) = match route.provider {
-        RouteProvider::Cloudflare(_) | RouteProvider::Hetzner(_) => {
-            (read_every, read_every * READS_PER_API_VERIFICATION)
-        }
-        RouteProvider::Rfc2136 { .. } | RouteProvider::Script { .. } => {
-            (read_every, read_every * 2)
-        }
-        RouteProvider::Balancer | RouteProvider::Bgp { .. } => (
-            read_every.min(LOCAL_INTERVAL),
-            read_every.min(LOCAL_INTERVAL),
-        ),
-    };
-    RoutePolicy {
-        read_every,
-        verify_every,
-        has_counter: matches!(route.provider, RouteProvider::Rfc2136 { .. }),
-    }
-}
-
 impl GroupRoute {
     /// Returns `None` if the group has no route.
     pub fn new(
         group: &ResourceGroup,
         configuration: &Configuration,
         polls: &OwnerPolls,
+        run_dir: &Path,
         reports: &UnboundedSender<TaskReport>,
     ) -> Option<GroupRoute> {
         let settings = group.route.clone()?;
@@ -163,6 +154,8 @@ impl GroupRoute {
             names.extend(systole_config::labels(&configuration.groups).remove(&group.key));
         }
 
+        let policy = policy::of(&settings, &configuration.groups);
+        let file = RouteFile::open(run_dir, group.id);
         let is_script = matches!(settings.provider, RouteProvider::Script { .. });
         Some(GroupRoute {
             environment: is_script.then(|| ScriptEnvironment::new(configuration)),
@@ -178,9 +171,10 @@ impl GroupRoute {
                 configuration.witness,
                 Some(WitnessConfig::Machine { .. })
             ),
-            began: Instant::now(),
+            policy,
             state: Locked::new(RouteProgress {
-                rules: RouteReconciler::new(policy(&settings), Moment::default()),
+                rules: RouteReconciler::new(policy, file.content, now()),
+                file,
                 read_error: None,
                 claim_error: None,
                 verify_error: None,
@@ -203,6 +197,7 @@ impl GroupRoute {
     /// Returns whether both routes would do and report the same.
     pub fn is_same(&self, other: &GroupRoute) -> bool {
         self.settings == other.settings
+            && self.policy == other.policy
             && self.addresses == other.addresses
             && self.subject == other.subject
             && self.environment == other.environment
@@ -222,14 +217,61 @@ impl GroupRoute {
         kinds.into_iter().map(|kind| kind.of(&self.subject))
     }
 
-    /// Returns the time on the clock of the route's rules.
-    pub fn now(&self) -> Moment {
-        Moment::default() + self.began.elapsed()
+    /// Waits until a step is due and within the budget, and charges it. Cancel safe.
+    pub async fn begin_step(&self) -> RouteStep {
+        loop {
+            match self.charge(|rules| rules.begin_step(now())) {
+                Ok(step) => return step,
+                Err(NotBefore(at)) => sleep(at.since(now())).await,
+            }
+        }
     }
 
-    /// Returns the step that the worker should run next.
-    pub fn next_step(&self) -> PlannedStep {
-        self.state.lock().rules.next(self.now())
+    /// Waits until the budget allows a check beside the steps, and charges it. Cancel safe.
+    pub async fn begin_check(&self) {
+        while let Err(NotBefore(at)) =
+            self.charge(|rules| rules.begin_call(now(), CallPurpose::Check))
+        {
+            sleep(at.since(now())).await;
+        }
+    }
+
+    async fn begin_move(&self, progress: &impl Fn(String)) -> Result<(), RouteMoveError> {
+        while let Err(NotBefore(at)) =
+            self.charge(|rules| rules.begin_call(now(), CallPurpose::Move))
+        {
+            let wait = at.since(now());
+            if wait > BUDGET_TIMEOUT {
+                return Err(RouteMoveError::OverBudget {
+                    subject: self.subject.clone(),
+                    minutes: wait.as_secs().div_ceil(60),
+                });
+            }
+            progress(format!(
+                "waiting {} s for the route's budget",
+                wait.as_secs() + 1
+            ));
+            sleep(wait).await;
+        }
+        Ok(())
+    }
+
+    fn charge<T>(&self, begin: impl FnOnce(&mut RouteReconciler) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = begin(&mut state.rules);
+        state.save();
+        result
+    }
+
+    /// Tests the permission to claim, and records the result. The caller has charged the budget.
+    pub async fn verify_permission(&self) -> Result<(), ClientRouteError> {
+        let depth = Verification::WithWrite;
+        let result = self.driver.clone().verify(depth).await;
+        self.record(
+            RouteStep::Verify(depth),
+            result.as_ref().map(|()| RouteOutcome::Done),
+        );
+        result
     }
 
     /// Updates and returns whether the route should point to this node.
@@ -261,7 +303,8 @@ impl GroupRoute {
         }
         if state.rules.is_active() != is_active {
             self.news.notify_one();
-            state.rules.set_active(self.now(), is_active);
+            state.rules.set_active(now(), is_active);
+            state.save();
             state.claim_error = None;
             state.repair = RecordRepair::default();
             state.is_address_unknown = false;
@@ -283,7 +326,7 @@ impl GroupRoute {
                     .any(|dead| dead.is_ipv4() == ip.is_ipv4());
                 match state
                     .repair
-                    .decide(self.now(), is_probe_failing, PROBE_TIME.get())
+                    .decide(now(), is_probe_failing, PROBE_TIME.get())
                 {
                     RepairDecision::Overwrite => Ok(()),
                     RepairDecision::AwaitProbe => Err(ClientRouteError::RepairPending(ip)),
@@ -302,7 +345,8 @@ impl GroupRoute {
         let mut state = self.state.lock();
         let was_here = state.rules.is_here();
         let outcome = result.unwrap_or(RouteOutcome::Failed);
-        state.rules.record(self.now(), step, outcome);
+        state.rules.record(now(), step, outcome);
+        state.save();
         state.evidence.record_step(step, outcome);
         if state.rules.is_here() {
             state.repair.record_here();
@@ -337,6 +381,8 @@ impl GroupRoute {
     pub fn receive(&self, from: NodeName, report: RouteReport) {
         let mut state = self.state.lock();
         if !state.rules.is_active() {
+            state.rules.record_departure();
+            state.save();
             state.evidence.record_report(from, report);
             self.publish(&state);
             self.news.notify_one();
@@ -399,16 +445,13 @@ impl GroupRoute {
         }
     }
 
-    /// Verifies at once, outside the request budget.
+    /// Verifies for a voluntary move to this node.
     pub async fn verify_afresh(&self, progress: impl Fn(String)) -> Result<(), RouteMoveError> {
         if self.state.lock().evidence.has_stayed_behind() {
             return Ok(());
         }
-        let result = self.driver.clone().verify().await;
-        self.record(
-            RouteStep::Verify,
-            result.as_ref().map(|()| RouteOutcome::Done),
-        );
+        self.begin_move(&progress).await?;
+        let result = self.verify_permission().await;
         self.replan.send_replace(());
         let result = match result {
             Ok(()) => self.driver.await_claimable(progress).await,
@@ -490,6 +533,14 @@ impl GroupRoute {
             notes
                 .not_verified
                 .retain(|note| note.kind != UnverifiedKind::Address || !is_routed(&note.subject));
+        }
+        if let Some(delay) = self.state.lock().rules.budget_delay(now()) {
+            let text = format!(
+                "the route of {}, whose budget allows the next call in {} min",
+                self.subject,
+                delay.as_secs() / 60 + 1
+            );
+            notes.add(UnverifiedKind::Route, &text);
         }
         if !self.is_reached() {
             notes.add(UnverifiedKind::Address, &self.subject);

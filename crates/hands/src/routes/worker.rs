@@ -17,7 +17,7 @@ const SECRET_ATTEMPTS: u32 = 2;
 /// How far this node is with pointing the route to itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ClaimProgress {
-    /// No read has found the route elsewhere, so a claim would move nothing.
+    /// No read has failed or found the route elsewhere, so a claim would move nothing.
     Needless,
     Needed,
     Begun,
@@ -29,7 +29,6 @@ pub(super) async fn run(route: Arc<GroupRoute>, heart: Sender<HeartRequest>) {
     let mut replan = route.replan.subscribe();
     let mut claim = ClaimProgress::Needless;
     loop {
-        driver.end_routine_turn();
         tokio::select! {
             biased;
             _ = replan.changed() => claim = ClaimProgress::Needless,
@@ -38,8 +37,8 @@ pub(super) async fn run(route: Arc<GroupRoute>, heart: Sender<HeartRequest>) {
     }
 }
 
-/// Verifies the access whenever the token or key file changes, because the next routine verification may be an
-/// hour away. Runs until dropped.
+/// Verifies the access whenever the token or key file changes, because the next routine verification may be a
+/// day away. Runs until dropped.
 pub(super) async fn verify_new_secrets(route: Arc<GroupRoute>) {
     if route.settings.provider.secret_file().is_none() {
         return;
@@ -57,11 +56,8 @@ pub(super) async fn verify_new_secrets(route: Arc<GroupRoute>) {
             continue;
         }
 
-        let result = route.driver.clone().verify().await;
-        route.record(
-            RouteStep::Verify,
-            result.as_ref().map(|()| RouteOutcome::Done),
-        );
+        route.begin_check().await;
+        let result = route.verify_permission().await;
         attempts_left = if result.is_ok() { 0 } else { attempts_left - 1 };
     }
 }
@@ -72,23 +68,18 @@ async fn run_step(
     claim: &mut ClaimProgress,
     heart: &Sender<HeartRequest>,
 ) {
-    let planned = route.next_step();
-    sleep(planned.at.since(route.now())).await;
-    if planned.is_routine && route.settings.every.is_none() {
-        driver.routine_turn().await;
-    }
-
-    let result = match planned.step {
+    let step = route.begin_step().await;
+    let result = match step {
         RouteStep::Read => {
             let result = driver.read().await;
             *claim = match (&result, *claim) {
                 (Ok(true), _) => ClaimProgress::Needless,
-                (Ok(false), ClaimProgress::Needless) => ClaimProgress::Needed,
+                (Ok(false) | Err(_), ClaimProgress::Needless) => ClaimProgress::Needed,
                 (_, unchanged) => unchanged,
             };
             result
         }
-        RouteStep::Verify => driver.verify().await.map(|()| true),
+        RouteStep::Verify(depth) => driver.verify(depth).await.map(|()| true),
         RouteStep::Claim => {
             // The lease may have ended during the read.
             let status = fetch_status(heart, "the routes").await;
@@ -115,7 +106,7 @@ async fn run_step(
             RouteOutcome::Elsewhere
         }
     };
-    route.record(planned.step, result.as_ref().map(outcome));
+    route.record(step, result.as_ref().map(outcome));
 }
 
 fn is_in_maintenance(route: &GroupRoute, status: Option<&ClusterStatus>) -> bool {

@@ -7,7 +7,10 @@ use systole_sim::clock::{MS, SECOND};
 use systole_sim::random::SeededRandom;
 use systole_sim::script::{LastingFault, SimAction, SimWitnessFault};
 use systole_sim::world::SimWorld;
-use systole_supervisor::route::{ClaimFrom, RouteOutcome, RoutePolicy, RouteReconciler, RouteStep};
+use systole_supervisor::route::budget::spacing_for;
+use systole_supervisor::route::{
+    ClaimFrom, RouteOutcome, RoutePolicy, RouteReconciler, RouteStep, SavedRoute,
+};
 use systole_types::{ArpProbeMode, Moment};
 
 const TICK: u64 = 200 * MS;
@@ -60,6 +63,8 @@ impl RoutedPair {
             policy: RoutePolicy {
                 read_every: Duration::from_secs(30),
                 verify_every: Duration::from_secs(60),
+                write_every: Duration::from_secs(24 * 3600),
+                call_spacing: spacing_for(Duration::from_secs(30)),
                 has_counter: random.chance(500),
             },
             rules: [None, None],
@@ -102,7 +107,7 @@ impl RoutedPair {
         for node in 0..2 {
             let mut rules = self.rules[node]
                 .take()
-                .unwrap_or_else(|| RouteReconciler::new(self.policy, now));
+                .unwrap_or_else(|| RouteReconciler::new(self.policy, SavedRoute::default(), now));
             let Some(status) = self.world.status_of(node) else {
                 continue;
             };
@@ -110,9 +115,8 @@ impl RoutedPair {
                 now,
                 ClaimFrom::Starting.is_reached(&status.groups[0], &status),
             );
-            let planned = rules.next(now);
-            if planned.at <= now {
-                rules.record(now, planned.step, self.answer(node, planned.step));
+            if let Ok(step) = rules.begin_step(now) {
+                rules.record(now, step, self.answer(node, step));
             }
             self.rules[node] = Some(rules);
         }
@@ -133,7 +137,7 @@ impl RoutedPair {
             (_, ProviderBehaviour::Down) | (RouteStep::Claim, ProviderBehaviour::RefusesClaims) => {
                 RouteOutcome::Failed
             }
-            (RouteStep::Verify, _) | (RouteStep::Claim, ProviderBehaviour::IgnoresClaims) => {
+            (RouteStep::Verify(_), _) | (RouteStep::Claim, ProviderBehaviour::IgnoresClaims) => {
                 RouteOutcome::Done
             }
             (RouteStep::Read, _) => {

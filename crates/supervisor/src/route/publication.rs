@@ -103,6 +103,63 @@ impl ReaderEvidence {
     }
 }
 
+/// The pause before a failed test write is repeated, and the first one for a stale server.
+const RETRY_INTERVAL: Duration = Duration::from_secs(90);
+
+/// What another test write could show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WriteNeed {
+    /// Nothing is known to be wrong, or a server still lacks the last write.
+    Routine,
+    /// Whether the failure of the last write was more than an accident.
+    ConfirmFailure,
+    /// Whether writes work again.
+    Retry,
+    /// Whether a stale server that has caught up gets a write in time.
+    Recheck,
+}
+
+/// Decides when a name gets a test write, which raises the serial of the user's zone.
+#[derive(Debug, Clone, Copy)]
+pub struct WriteSchedule {
+    last_write: Option<Moment>,
+    /// Doubles, so that a server that is late on purpose ends up with the routine interval.
+    recheck_after: Duration,
+}
+
+impl WriteSchedule {
+    /// Without a last write, one is due at once.
+    pub fn new(last_write: Option<Moment>) -> WriteSchedule {
+        WriteSchedule {
+            last_write,
+            recheck_after: RETRY_INTERVAL,
+        }
+    }
+
+    /// Returns whether a write is due, and counts it if so.
+    pub fn begin(&mut self, now: Moment, need: WriteNeed, routine: Duration) -> bool {
+        let pause = match need {
+            WriteNeed::Routine => routine,
+            WriteNeed::ConfirmFailure => Duration::ZERO,
+            WriteNeed::Retry => RETRY_INTERVAL,
+            WriteNeed::Recheck => self.recheck_after,
+        };
+        if self
+            .last_write
+            .is_some_and(|at| now < at + pause.min(routine))
+        {
+            return false;
+        }
+
+        self.last_write = Some(now);
+        self.recheck_after = match need {
+            WriteNeed::Recheck => self.recheck_after.saturating_mul(2),
+            _ => RETRY_INTERVAL,
+        };
+        true
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::ReaderVerdict::{Current, Pending, Stale, Unanswered};
@@ -124,6 +181,25 @@ mod tests {
         }
         all.dedup();
         all
+    }
+
+    #[test]
+    fn zone_gets_one_write_a_day_even_if_a_server_is_always_late() {
+        const DAY_S: u64 = 86_400;
+        for (need, expected) in [
+            (WriteNeed::Routine, [1; 3]),
+            (WriteNeed::Recheck, [9, 1, 1]),
+        ] {
+            let mut schedule = WriteSchedule::new(None);
+            let writes = [0, 1, 2].map(|day| {
+                let seconds = (day * DAY_S..(day + 1) * DAY_S).step_by(30);
+                seconds
+                    .map(|second| Moment::from_ms(second * 1000))
+                    .filter(|now| schedule.begin(*now, need, Duration::from_secs(DAY_S)))
+                    .count()
+            });
+            assert_eq!(writes, expected, "{need:?}");
+        }
     }
 
     #[test]

@@ -56,7 +56,6 @@ fn shorten_timers(pair: &mut TestPair) {
     pair.set_timer("route-probe", Duration::from_secs(1));
     pair.set_timer("route-repair", Duration::from_secs(1));
     pair.set_timer("route-forwarding", Duration::from_secs(1));
-    pair.set_timer("request-spacing", Duration::from_millis(10));
 }
 
 fn start(pair: &mut TestPair) {

@@ -6,7 +6,7 @@ use super::obstacle::Obstacle;
 use std::io;
 use std::net::IpAddr;
 use systole_config::client_route::RouteProvider;
-use systole_drivers::client_route::{ClientRouteDriver, OwnerPolls};
+use systole_drivers::client_route::{ClientRouteDriver, OwnerPolls, Verification};
 use systole_drivers::network::kernel;
 
 /// Verifies this node's access to each provider, without moving a route.
@@ -35,7 +35,7 @@ pub(super) fn obstacles(change: &Change<'_>) -> io::Result<Vec<Obstacle>> {
             .enable_all()
             .build()?;
         let mut driver = ClientRouteDriver::new(route, group, change.after, &OwnerPolls::default());
-        if let Err(error) = runtime.block_on(driver.verify()) {
+        if let Err(error) = runtime.block_on(driver.verify(Verification::WithWrite)) {
             found.push(Obstacle::RouteFails {
                 group: settings.label().to_owned(),
                 error,

@@ -110,7 +110,7 @@ fn channels(startup: &StartupMessage, reports: UnboundedSender<TaskReport>) -> N
         request_sender: channel(1).0,
         found: watch::Sender::default().subscribe(),
         history: EventHistory::open(startup, unbounded_channel().0, unbounded_channel().0),
-        routes: crate::routes::ClientRoutes::default(),
+        routes: crate::routes::ClientRoutes::new("/nonexistent".as_ref()),
         profiles: ProfileExchange::new(startup, others.clone()),
         others,
         reports,

@@ -64,6 +64,12 @@ impl NameReaders {
             .map(ReaderFault::SilentServer)
     }
 
+    /// Returns whether a server counts as stale, although it has the last write by this time.
+    pub fn has_caught_up_late(&self, now: Moment) -> bool {
+        let mut all = self.servers.values().chain([&self.resolver]);
+        all.any(|reader| reader.verdict(now) == ReaderVerdict::Stale && !reader.is_behind())
+    }
+
     /// Returns whether another machine has fetched a write. The zone's servers may answer the nodes
     /// from a view of their own.
     pub fn is_seen_from_outside(&self, now: Moment) -> bool {

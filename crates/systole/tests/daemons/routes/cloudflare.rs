@@ -2,7 +2,7 @@
 
 use super::dns::wait_for_page;
 use super::name_server::{PRIMARY_PORT, Primary, dig, start_name_servers, use_resolver};
-use super::stand_in::{READ_ONLY_TOKEN, StandIn, TOKEN};
+use super::stand_in::{ApiFault, READ_ONLY_TOKEN, StandIn, TOKEN};
 use super::*;
 use crate::pair::write;
 use serde_json::json;
@@ -28,7 +28,7 @@ fn name_follows_the_group_at_cloudflare() {
         systole_lab::skip(format_args!("python3-cloudflare is not installed"));
     }
     let url = StandIn::url("/client/v4");
-    let (mut pair, third, _provider) = pair_at_cloudflare("www.example.com");
+    let (mut pair, third, provider) = pair_at_cloudflare("www.example.com");
     let _servers = start_name_servers(&third.node, Primary::Bind, "www");
     start(&mut pair);
     let address = || dig(&third.node, PRIMARY_PORT, "www.example.com");
@@ -58,6 +58,12 @@ fn name_follows_the_group_at_cloudflare() {
             .sh("curl -sS http://www.example.com/")
             .contains("beta")
     );
+
+    provider.state().fault = Some(ApiFault::RefusesLists);
+    pair.beta.stop();
+    pair.wait("a claim without a read", |_| {
+        Ok(address() == NODE_ADDRESSES[0])
+    });
 }
 
 #[test]

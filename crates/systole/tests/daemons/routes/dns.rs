@@ -109,8 +109,6 @@ fn dual_stack_pair() -> (TestPair, TestNode) {
         use_resolver(&member.node);
     }
     shorten_timers(&mut pair);
-    // These tests watch the serial and the counter for the effects of claims.
-    pair.set_timer("route-test-update", Duration::from_secs(3600));
     (pair, third)
 }
 

@@ -138,8 +138,8 @@ fn group_can_return_to_a_floating_ip_that_has_not_followed() {
 }
 
 #[test]
-fn floating_ip_follows_although_another_is_missing() {
-    let (mut pair, _third, _provider) = rented();
+fn floating_ip_follows_although_another_is_missing_and_reads_fail() {
+    let (mut pair, _third, provider) = rented();
     let group = example("haresources", "route=hetzner")
         .replace("alpha ", "alpha IPaddr2::203.0.113.9/32/eth0 ");
     let url = StandIn::url("/v1");
@@ -151,6 +151,8 @@ fn floating_ip_follows_although_another_is_missing() {
     pair.wait_for_response("alpha", Instant::now());
     wait_for_status(&pair, 1, "no floating IP 203.0.113.9");
 
+    pair.wait_for_log(&pair.beta, "could not take the route");
+    provider.state().fault = Some(ApiFault::RefusesLists);
     let cut = pair.alpha.power_cut();
     pair.wait_for_response("beta", cut);
 }

@@ -23,6 +23,7 @@ pub enum ApiFault {
     Down,
     Revoked,
     RateLimit,
+    RefusesLists,
     Hangs,
     Empty,
     Malformed,
@@ -172,6 +173,9 @@ impl ProviderState {
         match self.fault {
             Some(ApiFault::Down) => request.error(503, "unavailable", "down for maintenance"),
             Some(ApiFault::RateLimit) => request.error(429, "rate_limit_exceeded", "limit reached"),
+            Some(ApiFault::RefusesLists) if request.parameter("page").is_some() => {
+                request.error(503, "unavailable", "no lists today")
+            }
             fault if fault == Some(ApiFault::Revoked) || !is_valid => request.error(
                 401,
                 "unauthorized",
