@@ -3,7 +3,7 @@
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use systole_io::access::{PathWalk, walk};
+use systole_io::access::{PathWalk, Readers, walk};
 use systole_io::files::{self, FileError};
 
 const OTHERS_READ: u32 = 0o004;
@@ -94,13 +94,15 @@ impl Author {
 
 /// Returns the number of components of the first directory above `path` that not everybody may list.
 pub(super) fn private_depth(path: &Path) -> Option<usize> {
-    const OPEN: u32 = OTHERS_READ | OTHERS_SEARCH;
     let mut directory = PathBuf::new();
     for (index, name) in path.parent()?.components().enumerate() {
         directory.push(name);
-        if !directory
-            .metadata()
-            .is_ok_and(|found| found.mode() & OPEN == OPEN)
+        // A symbolic link can lead below a private directory.
+        let is_open = matches!(Readers::of(&directory), Ok(Readers::Everyone));
+        if !is_open
+            || !directory
+                .metadata()
+                .is_ok_and(|it| Author::Anybody.can_read(&it))
         {
             return Some(index + 1);
         }
