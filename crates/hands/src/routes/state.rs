@@ -1,5 +1,7 @@
 //! The state of one group's route on this node, and the finding that follows from it.
 
+mod calls;
+
 use super::location::LocationEvidence;
 use super::policy;
 use super::repair::{PortResults, RecordRepair, RepairDecision};
@@ -19,20 +21,15 @@ use systole_host::timer::FixedTimer;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::health::notes::{ClusterNotes, RouteNote, UnverifiedKind};
 use systole_protocol::{Finding, FindingKey, FindingKind, RouteLocation, RouteReport};
-use systole_supervisor::route::budget::CallPurpose;
 use systole_supervisor::route::{
-    ClaimFrom, NotBefore, RouteFault, RouteOutcome, RoutePolicy, RouteReconciler, RouteStep,
-    Verification,
+    ClaimFrom, RouteFault, RouteOutcome, RoutePolicy, RouteReconciler, RouteStep, Verification,
 };
 use systole_types::{ClusterStatus, GroupId, NodeName, NodeState};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Notify, watch};
-use tokio::time::sleep;
 
 /// The time in which the service probe reports a dead public address, even after a restart of the group.
 const PROBE_TIME: FixedTimer = FixedTimer::new("route-repair", Duration::from_secs(20));
-/// The longest wait of a move for the budget.
-const BUDGET_TIMEOUT: Duration = Duration::from_secs(300);
 /// A move is undone if its route takes longer. This is below the core's timeout for the step.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(100);
 const ARRIVAL_POLL: Duration = Duration::from_millis(50);
@@ -215,52 +212,6 @@ impl GroupRoute {
             kinds.push(FindingKind::SecondaryDns);
         }
         kinds.into_iter().map(|kind| kind.of(&self.subject))
-    }
-
-    /// Waits until a step is due and within the budget, and charges it. Cancel safe.
-    pub async fn begin_step(&self) -> RouteStep {
-        loop {
-            match self.charge(|rules| rules.begin_step(now())) {
-                Ok(step) => return step,
-                Err(NotBefore(at)) => sleep(at.since(now())).await,
-            }
-        }
-    }
-
-    /// Waits until the budget allows a check beside the steps, and charges it. Cancel safe.
-    pub async fn begin_check(&self) {
-        while let Err(NotBefore(at)) =
-            self.charge(|rules| rules.begin_call(now(), CallPurpose::Check))
-        {
-            sleep(at.since(now())).await;
-        }
-    }
-
-    async fn begin_move(&self, progress: &impl Fn(String)) -> Result<(), RouteMoveError> {
-        while let Err(NotBefore(at)) =
-            self.charge(|rules| rules.begin_call(now(), CallPurpose::Move))
-        {
-            let wait = at.since(now());
-            if wait > BUDGET_TIMEOUT {
-                return Err(RouteMoveError::OverBudget {
-                    subject: self.subject.clone(),
-                    minutes: wait.as_secs().div_ceil(60),
-                });
-            }
-            progress(format!(
-                "waiting {} s for the route's budget",
-                wait.as_secs() + 1
-            ));
-            sleep(wait).await;
-        }
-        Ok(())
-    }
-
-    fn charge<T>(&self, begin: impl FnOnce(&mut RouteReconciler) -> T) -> T {
-        let mut state = self.state.lock();
-        let result = begin(&mut state.rules);
-        state.save();
-        result
     }
 
     /// Tests the permission to claim, and records the result. The caller has charged the budget.
