@@ -52,12 +52,7 @@ fn commits_continue_after_a_key_rotation_a_slow_replica_and_a_hung_disk() {
         set_up(fixture, [alpha, beta], false);
         beta.relax_replication_timeouts();
 
-        let old_login = "PGPASSFILE=old $BIN/psql -Xw -h 192.168.1.1 -U systole postgres -c SELECT";
-        beta.sh(&format!("cp $ETC/systole.pgpass old; {old_login}"));
-        alpha.sh("systole keys rotate >/mnt/nas/key 2>/dev/null &");
-        beta.until("read line </mnt/nas/key", "");
-        beta.sh("systole keys rotate --join </mnt/nas/key");
-        beta.until(&format!("! {old_login}"), "password authentication failed");
+        alpha.rotate_key();
         alpha.serves("one", "alpha one");
 
         // The replica would need longer for this than `sql` waits.
@@ -75,6 +70,20 @@ fn commits_continue_after_a_key_rotation_a_slow_replica_and_a_hung_disk() {
 }
 
 impl PostgresNode<'_> {
+    /// Rotates the key from this primary, and waits until it refuses the old password.
+    pub(super) fn rotate_key(self) {
+        let standby = self.peer();
+        let old_login = format!(
+            "PGPASSFILE=old $BIN/psql -Xw -h 192.168.1.{} -U systole postgres -c SELECT",
+            self.number + 1
+        );
+        standby.sh(&format!("cp $ETC/systole.pgpass old; {old_login}"));
+        self.sh("systole keys rotate >/mnt/nas/key 2>/dev/null &");
+        standby.until("read line </mnt/nas/key", "");
+        standby.sh("systole keys rotate --join </mnt/nas/key");
+        standby.until(&format!("! {old_login}"), "password authentication failed");
+    }
+
     /// Keeps this replica connected on a busy machine. A primary whose disk hangs could not bring it
     /// in sync again.
     fn relax_replication_timeouts(self) {

@@ -274,6 +274,27 @@ fn a_pair_that_the_shell_script_set_up_is_upgraded_node_by_node() {
     upgrade_from_shell_script(Some(&crate::upgrade::release(SCRIPT_RELEASE)));
 }
 
+#[test]
+#[ignore = "make upgrade"]
+fn a_key_rotation_beside_version_0_6_keeps_the_replication_working() {
+    let fixture = ManualLab::with_programs();
+    let [alpha, beta] = installed(&fixture, debian_version());
+    let release = std::path::PathBuf::from(crate::upgrade::release("daee8445"));
+    for (name, path) in [
+        ("systole", "/usr/bin/systole"),
+        ("systole-replica", "/usr/lib/systole/systole-replica"),
+    ] {
+        std::fs::copy(release.with_file_name(name), fixture.machines[1].path(path)).unwrap();
+    }
+    beta.sh("ln -sf ../bin/systole /usr/sbin/systoled");
+    set_up(&fixture, [alpha, beta], false);
+
+    alpha.rotate_key();
+    alpha.serves("one", "alpha one");
+    alpha.switches_over("two", "alpha one two");
+    beta.switches_over("up", "alpha one two up");
+}
+
 /// The script made the clusters, so this shows without the old daemon that their data are kept.
 #[test]
 fn clusters_that_the_shell_script_set_up_are_kept() {
