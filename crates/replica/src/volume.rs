@@ -4,6 +4,7 @@
 //! The script `drbd` promotes, demotes and reconnects the device. This driver adds what an administrator would
 //! do around it: the `disk` below, a WireGuard `tunnel` to the peer, and the `file_system` above.
 
+mod baseline;
 mod comparison;
 mod copy;
 mod directory;

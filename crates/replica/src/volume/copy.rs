@@ -1,5 +1,6 @@
 //! Copies a tree with rsync while it is in use, so that a later pass at rest makes the copy exact.
 
+use super::baseline::Baseline;
 use super::directory::PinnedDirectory;
 use super::error::{Result, VolumeError};
 use super::patch;
@@ -10,9 +11,8 @@ use crate::protocol::{Bytes, StepProgress};
 use std::fs::File;
 use std::ops::ControlFlow;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use systole_io::process::{ProcessError, Runner};
 
 /// rsync's exit statuses for files that have shrunk or vanished while it ran.
@@ -37,25 +37,26 @@ impl Pass {
     }
 }
 
-/// Makes `to` a copy of `from`. `since` is the result of the previous complete pass, or 0.
+/// Makes `to` a copy of `from`. `since` is the result of the previous complete pass.
 ///
 /// A write through a memory map, or in the instant of a pass, can leave a file's size and time as that pass
 /// saw them. So every file that has changed since the previous pass *began* is copied again.
-pub fn pass(from: &Path, to: &Path, since: u64, kind: Pass) -> Result<u64> {
-    let begun = UNIX_EPOCH
-        .elapsed()
-        .unwrap_or_default()
-        .as_secs()
-        .saturating_sub(1);
+pub fn pass(from: &Path, to: &Path, since: &Baseline, kind: Pass) -> Result<Baseline> {
     let source = PinnedDirectory::open(from)?;
     let target = PinnedDirectory::create(to)?;
+    // No pass follows the one at rest, for which the site waits.
+    let mut begun = Baseline::default();
     if kind == Pass::InUse {
+        begun = Baseline::of(&source.path())?;
         // After this, the next write to a mapped page updates its file's times.
         flush(from)?;
     }
 
-    // If the clock was set back, the times prove nothing.
-    let since = if since > begun { 0 } else { since };
+    let since = if since.is_in_future() {
+        &Baseline::default()
+    } else {
+        since
+    };
     renew_changed(&source.path(), &target.path(), since, kind.deadline())?;
     rsync(&source, &target.path(), kind)?;
     flush(to)?;
@@ -64,9 +65,18 @@ pub fn pass(from: &Path, to: &Path, since: u64, kind: Pass) -> Result<u64> {
 
 /// Updates the copies of large changed files, and deletes those of the others. So no file needs room for two
 /// versions.
-fn renew_changed(source: &Path, copy: &Path, since: u64, deadline: Option<Instant>) -> Result<()> {
-    let mut pending = vec![PathBuf::new()];
-    while let Some(directory) = pending.pop() {
+fn renew_changed(
+    source: &Path,
+    copy: &Path,
+    since: &Baseline,
+    deadline: Option<Instant>,
+) -> Result<()> {
+    let mut pending = vec![(
+        PathBuf::new(),
+        source.metadata().context("examine", source)?,
+    )];
+    while let Some((directory, metadata)) = pending.pop() {
+        let is_replaced = since.is_replaced(&directory, &metadata);
         for copied in files::list(copy.join(&directory))? {
             let relative = directory.join(copied.file_name().unwrap_or_default());
             let Some(original) = files::symlink_metadata(source.join(&relative))? else {
@@ -77,14 +87,13 @@ fn renew_changed(source: &Path, copy: &Path, since: u64, deadline: Option<Instan
             };
             if found.is_dir() {
                 if original.is_dir() {
-                    pending.push(relative);
+                    pending.push((relative, original));
                 }
                 continue;
             }
-            // The files of a directory that has been swapped in keep their times.
             let is_alike =
                 original.len() == found.len() && original.modified().ok() == found.modified().ok();
-            if is_alike && original.ctime().unsigned_abs() < since {
+            if is_alike && !is_replaced && !since.is_changed(&original) {
                 continue;
             }
             if deadline.is_some_and(|end| Instant::now() >= end) {
@@ -215,6 +224,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use std::fs;
+    use std::os::unix::fs::MetadataExt;
+    use std::time::UNIX_EPOCH;
 
     #[test]
     fn only_copies_of_changed_files_are_removed_and_none_behind_a_link() {
@@ -232,11 +243,38 @@ mod tests {
             .ctime()
             .unsigned_abs();
 
-        renew_changed(&path("site"), &path("copy"), changed_at + 1, None).unwrap();
+        let mut since = Baseline::of(&path("site")).unwrap();
+        since.copied_at = changed_at + 1;
+        renew_changed(&path("site"), &path("copy"), &since, None).unwrap();
         assert!(path("copy/db/file").exists());
-        renew_changed(&path("site"), &path("copy"), changed_at, None).unwrap();
+        since.copied_at = changed_at;
+        renew_changed(&path("site"), &path("copy"), &since, None).unwrap();
         assert!(!path("copy/db/file").exists());
         assert!(path("outside/file").exists() && path("site/db/file").exists());
+    }
+
+    #[test]
+    fn files_of_a_swapped_directory_are_copied_again_despite_equal_sizes_and_times() {
+        let root = tempfile::tempdir().unwrap();
+        let path = |name: &str| root.path().join(name);
+        for directory in [
+            "site/app/lib",
+            "site/next/lib",
+            "site",
+            "copy/app/lib",
+            "copy",
+        ] {
+            fs::create_dir_all(path(directory)).unwrap();
+            let file = File::create(path(directory).join("file")).unwrap();
+            file.set_modified(UNIX_EPOCH).unwrap();
+        }
+        let mut since = Baseline::of(&path("site")).unwrap();
+        since.copied_at = u64::MAX;
+
+        fs::rename(path("site/app"), path("site/previous")).unwrap();
+        fs::rename(path("site/next"), path("site/app")).unwrap();
+        renew_changed(&path("site"), &path("copy"), &since, None).unwrap();
+        assert!(!path("copy/app/lib/file").exists() && path("copy/file").exists());
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! The originals count until they are renamed to their place among the backups. So after a crash at any
 //! step, the services either use the originals or find no data at all.
 
+use super::baseline::Baseline;
 use super::copy::{self, Pass};
 use super::directory::{self, PinnedDirectory};
 use super::error::{Result, VolumeError};
@@ -123,7 +124,7 @@ fn copy_in_use(
     let mut last_pass = Instant::now();
     for _ in 0..2 {
         last_pass = Instant::now();
-        transfer.copied_at = copy_buffered(directory, &target, &transfer, wanted, Pass::InUse)?;
+        transfer.baseline = copy_buffered(directory, &target, &transfer, wanted, Pass::InUse)?;
     }
     print(format_args!(
         "At this load, its last copy adds about {} s to the restart of the services. The originals will be kept in {}.",
@@ -143,9 +144,9 @@ fn copy_buffered(
     transfer: &Transfer,
     wanted: Durability,
     kind: Pass,
-) -> Result<u64> {
+) -> Result<Baseline> {
     durability::mark(target, Durability::Buffered)?;
-    let result = copy::pass(directory, target, transfer.copied_at, kind);
+    let result = copy::pass(directory, target, &transfer.baseline, kind);
     durability::mark(target, wanted)?;
     result
 }

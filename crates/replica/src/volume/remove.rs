@@ -61,7 +61,7 @@ fn copy_directory(
         .leaving
         .insert(directory.to_owned(), transfer.clone());
     volume.save()?;
-    transfer.copied_at = copy::pass(&source, &transfer.place, transfer.copied_at, pass)?;
+    transfer.baseline = copy::pass(&source, &transfer.place, &transfer.baseline, pass)?;
     if pass != Pass::InUse {
         transfer.inode = inode(&transfer.place)?;
     }

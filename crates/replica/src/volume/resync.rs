@@ -1,5 +1,6 @@
 //! Brings a standby's disk in line with the primary's, and compares the two.
 
+use super::baseline::Baseline;
 use super::comparison::{self, Comparison};
 use super::copy::{self, Pass};
 use super::directory::{self, BACKUPS};
@@ -128,7 +129,12 @@ fn copy_aside(volume: &Volume, data: &Path) -> Result<()> {
         });
     }
 
-    copy::pass(data, &partial, 0, Pass::AtRest { deadline: None })?;
+    copy::pass(
+        data,
+        &partial,
+        &Baseline::default(),
+        Pass::AtRest { deadline: None },
+    )?;
     let place = directory::unused(&place)?;
     files::rename(&partial, &place)?;
     protocol::report_aside(&place);

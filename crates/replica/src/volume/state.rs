@@ -1,5 +1,6 @@
 //! What a node keeps about a volume outside of it (docs/develop/formats.md).
 
+use super::baseline::Baseline;
 use super::error::{Result, VolumeError};
 use super::settings::VolumeSettings;
 use crate::error::{IoContext, SystemError};
@@ -86,8 +87,8 @@ pub enum Stage {
 pub struct Transfer {
     /// Where the originals will be kept, or where the copy from the volume is assembled.
     pub place: PathBuf,
-    /// The Unix time at which the last complete pass began.
-    pub copied_at: u64,
+    #[serde(flatten)]
+    pub baseline: Baseline,
     /// The inode of a finished copy from the volume, which shows whether it has been put in place.
     pub inode: Option<u64>,
 }
@@ -97,7 +98,7 @@ impl Transfer {
     pub fn new(place: PathBuf) -> Transfer {
         Transfer {
             place,
-            copied_at: 0,
+            baseline: Baseline::default(),
             inode: None,
         }
     }
