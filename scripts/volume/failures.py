@@ -17,6 +17,8 @@ def host_pair(pair: Pair) -> None:
     write = f"echo changed | dd of={table} bs=1M seek=1 conv=notrunc; touch -r /etc/passwd {table}; cp {table} /tmp"
     pair.run("alpha", f"head -c 2M /dev/urandom >{table}; touch -r /etc/passwd {table}; echo '{write}' >/tmp/write")
     pair.run("alpha", "systemd-run -p PartOf=redis-server.service -p After=redis-server.service -rp 'ExecStop=sh /tmp/write' true")
+    # Installing the package on the standby has enabled its unit.
+    pair.run("beta", "systemctl enable redis-server")
     with sites.host_clients(pair) as clients:
         clients.wait_served("alpha")
         pair.create(sites.HOST_ARGUMENTS)

@@ -109,6 +109,7 @@ def leave(pair: Pair) -> None:
             pair.run(node, "systole leave")
         clients.wait_served("alpha")
     both(lambda node: pair.run(node, "! grep cs: /proc/drbd && ! ip link show systole7788 && blkid -p /dev/vdb | grep ext4"))
+    pair.refuses("beta", "systemctl is-enabled redis-server", "disabled")
 
     pair.run("alpha", "sync")
     with pair.powered_off("alpha"):

@@ -61,6 +61,8 @@ struct LeavePlan<'a> {
     record: SetupRecord,
     status: Option<Box<ClusterStatus>>,
     steps: Vec<LeaveStep<'a>>,
+    /// The units of groups whose volume stays on another node.
+    units_without_data: Vec<&'a str>,
     /// What the operator must know afterwards.
     notes: Vec<String>,
 }
@@ -81,6 +83,7 @@ fn leave(arguments: &LeaveArgs, paths: &Paths) -> Result<ChangeOutcome> {
             record: SetupRecord::read(paths)?,
             status: None,
             steps: Vec::new(),
+            units_without_data: Vec::new(),
             notes: vec!["This machine is a plain server.".to_owned()],
         };
         plan.fill(node.as_ref()).map_err(unchanged)?;
@@ -234,6 +237,10 @@ impl<'a> LeavePlan<'a> {
             }
             if fate == GroupFate::Kept {
                 self.keep_services(group)?;
+            }
+            if fate == GroupFate::Dropped && group.resources.iter().any(|it| it.is_volume()) {
+                self.units_without_data
+                    .extend(group.resources.iter().filter_map(units::unit_of));
             }
         }
         self.steps.splice(..0, copies);
@@ -429,6 +436,13 @@ impl<'a> LeavePlan<'a> {
         for (unit, before) in self.record.units.iter().filter(|(unit, _)| *unit != DAEMON) {
             let is_planned = |step: &LeaveStep| matches!(step, LeaveStep::SetUnit(planned, _) if planned == unit);
             if self.steps.iter().any(is_planned) {
+                continue;
+            }
+
+            if self.units_without_data.contains(&unit.as_str()) {
+                self.notes.push(format!(
+                    "{unit} is not enabled at boot, because its data have stayed on the other node."
+                ));
                 continue;
             }
 
