@@ -19,10 +19,14 @@ use diverged::DivergedData;
 use mirror::MirrorSupervisor;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use systole_config::{Configuration, ResourceGroup};
 use systole_types::grant::ReplicaInstruction;
 use tokio::sync::mpsc::UnboundedSender;
-use verbs::ReplicaScript;
+use verbs::{ReplicaScript, Verb};
+
+/// A backup usually freezes a file system for less than this.
+const THAW_AFTER: Duration = Duration::from_secs(3);
 
 /// The replicas of one group. Clones share their state.
 #[derive(Debug, Clone)]
@@ -117,6 +121,26 @@ impl GroupReplicas {
             mirror,
             mirror_task: SuspendableTask::default(),
         })))
+    }
+
+    /// Thaws the group's volumes while a stop takes long, because a service cannot exit from a write to a frozen
+    /// one. It ends when the result is dropped.
+    pub fn keep_thawed(&self) -> Option<Task> {
+        let mut volumes = self.scripts();
+        volumes.retain(|script| script.is_volume);
+        if volumes.is_empty() {
+            return None;
+        }
+        Some(Task::spawn(async move {
+            let process_lock = ProcessLock::default();
+            loop {
+                tokio::time::sleep(THAW_AFTER).await;
+                for volume in &volumes {
+                    // The stop reports that it does not end.
+                    let _ = volume.switch(Verb::Thaw, &process_lock).await;
+                }
+            }
+        }))
     }
 
     /// Returns the handle for a resource, named as in haresources.

@@ -331,7 +331,8 @@ pub fn dispatch(driver: &impl Driver, verb: &str) -> ExitCode {
             report.print();
             state.map(print)
         }
-        Some(Verb::Run | Verb::Verify | Verb::Plan | Verb::Grow | Verb::CopyOut) | None => {
+        Some(Verb::Run | Verb::Verify | Verb::Plan | Verb::Grow | Verb::CopyOut | Verb::Thaw)
+        | None => {
             return fail(format_args!("unknown verb `{verb}`"));
         }
     })

@@ -17,6 +17,8 @@ mod file_system;
 mod finding;
 mod history;
 mod history_service;
+mod kernel;
+mod machine;
 mod manifest;
 mod move_in;
 mod outdated;
@@ -51,6 +53,7 @@ pub fn run(name: &str, verb: &str) -> ExitCode {
     protocol::finish(match Verb::parse(verb) {
         Some(Verb::Plan) => plan::run(&name, &request),
         Some(Verb::CopyOut) => remove::copy_out(&name),
+        Some(Verb::Thaw) => file_system::FileSystem::of(&name).thaw(),
         Some(Verb::Grow) => Volume::open(&name).and_then(setup::grow),
         Some(Verb::Verify) => Volume::open(&name).and_then(|volume| resync::verify(&volume)),
         Some(Verb::Stop) if request.is_abort => {

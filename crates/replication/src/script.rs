@@ -64,10 +64,11 @@ pub enum Verb {
     Plan,
     Grow,
     CopyOut,
+    Thaw,
 }
 
 impl Verb {
-    const ALL: [Verb; 18] = [
+    const ALL: [Verb; 19] = [
         Verb::Start,
         Verb::Stop,
         Verb::Status,
@@ -86,6 +87,7 @@ impl Verb {
         Verb::Plan,
         Verb::Grow,
         Verb::CopyOut,
+        Verb::Thaw,
     ];
 
     /// Returns the action with this name.
@@ -114,6 +116,7 @@ impl Verb {
             Verb::Plan => "plan",
             Verb::Grow => "grow",
             Verb::CopyOut => "copy-out",
+            Verb::Thaw => "thaw",
         }
     }
 }

@@ -5,6 +5,7 @@ use super::error::MemberStopError;
 use super::hand_over::DataHandOver;
 use super::runner::GroupRunner;
 use crate::agent::{AgentAction, AgentStatus, ServiceAgent};
+use crate::replica::GroupReplicas;
 use crate::services::ServiceActivity;
 use crate::task::poll_until;
 use rustix::process::Signal;
@@ -42,6 +43,12 @@ impl GroupRunner {
         let _activity = self.under_way(index, agent, ServiceActivity::Stopping);
         self.report_state(index, agent, None);
 
+        // A restart in place leaves a backup alone, and a volume's own stop thaws it.
+        let may_be_frozen = stop.is_release && agent.replica.is_none();
+        let _thawing = self
+            .replicas()
+            .filter(|_| may_be_frozen)
+            .and_then(GroupReplicas::keep_thawed);
         if let Err(why) = self.try_to_stop(stop, agent).await {
             self.force(stop.resource, agent, why).await?;
         }

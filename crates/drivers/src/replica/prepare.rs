@@ -141,10 +141,15 @@ async fn repeat_rounds(
     steps: watch::Sender<String>,
 ) -> Result<(), PrepareError> {
     let end = Instant::now() + PREPARE_TIMEOUT;
+    // A volume that has caught up stays in sync, so the time of its call says nothing about the hand-over.
+    let (volumes, lagging): (Vec<_>, Vec<_>) =
+        scripts.iter().cloned().partition(|script| script.is_volume);
+    round(&volumes, PREPARE_TIMEOUT, &steps).await?;
+
     let mut rounds = Rounds::default();
     loop {
         let begun = Instant::now();
-        let slowest = round(scripts, end.saturating_duration_since(begun), &steps).await?;
+        let slowest = round(&lagging, end.saturating_duration_since(begun), &steps).await?;
         let took = begun.elapsed();
 
         match rounds.judge(took) {

@@ -1,6 +1,7 @@
 //! The device or file below a volume: what it holds, where it is after a boot, and how it is erased.
 
 use super::error::{Result, VolumeError};
+use super::kernel::load_module;
 use super::manifest::Manifest;
 use super::state::{NodeRecord, VolumeName};
 use crate::command::ExternalProgram;
@@ -262,14 +263,5 @@ pub fn release(device: &Path) -> Result<()> {
         .args(options)
         .arg(device)
         .output()?;
-    Ok(())
-}
-
-/// Loads a kernel module, unless it is loaded or built in.
-pub fn load_module(module: &'static str) -> Result<()> {
-    if !files::exists(Path::new("/sys/module").join(module))? {
-        let loaded = ExternalProgram::privileged("modprobe").arg(module).output();
-        loaded.or(Err(VolumeError::NoModule(module)))?;
-    }
     Ok(())
 }

@@ -1,37 +1,28 @@
-//! The DRBD resource of a volume: its configuration, and the calls of the script `drbd` and of `drbdadm`.
+//! The DRBD resource of a volume: the calls of the script `drbd` and of `drbdadm`.
 
+pub mod configuration;
 pub mod status;
 
-use super::disk;
 use super::error::{Result, VolumeError};
 use super::file_system::FileSystem;
 use super::state::Volume;
-use super::tunnel::{self, Admission, DRBD_PORT};
-use crate::command::{self, ExternalProgram};
+use super::tunnel::{self, Admission};
+use super::{disk, kernel};
+use crate::command::ExternalProgram;
 use crate::error::IoContext;
 use crate::files;
 use crate::protocol::{Verb, VerbEnvironment};
+use configuration::resource;
 use status::{DeviceStatus, DiskState};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 use systole_replication::rejoin::SafeToDiscard;
 use systole_replication::script::variable;
 
-/// DRBD drops a standby that has held up a write for this long.
-const WRITE_STALL_MAX: Duration = Duration::from_secs(3);
 /// This exceeds the time for which the script tries to connect.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(300);
 /// The generation of a disk that has never held data.
 const JUST_CREATED: &str = "0000000000000004:";
-
-/// `systole outdate-peer` finds the volume by this name.
-fn resource(volume: &Volume) -> String {
-    format!("systole-{}", volume.name.0)
-}
-
-fn configuration_path(volume: &Volume) -> PathBuf {
-    format!("/etc/drbd.d/{}.res", resource(volume)).into()
-}
 
 /// Returns the replicated block device.
 pub fn device(volume: &Volume) -> PathBuf {
@@ -59,7 +50,10 @@ pub fn status(volume: &Volume) -> Result<DeviceStatus> {
 /// Runs `drbdadm` on the resource.
 pub fn adm(volume: &Volume, words: &[&str]) -> Result<String> {
     tunnel::create_interface(volume)?;
-    let program = ExternalProgram::privileged("drbdadm").args(words);
+    let program = ExternalProgram::privileged("drbdadm")
+        .arg("--config-file")
+        .arg(configuration::main_file(volume)?)
+        .args(words);
     Ok(program.arg(resource(volume)).output()?)
 }
 
@@ -71,6 +65,10 @@ fn script_call(volume: &Volume, verb: Verb) -> Result<ExternalProgram> {
     Ok(script
         .args([&resource(volume), verb.name()])
         .env(variable::PEER, &VerbEnvironment::from_environment().peer)
+        .env(
+            "HA_DRBD_CONF",
+            &configuration::main_file(volume)?.to_string_lossy(),
+        )
         .timeout(SCRIPT_TIMEOUT))
 }
 
@@ -80,6 +78,13 @@ pub fn script(volume: &Volume, verb: Verb) -> Result<()> {
         .env(variable::ASIDE, "yes")
         .output()?;
     Ok(())
+}
+
+/// Returns the first reason that the script finds why a failover would not work.
+pub fn check(volume: &Volume) -> Result<Option<String>> {
+    let output = script_call(volume, Verb::Check)?.output()?;
+    let lines: Vec<_> = output.lines().take_while(|line| !line.is_empty()).collect();
+    Ok((!lines.is_empty()).then(|| lines.join("; ")))
 }
 
 /// Connects to the primary, and discards the writes that only this node has.
@@ -122,6 +127,14 @@ pub fn set_fencing(volume: &Volume, is_on: bool) -> Result<()> {
     on_device(volume, "disk-options", &format!("--fencing={policy}"))
 }
 
+/// Undoes what drbd.conf may have weakened on an attached disk.
+pub fn restore_durability(volume: &Volume) -> Result<()> {
+    for (name, value) in configuration::DURABLE_OPTIONS {
+        on_device(volume, "disk-options", &format!("--{name}={value}"))?;
+    }
+    Ok(())
+}
+
 /// Begins to compare the two disks. Without a position, DRBD would continue an interrupted comparison.
 pub fn begin_comparison(volume: &Volume) -> Result<()> {
     on_device(volume, "verify", "--start=0")
@@ -144,14 +157,16 @@ pub fn bring_up(volume: &Volume) -> Result<()> {
         take_down(volume)?;
     }
 
-    disk::load_module("drbd")?;
+    kernel::require_drbd()?;
     let disk = disk::attach(&disk::locate(&volume.record)?)?;
     // A rejoin may have been killed while it saved the disk's files.
     let apart = FileSystem::apart(&volume.name);
     if !apart.mounts()?.is_empty() {
         apart.unmount(&disk)?;
     }
-    write_configuration(volume, &disk)?;
+    configuration::write(volume, &disk)?;
+    // This moves the metadata to the end of an enlarged disk. It also fails for a new disk; `up` reports any real fault.
+    let _ = disk::edit_metadata(&volume.record, &disk, &["check-resize"]);
     // An earlier comparison says nothing about the disk that is attached here.
     tunnel::set_admission(volume, Admission::Closed)?;
     adm(volume, &["up"]).map(drop)
@@ -162,55 +177,6 @@ pub fn take_down(volume: &Volume) -> Result<()> {
     if find(volume)?.is_some() {
         let program = ExternalProgram::privileged("drbdsetup");
         program.args(["down", &resource(volume)]).output()?;
-    }
-    Ok(())
-}
-
-/// Deletes the resource's file.
-pub fn remove_configuration(volume: &Volume) -> Result<()> {
-    Ok(files::remove(&configuration_path(volume))?)
-}
-
-/// Leaves an unchanged file alone, so that a node with a full disk can still take over.
-fn write_configuration(volume: &Volume, disk: &Path) -> Result<()> {
-    let systole = command::find("systole").ok_or(VolumeError::NotInstalled("systole".into()))?;
-    let (own, peer) = tunnel::addresses(volume);
-    let text = format!(
-        r#"# Systole writes this file from haresources, and overwrites any change.
-resource {resource} {{
-    device minor {port};
-    disk "{disk}";
-    meta-disk internal;
-    floating {own}:{DRBD_PORT};
-    floating {peer}:{DRBD_PORT};
-    handlers {{ fence-peer "{systole} outdate-peer"; }}
-    disk {{
-        fencing resource-and-stonith;
-        on-io-error detach;
-        # The site's writes queue behind a resync. So that keeps only 0.1 s of data in flight, however slow the
-        # network is, and slows down while the site uses the disk.
-        c-plan-ahead 10; c-fill-target 0; c-delay-target 1; c-min-rate 4M; c-max-rate 1000M;
-    }}
-    net {{
-        protocol C;
-        timeout {timeout_tenths}; ko-count 2; ping-int 3; ping-timeout 30; connect-int 3;
-        after-sb-0pri discard-zero-changes; after-sb-1pri disconnect; after-sb-2pri disconnect;
-        verify-alg sha256;
-        # After a crash, DRBD resyncs gigabytes of recently used blocks, of which few differ.
-        csums-alg sha256; csums-after-crash-only yes;
-    }}
-}}
-"#,
-        resource = resource(volume),
-        port = volume.port(),
-        disk = disk.display(),
-        systole = systole.display(),
-        timeout_tenths = WRITE_STALL_MAX.as_millis() / 100 / 2,
-    );
-
-    let path = configuration_path(volume);
-    if files::read_optional_text(&path)?.as_ref() != Some(&text) {
-        files::write(&path, text, 0o644)?;
     }
     Ok(())
 }

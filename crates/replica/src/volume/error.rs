@@ -25,7 +25,8 @@ pub enum VolumeError {
     NotInstalled(String),
     #[error(
         "this kernel cannot load the module {0}, which a volume needs. Reboot if the kernel was upgraded. Otherwise \
-         install one that has it, such as Debian's linux-image-amd64. A container cannot have a volume."
+         install one that has it, such as Debian's linux-image-amd64, or add Ubuntu's linux-modules-extra. A \
+         container cannot have a volume."
     )]
     NoModule(&'static str),
     #[error(

@@ -169,9 +169,23 @@ impl FileSystem {
         Ok(mounted.context("mount", directory)?)
     }
 
+    /// Ends a backup's freeze, which blocks the services' stops, and keeps the device open after an unmount.
+    pub fn thaw(&self) -> Result<()> {
+        // The empty mount point belongs to another file system.
+        if !self.mounts()?.is_empty() {
+            // It fails if nothing is frozen, and the stop shows any other failure.
+            let _ = ExternalProgram::privileged("fsfreeze")
+                .arg("--unfreeze")
+                .arg(&self.root)
+                .output();
+        }
+        Ok(())
+    }
+
     /// Ends every mount of `device`, and kills the processes that prevent it. The peer must not wait for a
     /// forgotten shell or a backup.
     pub fn unmount(&self, device: &Path) -> Result<()> {
+        self.thaw()?;
         let deadline = Deadline::new("the volume to be unmounted", UNMOUNT_TIMEOUT);
         loop {
             let mut all = dependent_mounts(device)?;

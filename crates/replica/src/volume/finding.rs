@@ -50,6 +50,13 @@ pub enum VolumeFinding {
         "{0} links to a directory outside the volume. Put that on the volume too, or accept this if the peer has it"
     )]
     LeavingLink(String),
+    #[error("{0}")]
+    DrbdSetup(String),
+    #[error(
+        "the kernel {0} lacks DRBD 8.4 or WireGuard, so the volume would not start after a reboot. Install its \
+         modules (on Ubuntu, linux-modules-extra) and remove any drbd-dkms, or accept this if you boot another"
+    )]
+    UnfitKernel(String),
 }
 
 impl Finding for VolumeFinding {
@@ -65,6 +72,7 @@ impl Finding for VolumeFinding {
             Self::ForeignMount(_) => Some(RiskKey::Setting("mounts")),
             Self::Exported(_) => Some(RiskKey::Setting("exports")),
             Self::LeavingLink(_) => Some(RiskKey::Setting("links")),
+            Self::UnfitKernel(_) => Some(RiskKey::Setting("kernel")),
             _ => None,
         }
     }

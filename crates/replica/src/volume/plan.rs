@@ -6,7 +6,7 @@ use super::manifest::Manifest;
 use super::owners::{self, Owner};
 use super::settings::{Durability, VolumeSettings};
 use super::state::{RECORDS, Volume, VolumeName};
-use super::{copy, disk, drbd, tunnel};
+use super::{copy, disk, drbd, kernel, tunnel};
 use crate::error::IoContext;
 use crate::mirror::MACHINE_DIRECTORIES;
 use crate::protocol::{Bytes, VerbEnvironment, print};
@@ -53,7 +53,8 @@ struct Requirements {
 pub fn run(name: &VolumeName, request: &VerbEnvironment) -> Result<()> {
     let settings = VolumeSettings::from_environment(&request.node)?;
     require_programs()?;
-    require_kernel()?;
+    kernel::require_drbd()?;
+    kernel::load_module("wireguard")?;
     let port = settings.port;
     tunnel::endpoint(request, port, 0)?;
     if !tunnel::exists(port)? && UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).is_err() {
@@ -92,17 +93,6 @@ pub fn require_programs() -> Result<()> {
     Err(VolumeError::NotInstalled(
         Vec::from_iter(packages).join(" "),
     ))
-}
-
-fn require_kernel() -> Result<()> {
-    disk::load_module("drbd")?;
-    disk::load_module("wireguard")?;
-    let table = files::read_text("/proc/drbd")?;
-    let version = table.split_whitespace().nth(1).unwrap_or_default();
-    if !version.starts_with("8.4.") {
-        return Err(VolumeError::OtherDrbd(version.to_owned()));
-    }
-    Ok(())
 }
 
 fn check_directory(directory: &Path, settings: &VolumeSettings, has_originals: bool) -> Result<()> {

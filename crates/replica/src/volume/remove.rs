@@ -87,7 +87,7 @@ pub fn run(name: &VolumeName, request: &VerbEnvironment) -> Result<()> {
     if !volume.record.is_removed {
         end_replication(&mut volume, needs_data)?;
     }
-    drbd::remove_configuration(&volume)?;
+    drbd::configuration::remove(&volume)?;
     tunnel::remove(&volume)?;
 
     // An interrupted move has set these originals aside, and may not have put the copy in their place.

@@ -8,6 +8,7 @@ use super::error::{Result, VolumeError};
 use super::file_system::{self, FileSystem};
 use super::finding::VolumeFinding;
 use super::history_service::{self, PeerAnswer};
+use super::machine::MachineAudit;
 use super::manifest::Manifest;
 use super::owners;
 use super::settings::VolumeSettings;
@@ -48,6 +49,9 @@ struct FitMemory {
     lacks_directory: bool,
     /// The peer has not described its copy in the last audit.
     is_peer_silent: bool,
+    /// The disk was attached with the options of drbd.conf.
+    has_foreign_options: bool,
+    machine: MachineAudit,
 }
 
 impl RunFile for FitMemory {
@@ -91,6 +95,7 @@ pub fn fit(
     let before = volume.name.recall::<FitMemory>()?.unwrap_or_default();
     let mut memory = before.clone();
     let repair = keep_up(volume, request, &mut memory);
+    let machine_audit = memory.machine.refresh(volume);
     let comparison = compare_disks(volume);
     let Some(status) = drbd::find(volume)? else {
         return repair.and(Err(VolumeError::Down));
@@ -113,6 +118,8 @@ pub fn fit(
     findings.extend(currency.err().map(VolumeFinding::from));
     let audited = audit(volume, request, &status, &mut memory);
     findings.extend(audited.unwrap_or_else(|error| vec![error.into()]));
+    findings.extend(machine_audit.err().map(VolumeFinding::from));
+    findings.extend(memory.machine.findings());
     findings.extend(measure(volume, report).unwrap_or_else(|error| Some(error.into())));
     if memory != before {
         findings.extend(volume.name.remember(&memory).err().map(VolumeFinding::from));
@@ -141,6 +148,12 @@ fn keep_up(volume: &Volume, request: &VerbEnvironment, memory: &mut FitMemory) -
 
     let (status, now) = (drbd::status(volume)?, uptime());
     memory.record(&status, now);
+
+    memory.has_foreign_options |= drbd::configuration::register(volume)?;
+    if memory.has_foreign_options && status.is_in_sync() {
+        drbd::restore_durability(volume)?;
+        memory.has_foreign_options = false;
+    }
 
     // DRBD stops connecting after it has refused the peer. A standby leaves that to `rejoin`.
     let backs_off = now < memory.backoff_until;
