@@ -242,12 +242,13 @@ test-newest: setup-test-full setup-test-release ## type the guides with the newe
 	scripts/rust.sh test --locked --workspace --test daemons $(AS_ROOT) -- $(or $(ONLY),$(GUIDE_TESTS))
 	@echo "These versions passed. Update docs/packages.md:"; cat "$$THROWAWAY_ROOT/versions"
 
-test-drbd: setup-drbd programs ## test DRBD in two QEMU guests: scenarios, then random faults (option: CHAOS_MINUTES=60)
-	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(SUDO) scripts/drbd/test.sh
+test-drbd: setup-volume $(if $(SYSTOLE_PROGRAM),,programs) ## test DRBD by hand in two QEMU guests: scenarios, then random faults (option: CHAOS_MINUTES=60)
+	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(SUDO) scripts/volume/scenarios.py --drbd $$(dirname $(PROGRAM)) $(ONLY)
 
 test-volume: setup-test-full setup-volume $(if $(SYSTOLE_PROGRAM),,programs) ## test the replicated volume in two QEMU guests (options: ONLY=guide FAULTS=30 SOAK_MINUTES=15)
 	$(SUDO) scripts/volume/image.sh --mysql
 	$(SUDO) scripts/volume/scenarios.py $$(dirname $(PROGRAM)) $(ONLY)
+	$(if $(ONLY),,GUEST_SUITE=trixie $(SUDO) scripts/volume/scenarios.py $$(dirname $(PROGRAM)) guide foreign_configuration)
 
 interop: setup-test ## run the remaining scenarios against Debian's Heartbeat (an hour)
 	$(RUN_TESTS)

@@ -32,8 +32,7 @@ failover) packages="$packages corosync corosync-qdevice corosync-qnetd heartbeat
 ansible) packages="ansible-core openssh-client openssh-server python3-apt" ;;
 site) packages=lsyncd ;;
 twin) packages="libfuse3-dev pkgconf" ;;
-drbd) packages="binutils ca-certificates e2fsprogs iproute2 jq socat" ;; # QEMU comes from qemu.sh
-volume) packages="binutils ca-certificates curl e2fsprogs iproute2 kmod mmdebstrap postgresql-client python3 redis-tools util-linux" ;;
+volume) packages="binutils ca-certificates curl e2fsprogs iproute2 kmod mmdebstrap postgresql-client python3 redis-tools socat util-linux" ;;
 fuzz) packages=g++ ;; # libFuzzer comes as C++
 deb) packages="ca-certificates dbus debhelper iproute2 systemd" ;;
 release) packages="apt-utils ca-certificates createrepo-c debhelper gpg gpg-agent rpm" ;;
@@ -42,7 +41,7 @@ shellcheck) packages=shellcheck ;;
 recording) packages=termtosvg ;;
 coverage) packages="acl llvm-${2:?name the version of LLVM}" ;;
 install) packages= ;; # what this script, without the rights for it, found missing
-*) echo "usage: $0 [test-full | ansible | demo | drbd | volume | failover | site | twin | fuzz | deb | release | test-release | shellcheck | recording | coverage LLVM]" >&2; exit 2 ;;
+*) echo "usage: $0 [test-full | ansible | demo | volume | failover | site | twin | fuzz | deb | release | test-release | shellcheck | recording | coverage LLVM]" >&2; exit 2 ;;
 esac
 
 here=$(dirname "$0")

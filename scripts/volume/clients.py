@@ -128,9 +128,9 @@ class Clients:
         times = [since] + [write.at for write in self.writes if write.kind == "key" and write.at > since]
         return max((after - before for before, after in itertools.pairwise(times)), default=0)
 
-    def verify(self, node: str) -> str:
-        """Checks that the node has every acknowledged write, and returns their numbers."""
-        writes, lengths = list(self.writes), list(self.list_lengths)
+    def missing(self, node: str) -> list[Write]:
+        """Returns the acknowledged writes that the node lacks."""
+        writes = list(self.writes)
         readers: dict[str, Callable[[], list[str]]] = {
             "row": lambda: subprocess.check_output([*psql(HOSTS[node]), "-c", "SELECT name FROM orders"], text=True).split(),
             "key": lambda: redis(HOSTS[node], "LRANGE orders 0 -1"),
@@ -138,7 +138,12 @@ class Clients:
         }
         with self.lab.network():
             found = {kind: set(readers[kind]()) for kind in self._writers}
-        lost = [write for write in writes if write.name not in found[write.kind]]
+        return [write for write in writes if write.name not in found[write.kind]]
+
+    def verify(self, node: str) -> str:
+        """Checks that the node has every acknowledged write, and returns their numbers."""
+        writes, lengths = list(self.writes), list(self.list_lengths)
+        lost = self.missing(node)
         assert not lost, f"{len(lost)} acknowledged writes are missing on {node}: {lost[:5]}"
         assert len(set(lengths)) == len(lengths), "two nodes have written at the same time"
-        return ", ".join(f"{sum(write.kind == kind for write in writes)} {kind}s" for kind in found)
+        return ", ".join(f"{sum(write.kind == kind for write in writes)} {kind}s" for kind in self._writers)

@@ -1,10 +1,11 @@
 #!/bin/sh
 # Builds the guests' `kernel`, `initrd` and `root.img` in target/volume, unless they are up to date. Needs root, and 3 GB of memory.
 # --mysql adds MySQL from conda-forge. An image with MySQL is also accepted without that option.
+# With GUEST_SUITE, the guests have that Debian release, and the files are in a directory of that name.
 set -eu
 case "$*" in '' | --mysql) ;; *) echo "usage: $0 [--mysql]" >&2; exit 2 ;; esac
 here=$(cd "$(dirname "$0")" && pwd)
-out=$(realpath -m "${CARGO_TARGET_DIR:-$here/../../target}/volume")
+out=$(realpath -m "${CARGO_TARGET_DIR:-$here/../../target}/volume/${GUEST_SUITE:-}")
 conda=$here/../../target/conda
 export PATH="$PATH:/usr/sbin:/sbin" LC_ALL=C.UTF-8
 umask 022

@@ -3,6 +3,7 @@
 
 The guests are alpha (192.168.1.10) and beta (192.168.1.11). The lab's namespace is their client and router (192.168.1.1), and the
 witness nas (192.168.1.9). Tests use `with Lab(directory) as lab`. For the command line, see `lab.py --help`.
+Their eth1 is a direct cable without an address. GUEST_SUITE=trixie gives them a later Debian release than the host has.
 """
 
 import contextlib
@@ -23,7 +24,7 @@ from machine import Machine
 from namespace import HERE, LabError, Namespace, Result, execute, wait_for
 
 PROJECT = HERE.parent.parent
-BUILT = Path(os.environ.get("CARGO_TARGET_DIR") or PROJECT / "target").resolve() / "volume"
+BUILT = Path(os.environ.get("CARGO_TARGET_DIR") or PROJECT / "target").resolve() / "volume" / os.environ.get("GUEST_SUITE", "")
 NODES = ("alpha", "beta")
 T = TypeVar("T")
 
@@ -90,7 +91,9 @@ class Lab:
         self.client("""set -e
             ip link add lan address 52:54:00:00:00:01 up type bridge mcast_snooping 0
             for host in 1 9; do ip address add 192.168.1.$host/24 dev lan; done
-            for node in alpha beta; do ip tuntap add $node mode tap; ip link set $node master lan up; done""")
+            for node in alpha beta; do ip tuntap add $node mode tap; ip link set $node master lan up; done
+            ip link add direct up type bridge
+            for port in alpha1 beta1; do ip tuntap add $port mode tap; ip link set $port master direct up; done""")
 
     def up(self, volume_mb: int = 512) -> None:
         """Builds the image if necessary, and boots both guests from new disks."""
@@ -106,7 +109,7 @@ class Lab:
         self.namespace.destroy()
         if not (self.directory / "namespace.process").exists():
             return
-        for pattern in "*.vd[abc]*", "*.port?", "*.qmp", ".*.lock", "*.pulled", "*.process", "hosts", "kernel", "initrd", "root.img":
+        for pattern in "*.vd[abc]*", "*.port?", "*.qmp", "*.serial", ".*.lock", "*.pulled", "*.process", "hosts", "kernel", "initrd", "root.img":
             for path in self.directory.glob(pattern):
                 path.unlink()
         for name in "transfer", "witness-state":
@@ -188,6 +191,18 @@ class Lab:
         if self._machine(node).is_on():
             self._machine(node).qmp("set_link", name="eth0", up=True)
         (self.directory / f"{node}.pulled").unlink(missing_ok=True)
+
+    def set_direct_cable(self, node: str, is_plugged: bool = True) -> None:
+        """Plugs a guest's eth1 in, or unplugs it until the next power cut."""
+        self._machine(node).qmp("set_link", name="eth1", up=is_plugged)
+
+    def plug_serial(self) -> None:
+        """Connects the guests' /dev/ttyS1, until either loses power."""
+        self.namespace.start("serial", "socat", "UNIX:alpha.serial", "UNIX:beta.serial")
+
+    def pull_serial(self) -> None:
+        """Unplugs the serial cable."""
+        self.namespace.stop("serial")
 
     def partition(self) -> None:
         """Drops all traffic between the guests. Both still reach the client and the witness."""

@@ -63,6 +63,8 @@ class Machine:
             options += f" -device virtio-blk-pci,drive={disk},serial={name}-{disk}"
         for port in range(PORTS):
             options += f" -chardev socket,id=port{port},path={name}.port{port},server=on,wait=off -device virtserialport,chardev=port{port}"
+        options += f" -netdev tap,id=direct,ifname={name}1,script=no,downscript=no -serial unix:{name}.serial,server=on,wait=off"
+        options += f" -device virtio-net-pci,netdev=direct,id=eth1,mac=52:54:00:00:01:{self.host},romfile="
         # QEMU can reuse translated code only if a library has the same address in each process, hence norandmaps.
         kernel = "console=ttyS0,115200 quiet norandmaps mitigations=off nowatchdog no_timer_check cryptomgr.notests tsc=reliable"
         kernel += f" init_on_alloc=0 apparmor=0 audit=0 net.ifnames=0 node={name} host={self.host}"

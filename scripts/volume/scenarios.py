@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs scenarios of the replicated volume in two QEMU guests. Needs root, and `scripts/setup-test.sh volume`."""
+"""Runs scenarios of the replicated volume, or of DRBD by hand, in two QEMU guests. Needs root, and `scripts/setup-test.sh volume`."""
 
 import argparse
 import contextlib
@@ -37,7 +37,9 @@ def large_disks(pair: Pair) -> None:
 # Each scenario begins with the guests as another has left them.
 FOLLOWERS: dict[Scenario, list[Scenario]] = {
     boot: [sites.start_host_site, large_disks],
-    sites.start_host_site: [failures.host_pair, tasks.refusals, tasks.repeated_setup, tasks.added_to_running_pair, loads.file_soak],
+    sites.start_host_site: [failures.host_pair, tasks.refusals, tasks.repeated_setup, tasks.added_to_running_pair, loads.file_soak]
+    + [own_resource.drbd_pair],
+    own_resource.drbd_pair: [*own_resource.SCENARIOS],
     failures.host_pair: [failures.power_cut, failures.hung_standby, failures.isolated_primary, failures.accepted_loss]
     + [failures.shutdown, failures.file_system_error, tasks.upkeep, tasks.new_directory]
     + [restores.crashed_primary, restores.restored_standby, restores.restored_primary, restores.restored_primary_alone]
@@ -64,6 +66,7 @@ class Runner:
         self.lab.restore(state.__name__)
         if self.lab.run("alpha", "test -e /etc/ha.d/ha.cf", check=False).status == 0:
             self.pair.start_witness()
+            self.lab.plug_serial()
             self.pair.wait_fine()
 
     def play(self, scenario: Scenario) -> None:
@@ -95,10 +98,12 @@ def main() -> int:
     parser.add_argument("programs", type=Path, help="the directory with systole, systoled and systole-replica")
     parser.add_argument("names", nargs="*", help=f"all by default, or some of: {' '.join(BY_NAME)}")
     parser.add_argument("--keep", type=Path, metavar="DIRECTORY", help="reuse the states that are saved there, and leave the guests running")
+    parser.add_argument("--drbd", action="store_true", help="by default, run those of DRBD by hand instead of the volume's")
     arguments = parser.parse_args()
     if unknown := set(arguments.names) - set(BY_NAME):
         parser.error(f"unknown scenario: {' '.join(unknown)}")
-    chosen = [BY_NAME[name] for name in arguments.names] or [scenario for scenario in PARENTS if scenario not in FOLLOWERS]
+    of_volume = [scenario for scenario in PARENTS if scenario not in FOLLOWERS and scenario not in own_resource.SCENARIOS]
+    chosen = [BY_NAME[name] for name in arguments.names] or (own_resource.SCENARIOS if arguments.drbd else of_volume)
 
     keeps = bool(arguments.keep)
     with Lab(arguments.keep or BUILT / "run", persistent=keeps) as lab:
