@@ -15,6 +15,7 @@ def refusals(pair: Pair) -> None:
     pair.refuses("alpha", f"{init} --on-volume /etc", "files of this machine")
     pair.run("alpha", "test ! -e /etc/ha.d/ha.cf")
     pair.type("alpha", init)
+    pair.refuses("alpha", "systole status", "systole replica setup --start")
 
     for damage, cause, repair in (
         ("echo 'install drbd /bin/false' >/etc/modprobe.d/x.conf", "cannot load the module drbd", "rm /etc/modprobe.d/x.conf"),
@@ -110,6 +111,7 @@ def leave(pair: Pair) -> None:
         clients.wait_served("alpha")
     both(lambda node: pair.run(node, "! grep cs: /proc/drbd && ! ip link show systole7788 && blkid -p /dev/vdb | grep ext4"))
     pair.refuses("beta", "systemctl is-enabled redis-server", "disabled")
+    pair.refuses("beta", "systole status", "to set up a cluster")
 
     pair.run("alpha", "sync")
     with pair.powered_off("alpha"):

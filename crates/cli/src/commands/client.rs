@@ -25,12 +25,28 @@ use systole_types::{ClaimState, ClusterRequest, ClusterResponse};
 /// The size limit of a response. It leaves room for the latest decisions about a thousand groups.
 const RESPONSE_MAX: u64 = 64 << 20;
 
+/// What it takes to get a daemon on this machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum StartAdvice {
+    #[error("to start it, run: systemctl start systoled")]
+    Start,
+    #[error("to set up a cluster, run `systole init`; to enter one, run `systole join`")]
+    Configure,
+    #[error(
+        "it starts at the end of the setup; unless that is under way, run: systole replica setup --start"
+    )]
+    SetUpReplicas,
+}
+
 /// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    #[error("cannot connect to {}: systoled is not running on this machine ({error})\n  to start it, run: systemctl \
-         start systoled", .socket.display())]
-    NoDaemon { socket: PathBuf, error: io::Error },
+    #[error("cannot connect to {}: systoled is not running on this machine ({error})\n  {advice}", .socket.display())]
+    NoDaemon {
+        socket: PathBuf,
+        error: io::Error,
+        advice: StartAdvice,
+    },
     #[error("{} may only be used by root and the members of group haclient: run this with sudo", .socket.display())]
     Forbidden { socket: PathBuf },
     #[error("systoled is running but does not answer within {} s. Check whether the process is suspended or the \
@@ -169,10 +185,18 @@ fn connected(paths: &Paths, timeout: Duration) -> Result<UnixStream, ClientError
         _ => {
             // Without a configuration the daemon exits quietly at boot, so name the missing
             // configuration in the error.
-            let error = paths
-                .missing_configuration()
-                .map_or(error, |why| io::Error::new(io::ErrorKind::NotFound, why));
-            ClientError::NoDaemon { socket, error }
+            let (error, advice) = match paths.missing_configuration() {
+                Some(why) => (
+                    io::Error::new(io::ErrorKind::NotFound, why),
+                    StartAdvice::Configure,
+                ),
+                None => (error, StartAdvice::Start),
+            };
+            ClientError::NoDaemon {
+                socket,
+                error,
+                advice,
+            }
         }
     })
 }

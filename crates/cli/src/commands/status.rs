@@ -13,9 +13,10 @@ mod table;
 mod tests;
 mod wait;
 
-use super::client::{ClientError, ControlClient, StatusWithLevelQuery};
+use super::client::{ClientError, ControlClient, StartAdvice, StatusWithLevelQuery};
 use super::duration::read_span;
 use super::level::from_files;
+use super::setup::cluster::start::awaits_replica_setup;
 use super::{output, terminal};
 use anyhow::anyhow;
 use clap::Args;
@@ -75,7 +76,14 @@ pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
         Err(ClientError::Witness(pairs)) => {
             return super::witness_machine::status(&pairs, arguments.json);
         }
-        Err(error) => return no_status(arguments, &error.to_string()),
+        Err(mut error) => {
+            if let ClientError::NoDaemon { advice, .. } = &mut error
+                && awaits_replica_setup(paths)
+            {
+                *advice = StartAdvice::SetUpReplicas;
+            }
+            return no_status(arguments, &error.to_string());
+        }
     };
     let problems = status_report.problems();
     let level = level(&status_report, paths);

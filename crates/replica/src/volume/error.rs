@@ -60,7 +60,8 @@ pub enum VolumeError {
     )]
     DeviceInUse(PathBuf),
     #[error(
-        "{device} is not empty: it has the signature of {kind}. If its data are not needed, run: wipefs -a {device}"
+        "{device} is not empty: it has the signature of {kind}. If its data are not needed, run `wipefs -a \
+         {device}`. The setup then wants your confirmation before it erases them for good."
     )]
     NotEmpty { device: PathBuf, kind: String },
     #[error("{device} is too small: it has {size}, and the volume needs at least {needed}.")]

@@ -365,6 +365,7 @@ mod tests {
         let nobody = ClientError::NoDaemon {
             socket: "/run/x".into(),
             error: std::io::ErrorKind::NotFound.into(),
+            advice: crate::commands::client::StartAdvice::Start,
         };
         assert_eq!(outcome(Ok(done)), (0, "all groups run on beta".into()));
         assert_eq!(outcome(Err(refused)), (1, "refused: beta is dead".into()));

@@ -26,6 +26,7 @@ fn stopped() -> ClientError {
     ClientError::NoDaemon {
         socket: "/run/x".into(),
         error: std::io::ErrorKind::NotFound.into(),
+        advice: crate::commands::client::StartAdvice::Start,
     }
 }
 
