@@ -168,3 +168,24 @@ def small_replacement(pair: Pair) -> None:
     wait_for("the advice", lambda: "too small" in pair.run("beta", "cat /tmp/small.log || true"), interval=2)
     with sites.host_clients(pair) as clients:
         clients.wait_served("alpha")
+
+
+def failed_first_start(pair: Pair) -> None:
+    """The site goes on with its originals, and what it writes there reaches the volume at the next start."""
+    pair.type("alpha", f"systole init beta {ADDRESS} {sites.HOST_ARGUMENTS} {WITNESS}")
+    pair.type("beta", "systole join")
+    pair.set_up_replicas("systole replica setup")
+    pair.run("alpha", r"printf '#!/bin/sh\nexit 8' >/tmp/broken; chmod +x /tmp/broken; mount --bind /tmp/broken /sbin/e2fsck")
+
+    with sites.host_clients(pair) as clients:
+        both(lambda node: pair.run(node, "systemctl start systoled"))
+        pair.wait_status("alpha", "uses its original directories")
+        pair.wait_status("beta", "has current data only on alpha")
+        clients.wait_served("alpha")
+        pair.refuses("alpha", "systole standby", "refused")
+        assert pair.active() == "alpha"
+
+        pair.run("alpha", "umount /sbin/e2fsck; systole group restart volume")
+        pair.wait_fine()
+        pair.switch_over()
+    log(clients.verify("beta"))

@@ -13,6 +13,7 @@ mod drbd;
 mod durability;
 mod error;
 mod exports;
+mod fallback;
 mod file_system;
 mod finding;
 mod history;
@@ -67,15 +68,27 @@ pub fn run(name: &str, verb: &str) -> ExitCode {
     })
 }
 
+/// Writes to the originals never wait for the peer.
+fn set_commit_mode(name: &VolumeName, verb: Verb) -> Result<()> {
+    if fallback::reason(name)?.is_some() {
+        return Ok(());
+    }
+    drbd::script(&Volume::open(name)?, verb)
+}
+
 impl Driver for VolumeName {
     type Error = VolumeError;
     type Finding = VolumeFinding;
 
     fn start(&self) -> Result<()> {
-        role::start(Volume::open(self)?)
+        let volume = Volume::open(self)?;
+        let _lock = self.lock()?;
+        fallback::end(self)?;
+        role::start(volume).or_else(|cause| fallback::begin(self, cause))
     }
 
     fn stop(&self) -> Result<()> {
+        fallback::end(self)?;
         match Volume::find(self)? {
             Some(volume) => role::stop(&volume),
             None => Ok(()),
@@ -83,7 +96,10 @@ impl Driver for VolumeName {
     }
 
     fn prepare(&self, _request: &VerbEnvironment) -> Result<()> {
-        role::prepare(&Volume::open(self)?)
+        match fallback::reason(self)? {
+            Some(reason) => Err(reason),
+            None => role::prepare(&Volume::open(self)?),
+        }
     }
 
     fn catch_up(&self, request: &VerbEnvironment) -> Result<()> {
@@ -92,23 +108,31 @@ impl Driver for VolumeName {
 
     /// DRBD confirms a write only when the peer has it, so there is nothing to wait for.
     fn hand_over(&self, _: &VerbEnvironment, _limit: Duration) -> Result<HandOver<VolumeError>> {
+        if let Some(reason) = fallback::reason(self)? {
+            self.stop()?;
+            return Ok(HandOver::Incomplete(reason));
+        }
         role::hand_over(&Volume::open(self)?)
     }
 
     fn is_primary(&self) -> Result<bool> {
-        role::is_mounted(self)
+        Ok(fallback::reason(self)?.is_some() || role::is_mounted(self)?)
     }
 
     fn fit(&self, request: &VerbEnvironment, report: &mut DriverReport) -> Result<DriverSyncState> {
-        report::fit(&Volume::open(self)?, request, report)
+        let volume = Volume::open(self)?;
+        match fallback::reason(self)? {
+            Some(reason) => Ok(report::fit_on_originals(&volume, request, reason, report)),
+            None => report::fit(&volume, request, report),
+        }
     }
 
     fn alone(&self) -> Result<()> {
-        drbd::script(&Volume::open(self)?, Verb::Alone)
+        set_commit_mode(self, Verb::Alone)
     }
 
     fn both(&self) -> Result<()> {
-        drbd::script(&Volume::open(self)?, Verb::Both)
+        set_commit_mode(self, Verb::Both)
     }
 
     fn rejoin(&self, request: &VerbEnvironment) -> Result<()> {

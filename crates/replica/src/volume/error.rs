@@ -143,6 +143,11 @@ pub enum VolumeError {
     )]
     BadRequirements,
 
+    #[error(
+        "the site uses its original directories, because the volume did not start. Fix the cause, and run `systole \
+         group restart volume`: {0}"
+    )]
+    FirstStartFailed(String),
     #[error("{0} is not mounted from the volume.")]
     NotMounted(PathBuf),
     #[error("the volume is half started; a setup or a start was interrupted.")]

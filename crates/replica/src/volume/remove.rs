@@ -10,7 +10,7 @@ use super::error::{Result, VolumeError};
 use super::file_system::{Area, FileSystem};
 use super::manifest::Manifest;
 use super::state::{Stage, Transfer, Volume, VolumeName};
-use super::{disk, drbd, outdated, role, tunnel};
+use super::{disk, drbd, fallback, outdated, role, tunnel};
 use crate::command::ExternalProgram;
 use crate::files;
 use crate::protocol::{VerbEnvironment, print};
@@ -103,6 +103,7 @@ pub fn run(name: &VolumeName, request: &VerbEnvironment) -> Result<()> {
         Err(error) => return Err(error),
     }
     outdated::clear(&volume)?;
+    fallback::end(name)?;
     volume.delete_record()
 }
 

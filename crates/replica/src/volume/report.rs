@@ -130,6 +130,22 @@ pub fn fit(
     Ok(status.sync_state())
 }
 
+/// Reports a primary whose writes do not reach the peer, whatever the state of its device.
+pub fn fit_on_originals(
+    volume: &Volume,
+    request: &VerbEnvironment,
+    reason: VolumeError,
+    report: &mut DriverReport,
+) -> DriverSyncState {
+    report.add([VolumeFinding::from(reason)]);
+    if let Err(error) = fit(volume, request, report) {
+        report.add([VolumeFinding::from(error)]);
+    }
+    report.is_primary = true;
+    report.position = None;
+    DriverSyncState::Disconnected
+}
+
 fn wait_for_change(volume: &Volume) -> Result<()> {
     let begun = Instant::now();
     while begun.elapsed() < WAIT && drbd::find(volume)?.is_some_and(|it| it.is_in_sync()) {

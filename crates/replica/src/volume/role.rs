@@ -39,7 +39,6 @@ fn error_count(volume: &Volume) -> Result<ErrorCount> {
 
 /// Promotes the device, and mounts every directory.
 pub fn start(mut volume: Volume) -> Result<()> {
-    let _lock = volume.name.lock()?;
     drbd::bring_up(&volume)?;
     outdated::clear_if_repaired(&volume, &drbd::status(&volume)?)?;
     outdated::require_current(&volume)?;
