@@ -48,3 +48,15 @@ def frozen_move(pair: Pair) -> None:
         clients.wait_served("beta")
     log(clients.verify("beta"))
     pair.wait_fine()
+
+
+def full_volume(pair: Pair) -> None:
+    """Uploads that fill the volume stop neither the database nor a move."""
+    pair.refuses("alpha", "runuser -u www-data -- fallocate -l 1G /srv/shop/uploads/large", "No space left")
+    pair.refuses("alpha", "runuser -u www-data -- dd if=/dev/zero of=/srv/shop/uploads/rest bs=4k", "No space left")
+    pair.wait_status("alpha", "nearly full")
+    assert pair.run("alpha", "head -c 300K /dev/urandom | redis-cli -x append large") == str(300 << 10)
+    pair.run("alpha", "systole standby")
+    assert pair.run("beta", "head -c 300K /dev/urandom | redis-cli -x append large") == str(600 << 10)
+    pair.run("beta", "rm /srv/shop/uploads/large")
+    pair.wait_fine()

@@ -44,7 +44,7 @@ FOLLOWERS: dict[Scenario, list[Scenario]] = {
     + [failures.shutdown, failures.file_system_error, tasks.upkeep, tasks.new_directory]
     + [restores.crashed_primary, restores.restored_standby, restores.restored_primary, restores.restored_primary_alone]
     + [restores.failed_disk, restores.enlarged_beside_snapshot]
-    + [neighbours.foreign_configuration, neighbours.unfit_machine, neighbours.frozen_move]
+    + [neighbours.foreign_configuration, neighbours.unfit_machine, neighbours.frozen_move, neighbours.full_volume]
     + [tasks.later_changes, tasks.small_replacement, tasks.leave],
     large_disks: [sites.start_project, loads.mysql_on_volume, loads.mariadb_on_volume, loads.mariadb_with_driver],
     sites.start_project: [failures.guide],

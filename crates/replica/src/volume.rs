@@ -28,6 +28,7 @@ mod patch;
 mod plan;
 mod remove;
 mod report;
+mod reserve;
 mod resync;
 mod role;
 mod settings;

@@ -47,7 +47,7 @@ pub fn format(device: &Path, _proof: SafeToDiscard) -> Result<()> {
         "-qF",
         "-Tdefault",
         "-b4096",
-        "-m1",
+        "-m3",
         "-eremount-ro",
         "-Enodiscard,lazy_journal_init=1",
     ];

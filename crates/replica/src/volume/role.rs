@@ -5,7 +5,7 @@ use super::error::{Result, VolumeError};
 use super::file_system::{self, FileSystem};
 use super::manifest::Manifest;
 use super::state::{RunFile, Stage, Volume, VolumeName};
-use super::{drbd, history, move_in, outdated};
+use super::{drbd, history, move_in, outdated, reserve};
 use crate::error::IoContext;
 use crate::files;
 use crate::protocol::{Verb, print};
@@ -59,6 +59,10 @@ pub fn start(mut volume: Volume) -> Result<()> {
         ..file_system.describe()?
     };
     manifest.failure.iter().for_each(print);
+    // The site runs without the reserve too.
+    if let Err(error) = reserve::assign(&file_system, &manifest) {
+        print(error);
+    }
     for directory in manifest.present.keys() {
         file_system.bind(directory)?;
     }
