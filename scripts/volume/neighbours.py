@@ -60,3 +60,12 @@ def full_volume(pair: Pair) -> None:
     assert pair.run("beta", "head -c 300K /dev/urandom | redis-cli -x append large") == str(600 << 10)
     pair.run("beta", "rm /srv/shop/uploads/large")
     pair.wait_fine()
+
+
+def unfit_docker(pair: Pair) -> None:
+    """The status reports a version of Docker that unmounts named volumes, until it is replaced."""
+    script = r"printf '#!/bin/sh\necho Docker version 24.0.5, build a61e2b4' >/tmp/dockerd; chmod +x /tmp/dockerd"
+    pair.run("alpha", f"{script}; mount --bind /tmp/dockerd $(command -v dockerd)")
+    pair.wait_status("alpha", "Upgrade to 24.0.6")
+    pair.run("alpha", "umount $(command -v dockerd)")
+    pair.wait_fine()

@@ -48,7 +48,7 @@ FOLLOWERS: dict[Scenario, list[Scenario]] = {
     + [tasks.later_changes, tasks.small_replacement, tasks.leave],
     large_disks: [sites.start_project, loads.mysql_on_volume, loads.mariadb_on_volume, loads.mariadb_with_driver],
     sites.start_project: [failures.guide],
-    failures.guide: [failures.chaos],
+    failures.guide: [neighbours.unfit_docker, failures.chaos],
 }
 PARENTS = {scenario: parent for parent, followers in FOLLOWERS.items() for scenario in followers}
 BY_NAME = {scenario.__name__: scenario for scenario in PARENTS}

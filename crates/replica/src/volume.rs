@@ -9,6 +9,7 @@ mod comparison;
 mod copy;
 mod directory;
 mod disk;
+mod docker;
 mod drbd;
 mod durability;
 mod error;

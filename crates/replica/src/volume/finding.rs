@@ -57,6 +57,11 @@ pub enum VolumeFinding {
          modules (on Ubuntu, linux-modules-extra) and remove any drbd-dkms, or accept this if you boot another"
     )]
     UnfitKernel(String),
+    #[error(
+        "{0} unmounts the volume's directories when it starts, so containers could write to the local disk. \
+         Upgrade to 24.0.6 or later"
+    )]
+    UnfitDocker(String),
 }
 
 impl Finding for VolumeFinding {

@@ -11,7 +11,7 @@ use super::history_service::{self, PeerAnswer};
 use super::machine::MachineAudit;
 use super::manifest::Manifest;
 use super::owners;
-use super::settings::VolumeSettings;
+use super::settings::{VolumeSettings, is_docker_volume};
 use super::state::{RunFile, Stage, Volume, VolumeName, uptime};
 use super::survey::{self, LeavingLink};
 use super::{disk, drbd, exports, outdated, plan, role, tunnel};
@@ -299,7 +299,7 @@ fn foreign_mount(volume: &Volume, manifest: &Manifest) -> Result<Option<PathBuf>
     let mounts = file_system::dependent_mounts(&drbd::device(volume))?.into_iter();
     // Docker mounts its own volumes whenever a container needs them.
     let is_foreign = |point: &PathBuf| {
-        *point != root && !manifest.present.contains_key(point) && !point.ends_with("_data")
+        *point != root && !manifest.present.contains_key(point) && !is_docker_volume(point)
     };
     Ok(mounts.map(|mount| mount.point).find(is_foreign))
 }

@@ -29,8 +29,7 @@ pub struct VolumeSettings {
 impl VolumeSettings {
     /// Whether the names of this host say nothing about a directory's owners and links.
     pub fn is_of_container(&self, directory: &Path) -> bool {
-        let is_docker_volume = directory.ends_with("_data");
-        self.numeric_ids || is_docker_volume
+        self.numeric_ids || is_docker_volume(directory)
     }
 
     /// Reads the settings, which the configuration's parser has checked.
@@ -53,6 +52,11 @@ impl VolumeSettings {
             numeric_ids: get("HA_NUMERIC_IDS") == "yes",
         })
     }
+}
+
+/// Whether Docker keeps the files of a named volume in this directory.
+pub fn is_docker_volume(directory: &Path) -> bool {
+    directory.ends_with("_data")
 }
 
 fn device_of(node: &str, list: &str) -> Option<PathBuf> {
