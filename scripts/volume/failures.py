@@ -124,6 +124,7 @@ def hung_standby(pair: Pair) -> None:
         begun = time.monotonic()
         pair.lab.slow_disk("beta", 100, 0)
         pair.wait_status("alpha", "may commit without its replica")
+        pair.wait_status("alpha", "disk on the other node does not respond")
         for _ in range(10):
             clients.wait_served("alpha")
         log(f"writes paused for {clients.longest_pause(begun):.1f} s")

@@ -41,10 +41,12 @@ def unfit_machine(pair: Pair) -> None:
 
 
 def frozen_move(pair: Pair) -> None:
-    """A move does not wait for a backup that has frozen the volume."""
+    """The status names a backup's freeze, and a move does not wait for it."""
     with sites.host_clients(pair) as clients:
         clients.wait_served("alpha")
-        pair.run("alpha", "fsfreeze --freeze /srv/shop/uploads; systole standby --force")
+        pair.run("alpha", "fsfreeze --freeze /srv/shop/uploads")
+        pair.wait_status("alpha", "fsfreeze --unfreeze")
+        pair.run("alpha", "systole standby --force")
         clients.wait_served("beta")
     log(clients.verify("beta"))
     pair.wait_fine()

@@ -17,6 +17,8 @@ pub enum Comparison {
     Admitted,
     /// A disk cannot be examined at the moment.
     Pending,
+    /// The peer is reachable, but cannot read its disk.
+    PeerStalled,
     Differs(Difference),
 }
 
@@ -42,7 +44,7 @@ pub fn admit_peer(volume: &Volume) -> Result<Comparison> {
     }
     match comparison {
         Comparison::Admitted => tunnel::set_admission(volume, Admission::Open)?,
-        Comparison::Pending => {}
+        Comparison::Pending | Comparison::PeerStalled => {}
         Comparison::Differs(difference) => {
             tunnel::set_admission(volume, Admission::Closed)?;
             if difference.relation == Relation::RolledBack && !after.is_primary {
@@ -65,6 +67,7 @@ fn compare(volume: &Volume, status: &DeviceStatus) -> Result<Comparison> {
     let peer = match history_service::ask_peer(volume)? {
         PeerAnswer::Copy(peer) => peer,
         PeerAnswer::NoService => return Ok(Comparison::Admitted),
+        PeerAnswer::Stalled => return Ok(Comparison::PeerStalled),
         PeerAnswer::Silent => return Ok(Comparison::Pending),
     };
     let Some(theirs) = &peer.history else {

@@ -30,6 +30,12 @@ pub enum VolumeFinding {
     NotApplied,
     #[error("the volume's disk on this node has completed no request for {0} s; see dmesg")]
     DiskHangs(u64),
+    #[error("the volume's disk on the other node does not respond; see dmesg there")]
+    PeerDiskHangs,
+    #[error(
+        "the volume takes no writes. If a backup has left it frozen, run: fsfreeze --unfreeze {0}"
+    )]
+    WritesBlocked(PathBuf),
     #[error(
         "the standby's disk or network keeps holding up writes, so the volume is not replicated for {0} s"
     )]

@@ -2,10 +2,11 @@
 //! the disk, which `fit` must not.
 
 use super::error::{Result, VolumeError};
-use super::state::Volume;
+use super::state::{RunFile, Volume, VolumeName, uptime};
 use super::{drbd, history, tunnel};
 use crate::command;
 use crate::error::IoContext;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -71,6 +72,8 @@ pub enum PeerAnswer {
     Copy(CopyDescription),
     /// The peer has version 0.6, or has not started its process yet.
     NoService,
+    /// The peer's kernel has accepted the request, but reading its disk takes too long.
+    Stalled,
     Silent,
 }
 
@@ -89,8 +92,10 @@ pub fn ask_peer(volume: &Volume) -> Result<PeerAnswer> {
     let received = stream
         .set_read_timeout(Some(ANSWER_TIMEOUT))
         .and_then(|()| stream.take(ANSWER_BYTES_MAX).read_to_string(&mut text));
-    if received.is_err() || text.is_empty() {
-        return Ok(PeerAnswer::Silent);
+    match received {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(PeerAnswer::Stalled),
+        Err(_) | Ok(0) => return Ok(PeerAnswer::Silent),
+        Ok(_) => {}
     }
     let copy = CopyDescription::parse(&text).ok_or(VolumeError::ForeignListener(TCP_PORT))?;
     Ok(PeerAnswer::Copy(copy))
@@ -127,11 +132,36 @@ pub fn run(volume: &Volume) -> Result<()> {
         .context("start", "a thread")?;
 
     while drbd::find(volume)?.is_some() && std::env::current_exe().is_ok_and(|it| it.exists()) {
-        // A stop may have unmounted the file. `status` reports a file system that refuses writes.
-        let _ = Volume::open(&volume.name).and_then(|volume| history::advance(&volume));
+        // A stop may have unmounted the file. `fit` reports a failure that lasts.
+        let _ = write_mark(&volume.name);
         std::thread::sleep(MARK_PERIOD);
     }
     Ok(())
+}
+
+/// When the history began to wait for a write, in seconds since the boot.
+#[derive(Debug, Serialize, Deserialize)]
+struct PendingSince(u64);
+
+impl RunFile for PendingSince {
+    const NAME: &str = "pending-write";
+}
+
+fn write_mark(name: &VolumeName) -> Result<()> {
+    if matches!(name.recall::<PendingSince>(), Ok(None)) {
+        // A full /run must not stop the history.
+        let _ = name.remember(&PendingSince(uptime()));
+    }
+    history::advance(&Volume::open(name)?)?;
+    name.forget::<PendingSince>()
+}
+
+/// Returns for how long the history's write has been blocked or failing.
+pub fn write_delay(name: &VolumeName) -> Result<Duration> {
+    Ok(match name.recall()? {
+        Some(PendingSince(since)) => Duration::from_secs(uptime().saturating_sub(since)),
+        None => Duration::ZERO,
+    })
 }
 
 fn describe(volume: &Volume) -> Result<CopyDescription> {

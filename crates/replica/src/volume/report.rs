@@ -111,7 +111,11 @@ pub fn fit(
     // No problem of these checks may hide the state of the replication.
     let mut findings = Vec::from_iter(repair.err().map(VolumeFinding::from));
     findings.extend(device_findings(&status, &memory));
-    findings.extend(comparison.err().map(VolumeFinding::from));
+    match comparison {
+        Ok(Comparison::PeerStalled) => findings.push(VolumeFinding::PeerDiskHangs),
+        Ok(_) => {}
+        Err(error) => findings.push(error.into()),
+    }
     let currency = outdated::clear_if_repaired(volume, &status)
         .and_then(|()| outdated::require_current(volume));
     let is_outdated = matches!(currency, Err(VolumeError::Outdated(_)));
@@ -245,6 +249,11 @@ fn audit(
     }
     if let Some(manifest) = &mounted {
         role::is_mounted(&volume.name)?;
+        if !status.is_suspended && history_service::write_delay(&volume.name)? >= DISK_HUNG_AFTER {
+            findings.push(VolumeFinding::WritesBlocked(
+                FileSystem::of(&volume.name).root,
+            ));
+        }
         findings.extend(foreign_mount(volume, manifest)?.map(VolumeFinding::ForeignMount));
         findings
             .extend(exports::first_exported(manifest.present.keys())?.map(VolumeFinding::Exported));
@@ -267,7 +276,10 @@ fn audit(
 
 /// Checks on a standby that the disks could be compared after the next interruption.
 fn require_history_service(volume: &Volume, memory: &mut FitMemory) -> Result<()> {
-    let is_silent = matches!(history_service::ask_peer(volume)?, PeerAnswer::Silent);
+    let is_silent = matches!(
+        history_service::ask_peer(volume)?,
+        PeerAnswer::Silent | PeerAnswer::Stalled
+    );
     let was_silent = std::mem::replace(&mut memory.is_peer_silent, is_silent);
     if is_silent && was_silent {
         return Err(tunnel::unreachable(volume));

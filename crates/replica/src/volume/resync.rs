@@ -42,7 +42,7 @@ pub fn connect(volume: &Volume, request: &VerbEnvironment) -> Result<Contact> {
         if status.is_connected() {
             return Ok(Contact::Connected(status));
         }
-        if comparison == Comparison::Pending {
+        if matches!(comparison, Comparison::Pending | Comparison::PeerStalled) {
             comparison = comparison::admit_peer(volume)?;
         }
         match comparison {
