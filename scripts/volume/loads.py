@@ -45,6 +45,22 @@ def file_soak(pair: Pair) -> None:
         assert int(text.split()[-1]) > 0, "the memory pressure has caused no direct reclaim"
 
 
+def large_write(pair: Pair) -> None:
+    """Commits queue behind only a part of a large file."""
+    sites.start_host_site(pair)
+    pair.create(sites.HOST_ARGUMENTS)
+    write = """dd if=/dev/zero of=/var/lib/redis/large bs=1M count=350 conv=fsync status=none &
+        while kill -0 $! 2>/dev/null; do grep ^Writeback: /proc/meminfo; sleep 1; done; wait $!"""
+    with sites.host_clients(pair) as clients:
+        clients.wait_served("alpha")
+        begun = time.monotonic()
+        queued_mb = max(map(int, re.findall(r"\d+", pair.run("alpha", write)))) >> 10
+        clients.wait_served("alpha")
+    log(f"{queued_mb} MB were queued, and writes paused for {clients.longest_pause(begun):.1f} s; {clients.verify('alpha')}")
+    assert 0 < queued_mb < 64
+    pair.wait_fine()
+
+
 def commits_per_second(pair: Pair) -> float:
     """Runs eight clients outside the guests, each with one insert in a transaction."""
     login = "--no-defaults --skip-ssl -h 192.168.1.10 -u bench -psecret"

@@ -46,7 +46,7 @@ FOLLOWERS: dict[Scenario, list[Scenario]] = {
     + [restores.failed_disk, restores.enlarged_beside_snapshot]
     + [neighbours.foreign_configuration, neighbours.unfit_machine, neighbours.frozen_move, neighbours.full_volume]
     + [tasks.later_changes, tasks.small_replacement, tasks.leave],
-    large_disks: [sites.start_project, loads.mysql_on_volume, loads.mariadb_on_volume, loads.mariadb_with_driver],
+    large_disks: [sites.start_project, loads.large_write, loads.mysql_on_volume, loads.mariadb_on_volume, loads.mariadb_with_driver],
     sites.start_project: [failures.guide],
     failures.guide: [neighbours.unfit_docker, failures.chaos],
 }

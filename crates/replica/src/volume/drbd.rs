@@ -21,6 +21,8 @@ use systole_replication::script::variable;
 
 /// This exceeds the time for which the script tries to connect.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(300);
+/// This makes a queue of 32 MB, and splits no page of a database.
+const REQUEST_KB_MAX: u32 = 16;
 /// The generation of a disk that has never held data.
 const JUST_CREATED: &str = "0000000000000004:";
 
@@ -131,6 +133,20 @@ pub fn set_fencing(volume: &Volume, is_on: bool) -> Result<()> {
 pub fn restore_durability(volume: &Volume) -> Result<()> {
     for (name, value) in configuration::DURABLE_OPTIONS {
         on_device(volume, "disk-options", &format!("--{name}={value}"))?;
+    }
+    Ok(())
+}
+
+/// Keeps a large write from holding up every commit. DRBD sends requests in order and queues 2,048 of them, so only
+/// their size limits the wait. It resets that size with each connection.
+pub fn limit_queue(volume: &Volume) -> Result<()> {
+    let path = PathBuf::from(format!(
+        "/sys/block/drbd{}/queue/max_sectors_kb",
+        volume.port()
+    ));
+    let current = files::read_value(&path, |text| text.trim().parse::<u32>().ok())?;
+    if current.is_some_and(|kb| kb > REQUEST_KB_MAX) {
+        std::fs::write(&path, REQUEST_KB_MAX.to_string()).context("write", &path)?;
     }
     Ok(())
 }

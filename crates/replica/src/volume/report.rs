@@ -175,6 +175,10 @@ fn keep_up(volume: &Volume, request: &VerbEnvironment, memory: &mut FitMemory) -
         memory.has_foreign_options = false;
     }
 
+    if status.is_in_sync() {
+        drbd::limit_queue(volume)?;
+    }
+
     // DRBD stops connecting after it has refused the peer. A standby leaves that to `rejoin`.
     let backs_off = now < memory.backoff_until;
     match status.link {
