@@ -16,7 +16,6 @@ mod wait;
 use super::client::{ClientError, ControlClient, StartAdvice, StatusWithLevelQuery};
 use super::duration::read_span;
 use super::level::from_files;
-use super::setup::cluster::start::awaits_replica_setup;
 use super::{output, terminal};
 use anyhow::anyhow;
 use clap::Args;
@@ -26,8 +25,9 @@ pub use groups::{volume_durability, volume_space};
 pub use report::StatusReport;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
+use systole_host::machine::host_facts;
 use systole_host::paths::Paths;
-use systole_host::state::restart;
+use systole_host::state::{accepted, restart};
 use systole_protocol::exit;
 use systole_protocol::health::worst;
 use systole_protocol::level::{LevelFaults, ProtectionLevel};
@@ -114,6 +114,20 @@ pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
         terminal::fit(&format!("{page}{level}\n"))
     };
     output::print(&text, code)
+}
+
+/// Returns whether this node has replicated data, and its daemon has never run. Only root can tell.
+fn awaits_replica_setup(paths: &Paths) -> bool {
+    if !rustix::process::geteuid().is_root() || accepted::text(&paths.state_dir, "ha.cf").is_some()
+    {
+        return false;
+    }
+    let (sources, facts) = host_facts::gather(paths);
+    let Some(configuration) = systole_config::read(&sources, &facts).configuration else {
+        return false;
+    };
+    let groups = &configuration.core.groups;
+    groups.iter().any(|group| group.replica.is_some())
 }
 
 /// Requests the status. Waits briefly for a daemon that reloads, and if only a node's first checks

@@ -4,7 +4,6 @@
 use super::contact;
 use super::files::ClusterFiles;
 use super::installation::{self, unchanged};
-use super::record::SetupRecord;
 use super::steps::SetupPlan;
 use crate::commands::plan::consent::ConsentArgs;
 use crate::commands::plan::{ChangeKind, NodePlan, Overrides};
@@ -12,25 +11,7 @@ use anyhow::Result;
 use systole_config::Configuration;
 use systole_host::machine::host_facts;
 use systole_host::paths::Paths;
-use systole_host::state::accepted;
 use systole_types::NodeName;
-
-/// Returns whether `init` or `join` has left the daemon's first start to the replica setup.
-pub fn awaits_replica_setup(paths: &Paths) -> bool {
-    let has_begun = SetupRecord::read(paths).is_ok_and(|record| record.request.is_some());
-    if !has_begun || accepted::text(&paths.state_dir, "ha.cf").is_some() {
-        return false;
-    }
-    let (sources, facts) = host_facts::gather(paths);
-    let Some(configuration) = systole_config::read(&sources, &facts).configuration else {
-        return false;
-    };
-    configuration
-        .core
-        .groups
-        .iter()
-        .any(|group| group.replica.is_some())
-}
 
 /// Takes the services over from the service manager, and starts the daemon.
 pub fn after_replica_setup(paths: &Paths) -> Result<()> {
