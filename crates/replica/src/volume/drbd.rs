@@ -145,10 +145,14 @@ pub fn limit_queue(volume: &Volume) -> Result<()> {
         volume.port()
     ));
     let current = files::read_value(&path, |text| text.trim().parse::<u32>().ok())?;
-    if current.is_some_and(|kb| kb > REQUEST_KB_MAX) {
-        std::fs::write(&path, REQUEST_KB_MAX.to_string()).context("write", &path)?;
+    if current.is_none_or(|kb| kb <= REQUEST_KB_MAX) {
+        return Ok(());
     }
-    Ok(())
+    match std::fs::write(&path, REQUEST_KB_MAX.to_string()) {
+        // A kernel with larger memory pages refuses the size, and the volume works without the limit.
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidInput => Ok(()),
+        written => Ok(written.context("write", &path)?),
+    }
 }
 
 /// Begins to compare the two disks. Without a position, DRBD would continue an interrupted comparison.

@@ -175,7 +175,7 @@ fn keep_up(volume: &Volume, request: &VerbEnvironment, memory: &mut FitMemory) -
         memory.has_foreign_options = false;
     }
 
-    if status.is_in_sync() {
+    if status.is_connected() && !status.is_suspended {
         drbd::limit_queue(volume)?;
     }
 
