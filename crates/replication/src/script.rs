@@ -313,7 +313,7 @@ mod tests {
 
     #[test]
     fn released_verbs_survive_a_round_trip() {
-        let names = "start stop status fit alone both rejoin prepare catch-up setup check rebuild remove verify run plan grow copy-out";
+        let names = "start stop status fit alone both rejoin prepare catch-up setup check rebuild remove verify run plan grow copy-out thaw";
         assert!(names.split(' ').map(Verb::parse).eq(Verb::ALL.map(Some)));
     }
 }
