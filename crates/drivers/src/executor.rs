@@ -225,7 +225,9 @@ impl Executor {
                 return;
             }
         }
-        runner.make_way_for(&job);
+        if job.kind != JobKind::Inspect {
+            runner.stop_monitoring();
+        }
 
         let before = self.cancel_job(group);
         let task = tokio::spawn(async move {
@@ -329,12 +331,12 @@ impl Executor {
         }
     }
 
-    /// Returns each agent's process lock, so that a test can wait until no agent runs.
+    /// Returns each group's process lock, so that a test can wait until no agent runs.
     #[cfg(any(test, feature = "testing"))]
     pub fn process_locks(&self) -> Vec<crate::agent::process::ProcessLock> {
         self.groups
             .values()
-            .flat_map(|runner| runner.agents().map(|(_, agent)| runner.process_lock(agent)))
+            .map(|runner| runner.process_lock.clone())
             .collect()
     }
 

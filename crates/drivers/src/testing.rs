@@ -440,7 +440,6 @@ impl ExecutorFixture {
             voluntary: false,
             restart: false,
             last_resort: false,
-            may_promote: false,
         });
         id
     }

@@ -319,7 +319,6 @@ fn job(id: u64, kind: JobKind) -> Job {
         voluntary: false,
         restart: false,
         last_resort: false,
-        may_promote: false,
     }
 }
 

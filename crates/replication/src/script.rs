@@ -65,11 +65,10 @@ pub enum Verb {
     Grow,
     CopyOut,
     Thaw,
-    Resume,
 }
 
 impl Verb {
-    const ALL: [Verb; 20] = [
+    const ALL: [Verb; 19] = [
         Verb::Start,
         Verb::Stop,
         Verb::Status,
@@ -89,7 +88,6 @@ impl Verb {
         Verb::Grow,
         Verb::CopyOut,
         Verb::Thaw,
-        Verb::Resume,
     ];
 
     /// Returns the action with this name.
@@ -119,7 +117,6 @@ impl Verb {
             Verb::Grow => "grow",
             Verb::CopyOut => "copy-out",
             Verb::Thaw => "thaw",
-            Verb::Resume => "resume",
         }
     }
 }
@@ -316,7 +313,7 @@ mod tests {
 
     #[test]
     fn released_verbs_survive_a_round_trip() {
-        let names = "start stop status fit alone both rejoin prepare catch-up setup check rebuild remove verify run plan grow copy-out thaw resume";
+        let names = "start stop status fit alone both rejoin prepare catch-up setup check rebuild remove verify run plan grow copy-out thaw";
         assert!(names.split(' ').map(Verb::parse).eq(Verb::ALL.map(Some)));
     }
 }

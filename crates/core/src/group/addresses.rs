@@ -99,7 +99,6 @@ impl Cluster {
                 voluntary: false,
                 restart: false,
                 last_resort: false,
-                may_promote: false,
             }));
         }
     }

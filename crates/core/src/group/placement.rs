@@ -577,9 +577,6 @@ pub(crate) fn place_standby(
             StandbyPlacement::Leave
         };
     }
-    if group.home_wait.is_some() && !group.is_ordered_here() {
-        return StandbyPlacement::Leave;
-    }
     if cluster.resumes_after_boot(group) {
         return StandbyPlacement::Want { of: None };
     }

@@ -2,7 +2,6 @@
 
 use super::member::{GroupMember, name_of_addresses};
 use super::runner::GroupRunner;
-use crate::agent::process::ProcessLock;
 use crate::agent::{AgentStatus, ServiceAgent};
 use crate::monitor;
 use crate::network::kernel;
@@ -38,6 +37,7 @@ impl GroupRunner {
         let mut reply = None;
         loop {
             let progress = self
+                .shared
                 .supervise(|supervisor| guard.execution.advance(supervisor, reply.take(), now()));
             match progress {
                 Break(action) => reply = Some(driver.perform(action).await),
@@ -45,19 +45,11 @@ impl GroupRunner {
             }
         }
     }
-
-    /// A procedure acts on its own group, or on that group's definition from before an edit.
-    fn definition(self: &Arc<Self>, group: GroupHandle) -> &Arc<GroupRunner> {
-        match &self.earlier {
-            Some(earlier) if earlier.handle == group => earlier,
-            _ => self,
-        }
-    }
 }
 
 /// Keeps the service of a cancelled procedure locked until the processes of its action have exited.
 struct ExecutionGuard<'a, P: Procedure> {
-    runner: &'a Arc<GroupRunner>,
+    runner: &'a GroupRunner,
     execution: Execution<P>,
 }
 
@@ -70,11 +62,7 @@ impl<P: Procedure> Drop for ExecutionGuard<'_, P> {
             return;
         };
 
-        let runner = self.runner.definition(lock.member.group);
-        let processes = match runner.agent(lock.member.index) {
-            Some(agent) => runner.process_lock(agent),
-            None => ProcessLock::default(),
-        };
+        let processes = self.runner.process_lock.clone();
         let shared = Arc::clone(&self.runner.shared);
         runtime.spawn(async move {
             processes.wait().await;
@@ -114,9 +102,6 @@ impl<'a> ActionDriver<'a> {
             }
             Action::VerifyStart(member) => return Reply::Verified(self.verify(member).await),
             Action::CheckHealth(member) => return Reply::Answer(self.fails_check(member).await),
-            Action::CheckSite(group) => {
-                return Reply::Answer(monitor::clients::get_errors(self.runner(group)).await);
-            }
             Action::CheckExit {
                 member,
                 trusts_status,
@@ -135,7 +120,6 @@ impl<'a> ActionDriver<'a> {
             Action::StartService { member, resource } => {
                 return Reply::Finished(self.start(member, resource, starting).await);
             }
-            Action::ResumePrimary(member) => return Reply::Finished(self.resume(member).await),
             Action::StopService(stop) => return Reply::Finished(self.stop(stop).await),
             Action::AddAddresses(member) => {
                 let (runner, specs) = self.addresses(member);
@@ -167,8 +151,12 @@ impl<'a> ActionDriver<'a> {
         Reply::Done
     }
 
+    /// A procedure acts on its own group, or on that group's definition from before an edit.
     fn runner(&self, group: GroupHandle) -> &'a Arc<GroupRunner> {
-        self.runner.definition(group)
+        match &self.runner.earlier {
+            Some(earlier) if earlier.handle == group => earlier,
+            _ => self.runner,
+        }
     }
 
     fn service(&self, member: MemberRef) -> Option<(&'a GroupRunner, &'a ServiceAgent)> {
@@ -186,7 +174,7 @@ impl<'a> ActionDriver<'a> {
 
     async fn query(&self, member: MemberRef) -> AgentStatus {
         match self.service(member) {
-            Some((runner, agent)) => agent.status(&runner.process_lock(agent)).await,
+            Some((runner, agent)) => agent.status(&runner.process_lock).await,
             None => AgentStatus::Absent(NO_DRIVER.to_owned()),
         }
     }
@@ -204,7 +192,7 @@ impl<'a> ActionDriver<'a> {
             return false;
         };
         let deadline = agent.check_timing().deadline;
-        let failure = monitor::run_check(&check, deadline, &runner.process_lock(agent)).await;
+        let failure = monitor::run_check(&check, deadline, &runner.process_lock).await;
         failure.is_some()
     }
 
@@ -242,13 +230,6 @@ impl<'a> ActionDriver<'a> {
             .map_or_else(monotonic_ns, |it| it.begun_ns);
         let result = runner.start_service(member.index, agent, resource, begun_ns);
         result.await.map_err(|why| why.to_string())
-    }
-
-    async fn resume(&self, member: MemberRef) -> Result<(), String> {
-        let (runner, agent) = self.service(member).ok_or(NO_DRIVER)?;
-        let replica = agent.replica.as_ref().ok_or(NO_DRIVER)?;
-        let limit = agent.start_limit().await;
-        replica.resume(limit, &runner.process_lock(agent)).await
     }
 
     async fn stop(&self, stop: ServiceStop) -> Result<(), String> {

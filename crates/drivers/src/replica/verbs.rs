@@ -197,7 +197,7 @@ impl ReplicaScript {
         )
     }
 
-    pub(super) async fn run(
+    async fn run(
         &self,
         verb: Verb,
         more: Option<(&str, &str)>,

@@ -13,7 +13,6 @@ use systole_protocol::decision::{
     StageKind,
 };
 use systole_sys::wait::monotonic_ns;
-use systole_types::api::cause::GroupCause;
 use systole_types::api::output::GroupChange;
 use systole_types::{Event, GroupDecision, GroupId};
 
@@ -107,11 +106,7 @@ impl DecisionLog {
     /// Records an event, if it concerns a group.
     pub fn record_event(self: &Arc<Self>, at_ms: u64, event: &Event) {
         let Event::Group {
-            group,
-            change,
-            why,
-            cause,
-            ..
+            group, change, why, ..
         } = event
         else {
             return;
@@ -141,10 +136,6 @@ impl DecisionLog {
                 why: why.clone(),
             }),
             _ => return,
-        }
-        // No job follows a repair.
-        if *cause == Some(GroupCause::Repair) {
-            history.end(DecisionOutcome::Done);
         }
         drop(groups);
         self.schedule_write();

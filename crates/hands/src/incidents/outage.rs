@@ -135,8 +135,7 @@ impl OutageWatch {
                     cause: StopCause::SplitBrain,
                     ..
                 }),
-            )
-            | (_, Some(GroupCause::Repair)) => false,
+            ) => false,
             (GroupChange::Releasing | GroupChange::Restarting, _) => {
                 self.served_by.get(key) == Some(me)
             }

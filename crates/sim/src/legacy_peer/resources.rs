@@ -458,7 +458,6 @@ impl HeartbeatModel {
                 voluntary: false,
                 restart: false,
                 last_resort: false,
-                may_promote: false,
             }));
         }
     }

@@ -67,17 +67,13 @@ impl<P: Procedure> Execution<P> {
 /// The exclusive right to start or stop a service.
 #[derive(Debug, Clone)]
 #[must_use = "other groups wait until the lock is given to Supervisor::unlock"]
-pub struct ResourceLock {
-    resource: ResourceId,
-    /// The member through which the procedure acts on the service.
-    pub member: MemberRef,
-}
+pub struct ResourceLock(ResourceId);
 
 impl Supervisor {
     /// Lets other procedures act on the service.
     pub fn unlock(&mut self, lock: ResourceLock) {
-        self.resource_mut(lock.resource).is_locked = false;
-        self.events.push_back(Event::Unlocked(lock.resource));
+        self.resource_mut(lock.0).is_locked = false;
+        self.events.push_back(Event::Unlocked(lock.0));
     }
 }
 
@@ -187,7 +183,7 @@ impl Turn<'_> {
         }
 
         supervisor.resource_mut(resource).is_locked = true;
-        *self.lock = Some(ResourceLock { resource, member });
+        *self.lock = Some(ResourceLock(resource));
         Continue(())
     }
 

@@ -7,9 +7,8 @@ use crate::groups::stop::forget_failure;
 use crate::groups::supervisor::Supervisor;
 use std::ops::ControlFlow::Continue;
 
-/// How the start of a member has ended.
 #[derive(Debug, Clone)]
-pub enum MemberOutcome {
+pub(super) enum MemberOutcome {
     Started,
     /// It was running, or has no state.
     Unchanged,
@@ -32,9 +31,8 @@ enum Phase {
     Done(MemberOutcome),
 }
 
-/// The start of one member.
 #[derive(Debug, Clone)]
-pub struct MemberStart {
+pub(super) struct MemberStart {
     pub member: MemberRef,
     /// A degraded status means that a worker unit has exited, which a start brings back.
     pub repairs_degraded: bool,
