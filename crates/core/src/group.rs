@@ -83,6 +83,9 @@ pub(crate) struct ManagedGroup {
     /// A reload has added or edited the group, and it has not been inspected since (edits.rs).
     #[serde(default)]
     is_edited: bool,
+    /// Set from a reload that has added the group until its first start (edits.rs).
+    #[serde(default)]
+    home_wait: Option<edits::HomeWait>,
     /// Services run on this standby, and must be inspected again when the maintenance ends.
     #[serde(default)]
     has_strays: bool,
@@ -201,6 +204,7 @@ impl ManagedGroup {
             unmanaged: false,
             change_pending: false,
             is_edited: false,
+            home_wait: None,
             has_strays: false,
             ran_before_boot: false,
             following: LeaderCheckState::default(),

@@ -225,9 +225,7 @@ impl Executor {
                 return;
             }
         }
-        if job.kind != JobKind::Inspect {
-            runner.stop_monitoring();
-        }
+        runner.make_way_for(&job);
 
         let before = self.cancel_job(group);
         let task = tokio::spawn(async move {
@@ -331,12 +329,12 @@ impl Executor {
         }
     }
 
-    /// Returns each group's process lock, so that a test can wait until no agent runs.
+    /// Returns each agent's process lock, so that a test can wait until no agent runs.
     #[cfg(any(test, feature = "testing"))]
     pub fn process_locks(&self) -> Vec<crate::agent::process::ProcessLock> {
         self.groups
             .values()
-            .map(|runner| runner.process_lock.clone())
+            .flat_map(|runner| runner.agents().map(|(_, agent)| runner.process_lock(agent)))
             .collect()
     }
 

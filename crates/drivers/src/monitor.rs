@@ -1,8 +1,9 @@
-//! Observes running services by exit events, health checks and periodic `status` calls. Each group
-//! has one task, which ends at the first failure. [`systole_supervisor::monitoring`] decides what
-//! counts as one, and the core decides how to recover.
+//! Observes running services by exit events, health checks and periodic `status` calls. Each service
+//! has one task, which ends at its failure. [`systole_supervisor::monitoring`] decides what
+//! counts as one.
 
 mod checks;
+pub(crate) mod clients;
 mod health_check;
 pub(crate) mod packages;
 pub mod ports;
@@ -17,12 +18,10 @@ use crate::agent::ServiceAgent;
 use crate::agent::process::ProcessLock;
 use crate::executor::GroupRunner;
 use crate::work::InterruptionKind;
-use std::sync::Arc;
 use std::time::Duration;
 use systole_host::machine::listening;
 use systole_protocol::bridge::LogLevel;
 use systole_supervisor::monitoring::{OutageCause, OutsideJob, has_stalled};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 /// The reason why a service no longer works, with its description.
@@ -33,37 +32,14 @@ pub enum ServiceOutage {
     Stopped(String),
 }
 
-/// Waits until a member fails, and returns its index and the reason. A standby monitors only warm
-/// members. Never returns if nothing is monitored.
-pub async fn group(runner: &Arc<GroupRunner>) -> (usize, ServiceOutage) {
-    runner.memory().unanswered_since.clear();
-    let mut members = JoinSet::new();
-    for at in runner.monitored_members() {
-        let runner = Arc::clone(runner);
-        members.spawn(async move {
-            match runner.agent(at) {
-                Some(agent) => (at, member(&runner, at, agent).await),
-                None => std::future::pending().await,
-            }
-        });
-    }
-    loop {
-        match members.join_next().await {
-            Some(Ok(failed)) => return failed,
-            // If one task panics, keep monitoring the other members.
-            Some(Err(_)) => {}
-            None => std::future::pending().await,
-        }
-    }
-}
-
-async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> ServiceOutage {
+/// Waits until the member fails, and returns the reason.
+pub async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> ServiceOutage {
     loop {
         let why = first_failure(runner, at, agent).await;
         let failed_at = Instant::now();
         let job = await_outside_job(runner, at, agent).await;
         if job.is_some() {
-            runner.report_interruption(agent, InterruptionKind::Stop, failed_at.elapsed());
+            runner.report_interruption(at, agent, InterruptionKind::Stop, failed_at.elapsed());
         }
 
         // The restart that would end a state such as "stopping" may come late, or not at all.
@@ -88,7 +64,7 @@ async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> Servic
                 return ServiceOutage::Stopped(format!("during a package upgrade, {why}"));
             }
             OutageCause::Failure => {
-                report_unanswered_time(runner, agent);
+                report_unanswered_time(runner, at, agent);
                 return ServiceOutage::Failed(why);
             }
         }
@@ -96,10 +72,10 @@ async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> Servic
 }
 
 /// Clients have waited for as long as it took to confirm the failure.
-fn report_unanswered_time(runner: &GroupRunner, agent: &ServiceAgent) {
+fn report_unanswered_time(runner: &GroupRunner, at: usize, agent: &ServiceAgent) {
     let since = runner.memory().unanswered_since.values().min().copied();
     if let Some(since) = since {
-        runner.report_interruption(agent, InterruptionKind::Unanswered, since.elapsed());
+        runner.report_interruption(at, agent, InterruptionKind::Unanswered, since.elapsed());
     }
 }
 
@@ -141,6 +117,7 @@ async fn first_failure(runner: &GroupRunner, at: usize, agent: &ServiceAgent) ->
         why = agent.watch(&owner) => why,
         why = status::poll(runner, at, agent) => why,
         why = checks::poll(runner, at, agent) => why,
+        never = clients::watch(runner, at, agent) => match never {},
         never = checks::record_first_response(runner, at, agent) => match never {},
     };
     format!("{}: {why}", agent.label)
@@ -162,7 +139,7 @@ pub async fn run_check(
     process_lock: &ProcessLock,
 ) -> Option<HealthCheckError> {
     if matches!(check, ServiceHealthCheck::Program { .. }) {
-        // A program has its own timeout, which starts once it has the group's lock.
+        // A program has its own timeout, which starts once it has its agent's lock.
         return check.run(deadline, process_lock).await.err();
     }
     let from = Instant::now();

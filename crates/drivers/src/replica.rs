@@ -254,6 +254,22 @@ impl ReplicaHandle {
         busy
     }
 
+    /// Promotes the database if somebody has started its server.
+    ///
+    /// # Errors
+    /// Returns the script's own explanation.
+    pub async fn resume(&self, limit: Duration, process_lock: &ProcessLock) -> Result<(), String> {
+        if !self.script.has_protocol_2 {
+            return Ok(());
+        }
+        let _busy = self.hold().await;
+        let (result, _) = self
+            .script
+            .run(Verb::Resume, None, limit, process_lock, None)
+            .await;
+        result.map_err(|error| error.to_string())
+    }
+
     /// Waits until a replica script action fails on the primary. That may mean a crash, which only
     /// a status check can confirm.
     pub async fn verb_failed(&self) {

@@ -46,10 +46,10 @@ impl ServiceReporter {
     ) -> ActivityGuard<'_> {
         // Report health checks and jobs under separate sources. A cancelled health check may be
         // dropped after a stop has begun, and must not clear the "stopping" state.
-        let source = if matches!(what, ServiceActivity::Degraded(_)) {
-            FindingSource::HealthCheck
-        } else {
-            FindingSource::Job
+        let source = match what {
+            ServiceActivity::Degraded(_) => FindingSource::HealthCheck,
+            ServiceActivity::Failed(_) => FindingSource::Repair,
+            _ => FindingSource::Job,
         };
         self.write(source, position, service, Some(what));
         ActivityGuard {

@@ -440,6 +440,7 @@ impl ExecutorFixture {
             voluntary: false,
             restart: false,
             last_resort: false,
+            may_promote: false,
         });
         id
     }

@@ -135,6 +135,8 @@ pub enum FindingSource {
     Service((GroupId, usize)),
     /// The running start or stop of a resource.
     Job((GroupId, usize)),
+    /// The failure of a resource that the supervisor restarts.
+    Repair((GroupId, usize)),
     /// The pending health check of a resource.
     HealthCheck((GroupId, usize)),
 }

@@ -140,6 +140,7 @@ fn issue_job(guard: &mut Guard, ms: u64, id: u64, kind: JobKind) -> Result<(), A
         voluntary: false,
         restart: false,
         last_resort: false,
+        may_promote: false,
     };
     guard
         .allow(&job, at(ms))

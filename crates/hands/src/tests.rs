@@ -319,6 +319,7 @@ fn job(id: u64, kind: JobKind) -> Job {
         voluntary: false,
         restart: false,
         last_resort: false,
+        may_promote: false,
     }
 }
 

@@ -163,7 +163,7 @@ impl ServiceState {
             }
             ServiceState::Failed { why } => (
                 false,
-                format!("{name} keeps failing, and its group runs without it: {why}"),
+                format!("{name} has failed, and its group runs without it: {why}"),
             ),
             ServiceState::NotWatched => {
                 let how = format!(

@@ -104,6 +104,10 @@ impl Driver for MariaInstance {
         primary::start(self)
     }
 
+    fn was_started(&self) -> Result<bool> {
+        server::was_started(self)
+    }
+
     fn stop(&self) -> Result<()> {
         primary::stop(self)
     }

@@ -90,6 +90,10 @@ impl Driver for PgCluster {
         primary::start(self)
     }
 
+    fn was_started(&self) -> Result<bool> {
+        Ok(primary::was_started(self))
+    }
+
     fn stop(&self) -> Result<()> {
         primary::stop(self)
     }

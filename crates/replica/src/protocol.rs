@@ -22,6 +22,10 @@ pub trait Driver {
 
     /// Becomes the primary, whose commits wait for the replica.
     fn start(&self) -> Result<(), Self::Error>;
+    /// Returns whether somebody has started the server, or has tried to.
+    fn was_started(&self) -> Result<bool, Self::Error> {
+        Ok(false)
+    }
     /// Ends every process of a primary. Leaves a replica alone.
     fn stop(&self) -> Result<(), Self::Error>;
     /// Checks on the primary that it could become a replica of the peer.
@@ -312,6 +316,10 @@ pub fn dispatch(driver: &impl Driver, verb: &str) -> ExitCode {
     finish(match Verb::parse(verb) {
         Some(Verb::Status) => return status(driver.is_primary()),
         Some(Verb::Start) => driver.start(),
+        Some(Verb::Resume) => match driver.was_started() {
+            Ok(true) => driver.start(),
+            result => result.map(drop),
+        },
         Some(Verb::Stop) => match request.hand_over {
             Some(limit) => return finish_hand_over(driver.hand_over(&request, limit)),
             None => driver.stop(),

@@ -65,10 +65,11 @@ pub enum Verb {
     Grow,
     CopyOut,
     Thaw,
+    Resume,
 }
 
 impl Verb {
-    const ALL: [Verb; 19] = [
+    const ALL: [Verb; 20] = [
         Verb::Start,
         Verb::Stop,
         Verb::Status,
@@ -88,6 +89,7 @@ impl Verb {
         Verb::Grow,
         Verb::CopyOut,
         Verb::Thaw,
+        Verb::Resume,
     ];
 
     /// Returns the action with this name.
@@ -117,6 +119,7 @@ impl Verb {
             Verb::Grow => "grow",
             Verb::CopyOut => "copy-out",
             Verb::Thaw => "thaw",
+            Verb::Resume => "resume",
         }
     }
 }
@@ -313,7 +316,7 @@ mod tests {
 
     #[test]
     fn released_verbs_survive_a_round_trip() {
-        let names = "start stop status fit alone both rejoin prepare catch-up setup check rebuild remove verify run plan grow copy-out thaw";
+        let names = "start stop status fit alone both rejoin prepare catch-up setup check rebuild remove verify run plan grow copy-out thaw resume";
         assert!(names.split(' ').map(Verb::parse).eq(Verb::ALL.map(Some)));
     }
 }

@@ -5,31 +5,38 @@
 //! | --- | --- |
 //! | `definition`, `state`, `supervisor` | the groups, their members, and the state of each resource |
 //! | `action`, `execution` | what the supervisor asks of a driver, and how a procedure waits for it |
-//! | `job`, `start`, `stop`, `inspect` | the procedures that carry out the core's jobs |
+//! | `job`, `start`, `stop`, `inspect`, `resume` | the procedures that carry out the core's jobs |
 //! | `sharing` | services that several groups use |
-//! | `last_resort` | a group that serves in part, because no other node can run it |
+//! | `dependencies`, `health` | what each member needs and is needed for, and how it fares |
+//! | `supervision`, `checks`, `failure`, `repair` | the monitoring of each member, and what follows its failure |
 //! | `changes`, `removal` | the difference from the groups that ran before, and its stops |
 //! | `reload`, `saved` | a new configuration while the daemon runs, and the state for the next daemon |
 //! | `probation`, `containment`, `review`, `outcome` | additions that have not worked yet, and the result of a change |
 
 mod action;
 mod changes;
+mod checks;
 mod containment;
 mod definition;
+mod dependencies;
 mod execution;
+mod failure;
+mod health;
 mod inspect;
 mod job;
-mod last_resort;
 mod outcome;
 mod probation;
 mod reload;
 mod removal;
+mod repair;
+mod resume;
 mod review;
 mod saved;
 mod sharing;
 mod start;
 mod state;
 mod stop;
+mod supervision;
 mod supervisor;
 
 #[cfg(test)]
@@ -38,16 +45,20 @@ mod tests;
 pub use action::{
     Action, AgentStatus, Event, MailOccasion, Reply, SaveUrgency, ServiceStop, Severity,
 };
-pub use containment::FailureResponse;
+pub use checks::{CheckExcuse, CheckReport, CheckResponse};
 pub use definition::{MemberDefinition, NodeConfiguration, members};
 pub use execution::{Execution, Procedure, Progress, ResourceLock, Turn};
+pub use failure::FailureResponse;
+pub use health::{Clients, GroupHealth, MemberHealth};
 pub use inspect::EndCheck;
 pub use job::{JobProcedure, Monitoring};
 pub use outcome::{ChangeState, OpenChange};
 pub use probation::{Probation, Probations};
 pub use reload::ReplacedGroups;
 pub use removal::Removal;
+pub use repair::MemberRepair;
 pub use review::{ChangeReview, DueFailure};
 pub use saved::{AdoptionDeadline, SavedState};
-pub use state::{GroupHandle, MemberRef, PostponedFailure, ResourceId, StatusEvidence};
+pub use state::{GroupHandle, MemberRef, ResourceId, StatusEvidence};
+pub use supervision::Duty;
 pub use supervisor::Supervisor;

@@ -4,19 +4,16 @@
 //! Where that is not enough, their units say so, and systemd acts on it. Nothing like that is known of a
 //! script or a disk.
 
-use super::exclusive;
 use crate::configuration::{Resource, ResourceKind};
 
 /// How closely a service is tied to the others in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Coupling {
-    /// A unit, Apache or a replicated PostgreSQL.
+    /// A unit, Apache, a Compose project or a replicated database.
     Server,
-    /// It needs no server, but later services must not run without it: a mirror, a kernel route, or a
-    /// replicated MariaDB, which takes unreplicated writes of privileged accounts until it is promoted.
+    /// It needs no server, but later services must not run without it: a mirror or a kernel route.
     Foundation,
-    /// It may need all earlier services, and all later ones may need it: a disk, a script, an agent, or a
-    /// Compose project, whose containers would keep the socket directory of a server's previous run.
+    /// It may need all earlier services, and all later ones may need it: a disk, a script or an agent.
     Tight,
 }
 
@@ -34,10 +31,7 @@ impl Resource {
             return Coupling::Foundation;
         }
         if self.is_replicated_database() {
-            return match exclusive::name(self) {
-                Some(name) if name.starts_with("postgres") => Coupling::Server,
-                _ => Coupling::Foundation,
-            };
+            return Coupling::Server;
         }
         if self.is_disk() || self.replica_script.is_some() {
             return Coupling::Tight;
@@ -45,7 +39,9 @@ impl Resource {
 
         match &self.kind {
             ResourceKind::Systemd { unit } if unit.ends_with("mount") => Coupling::Tight,
-            ResourceKind::Systemd { .. } | ResourceKind::Apache => Coupling::Server,
+            ResourceKind::Systemd { .. } | ResourceKind::Apache | ResourceKind::Compose => {
+                Coupling::Server
+            }
             ResourceKind::Route(_) => Coupling::Foundation,
             _ => Coupling::Tight,
         }

@@ -99,6 +99,7 @@ impl Cluster {
                 voluntary: false,
                 restart: false,
                 last_resort: false,
+                may_promote: false,
             }));
         }
     }

@@ -2,19 +2,42 @@
 //! definition, and its result is handled like any other.
 
 use crate::cluster::Cluster;
-use crate::group::{GroupState, GroupStep, ManagedGroup};
+use crate::group::{GroupState, GroupStep, ManagedGroup, placement};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
 use systole_types::api::job::JobKind;
-use systole_types::message::beat::ClaimState;
+use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::settings::GroupSettings;
+use systole_types::settings::rules::Rules;
 use systole_types::time::Moment;
+
+/// The time that the home node gets for the warm services and the first checks of a new group.
+const HOME_READY_WITHIN: Duration = Duration::from_secs(30);
+
+/// Why a new group is left to its home node. Its data are there, and what it wrote on another node would
+/// be lost when it moves home.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum HomeWait {
+    Reload,
+    Readiness { until: Moment },
+}
 
 impl ManagedGroup {
     /// Creates a group that a reload has added. Such a group has no replica.
     pub(crate) fn added(settings: GroupSettings, now: Moment) -> ManagedGroup {
         ManagedGroup {
             is_edited: true,
+            home_wait: Some(HomeWait::Reload),
             ..ManagedGroup::new(settings, None, now)
         }
+    }
+
+    /// Explains why a new group does not start, if that takes a reload on its home node.
+    pub(super) fn awaited_reload(&self) -> Option<String> {
+        let home = self.settings.home()?;
+        (self.home_wait == Some(HomeWait::Reload)).then(|| {
+            format!("it starts on its home node {home}, once that has the same haresources")
+        })
     }
 
     /// Returns whether a job works with the group's definition, or is about to.
@@ -58,6 +81,40 @@ impl ManagedGroup {
 }
 
 impl Cluster {
+    /// Ends a new group's wait for its home node once that has started it, or cannot.
+    pub(super) fn watch_new_group(&mut self, index: usize) {
+        self.groups[index].home_wait = self.next_home_wait(&self.groups[index]);
+    }
+
+    fn next_home_wait(&self, group: &ManagedGroup) -> Option<HomeWait> {
+        let wait = group.home_wait?;
+        let id = group.settings.id;
+        let home = placement::home_peer(group, self)?;
+
+        let is_available = home.is_alive()
+            && !home.is_leaving()
+            && !self.overrides.is_drained(&home.name)
+            && self.settings.rules.include(Rules::LateEvidence);
+        let mut claims = self.peers.values().filter_map(|peer| peer.claim(id));
+        let has_started = group.hold().is_some() || claims.any(|claim| claim.state.runs());
+        if !is_available || has_started || group.settings.follows {
+            return None;
+        }
+
+        let Some(claim) = home.claim(id) else {
+            return Some(HomeWait::Reload);
+        };
+        let is_preparing = claim.fitness == Fitness::Unable
+            && (group.settings.warm
+                || claim.state != ClaimState::Idle
+                || group.settings.has_checks && home.check_failures(id).is_none());
+        let until = match wait {
+            HomeWait::Reload => self.clock.now + HOME_READY_WITHIN,
+            HomeWait::Readiness { until } => until,
+        };
+        (is_preparing && !self.clock.due(until)).then_some(HomeWait::Readiness { until })
+    }
+
     /// Inspects an added or edited group, or one with stray services, as soon as the result cannot do harm.
     pub(super) fn inspect_edited(&mut self, index: usize) {
         let group = &self.groups[index];

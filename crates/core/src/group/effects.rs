@@ -119,6 +119,7 @@ impl Cluster {
                 voluntary,
                 restart: step.cause == Some(GroupCause::Restart),
                 last_resort,
+                may_promote: step.may_promote,
             }
         });
         if let Some(broken) = job
@@ -168,7 +169,20 @@ impl Cluster {
             && step.cause != Some(GroupCause::Restart)
             && step.with.is_none()
             && self.legacy_peer().is_none()
-            && (self.groups[index].ran_before_boot || self.is_nobody_else_able(index))
+            && (self.groups[index].ran_before_boot
+                || self.is_nobody_else_able(index)
+                || step.applies_edit && self.would_edit_fail_everywhere())
+    }
+
+    /// Returns whether no peer could go on with the configuration from before an edit.
+    fn would_edit_fail_everywhere(&self) -> bool {
+        let digest = self.announced_digest();
+        let mut beats = self
+            .peers
+            .values()
+            .filter_map(|peer| peer.incarnation.beat.as_ref());
+        self.settings.rules.include(Rules::LateEvidence)
+            && beats.all(|beat| beat.configuration == digest)
     }
 
     /// Returns the timeline of the last start or stop of a group on this node.

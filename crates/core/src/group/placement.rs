@@ -577,6 +577,9 @@ pub(crate) fn place_standby(
             StandbyPlacement::Leave
         };
     }
+    if group.home_wait.is_some() && !group.is_ordered_here() {
+        return StandbyPlacement::Leave;
+    }
     if cluster.resumes_after_boot(group) {
         return StandbyPlacement::Want { of: None };
     }

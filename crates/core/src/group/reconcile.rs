@@ -26,6 +26,7 @@ impl Cluster {
         for index in 0..self.groups.len() {
             self.reconcile_reboot(index);
             self.watch_home(index);
+            self.watch_new_group(index);
             self.watch_pin(index);
             self.age_failures(index);
             self.watch_reach(index);

@@ -8,9 +8,12 @@ use crate::group::{DeferredFailure, GroupStep, RETRY_DELAY_MAX, placement};
 use crate::legacy;
 use crate::peer::{Peer, PeerPresence, Peers};
 use std::time::Duration;
+use systole_types::api::cause::GroupCause;
 use systole_types::api::job::{JobKind, WarmState};
+use systole_types::api::output::GroupChange;
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::GroupId;
+use systole_types::settings::rules::Rules;
 use systole_types::time::{Moment, ms};
 
 /// If a group has failed on two nodes, they retry in turn. Each waits this long for the other to
@@ -77,9 +80,20 @@ impl Cluster {
         self.apply_step(index, step);
     }
 
-    /// Treats a service port that refuses connections as a failed start, but only if a peer can
-    /// take over: the group's other ports may still work.
-    pub(crate) fn port_refused(&mut self, id: GroupId, why: &str) {
+    /// Reports a restart that needs no job, and does not count against this node.
+    pub(crate) fn member_restarting(&mut self, id: GroupId, why: String) {
+        if let Some(index) = self.index_of(id) {
+            let step = GroupStep {
+                cause: Some(GroupCause::Repair),
+                ..GroupStep::event(GroupChange::Restarting, why)
+            };
+            self.apply_step(index, step);
+        }
+    }
+
+    /// Treats a lasting fault as a failed start, but only if a peer can take over: the rest of the group
+    /// may still work.
+    pub(crate) fn still_failing(&mut self, id: GroupId, why: &str) {
         let Some(index) = self.index_of(id) else {
             return;
         };
@@ -92,6 +106,12 @@ impl Cluster {
             && !self.maintenance.covers(id)
             && let Some(successor) = placement::successor(group, self)
         {
+            if self.settings.rules.include(Rules::LateEvidence) {
+                let group = &mut self.groups[index];
+                group
+                    .failures
+                    .continue_bans(&group.settings.retries, self.clock.now);
+            }
             let step = self.groups[index].fail_start_late(why, successor, self.clock.now);
             self.apply_step(index, step);
         }
@@ -101,18 +121,49 @@ impl Cluster {
     /// or the inspection at the end of the maintenance may have been cancelled.
     pub(super) fn recheck_deferred_failure(&mut self, index: usize) {
         let now = self.clock.now;
-        let group = &mut self.groups[index];
-        let idle = group.job.is_none() && self.incarnation.hands.up;
-        let failing = group
-            .hold_mut()
-            .and_then(|hold| hold.deferred_failure.as_mut());
-        if idle
-            && let Some(failing) = failing
-            && self.clock.due(failing.next_check)
-        {
-            *failing = DeferredFailure::new(&failing.why, now);
-            self.apply_step(index, GroupStep::job(JobKind::Inspect));
+        let group = &self.groups[index];
+        let Some(failing) = group.hold().and_then(|hold| hold.deferred_failure.as_ref()) else {
+            return;
+        };
+        if group.job.is_some() || !self.incarnation.hands.up {
+            return;
         }
+
+        let may_promote = self.is_rightful_primary(index);
+        let is_primary = group.replica.as_ref().is_some_and(|it| it.is_primary());
+        let due_at = if may_promote && !is_primary {
+            failing.next_promotion()
+        } else {
+            failing.next_check
+        };
+        if !self.clock.due(due_at) {
+            return;
+        }
+
+        let renewed = DeferredFailure::new(&failing.why, now);
+        if let Some(hold) = self.groups[index].hold_mut() {
+            hold.deferred_failure = Some(renewed);
+        }
+        let step = GroupStep {
+            may_promote,
+            ..GroupStep::job(JobKind::Inspect)
+        };
+        self.apply_step(index, step);
+    }
+
+    /// Returns whether a database of this active node may become the primary again. The peer cannot have
+    /// written meanwhile, as it would have needed the write grant for that.
+    fn is_rightful_primary(&self, index: usize) -> bool {
+        let group = &self.groups[index];
+        self.settings.rules.include(Rules::LateEvidence)
+            && group
+                .settings
+                .replica
+                .is_some_and(|replica| replica.reports)
+            && !self.clock.stalls.draining
+            && !self.has_disabled_addresses(group)
+            && !group.peer_has_grant(self.context())
+            && !self.is_served_elsewhere(index)
     }
 
     /// Unblocks a group whose stuck resource has exited by itself. The stop is repeated to verify
@@ -240,6 +291,7 @@ pub(crate) fn explain_state(cx: RuleContext<'_>, index: usize) -> String {
         group.missing_interface.clone()
     };
     let lacks = missing_interface
+        .or_else(|| group.awaited_reload())
         .or_else(|| group.awaits_lead())
         .or_else(|| {
             group

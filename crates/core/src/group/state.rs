@@ -145,12 +145,20 @@ pub(crate) struct DeferredFailure {
 
 impl DeferredFailure {
     const PAUSE: Duration = Duration::from_secs(10);
+    const PROMOTION_PAUSE: Duration = Duration::from_secs(2);
 
     pub(crate) fn new(why: &str, now: Moment) -> DeferredFailure {
         DeferredFailure {
             why: why.to_owned(),
             next_check: now + DeferredFailure::PAUSE,
         }
+    }
+
+    /// Returns the earlier time of the next check if a database may be waiting to accept writes.
+    pub(crate) fn next_promotion(&self) -> Moment {
+        let sooner = DeferredFailure::PAUSE - DeferredFailure::PROMOTION_PAUSE;
+        let start = Moment::default();
+        start + self.next_check.since(start + sooner)
     }
 }
 
@@ -257,6 +265,9 @@ pub(crate) struct GroupStep {
     pub(crate) cause: Option<GroupCause>,
     /// The other node of a switchover.
     pub(crate) with: Option<NodeName>,
+    /// The start restarts services of the active group for an edit.
+    pub(crate) applies_edit: bool,
+    pub(crate) may_promote: bool,
 }
 
 impl GroupStep {

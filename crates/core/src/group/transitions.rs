@@ -465,7 +465,10 @@ impl ManagedGroup {
             (GroupState::Held(_), _) if was_edited => {
                 let why = "a reload has changed its resources";
                 self.restart(now, why);
-                return GroupStep::job_and_event(JobKind::Start, GroupChange::Acquiring, why);
+                return GroupStep {
+                    applies_edit: true,
+                    ..GroupStep::job_and_event(JobKind::Start, GroupChange::Acquiring, why)
+                };
             }
             (GroupState::Held(_), _) => {
                 let when = if was_inspection {

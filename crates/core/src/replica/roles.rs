@@ -77,6 +77,10 @@ impl LocalReplica {
         self.handlers.drain(..).map(|(id, _)| id)
     }
 
+    pub(crate) fn is_primary(&self) -> bool {
+        self.observed.is_primary
+    }
+
     pub(crate) fn is_standalone(&self) -> bool {
         self.role() == ReplicaRole::Standalone
     }

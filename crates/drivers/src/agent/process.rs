@@ -9,8 +9,10 @@ use crate::agent::capture::OutputCapture;
 use crate::agent::environment::PATH;
 use crate::agent::orphans::AgentPidFile;
 use crate::agent::trusted;
+use crate::task::Locked;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -31,14 +33,37 @@ pub const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before retrying a spawn that failed for lack of resources.
 const SPAWN_RETRY: Duration = Duration::from_millis(200);
 
-/// A lock that lets only one agent process of a group run at a time.
+/// A lock that lets only one process of an agent run at a time.
 #[derive(Debug, Clone, Default)]
 pub struct ProcessLock(Arc<Mutex<()>>);
 
 impl ProcessLock {
-    /// Waits until no agent process of the group is running.
+    /// Waits until no process of the agent is running.
     pub async fn wait(&self) {
         drop(self.0.lock().await);
+    }
+}
+
+/// The locks of a group's agents. Each has its own, so that a slow start holds up no other service.
+#[derive(Debug, Clone, Default)]
+pub struct ProcessLocks(Locked<BTreeMap<String, ProcessLock>>);
+
+impl ProcessLocks {
+    /// Returns the lock of a resource, named as in haresources.
+    pub fn of(&self, resource: &str) -> ProcessLock {
+        self.0
+            .lock()
+            .entry(resource.to_owned())
+            .or_default()
+            .clone()
+    }
+
+    /// Waits for the processes that are running.
+    pub async fn wait(&self) {
+        let locks: Vec<_> = self.0.lock().values().cloned().collect();
+        for lock in locks {
+            lock.wait().await;
+        }
     }
 }
 

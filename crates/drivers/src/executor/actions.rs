@@ -2,6 +2,7 @@
 
 use super::member::{GroupMember, name_of_addresses};
 use super::runner::GroupRunner;
+use crate::agent::process::ProcessLock;
 use crate::agent::{AgentStatus, ServiceAgent};
 use crate::monitor;
 use crate::network::kernel;
@@ -37,7 +38,6 @@ impl GroupRunner {
         let mut reply = None;
         loop {
             let progress = self
-                .shared
                 .supervise(|supervisor| guard.execution.advance(supervisor, reply.take(), now()));
             match progress {
                 Break(action) => reply = Some(driver.perform(action).await),
@@ -45,11 +45,19 @@ impl GroupRunner {
             }
         }
     }
+
+    /// A procedure acts on its own group, or on that group's definition from before an edit.
+    fn definition(self: &Arc<Self>, group: GroupHandle) -> &Arc<GroupRunner> {
+        match &self.earlier {
+            Some(earlier) if earlier.handle == group => earlier,
+            _ => self,
+        }
+    }
 }
 
 /// Keeps the service of a cancelled procedure locked until the processes of its action have exited.
 struct ExecutionGuard<'a, P: Procedure> {
-    runner: &'a GroupRunner,
+    runner: &'a Arc<GroupRunner>,
     execution: Execution<P>,
 }
 
@@ -62,7 +70,11 @@ impl<P: Procedure> Drop for ExecutionGuard<'_, P> {
             return;
         };
 
-        let processes = self.runner.process_lock.clone();
+        let runner = self.runner.definition(lock.member.group);
+        let processes = match runner.agent(lock.member.index) {
+            Some(agent) => runner.process_lock(agent),
+            None => ProcessLock::default(),
+        };
         let shared = Arc::clone(&self.runner.shared);
         runtime.spawn(async move {
             processes.wait().await;
@@ -102,6 +114,9 @@ impl<'a> ActionDriver<'a> {
             }
             Action::VerifyStart(member) => return Reply::Verified(self.verify(member).await),
             Action::CheckHealth(member) => return Reply::Answer(self.fails_check(member).await),
+            Action::CheckSite(group) => {
+                return Reply::Answer(monitor::clients::get_errors(self.runner(group)).await);
+            }
             Action::CheckExit {
                 member,
                 trusts_status,
@@ -120,6 +135,7 @@ impl<'a> ActionDriver<'a> {
             Action::StartService { member, resource } => {
                 return Reply::Finished(self.start(member, resource, starting).await);
             }
+            Action::ResumePrimary(member) => return Reply::Finished(self.resume(member).await),
             Action::StopService(stop) => return Reply::Finished(self.stop(stop).await),
             Action::AddAddresses(member) => {
                 let (runner, specs) = self.addresses(member);
@@ -151,12 +167,8 @@ impl<'a> ActionDriver<'a> {
         Reply::Done
     }
 
-    /// A procedure acts on its own group, or on that group's definition from before an edit.
     fn runner(&self, group: GroupHandle) -> &'a Arc<GroupRunner> {
-        match &self.runner.earlier {
-            Some(earlier) if earlier.handle == group => earlier,
-            _ => self.runner,
-        }
+        self.runner.definition(group)
     }
 
     fn service(&self, member: MemberRef) -> Option<(&'a GroupRunner, &'a ServiceAgent)> {
@@ -174,7 +186,7 @@ impl<'a> ActionDriver<'a> {
 
     async fn query(&self, member: MemberRef) -> AgentStatus {
         match self.service(member) {
-            Some((runner, agent)) => agent.status(&runner.process_lock).await,
+            Some((runner, agent)) => agent.status(&runner.process_lock(agent)).await,
             None => AgentStatus::Absent(NO_DRIVER.to_owned()),
         }
     }
@@ -192,7 +204,7 @@ impl<'a> ActionDriver<'a> {
             return false;
         };
         let deadline = agent.check_timing().deadline;
-        let failure = monitor::run_check(&check, deadline, &runner.process_lock).await;
+        let failure = monitor::run_check(&check, deadline, &runner.process_lock(agent)).await;
         failure.is_some()
     }
 
@@ -230,6 +242,13 @@ impl<'a> ActionDriver<'a> {
             .map_or_else(monotonic_ns, |it| it.begun_ns);
         let result = runner.start_service(member.index, agent, resource, begun_ns);
         result.await.map_err(|why| why.to_string())
+    }
+
+    async fn resume(&self, member: MemberRef) -> Result<(), String> {
+        let (runner, agent) = self.service(member).ok_or(NO_DRIVER)?;
+        let replica = agent.replica.as_ref().ok_or(NO_DRIVER)?;
+        let limit = agent.start_limit().await;
+        replica.resume(limit, &runner.process_lock(agent)).await
     }
 
     async fn stop(&self, stop: ServiceStop) -> Result<(), String> {

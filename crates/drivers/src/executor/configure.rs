@@ -38,7 +38,7 @@ impl RunnerFactory<'_> {
         let removed_part = self.executor.shared.supervisor.lock().removed_part(handle);
         if let Some(removed_part) = removed_part {
             let mut earlier = self.runner(removed_part);
-            earlier.process_lock = runner.process_lock.clone();
+            earlier.process_locks = runner.process_locks.clone();
             runner.earlier = Some(self.register_outdated(earlier));
         }
         Arc::new(runner)

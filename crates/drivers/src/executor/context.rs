@@ -101,6 +101,7 @@ impl ExecutorContext {
                     .reports
                     .send(TaskReport::Input(Input::GroupRemoved { group }));
             }
+            Event::TellCore(input) => _ = self.reports.send(TaskReport::Input(*input)),
             Event::TakeOver { group, label } => {
                 if let Some(services) = self.unmanaged.lock().remove(&group) {
                     tokio::spawn(services.adopt(label, self.reports.clone()));

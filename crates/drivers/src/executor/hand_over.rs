@@ -66,16 +66,16 @@ impl GroupRunner {
             DataHandOver::Unconditional
         };
         match hand_over {
-            DataHandOver::Unconditional => agent.stop(within, &self.process_lock).await,
+            DataHandOver::Unconditional => agent.stop(within, &self.process_lock(agent)).await,
             // The group will start here again, so waiting would only lengthen the outage.
             DataHandOver::Missed(_) => {
                 agent
-                    .hand_over(Duration::ZERO, within, &self.process_lock)
+                    .hand_over(Duration::ZERO, within, &self.process_lock(agent))
                     .await
             }
             DataHandOver::Awaited => {
                 let result = agent
-                    .hand_over(HAND_OVER_TIMEOUT, within, &self.process_lock)
+                    .hand_over(HAND_OVER_TIMEOUT, within, &self.process_lock(agent))
                     .await;
                 if let Err(failure) = &result {
                     self.memory().hand_over =

@@ -14,7 +14,7 @@ impl GroupRunner {
         while !self.supervisor().may_begin_job(self.handle) {
             self.shared.unblocked.notified().await;
         }
-        self.process_lock.wait().await;
+        self.await_idle_agents().await;
 
         if let Some(procedure) = JobProcedure::hand_back(self.handle, job.kind)
             && self
@@ -43,6 +43,18 @@ impl GroupRunner {
         self.shared.done(job.id, job.group, outcome);
     }
 
+    /// Waits for the processes that the job has cancelled. A repair that goes on must not hold it up.
+    async fn await_idle_agents(&self) {
+        if self.memory().duties.is_empty() {
+            return self.process_locks.wait().await;
+        }
+        for (index, agent) in self.agents() {
+            if !self.memory().duties.contains_key(&index) {
+                self.process_lock(agent).wait().await;
+            }
+        }
+    }
+
     /// Inspects the group for the first time.
     pub(super) async fn inspect(self: &Arc<Self>) -> GroupCondition {
         match self.execute(JobProcedure::inspection(self.handle)).await {
@@ -53,7 +65,7 @@ impl GroupRunner {
 
     /// Stops this outdated definition.
     pub(super) async fn remove(self: &Arc<Self>) {
-        self.process_lock.wait().await;
+        self.process_locks.wait().await;
         self.execute(Removal::new(self.handle)).await;
     }
 
@@ -125,7 +137,7 @@ impl GroupRunner {
             return true;
         }
         let stop = async {
-            self.process_lock.wait().await;
+            self.process_locks.wait().await;
             let procedure = JobProcedure::release(self.handle);
             self.work(JobKind::Stop, None, procedure).await
         };

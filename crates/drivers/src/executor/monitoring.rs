@@ -2,18 +2,19 @@
 
 use super::change_findings::UnverifiedChange;
 use super::runner::GroupRunner;
-use crate::agent::ServiceAgent;
 use crate::monitor::{self, ServiceOutage};
-use crate::services::{ActivityGuard, ServiceActivity};
+use crate::services::ServiceActivity;
 use crate::task::{Task, now};
 use crate::work::TaskReport;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_supervisor::groups::{
-    ChangeReview, EndCheck, FailureResponse, Monitoring, StatusEvidence,
+    ChangeReview, CheckReport, CheckResponse, Clients, Duty, EndCheck, FailureResponse,
+    MemberRepair, Monitoring, StatusEvidence, Supervisor,
 };
-use systole_types::{Input, JobKind, JobOutcome};
+use systole_supervisor::monitoring::CheckMonitor;
+use systole_types::{Input, Job, JobKind, JobOutcome, Moment};
 use tokio::time::sleep;
 
 /// The interval for polling a group that could not be stopped.
@@ -36,30 +37,68 @@ impl GroupRunner {
         }
     }
 
-    /// Monitors the running services until one fails or [`GroupRunner::stop_monitoring`] is called.
+    /// Gives the supervisor an input about this group, and lets the members' tasks follow their duties.
+    pub(super) fn supervise<T>(self: &Arc<Self>, input: impl FnOnce(&mut Supervisor) -> T) -> T {
+        let result = self.shared.supervise(input);
+        let duties = self.supervisor().duties(self.handle);
+
+        let tasks = &mut self.memory().duties;
+        tasks.retain(|index, (duty, _)| duties.get(index) == Some(duty));
+        for (index, duty) in duties {
+            tasks
+                .entry(index)
+                .or_insert_with(|| (duty, self.spawn_duty(index, duty)));
+        }
+        result
+    }
+
+    fn spawn_duty(self: &Arc<Self>, index: usize, duty: Duty) -> Task {
+        let runner = Arc::clone(self);
+        match duty {
+            Duty::Monitor => Task::spawn(async move { runner.monitor_member(index).await }),
+            Duty::Repair => Task::spawn(async move { runner.repair_member(index).await }),
+        }
+    }
+
+    /// Supervises the services until [`GroupRunner::stop_monitoring`] is called. Their monitors start
+    /// afresh, so that each has its grace period after a job.
     pub(super) fn start_monitoring(self: &Arc<Self>) {
         let runner = Arc::clone(self);
-        let task = Task::spawn(async move { runner.report_next_failure().await });
-        self.memory().monitoring = Some(task);
+        let review = Task::spawn(async move { runner.review_change().await });
+
+        let mut memory = self.memory();
+        memory.monitoring = Some(review);
+        memory.unanswered_since.clear();
+        memory.duties.retain(|_, (duty, _)| *duty == Duty::Repair);
+        drop(memory);
+        self.supervise(|supervisor| supervisor.begin_supervision(self.handle));
     }
 
-    /// Cancels monitoring and any running standby check.
+    /// Cancels monitoring, repairs and any running standby check.
     pub fn stop_monitoring(&self) {
-        self.memory().monitoring = None;
-        self.memory().standby_check = None;
+        self.shared
+            .supervise(|supervisor| supervisor.end_supervision(self.handle));
+        self.memory().duties.clear();
+        self.cancel_group_tasks();
     }
 
-    /// Whether the services are monitored: no job is changing them, and none has failed.
+    /// Cancels whatever would interfere with the job.
+    pub(super) fn make_way_for(self: &Arc<Self>, job: &Job) {
+        self.supervise(|supervisor| supervisor.make_way_for(self.handle, job));
+        if job.kind != JobKind::Inspect {
+            self.cancel_group_tasks();
+        }
+    }
+
+    fn cancel_group_tasks(&self) {
+        let mut memory = self.memory();
+        memory.monitoring = None;
+        memory.standby_check = None;
+    }
+
+    /// Whether the services are monitored: no job is changing them, and none waits for one.
     pub fn is_monitoring(&self) -> bool {
-        self.memory()
-            .monitoring
-            .as_ref()
-            .is_some_and(Task::is_running)
-    }
-
-    /// Returns the indexes of the services that should be running, and are monitored.
-    pub fn monitored_members(&self) -> Vec<usize> {
-        self.supervisor().monitored_members(self.handle)
+        self.supervisor().is_supervised(self.handle)
     }
 
     /// Returns whether the service at this index has reported running.
@@ -74,68 +113,99 @@ impl GroupRunner {
             .supervise(|supervisor| supervisor.record_running(member));
     }
 
-    /// Records a failure of the service's `check=`. Returns false if the check has passed before,
-    /// so that the service has failed.
-    pub fn excuse_check(
+    /// Returns whether it matters if the service at this index listens for clients.
+    pub fn asks_for_clients(&self, index: usize) -> bool {
+        self.supervisor()
+            .asks_for_clients(self.handle.member(index))
+    }
+
+    /// Records whether the service at this index listens for clients.
+    pub fn record_clients(&self, index: usize, clients: Clients) {
+        let member = self.handle.member(index);
+        self.shared
+            .supervise(|supervisor| supervisor.record_clients(member, clients));
+    }
+
+    /// Returns whether a failed check would spare the service if that runs.
+    pub fn has_reason_against_restart(&self, index: usize) -> bool {
+        let member = self.handle.member(index);
+        self.supervisor().reason_against_restart(member).is_some()
+    }
+
+    /// Has the supervisor judge a failed check. `at` is on the clock of `monitor`.
+    pub fn check_failed(
         &self,
         index: usize,
-        agent: &ServiceAgent,
-        why: &dyn std::fmt::Display,
-    ) -> bool {
-        let member = self.handle.member(index);
-        let why = format!("{}: {why}", agent.public_name());
-        self.shared
-            .supervise(|supervisor| supervisor.excuse_check(member, &why))
-    }
-
-    /// Lets the later failures of the service's `check=` count.
-    pub fn trust_check(&self, index: usize) {
+        monitor: &mut CheckMonitor,
+        report: CheckReport<'_>,
+        at: Moment,
+    ) -> CheckResponse {
         let member = self.handle.member(index);
         self.shared
-            .supervise(|supervisor| supervisor.trust_check(member));
+            .supervise(|supervisor| supervisor.check_failed(member, monitor, report, at))
     }
 
-    /// Makes the next start stop the service at this index and the members after it first.
-    pub(super) fn restart_from(&self, index: usize) {
+    /// Lets the later failures of the service's check count.
+    pub fn check_passed(&self, index: usize) {
         let member = self.handle.member(index);
         self.shared
-            .supervise(|supervisor| supervisor.member_stopped(member, now()));
+            .supervise(|supervisor| supervisor.check_passed(member));
     }
 
-    /// Waits for a failure that the core must handle, and reports it.
-    async fn report_next_failure(self: &Arc<Self>) {
-        loop {
-            let _shown = self.show_postponed_failure();
-            let (index, outage) = tokio::select! {
-                failure = monitor::group(self) => failure,
-                Some(exited) = self.execute(ChangeReview::new(self.handle)) => {
-                    (exited.index, ServiceOutage::Failed(exited.why))
-                }
-                never = self.report_unverified_change() => match never {},
-            };
+    /// Makes the next start restart the service at this index.
+    #[cfg(test)]
+    pub(super) fn restart_from(self: &Arc<Self>, index: usize) {
+        let member = self.handle.member(index);
+        self.supervise(|supervisor| supervisor.member_stopped(member, "it was stopped", now()));
+    }
 
-            let why = match outage {
-                ServiceOutage::Failed(why) => why,
-                ServiceOutage::Stopped(why) => {
-                    self.restart_from(index);
-                    return self.shared.stopped(self.id, &why);
-                }
-            };
-            let member = self.handle.member(index);
-            let response = self
-                .shared
-                .supervise(|supervisor| supervisor.member_failed(member, &why, now()));
-            if response == FailureResponse::TellCore {
-                return self.shared.failed(self.id, why);
-            }
+    async fn monitor_member(self: &Arc<Self>, index: usize) {
+        if let Some(agent) = self.agent(index) {
+            let outage = monitor::member(self, index, agent).await;
+            self.report_outage(index, outage);
         }
     }
 
-    /// Degrades the status for as long as the group serves without a failed service.
-    fn show_postponed_failure(&self) -> Option<ActivityGuard<'_>> {
-        let failure = self.supervisor().postponed_failure(self.handle).cloned()?;
-        let agent = self.agent(failure.index)?;
-        Some(self.under_way(failure.index, agent, ServiceActivity::Failed(failure.why)))
+    /// Restarts a member, and degrades the status for as long as the group serves without it.
+    async fn repair_member(self: &Arc<Self>, index: usize) {
+        let member = self.handle.member(index);
+        let failure = self.supervisor().failure_of(member).map(str::to_owned);
+        let why = failure.unwrap_or_else(|| "a service that it needs was restarted".to_owned());
+        let _shown = self
+            .agent(index)
+            .map(|agent| self.under_way(index, agent, ServiceActivity::Failed(why)));
+
+        self.memory().unanswered_since.remove(&index);
+        self.execute(MemberRepair::new(member)).await;
+    }
+
+    async fn review_change(self: &Arc<Self>) {
+        tokio::select! {
+            Some(exited) = self.execute(ChangeReview::new(self.handle)) => {
+                self.report_outage(exited.index, ServiceOutage::Failed(exited.why));
+            }
+            never = self.report_unverified_change() => match never {},
+        }
+    }
+
+    fn report_outage(self: &Arc<Self>, index: usize, outage: ServiceOutage) {
+        let member = self.handle.member(index);
+        let response = self.supervise(|supervisor| match &outage {
+            ServiceOutage::Failed(why) => supervisor.member_failed(member, why, now()),
+            ServiceOutage::Stopped(why) => supervisor.member_stopped(member, why, now()),
+        });
+
+        match response {
+            FailureResponse::Repair => {}
+            FailureResponse::Contained => self.start_monitoring(),
+            FailureResponse::TellCore => {
+                self.memory().monitoring = None;
+                match outage {
+                    ServiceOutage::Failed(why) => self.shared.failed(self.id, why),
+                    ServiceOutage::Stopped(why) => self.shared.stopped(self.id, &why),
+                }
+            }
+        }
     }
 
     /// Degrades the status until the new resources have started and the checks have a result.
@@ -156,6 +226,7 @@ impl GroupRunner {
     /// Polls a group that failed to stop, and reports if it stops after all.
     /// [`GroupRunner::stop_monitoring`] cancels this.
     fn await_end(self: &Arc<Self>) {
+        self.stop_monitoring();
         let runner = Arc::clone(self);
         let task = Task::spawn(async move {
             sleep(STUCK_POLL).await;

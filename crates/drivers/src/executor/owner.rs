@@ -15,6 +15,7 @@ struct GroupService<'a> {
     runner: &'a GroupRunner,
     at: usize,
     agent: &'a ServiceAgent,
+    process_lock: ProcessLock,
     /// The log says already that the service cannot be monitored.
     has_warned: AtomicBool,
 }
@@ -26,6 +27,7 @@ impl GroupRunner {
             runner: self,
             at,
             agent,
+            process_lock: self.process_lock(agent),
             has_warned: AtomicBool::new(false),
         }
     }
@@ -43,7 +45,7 @@ impl ServiceOwner for GroupService<'_> {
     }
 
     fn process_lock(&self) -> &ProcessLock {
-        &self.runner.process_lock
+        &self.process_lock
     }
 
     fn may_act(&self) -> bool {
@@ -79,6 +81,7 @@ impl ServiceOwner for GroupService<'_> {
     }
 
     fn report_outage(&self, kind: InterruptionKind, length: Duration) {
-        self.runner.report_interruption(self.agent, kind, length);
+        self.runner
+            .report_interruption(self.at, self.agent, kind, length);
     }
 }

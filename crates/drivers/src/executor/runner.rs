@@ -5,7 +5,7 @@ use super::context::ExecutorContext;
 use super::hand_over::DataHandOver;
 use super::member::GroupMember;
 use crate::agent::ServiceAgent;
-use crate::agent::process::ProcessLock;
+use crate::agent::process::{ProcessLock, ProcessLocks};
 use crate::network::{Handover, kernel, service};
 use crate::replica::GroupReplicas;
 use crate::services::{ActivityGuard, ServiceActivity};
@@ -20,7 +20,7 @@ use systole_config::address::AddressSpec;
 use systole_config::client_route::ClientRoute;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
-use systole_supervisor::groups::{GroupHandle, MemberDefinition, Supervisor, members};
+use systole_supervisor::groups::{Duty, GroupHandle, MemberDefinition, Supervisor, members};
 use systole_types::{ArpProbeResult, GroupId, JobOutcome};
 
 /// A shorter stop from outside is a routine restart, and no incident.
@@ -31,8 +31,6 @@ const NOTABLE_STOP: Duration = Duration::from_millis(750);
 pub struct RunnerState {
     /// Members that have passed a health check since the daemon started.
     pub passed_check: BTreeSet<usize>,
-    /// Members that have failed by their health check, and not passed it since.
-    pub failed_check: BTreeSet<usize>,
     /// When the first health check began that a member has failed, or has left waiting for long.
     pub unanswered_since: BTreeMap<usize, tokio::time::Instant>,
     /// When each member's last start action ran, in clock ticks since boot. Its processes were
@@ -41,7 +39,10 @@ pub struct RunnerState {
     /// The task that runs the group's preflight and standby checks.
     pub standby_check: Option<Task>,
     pub(super) hand_over: DataHandOver,
+    /// The task that reviews the last change, or awaits the end of a failed stop.
     pub(super) monitoring: Option<Task>,
+    /// The task of each member that has a duty.
+    pub(super) duties: BTreeMap<usize, (Duty, Task)>,
     /// Whether the running job gives the group up.
     pub(super) is_releasing: bool,
     /// Whether the group was found running, and the heart process has not yet confirmed that it may
@@ -58,7 +59,7 @@ pub struct GroupRunner {
     /// The name of the group in problem reports. Log lines use `key` instead.
     pub label: String,
     pub members: Vec<GroupMember>,
-    pub process_lock: ProcessLock,
+    pub(super) process_locks: ProcessLocks,
     pub(super) handle: GroupHandle,
     /// The drivers of the resources that the last edit has removed from the group, or restarts.
     pub(super) earlier: Option<Arc<GroupRunner>>,
@@ -78,7 +79,7 @@ impl GroupRunner {
         shared: Arc<ExecutorContext>,
         pair: bool,
     ) -> GroupRunner {
-        let process_lock = ProcessLock::default();
+        let process_locks = ProcessLocks::default();
         let memory = Locked::default();
         let mut services = members
             .iter()
@@ -103,7 +104,7 @@ impl GroupRunner {
             key: group.key.clone(),
             label,
             members,
-            process_lock,
+            process_locks,
             handle,
             earlier: None,
             handover,
@@ -116,7 +117,7 @@ impl GroupRunner {
     /// Takes over what the runner of the group's previous definition knows of the unchanged services.
     pub(super) fn inherit_from(&mut self, previous: &GroupRunner) {
         // The next job must wait for the processes of the checks that the reload cancels.
-        self.process_lock = previous.process_lock.clone();
+        self.process_locks = previous.process_locks.clone();
 
         let supervisor = self.supervisor();
         let before = members(supervisor.definition(previous.handle));
@@ -201,6 +202,11 @@ impl GroupRunner {
         self.shared.supervisor.lock()
     }
 
+    /// Returns the lock that keeps the calls of one agent apart.
+    pub fn process_lock(&self, agent: &ServiceAgent) -> ProcessLock {
+        self.process_locks.of(&agent.resource)
+    }
+
     /// Locks what the group's drivers remember.
     pub fn memory(&self) -> MutexGuard<'_, RunnerState> {
         self.memory.lock()
@@ -214,11 +220,16 @@ impl GroupRunner {
     /// Reports the outage that a service has caused so far, if the group is active here.
     pub fn report_interruption(
         &self,
+        index: usize,
         agent: &ServiceAgent,
         kind: InterruptionKind,
         length: Duration,
     ) {
-        if !self.is_held() || kind == InterruptionKind::Stop && length < NOTABLE_STOP {
+        let is_background = self.supervisor().is_background(self.handle.member(index));
+        if is_background
+            || !self.is_held()
+            || kind == InterruptionKind::Stop && length < NOTABLE_STOP
+        {
             return;
         }
         let stop = ServiceInterruption {

@@ -98,7 +98,7 @@ impl GroupRunner {
         &self,
         agent: &ServiceAgent,
     ) -> Result<ActionOutput, MemberStartError> {
-        let lock = &self.process_lock;
+        let lock = &self.process_lock(agent);
         let warn = |text| self.log(LogLevel::Warn, format!("{}: {text}", agent.label));
         let mut attempts = StartAttempts::default();
         loop {
@@ -135,7 +135,7 @@ impl GroupRunner {
     }
 
     async fn is_confirmed_running(&self, agent: &ServiceAgent) -> bool {
-        match agent.status(&self.process_lock).await {
+        match agent.status(&self.process_lock(agent)).await {
             AgentStatus::Running => true,
             // A degraded replica is only assumed to run, because its driver does not answer.
             AgentStatus::Degraded(_) => agent.replica.is_none(),
@@ -149,7 +149,7 @@ impl GroupRunner {
             return None;
         }
 
-        let status = agent.status(&self.process_lock).await;
+        let status = agent.status(&self.process_lock(agent)).await;
         // If `status` is the only health check, this is its first success.
         if matches!(status, AgentStatus::Running | AgentStatus::Degraded(_))
             && agent.interval().await.is_some()

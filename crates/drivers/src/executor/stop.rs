@@ -112,7 +112,7 @@ impl GroupRunner {
         limit: Duration,
     ) -> Result<(), MemberStopError> {
         let result = self.stop_once(agent, limit).await;
-        let status = agent.status(&self.process_lock).await;
+        let status = agent.status(&self.process_lock(agent)).await;
 
         let warning = match (result, status) {
             (Ok(stopped), AgentStatus::Stopped | AgentStatus::Inconclusive) => {
@@ -187,7 +187,7 @@ impl GroupRunner {
         let end = Instant::now() + SIGNAL_TIMEOUT;
         for pause in pauses() {
             if matches!(
-                agent.status(&self.process_lock).await,
+                agent.status(&self.process_lock(agent)).await,
                 AgentStatus::Stopped | AgentStatus::Inconclusive
             ) {
                 return Ok(());

@@ -1,19 +1,20 @@
-//! Runs the health check of a service periodically, and carries out what its [`CheckMonitor`]
-//! decides.
+//! Runs the health check of a service periodically, and carries out what the supervisor decides.
 
 use super::{HealthCheckError, ServiceHealthCheck, log_transient, run_check, server, web};
-use crate::agent::ServiceAgent;
+use crate::agent::{AgentStatus, ServiceAgent};
 use crate::executor::GroupRunner;
 use crate::services::{ActivityGuard, ServiceActivity};
 use crate::task::Stopwatch;
 use crate::work::TaskReport;
 use std::convert::Infallible;
+use std::io::ErrorKind;
 use std::time::Duration;
 use systole_host::machine::listening;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
 use systole_protocol::{Finding, FindingKey, FindingKind};
-use systole_supervisor::monitoring::{CheckMonitor, CheckVerdict, FailedCheck, SHORT_PAUSE};
+use systole_supervisor::groups::{CheckExcuse, CheckReport, CheckResponse};
+use systole_supervisor::monitoring::{CheckMonitor, FailedCheck, SHORT_PAUSE};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The initial backoff, and then the time limit, for polling a started service until its first
@@ -47,10 +48,16 @@ pub(super) async fn poll(runner: &GroupRunner, at: usize, agent: &ServiceAgent) 
         sleep(poller.monitor.take_pause()).await;
 
         if let Some(failure) = poller.check().await {
-            runner.memory().failed_check.insert(at);
             return failure;
         }
     }
+}
+
+struct FailedAttempt {
+    why: HealthCheckError,
+    is_repetition: bool,
+    /// See [`CheckReport::context_switches`].
+    context_switches: Option<(Option<u64>, Option<u64>)>,
 }
 
 /// The periodic check of one service. Its methods return the reason if the service has failed.
@@ -62,7 +69,7 @@ struct CheckPoller<'a> {
     monitor: CheckMonitor,
     note: UncheckedNote<'a>,
     /// Shows the service as degraded while its failing check is excused.
-    excused: Option<ActivityGuard<'a>>,
+    excused: Option<(CheckExcuse, ActivityGuard<'a>)>,
     /// The last check has failed, and was excused.
     is_still_failing: bool,
 }
@@ -94,28 +101,68 @@ impl CheckPoller<'_> {
             runner.memory().unanswered_since.entry(at).or_insert(began);
         }
 
-        let failed = FailedCheck {
-            is_trusted,
-            has_retried: matches!(check, ServiceHealthCheck::Server { .. }),
-            uptime: agent.uptime().await,
+        let mut attempt = FailedAttempt {
+            why,
+            is_repetition: false,
+            context_switches: None,
         };
-        match self.monitor.failed(self.clock.now(), failed) {
-            CheckVerdict::Unsuitable { is_first } => {
-                let failure = self.check_without_request(&why.to_string()).await;
-                if failure.is_none() && is_first {
-                    self.log_unsuitable(&why);
+        loop {
+            let explanation = agent.excuse_for_check(runner.may_act()).await;
+            let has_retried =
+                attempt.is_repetition || matches!(check, ServiceHealthCheck::Server { .. });
+            let why = &attempt.why;
+            let report = CheckReport {
+                check: FailedCheck {
+                    is_trusted,
+                    has_retried,
+                    uptime: agent.uptime().await,
+                },
+                why: &format!("{}: {why}", agent.public_name()),
+                is_user_at_work: explanation.is_some(),
+                context_switches: attempt.context_switches,
+                is_running: attempt.is_repetition
+                    && runner.has_reason_against_restart(at)
+                    && self.is_running(why).await,
+            };
+
+            match runner.check_failed(at, &mut self.monitor, report, self.clock.now()) {
+                CheckResponse::Unsuitable { is_first } => {
+                    let failure = self.check_without_request(&why.to_string()).await;
+                    if failure.is_none() && is_first {
+                        self.log_unsuitable(why);
+                    }
+                    return failure;
                 }
-                failure
-            }
-            CheckVerdict::Starting => {
-                if runner.memory().failed_check.contains(&at) {
-                    self.show_excused(&why, "It has not passed since its restart");
+                CheckResponse::Wait => return None,
+                CheckResponse::Excused(excuse) => {
+                    self.show_excused(why, excuse, explanation);
+                    return None;
                 }
-                None
+                CheckResponse::Repeat => attempt = self.repeat(&check, why).await?,
+                CheckResponse::Failed if attempt.is_repetition => {
+                    return Some(format!("{why} (2 checks in a row)"));
+                }
+                CheckResponse::Failed => return Some(why.to_string()),
             }
-            _ if self.is_excused(&why).await => None,
-            CheckVerdict::Suspected => self.repeat(&check, &why).await,
-            CheckVerdict::Confirmed => Some(why.to_string()),
+        }
+    }
+
+    /// Returns whether the service runs, although its check has failed.
+    async fn is_running(&self, why: &HealthCheckError) -> bool {
+        match why {
+            HealthCheckError::WrongStatus { .. }
+            | HealthCheckError::ServerError { .. }
+            | HealthCheckError::TextMissing { .. } => true,
+            // A unit may stay active after the container that it has started is gone.
+            HealthCheckError::NoProcess { .. } => false,
+            HealthCheckError::Io { error, .. } if error.kind() == ErrorKind::ConnectionRefused => {
+                false
+            }
+            _ => {
+                let lock = self.runner.process_lock(self.agent);
+                self.agent.has_usable_status()
+                    && self.agent.status(&lock).await == AgentStatus::Running
+            }
         }
     }
 
@@ -151,32 +198,40 @@ impl CheckPoller<'_> {
         self.runner.log(LogLevel::Warn, text);
     }
 
-    async fn is_excused(&mut self, why: &HealthCheckError) -> bool {
-        let (runner, at, agent) = (self.runner, self.at, self.agent);
-        if runner.excuse_check(at, agent, why) {
-            return true;
-        }
-        let Some(excuse) = agent.excuse_for_check(runner.may_act()).await else {
-            return false;
-        };
-
-        self.show_excused(why, excuse);
-        true
-    }
-
-    fn show_excused(&mut self, why: &HealthCheckError, excuse: &str) {
-        self.is_still_failing = true;
-        if self.excused.is_none() {
-            let state = ServiceActivity::Degraded(format!("{why}. {excuse}"));
-            self.excused = Some(self.runner.under_way(self.at, self.agent, state));
-        }
-    }
-
-    async fn repeat(
+    /// `explanation` is what the service's kind says of a user's work.
+    fn show_excused(
         &mut self,
+        why: &HealthCheckError,
+        excuse: CheckExcuse,
+        explanation: Option<&str>,
+    ) {
+        self.is_still_failing = true;
+        self.excused.take_if(|(shown, _)| *shown != excuse);
+        if self.excused.is_some() {
+            return;
+        }
+
+        let sentence = match excuse {
+            CheckExcuse::Restarted => "It has not passed since its restart",
+            CheckExcuse::UserAtWork => explanation.unwrap_or_default(),
+            CheckExcuse::Busy => "It may only be busy, so it is not restarted yet",
+            CheckExcuse::OtherMemberIsDown => {
+                "It is not restarted while another service of its group is down"
+            }
+            CheckExcuse::RestartDidNotHelp => {
+                "It has not passed since its restart, so it is not restarted again"
+            }
+        };
+        let state = ServiceActivity::Degraded(format!("{why}. {sentence}"));
+        self.excused = Some((excuse, self.runner.under_way(self.at, self.agent, state)));
+    }
+
+    /// Runs a check again that has failed with `why`. Returns `None` if it passes.
+    async fn repeat(
+        &self,
         check: &ServiceHealthCheck,
         why: &HealthCheckError,
-    ) -> Option<String> {
+    ) -> Option<FailedAttempt> {
         let timing = self.agent.check_timing();
         let listener = match (check, why) {
             (ServiceHealthCheck::Page { url, .. }, HealthCheckError::Timeout { .. })
@@ -188,19 +243,23 @@ impl CheckPoller<'_> {
         };
         let before = listener.and_then(listening::context_switches);
 
-        let Some(again) = run_check(check, timing.deadline, &self.runner.process_lock).await else {
+        let Some(again) = run_check(
+            check,
+            timing.deadline,
+            &self.runner.process_lock(self.agent),
+        )
+        .await
+        else {
             log_transient(self.runner, self.agent, why);
             return None;
         };
 
-        if let (Some(listener), HealthCheckError::Timeout { .. }) = (listener, &again) {
-            let after = listening::context_switches(listener);
-            if self.monitor.is_only_busy(self.clock.now(), before, after) {
-                self.show_excused(&again, "It may only be busy, so it is not restarted yet");
-                return None;
-            }
-        }
-        Some(format!("{again} (2 checks in a row)"))
+        let listener = listener.filter(|_| matches!(again, HealthCheckError::Timeout { .. }));
+        Some(FailedAttempt {
+            why: again,
+            is_repetition: true,
+            context_switches: listener.map(|at| (before, listening::context_switches(at))),
+        })
     }
 }
 
@@ -219,7 +278,7 @@ async fn check_once(
     let (ServiceHealthCheck::Server { requests }, Some(web_server)) =
         (check, default_web_server(agent))
     else {
-        return run_check(check, deadline, &runner.process_lock).await;
+        return run_check(check, deadline, &runner.process_lock(agent)).await;
     };
 
     tokio::select! {
@@ -265,7 +324,9 @@ pub(super) async fn record_first_response(
             if matches!(check, ServiceHealthCheck::Program { .. }) {
                 pause = pause.max(SHORT_PAUSE);
             }
-            if let Ok(Ok(())) = timeout(deadline, check.run(deadline, &runner.process_lock)).await {
+            if let Ok(Ok(())) =
+                timeout(deadline, check.run(deadline, &runner.process_lock(agent))).await
+            {
                 runner.record_passed(at, agent, &check);
                 runner.reached(DecisionStage::answered(agent.label.clone()));
                 break;

@@ -86,8 +86,7 @@ impl GroupRunner {
         check: &ServiceHealthCheck,
     ) {
         self.memory().passed_check.insert(index);
-        self.memory().failed_check.remove(&index);
-        self.trust_check(index);
+        self.check_passed(index);
         let Some(server) = &agent.web else { return };
         *server.checked_ports.lock() = check.ports();
     }

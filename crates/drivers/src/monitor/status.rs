@@ -12,7 +12,7 @@ use systole_supervisor::monitoring::{
 };
 use tokio::time::{sleep, timeout};
 
-/// Polls the agent's status until it fails. The group's lock prevents overlapping calls.
+/// Polls the agent's status until it fails. Its lock prevents overlapping calls.
 pub(super) async fn poll(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
     let Some(period) = agent.interval().await else {
         return std::future::pending().await;
@@ -47,7 +47,7 @@ pub(super) async fn poll(runner: &GroupRunner, at: usize, agent: &ServiceAgent) 
             StatusStep::RecordRunning => runner.record_running(at),
             StatusStep::Continue => {}
             StatusStep::FailIfExited(fault) => {
-                if agent.exited_after_start(&runner.process_lock).await {
+                if agent.exited_after_start(&runner.process_lock(agent)).await {
                     return fault.to_string();
                 }
             }
@@ -63,7 +63,7 @@ pub(super) async fn poll(runner: &GroupRunner, at: usize, agent: &ServiceAgent) 
 async fn read(runner: &GroupRunner, agent: &ServiceAgent, clock: Stopwatch) -> StatusReading {
     let began = clock.now();
     let timeout = agent.status_limit().await;
-    let status = agent.status(&runner.process_lock).await;
+    let status = agent.status(&runner.process_lock(agent)).await;
     StatusReading {
         status,
         began,

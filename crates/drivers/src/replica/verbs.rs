@@ -197,7 +197,7 @@ impl ReplicaScript {
         )
     }
 
-    async fn run(
+    pub(super) async fn run(
         &self,
         verb: Verb,
         more: Option<(&str, &str)>,

@@ -13,6 +13,7 @@ use systole_protocol::decision::{
     StageKind,
 };
 use systole_sys::wait::monotonic_ns;
+use systole_types::api::cause::GroupCause;
 use systole_types::api::output::GroupChange;
 use systole_types::{Event, GroupDecision, GroupId};
 
@@ -106,7 +107,11 @@ impl DecisionLog {
     /// Records an event, if it concerns a group.
     pub fn record_event(self: &Arc<Self>, at_ms: u64, event: &Event) {
         let Event::Group {
-            group, change, why, ..
+            group,
+            change,
+            why,
+            cause,
+            ..
         } = event
         else {
             return;
@@ -136,6 +141,10 @@ impl DecisionLog {
                 why: why.clone(),
             }),
             _ => return,
+        }
+        // No job follows a repair.
+        if *cause == Some(GroupCause::Repair) {
+            history.end(DecisionOutcome::Done);
         }
         drop(groups);
         self.schedule_write();

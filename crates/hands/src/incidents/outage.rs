@@ -135,7 +135,8 @@ impl OutageWatch {
                     cause: StopCause::SplitBrain,
                     ..
                 }),
-            ) => false,
+            )
+            | (_, Some(GroupCause::Repair)) => false,
             (GroupChange::Releasing | GroupChange::Restarting, _) => {
                 self.served_by.get(key) == Some(me)
             }

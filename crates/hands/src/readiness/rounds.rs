@@ -469,7 +469,7 @@ impl ProbeRounds {
         let _ = self
             .readiness
             .reports
-            .send(TaskReport::Input(Input::PortRefused {
+            .send(TaskReport::Input(Input::StillFailing {
                 group: runner.id,
                 why,
             }));

@@ -66,6 +66,24 @@ pub fn udp_listeners() -> impl Iterator<Item = (SocketAddr, String)> {
         .flat_map(|table| rows(table).filter_map(|line| socket_in_state(&line, UNCONNECTED)))
 }
 
+/// The inode of every listening Unix socket.
+///
+/// # Errors
+/// The kernel's table cannot be read.
+pub fn unix_listeners() -> std::io::Result<Vec<String>> {
+    const ACCEPTS_CONNECTIONS: &str = "00010000";
+    let table = std::fs::read("/proc/thread-self/net/unix")?;
+
+    let mut inodes = Vec::new();
+    for line in String::from_utf8_lossy(&table).lines() {
+        let columns: Vec<_> = line.split_whitespace().collect();
+        if let [_, _, _, ACCEPTS_CONNECTIONS, _, _, inode, ..] = columns[..] {
+            inodes.push(inode.to_owned());
+        }
+    }
+    Ok(inodes)
+}
+
 /// Reads a table of sockets. That of IPv6 may not exist.
 fn rows(table: &str) -> impl Iterator<Item = String> + use<> {
     let file = std::fs::File::open(format!("/proc/thread-self/net/{table}"));

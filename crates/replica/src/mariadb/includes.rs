@@ -24,7 +24,7 @@ pub enum IncludedFile {
     Start,
     /// Keeps the original data writable until the first promotion, also after a reboot.
     Origin,
-    /// Makes crash recovery roll back, during a rejoin.
+    /// The options of one start by the driver, such as the one that makes crash recovery roll back.
     Truncation,
 }
 

@@ -31,6 +31,8 @@ pub enum RuntimeFlag {
     InSync,
     /// The driver itself is starting the unit.
     MayStart,
+    /// Somebody else has tried to start the unit, which refused because the server was the primary.
+    StartRefused,
     /// The server had closed all tables when it was killed.
     Flushed,
     /// The local account had the password of the remote ones at the last login.
@@ -57,6 +59,7 @@ impl RuntimeFlag {
             RuntimeFlag::Standalone => "standalone",
             RuntimeFlag::InSync => "in-sync",
             RuntimeFlag::MayStart => "may-start",
+            RuntimeFlag::StartRefused => "start-refused",
             RuntimeFlag::Flushed => "flushed",
             RuntimeFlag::SharesPassword => "shares-password",
             RuntimeFlag::CertificatePending => "certificate-pending",

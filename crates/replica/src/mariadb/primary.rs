@@ -22,6 +22,13 @@ const STOP_GRACE: Duration = Duration::from_secs(1);
 
 /// Logs in to the local server. Starts it if necessary, and replaces one that hangs.
 pub fn running_session(instance: &MariaInstance) -> Result<MariaSession> {
+    let mut session = session_after(instance, CrashRecovery::Commit)?;
+    // A promotion may have been interrupted.
+    allow_write_transactions(&mut session)?;
+    Ok(session)
+}
+
+fn session_after(instance: &MariaInstance, recovery: CrashRecovery) -> Result<MariaSession> {
     // After a full disk, logins work while the receiver still hangs.
     match MariaSession::local(instance, HEALTH_CHECK_TIMEOUT)
         .and_then(|mut session| Upstream::observe(&mut session))
@@ -34,10 +41,26 @@ pub fn running_session(instance: &MariaInstance) -> Result<MariaSession> {
             {
                 server::kill(instance)?;
             }
-            server::ensure_running(instance, CrashRecovery::Commit)?;
+            server::ensure_running(instance, recovery)?;
         }
     }
-    MariaSession::local(instance, QUERY_TIMEOUT)
+
+    let mut session = MariaSession::local(instance, QUERY_TIMEOUT)?;
+    session.execute("SET SESSION TRANSACTION READ WRITE")?;
+    Ok(session)
+}
+
+/// Undoes [`CrashRecovery::CommitReadOnly`].
+fn allow_write_transactions(session: &mut MariaSession) -> Result<()> {
+    // MariaDB 11.1 has renamed the variable.
+    let query = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('tx_read_only', 'transaction_read_only') \
+                 AND Value = 'ON'";
+    if session.rows(query)?.is_empty() {
+        return Ok(());
+    }
+    session.execute("SET GLOBAL TRANSACTION READ WRITE")?;
+    // A session keeps the mode with which it began.
+    session.disconnect_clients()
 }
 
 /// Makes this server the primary, with every commit that it has confirmed as a replica.
@@ -47,9 +70,14 @@ pub fn start(instance: &MariaInstance) -> Result<()> {
     let identity = instance.identity()?;
     instance.require_room()?;
     let store = instance.store();
-    let mut session = running_session(instance)?;
-    IncludedFile::Truncation.remove()?;
     let was_replica = store.has(DataMarker::Replica)?;
+    let recovery = if was_replica || store.has(DataMarker::Origin)? {
+        CrashRecovery::Commit
+    } else {
+        CrashRecovery::CommitReadOnly
+    };
+    let mut session = session_after(instance, recovery)?;
+    IncludedFile::Truncation.remove()?;
     if was_replica {
         if let Some(finding) =
             Upstream::observe(&mut session)?.and_then(|upstream| upstream.skipping())
@@ -81,6 +109,9 @@ pub fn start(instance: &MariaInstance) -> Result<()> {
     }
     session.apply(&DURABLE)?;
     make_commits_wait(&mut session)?;
+    if recovery == CrashRecovery::CommitReadOnly {
+        allow_write_transactions(&mut session)?;
+    }
     session.apply(&[("read_only", "0")])?;
     RuntimeFlag::Primary.set(true)?;
     audit::forget();

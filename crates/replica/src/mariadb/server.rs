@@ -34,6 +34,9 @@ const DISK_GRACE: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CrashRecovery {
     Commit,
+    /// Like `Commit`, but all transactions are read-only until the promotion. The applications keep
+    /// running during a restart, and `read_only` does not stop a privileged account.
+    CommitReadOnly,
     /// Confirmed commits can be among them, so this is safe only when the peer is the primary.
     Truncate,
 }
@@ -96,6 +99,14 @@ pub fn processes(instance: &MariaInstance) -> Result<Vec<Process>> {
 /// Whether the server's process exists.
 pub fn is_alive(instance: &MariaInstance) -> Result<bool> {
     Ok(!processes(instance)?.is_empty())
+}
+
+/// Whether the unit runs, or has refused its last start because the server was the primary.
+pub fn was_started(instance: &MariaInstance) -> Result<bool> {
+    if RuntimeFlag::StartRefused.is_set()? {
+        return Ok(true);
+    }
+    Ok(is_alive(instance)? && unit()?.systemctl("is-active").output().is_ok())
 }
 
 /// Sends SIGKILL, and returns whether the processes were gone within `limit`.
@@ -189,6 +200,9 @@ pub fn ensure_running(instance: &MariaInstance, recovery: CrashRecovery) -> Resu
     unit.reset();
     match recovery {
         CrashRecovery::Commit => IncludedFile::Truncation.remove()?,
+        CrashRecovery::CommitReadOnly => {
+            IncludedFile::Truncation.write("transaction_read_only=1\n")?
+        }
         CrashRecovery::Truncate => {
             const OPTION: &str = "init_rpl_role=SLAVE";
             IncludedFile::Truncation.write(&format!("{OPTION}\n"))?;
@@ -290,6 +304,7 @@ fn repair_files(instance: &MariaInstance) -> Result<()> {
         IncludedFile::Truncation.remove()?;
     }
     RuntimeFlag::MayStart.set(false)?;
+    RuntimeFlag::StartRefused.set(false)?;
     RuntimeFlag::RestartPending.set(false)?;
     RuntimeFlag::DiskHung.set(false)?;
     RuntimeFlag::clear_role()?;

@@ -393,11 +393,14 @@ fn drop_in(
          # Only Systole knows whether a crashed primary must keep or roll back its unconfirmed commits.\n\
          Restart=no\n\
          ExecCondition=/bin/sh -c 'test ! -e \"$$1\" || test -e {may_start} || \
-         ! echo \"This server was the primary, so only Systole starts it. See: systole status\"' sh {unconfirmed}\n\
+         {{ (set -C; true >{refused}) 2>/dev/null; \
+         ! echo \"This server was the primary, so only Systole starts it. See: systole status\"; }}' sh {unconfirmed}\n\
          ExecStartPre=-+\"{driver}\" mariadb {before_start}\n\
          # A normal shutdown of a primary would confirm commits that the replica lacks.\n\
          ExecStop=-+\"{driver}\" mariadb stop\nSuccessExitStatus=SIGKILL\nSendSIGKILL=yes\n",
         unconfirmed = unit_argument(&instance.store().marker_path(DataMarker::Unconfirmed)),
+        // `set -C` keeps root from writing through a link that the server has put there.
+        refused = RuntimeFlag::StartRefused.path().display(),
         may_start = RuntimeFlag::MayStart.path().display(),
         driver = std::env::current_exe()
             .context("read", "/proc/self/exe")?

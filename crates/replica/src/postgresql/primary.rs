@@ -36,6 +36,14 @@ pub fn is_in_production(cluster: &PgCluster) -> Result<bool> {
         && ControlFile::read(cluster)?.in_production)
 }
 
+/// Returns whether the server has come up, as a standby or otherwise.
+pub fn was_started(cluster: &PgCluster) -> bool {
+    matches!(
+        process::phase(cluster),
+        Some(PostmasterPhase::Ready | PostmasterPhase::ClosedStandby)
+    )
+}
+
 /// Makes this server the primary. Refuses incomplete data.
 pub fn start(cluster: &PgCluster) -> Result<()> {
     disk::refuse_restart(cluster)?;

@@ -95,8 +95,12 @@ impl Operator<'_> {
         let mut change = self.random_change(true);
         change.must_work = self.world.service_defects.is_empty();
         self.schedule(2, Self::harmless_disturbance);
+        if change.must_work && !change.is_withdrawn && self.pending.is_empty() {
+            self.world.oracle.changes.new_groups = self.groups_added_by(&change);
+        }
         self.apply(change)?;
         self.await_disturbances()?;
+        self.world.oracle.changes.new_groups.clear();
 
         if self.world.service_defects.is_empty() {
             return self.settle();
@@ -104,6 +108,18 @@ impl Operator<'_> {
         // The failures of the new service count against its group until they are cleared.
         self.world.service_defects.clear();
         self.follow_advice()
+    }
+
+    fn groups_added_by(&self, change: &Change) -> Vec<usize> {
+        let mut added = Vec::new();
+        for (slot, group) in self.world.plan.groups().iter().enumerate() {
+            if self.current.group(group.id).is_none()
+                && change.haresources.group(group.id).is_some()
+            {
+                added.push(slot);
+            }
+        }
+        added
     }
 
     /// One node is off. If the witness or a third node is too, the other has no quorum.

@@ -458,6 +458,7 @@ impl HeartbeatModel {
                 voluntary: false,
                 restart: false,
                 last_resort: false,
+                may_promote: false,
             }));
         }
     }

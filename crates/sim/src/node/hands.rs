@@ -121,7 +121,7 @@ impl SimWorld {
     pub fn are_hands_idle(&self) -> bool {
         let mut tasks = self.nodes.iter().flat_map(|node| node.hands.tasks.values());
         self.nodes.iter().all(|node| node.runs() && node.hands_up)
-            && tasks.all(|task| matches!(task.work, Work::Watch | Work::EndCheck(_)))
+            && tasks.all(|task| matches!(task.work, Work::Watch(_) | Work::EndCheck(_)))
     }
 
     /// Replaces the node's supervisor by that of a new hands process.
@@ -175,9 +175,7 @@ impl SimWorld {
         if job.restart {
             self.excuse_restart(index, slot);
         }
-        if job.kind != JobKind::Inspect {
-            self.stop_monitoring(index, group);
-        }
+        self.make_way_for(index, group, &job);
         self.cancel_tasks(index, |task| task.group == group && task.is_job());
 
         let resource = &mut self.nodes[index].resources[slot];
@@ -267,6 +265,7 @@ impl SimWorld {
                     self.spawn(index, group, Work::Removal(removal), 0);
                 }
                 Event::Removed(group) => self.report_to_core(index, Input::GroupRemoved { group }),
+                Event::TellCore(input) => self.report_to_core(index, *input),
                 Event::Unlocked(_) | Event::Unblocked => self.wake_waiting_tasks(index),
                 Event::ChangeProblem { .. } | Event::TakeOver { .. } => {}
             }

@@ -1,4 +1,4 @@
-//! Checks the invariants of the supervisor and of configuration changes, C1 to C4, against the single
+//! Checks the invariants of the supervisor and of configuration changes, C1 to C5, against the single
 //! services and addresses that run on each node.
 
 mod configured;
@@ -32,6 +32,8 @@ struct DueFailover {
 pub struct ChangeDemands {
     /// All nodes are in maintenance, and no fault or command may override that.
     pub is_in_maintenance: bool,
+    /// The groups that a change is adding to a cluster without faults.
+    pub new_groups: Vec<usize>,
     protection: Protection,
     /// By node, the groups that a reload has removed under the running hands process.
     removed: BTreeSet<(usize, usize)>,
@@ -80,6 +82,7 @@ impl SimWorld {
     /// Checks the demands that depend on the state after an event.
     pub(crate) fn check_change_demands(&mut self) {
         self.check_interruptions();
+        self.check_new_groups();
 
         for mut due in std::mem::take(&mut self.oracle.changes.failovers) {
             let group = due.group;
@@ -98,6 +101,20 @@ impl SimWorld {
             }
             self.quiet = false;
             self.oracle.changes.failovers.push(due);
+        }
+    }
+
+    fn check_new_groups(&mut self) {
+        for group in self.oracle.changes.new_groups.clone() {
+            let Some(node) = self.active_node(group) else {
+                continue;
+            };
+            self.oracle.applied.count(Invariant::C5);
+            let name = &self.nodes[node].name;
+            if self.plan.groups()[group].home() != Some(name) {
+                let what = format!("the new group {group} runs on {name}, and not at home");
+                self.oracle.violate(Invariant::C5, self.now, what);
+            }
         }
     }
 

@@ -238,6 +238,7 @@ fn an_announcement_without_an_address_is_found() {
             voluntary: false,
             restart: false,
             last_resort: false,
+            may_promote: false,
         },
     );
     assert_eq!(now_broken(&world), Invariant::L5);
@@ -402,6 +403,7 @@ fn a_start_beside_a_dead_warm_service_and_one_that_is_left_behind_are_found() {
                 voluntary: false,
                 restart: false,
                 last_resort: false,
+                may_promote: false,
             },
         );
     };

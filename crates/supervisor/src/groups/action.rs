@@ -3,7 +3,7 @@
 use super::state::{GroupHandle, MemberRef, ResourceId};
 use std::time::Duration;
 use systole_config::AddressSpec;
-use systole_types::GroupId;
+use systole_types::{GroupId, Input};
 
 /// The result of a service's `status` action.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +58,8 @@ pub enum Action {
     VerifyStart(MemberRef),
     /// Run the service's health check once. [`Reply::Answer`] is true if it fails and counts.
     CheckHealth(MemberRef),
+    /// [`Reply::Answer`] is true if a web server of the group answers with a server error.
+    CheckSite(GroupHandle),
     /// [`Reply::Answer`] is true if the service has crashed since the procedure began, or if its
     /// status is trusted and says "stopped".
     CheckExit {
@@ -79,6 +81,8 @@ pub enum Action {
         member: MemberRef,
         resource: ResourceId,
     },
+    /// Promote a database if an administrator has started it, and reply with [`Reply::Finished`].
+    ResumePrimary(MemberRef),
     /// Stop a service, by force if necessary. [`Reply::Finished`] is an error if it may still run.
     StopService(ServiceStop),
     /// Add and announce the member's addresses, and reply with [`Reply::Added`].
@@ -149,7 +153,7 @@ pub enum SaveUrgency {
 }
 
 /// Something that the driver must do or report, and that no procedure waits for.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub enum Event {
     Log(Severity, String),
     /// The failure of a change of the group with this key, or `None` once it is over.
@@ -162,6 +166,8 @@ pub enum Event {
     Remove(GroupHandle),
     /// Tell the core that nothing of this removed group runs any more.
     Removed(GroupId),
+    /// Pass this input to the core.
+    TellCore(Box<Input>),
     /// Take the group's services over from the service manager.
     TakeOver {
         group: GroupHandle,

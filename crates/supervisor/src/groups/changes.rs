@@ -100,6 +100,9 @@ impl GroupBuilder<'_> {
             }
         }
         self.supervisor.group_mut(handle).probation = probation;
+        if let Some(health) = self.previous.health.get(&definition.key) {
+            self.supervisor.group_mut(handle).restore_health(health);
+        }
 
         if let Some(removed) = self.previous.removed_from(definition, all) {
             let earlier = self.add_outdated(&removed, Origin::RemovedFrom(handle));

@@ -4,8 +4,9 @@
 //! It restarts and moves nothing.
 
 use super::action::{Event, SaveUrgency};
+use super::failure::REASON_MAX;
 use super::probation::{Probation, ProbationStage};
-use super::state::{GroupHandle, MemberFailure, MemberKind, MemberRef};
+use super::state::{GroupHandle, MemberKind, MemberRef};
 use super::supervisor::Supervisor;
 use std::time::Duration;
 use systole_config::AddressSpec;
@@ -14,63 +15,11 @@ use systole_types::{Job, Moment};
 
 /// How long a standby distrusts a change, in case the active node fails before it has tested it.
 const STANDBY_PROBATION: Duration = Duration::from_secs(120);
-const REASON_MAX: usize = 500;
-
-/// What the failure of a service means for its group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FailureResponse {
-    /// The core decides how to recover. The next start restarts the service and its dependants.
-    TellCore,
-    /// Only the last change has failed, or the failure is postponed. The driver restarts the monitoring and review of the group.
-    Contained,
-}
 
 impl Supervisor {
-    /// Records that a monitored service has failed.
-    pub fn member_failed(&mut self, member: MemberRef, why: &str, now: Moment) -> FailureResponse {
-        // A stop by another group says nothing about this group's change.
-        if let Some(service) = self.service(member)
-            && self.resource(service.resource).is_interrupted
-        {
-            self.restart_at_next_start(member, now);
-            return FailureResponse::TellCore;
-        }
-
-        let group = self.group(member.group);
-        if group.is_held() && group.is_addition(member.index) {
-            self.reject_change(member.group, why);
-            return FailureResponse::Contained;
-        }
-        if self.postpone_failure(member, why, now) {
-            return FailureResponse::Contained;
-        }
-        if self.is_held(member.group) {
-            self.blame_change(member.group, why);
-        }
-        self.member_stopped(member, now);
-        FailureResponse::TellCore
-    }
-
-    /// Records that somebody has stopped a monitored service, so that the next start restarts it.
-    pub fn member_stopped(&mut self, member: MemberRef, now: Moment) {
-        if self.is_held(member.group) {
-            let why = self.describe(member, "it did not keep running after the change");
-            self.blame_change(member.group, &why);
-        }
-        self.restart_at_next_start(member, now);
-    }
-
-    fn restart_at_next_start(&mut self, member: MemberRef, now: Moment) {
-        self.group_mut(member.group).failure = Some(MemberFailure {
-            index: member.index,
-            at: now,
-            is_requested: false,
-        });
-    }
-
     /// Records a failure of the service's `check=`, which `why` describes with the service's name.
     /// Returns false if the check has passed before, so that the service has failed.
-    pub fn excuse_check(&mut self, member: MemberRef, why: &str) -> bool {
+    pub(super) fn excuse_check(&mut self, member: MemberRef, why: &str) -> bool {
         let Some(word) = self.unproven_check(member) else {
             return false;
         };
@@ -86,7 +35,7 @@ impl Supervisor {
     }
 
     /// Records that the service's `check=` has passed, which lets its later failures count.
-    pub fn trust_check(&mut self, member: MemberRef) {
+    pub(super) fn trust_check(&mut self, member: MemberRef) {
         if let Some(word) = self.unproven_check(member)
             && !self.group(member.group).probation.is_pending()
         {

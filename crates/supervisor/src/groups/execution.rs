@@ -67,13 +67,17 @@ impl<P: Procedure> Execution<P> {
 /// The exclusive right to start or stop a service.
 #[derive(Debug, Clone)]
 #[must_use = "other groups wait until the lock is given to Supervisor::unlock"]
-pub struct ResourceLock(ResourceId);
+pub struct ResourceLock {
+    resource: ResourceId,
+    /// The member through which the procedure acts on the service.
+    pub member: MemberRef,
+}
 
 impl Supervisor {
     /// Lets other procedures act on the service.
     pub fn unlock(&mut self, lock: ResourceLock) {
-        self.resource_mut(lock.0).is_locked = false;
-        self.events.push_back(Event::Unlocked(lock.0));
+        self.resource_mut(lock.resource).is_locked = false;
+        self.events.push_back(Event::Unlocked(lock.resource));
     }
 }
 
@@ -183,7 +187,7 @@ impl Turn<'_> {
         }
 
         supervisor.resource_mut(resource).is_locked = true;
-        *self.lock = Some(ResourceLock(resource));
+        *self.lock = Some(ResourceLock { resource, member });
         Continue(())
     }
 

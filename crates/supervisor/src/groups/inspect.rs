@@ -352,7 +352,7 @@ impl Inspection {
 }
 
 /// Finds out whether a group that failed to stop has ended after all: no member reports running,
-/// apart from services that another group uses.
+/// apart from services that another group uses. That includes the members that an edit has removed.
 #[derive(Debug, Clone)]
 pub struct EndCheck {
     group: GroupHandle,
@@ -384,7 +384,11 @@ impl Procedure for EndCheck {
 
             let member = self.group.member(self.next);
             if turn.supervisor.member(member).is_none() {
-                return Continue(true);
+                let Some(earlier) = turn.supervisor.earlier(self.group) else {
+                    return Continue(true);
+                };
+                *self = EndCheck::new(earlier);
+                continue;
             }
             self.next += 1;
             let is_own = turn.supervisor.other_user(member).is_none();

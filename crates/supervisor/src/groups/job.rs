@@ -3,8 +3,9 @@
 use super::action::{Action, SaveUrgency};
 use super::execution::{Procedure, Progress, Turn};
 use super::inspect::Inspection;
+use super::resume::PrimaryResume;
 use super::start::{GroupStart, StartScope};
-use super::state::{GroupHandle, MemberFailure, Presence, WarmServices};
+use super::state::{GroupHandle, LastResort, MemberFailure, Presence, WarmServices};
 use super::stop::{GroupStop, StopOrder, StopScope};
 use super::supervisor::Supervisor;
 use std::ops::ControlFlow::Continue;
@@ -15,6 +16,8 @@ enum Work {
     Start(GroupStart),
     Stop(GroupStop),
     HandBack(GroupStop),
+    /// An inspection follows.
+    Resume(PrimaryResume),
     Inspect(Inspection),
     Nothing,
 }
@@ -30,18 +33,10 @@ pub struct JobProcedure {
 impl JobProcedure {
     /// Prepares a job of the core.
     pub fn new(supervisor: &mut Supervisor, group: GroupHandle, job: &Job, now: Moment) -> Self {
-        let first_service = supervisor.group(group).services().next();
-        if job.restart
-            && let Some((index, _)) = first_service
-        {
-            supervisor.group_mut(group).failure = Some(MemberFailure {
-                index,
-                at: now,
-                is_requested: true,
-            });
+        supervisor.make_way_for(group, job);
+        if job.kind == JobKind::Start {
+            supervisor.prepare_start(group, job, now);
         }
-
-        supervisor.prepare_last_resort(group, job, now);
 
         let order = if job.addresses_first {
             StopOrder::AddressesFirst
@@ -56,6 +51,9 @@ impl JobProcedure {
             JobKind::Yield => stop(StopScope::Moving, order),
             JobKind::Cool => stop(StopScope::Warm, order),
             JobKind::Withdraw => stop(StopScope::Addresses, StopOrder::AddressesFirst),
+            JobKind::Inspect if job.may_promote => {
+                Work::Resume(PrimaryResume::new(supervisor, group))
+            }
             JobKind::Inspect => Work::Inspect(Inspection::new(group)),
             // The driver announces addresses by itself, beside any running job.
             JobKind::Announce => Work::Nothing,
@@ -116,7 +114,9 @@ impl Procedure for JobProcedure {
         match &mut self.work {
             Work::Start(start) => {
                 let outcome = start.resume(turn)?;
-                turn.supervisor.conclude_last_resort(self.group, turn.now);
+                if let Some(last_resort) = &mut turn.supervisor.group_mut(self.group).last_resort {
+                    last_resort.ended.get_or_insert(turn.now);
+                }
                 Continue(outcome)
             }
             Work::Stop(stop) => stop.resume(turn),
@@ -124,6 +124,11 @@ impl Procedure for JobProcedure {
                 let outcome = stop.resume(turn)?;
                 turn.supervisor.disown_services(self.group);
                 Continue(outcome)
+            }
+            Work::Resume(resume) => {
+                resume.resume(turn)?;
+                self.work = Work::Inspect(Inspection::new(self.group));
+                self.resume(turn)
             }
             Work::Inspect(inspection) => Continue(JobOutcome::Found(inspection.resume(turn)?)),
             Work::Nothing => Continue(JobOutcome::Done),
@@ -143,6 +148,27 @@ pub enum Monitoring {
 }
 
 impl Supervisor {
+    /// Hands those members to a start job that it must start.
+    fn prepare_start(&mut self, handle: GroupHandle, job: &Job, now: Moment) {
+        let group = self.group_mut(handle);
+        group.last_resort = job.last_resort.then_some(LastResort {
+            ended: None,
+            is_edit: group.probation.is_interrupting && group.presence == Presence::Present,
+        });
+
+        if job.restart {
+            group.reset_health();
+            let first_service = group.services().next();
+            group.failure = first_service.map(|(index, _)| MemberFailure {
+                index,
+                at: now,
+                is_requested: true,
+            });
+        } else if !group.is_restarting_member() {
+            group.end_essential_repairs();
+        }
+    }
+
     /// Records the outcome of a job or of a first inspection.
     pub fn conclude_job(
         &mut self,

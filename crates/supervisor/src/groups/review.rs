@@ -1,21 +1,19 @@
-//! Watches the services that an edit has added, and stops them again if the change has failed. It also
-//! ends the wait of a postponed failure.
+//! Watches the services that an edit has added, and stops them again if the change has failed.
 
 use super::action::{Action, Severity};
 use super::execution::{Procedure, Progress, Turn};
 use super::probation::ProbationStage;
-use super::state::{GroupHandle, MemberRef, PostponedFailure, StatusEvidence};
+use super::state::{GroupHandle, MemberRef, StatusEvidence};
 use super::stop::{StopPurpose, StopSequence};
 use super::supervisor::Supervisor;
 use std::ops::ControlFlow::Continue;
 use std::time::Duration;
-use systole_types::Moment;
 
 /// How long a new service must stay up.
 const PROBATION: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A new service that did not stay up, or a postponed failure. The driver reports it like any other failure.
+/// A new service that did not stay up. The driver reports it like any other failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DueFailure {
     pub index: usize,
@@ -25,15 +23,13 @@ pub struct DueFailure {
 #[derive(Debug, Clone)]
 enum Phase {
     Begin,
-    Postpone(Duration, DueFailure),
     StopRejected(StopSequence),
     Sleep(Duration),
     CheckExit(MemberRef),
     Done(Option<DueFailure>),
 }
 
-/// Runs beside the monitoring of a group, and ends at once if the group has no unproven change and
-/// no postponed failure.
+/// Runs beside the monitoring of a group, and ends at once if the group has no unproven change.
 #[derive(Debug, Clone)]
 pub struct ChangeReview {
     group: GroupHandle,
@@ -46,11 +42,7 @@ impl Procedure for ChangeReview {
     fn resume(&mut self, turn: &mut Turn<'_>) -> Progress<Self::Output> {
         loop {
             self.phase = match &mut self.phase {
-                Phase::Begin => self.begin(turn.supervisor, turn.now),
-                Phase::Postpone(time, failure) => {
-                    turn.perform(Action::Sleep(*time))?;
-                    Phase::Done(Some(failure.clone()))
-                }
+                Phase::Begin => self.begin(turn.supervisor),
                 Phase::StopRejected(stops) => {
                     for stuck in stops.resume(turn)?.0 {
                         turn.supervisor.log(Severity::Error, stuck);
@@ -92,14 +84,7 @@ impl ChangeReview {
         }
     }
 
-    fn begin(&self, supervisor: &mut Supervisor, now: Moment) -> Phase {
-        if let Some(PostponedFailure { index, why }) =
-            supervisor.postponed_failure(self.group).cloned()
-        {
-            let time = supervisor.postponement(self.group, now);
-            return Phase::Postpone(time, DueFailure { index, why });
-        }
-
+    fn begin(&self, supervisor: &mut Supervisor) -> Phase {
         let group = supervisor.group(self.group);
         if !group.is_held() {
             return Phase::Done(None);

@@ -1,10 +1,11 @@
 //! What one daemon tells the next, so that a restart resumes where the previous one has stopped.
 
 use super::action::{Event, SaveUrgency};
+use super::health::GroupHealth;
 use super::probation::Probations;
 use super::supervisor::Supervisor;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use systole_config::ResourceGroup;
 use systole_types::{GroupId, Moment};
 
@@ -22,6 +23,9 @@ pub struct SavedState {
     #[serde(default)]
     pub present: BTreeSet<GroupId>,
     pub probations: Probations,
+    /// By the key of the group.
+    #[serde(default)]
+    pub health: BTreeMap<String, GroupHealth>,
     /// The resources, as written, that keep running if the next configuration lacks them.
     pub released: BTreeSet<String>,
     pub adoption_deadline: AdoptionDeadline,
@@ -88,7 +92,16 @@ impl Supervisor {
         }
         configured.extend(self.unchecked.values().cloned());
 
+        let mut health = BTreeMap::new();
+        for handle in self.configured_groups() {
+            let members = self.group(handle).saved_health();
+            if !members.is_empty() {
+                health.insert(self.definition(handle).key.clone(), members);
+            }
+        }
+
         SavedState {
+            health,
             configured,
             stopping,
             cooled: self.cooled.clone(),

@@ -63,13 +63,20 @@ impl Supervisor {
 
     /// Returns whether the service has been restarted since the member's group saw it fail.
     pub(super) fn was_restarted_since_failure(&self, member: MemberRef) -> bool {
-        let (Some(service), Some(failure)) =
-            (self.service(member), self.group(member.group).failure)
+        let (Some(service), Some(failed_at)) = (self.service(member), self.failed_at(member))
         else {
             return false;
         };
         let last_start = self.resource(service.resource).last_start;
-        last_start.is_some_and(|start| start + RESTART_GRACE > failure.at)
+        last_start.is_some_and(|start| start + RESTART_GRACE > failed_at)
+    }
+
+    /// Returns when the member has failed, if it awaits its restart.
+    pub(super) fn failed_at(&self, member: MemberRef) -> Option<Moment> {
+        match self.group(member.group).failure {
+            Some(failure) if failure.index == member.index => Some(failure.at),
+            _ => self.service(member)?.health.failed_at(),
+        }
     }
 
     /// Returns whether a shared service must stop although another group needs it, when its group

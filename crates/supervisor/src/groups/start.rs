@@ -1,8 +1,7 @@
 //! Starts a group's members from left to right, skipping those that already run. The first failure
 //! rolls back the whole group, unless the group can do without that member.
 
-mod member;
-mod restart;
+pub(super) mod member;
 mod volume;
 
 use super::action::{Action, AgentStatus, Severity};
@@ -11,7 +10,6 @@ use super::state::{GroupHandle, MemberRef, Presence, ResourceState, Storage, War
 use super::stop::{EarlierStop, StopOrder, StopPurpose, StopScope, StopSequence};
 use super::supervisor::Supervisor;
 use member::{MemberOutcome, MemberStart};
-use restart::RestartReach;
 use std::ops::ControlFlow::Continue;
 use std::time::Duration;
 use systole_types::{JobOutcome, Moment};
@@ -81,12 +79,10 @@ impl Procedure for GroupStart {
                 Phase::QueryFailed(member) => {
                     let member = *member;
                     let status = turn.status(Action::Query(member))?;
-                    let reach = match turn.supervisor.service(member) {
-                        Some(service) => RestartReach::after_status(service, &status),
-                        None => RestartReach::AllLater,
-                    };
-                    self.exited_unit = (reach == RestartReach::ExitedUnit).then_some(member);
-                    self.stop_failed(turn.supervisor, member.index, reach)
+                    let service = turn.supervisor.service(member);
+                    let has_exited = service.is_some_and(|it| it.needs_only_start(&status));
+                    self.exited_unit = has_exited.then_some(member);
+                    self.stop_failed(turn.supervisor, member.index, false)
                 }
                 Phase::StopFailed(stops) => match stops.resume(turn)?.reason() {
                     Some(why) => Phase::Done(JobOutcome::Stuck { why }),
@@ -199,17 +195,31 @@ impl GroupStart {
         };
         self.is_restart = true;
 
-        if failure.is_requested {
-            return self.stop_failed(supervisor, failure.index, RestartReach::AllLater);
+        let failed = self.group.member(failure.index);
+        let service = supervisor.service(failed);
+        if !failure.is_requested && service.is_some_and(|it| it.may_restart_without_stop()) {
+            return Phase::QueryFailed(failed);
         }
-        match RestartReach::after_failure(group, failure.index) {
-            Some(reach) => self.stop_failed(supervisor, failure.index, reach),
-            None => Phase::QueryFailed(self.group.member(failure.index)),
-        }
+        self.stop_failed(supervisor, failure.index, failure.is_requested)
     }
 
-    fn stop_failed(&self, supervisor: &Supervisor, failed: usize, reach: RestartReach) -> Phase {
-        let indexes = reach.members(supervisor.group(self.group), failed);
+    fn stop_failed(&self, supervisor: &Supervisor, failed: usize, with_all_later: bool) -> Phase {
+        let group = supervisor.group(self.group);
+        let affected = group.with_dependants(failed);
+
+        let mut indexes = Vec::new();
+        for (index, member) in group.members.iter().enumerate().skip(failed).rev() {
+            let runs_here = if group.is_held() {
+                !group.is_left_out(index)
+            } else {
+                member.is_warm()
+            };
+            let has_exited = self.exited_unit == Some(self.group.member(index));
+            if runs_here && !has_exited && (with_all_later || affected.contains(&index)) {
+                indexes.push(index);
+            }
+        }
+
         let purpose = StopPurpose::Restart { failed };
         Phase::StopFailed(StopSequence::new(self.group, purpose, indexes))
     }
@@ -239,7 +249,9 @@ impl GroupStart {
         for (index, member) in group.members.iter().enumerate().skip(first) {
             let is_wanted = match self.scope {
                 StartScope::All => {
-                    !(group.is_addition(index) && group.probation.has_failed_resource())
+                    let is_rejected =
+                        group.is_addition(index) && group.probation.has_failed_resource();
+                    !is_rejected && !group.is_under_repair(index)
                 }
                 StartScope::Warm => member.is_warm(),
             };
@@ -269,8 +281,8 @@ impl GroupStart {
             MemberOutcome::Unchanged => {}
             MemberOutcome::Failed { why, is_contained } => {
                 let why = supervisor.describe(member, &why);
-                if supervisor.postpone_failure(member, &why, now) {
-                    return self.verify_from(supervisor, 0);
+                if supervisor.repairs_as_last_resort(member, &why, now) {
+                    return self.start_from(supervisor, member.index + 1);
                 }
                 if !is_contained || self.scope == StartScope::Warm {
                     return self.fail(member, why);
@@ -283,7 +295,6 @@ impl GroupStart {
 
     /// Asks each service that this daemon has started for its status.
     fn verify_from(&self, supervisor: &mut Supervisor, first: usize) -> Phase {
-        let end = supervisor.serving_members(self.group);
         let group = supervisor.group(self.group);
         for (index, service) in group.services() {
             let member = self.group.member(index);
@@ -291,7 +302,7 @@ impl GroupStart {
             // The failure of a start has been reported already.
             let is_up = supervisor.has_started(member)
                 && supervisor.resource(service.resource).state == ResourceState::Started;
-            if (first..end).contains(&index) && !is_monitored && is_up {
+            if index >= first && service.health.is_working() && !is_monitored && is_up {
                 return Phase::Verify(member);
             }
         }
@@ -327,8 +338,8 @@ impl GroupStart {
             supervisor.log(Severity::Warning, why);
             return self.verify_from(supervisor, member.index + 1);
         }
-        if supervisor.postpone_failure(member, &why, now) {
-            return self.finish(supervisor);
+        if supervisor.repairs_as_last_resort(member, &why, now) {
+            return self.verify_from(supervisor, member.index + 1);
         }
         if self.scope == StartScope::Warm || !supervisor.group(self.group).is_addition(member.index)
         {
@@ -363,6 +374,7 @@ impl GroupStart {
 /// Stops the started members, the failed one, which may be partly up, and any later one that runs.
 fn roll_back(supervisor: &mut Supervisor, failed: MemberRef, why: String) -> Phase {
     let handle = failed.group;
+    supervisor.end_supervision(handle);
     let text = format!(
         "{why}. The group {} cannot start on this node, so its resources are being stopped again. Fix \
          the cause, then run `systole cleanup`",

@@ -1,6 +1,7 @@
 //! What the supervisor knows of each group, member and resource.
 
 use super::definition::{self, MemberDefinition};
+use super::health::MemberHealth;
 use super::probation::Probation;
 use systole_config::service_options::{MonitorInterval, StopFail};
 use systole_config::{
@@ -110,6 +111,8 @@ pub(super) struct Service {
     /// A standard (OCF) defines the meaning of its status.
     pub has_exact_status: bool,
     pub is_monitored: bool,
+    /// It has a `check=`.
+    pub has_check: bool,
     pub is_replicated: bool,
     pub role: ServiceRole,
     pub coupling: Coupling,
@@ -117,6 +120,7 @@ pub(super) struct Service {
     pub ignores_failed_stops: bool,
     pub usage: Usage,
     pub evidence: StatusEvidence,
+    pub health: MemberHealth,
 }
 
 /// What a service is to the clients of its group, as far as the configuration shows.
@@ -163,6 +167,7 @@ impl Service {
             is_warm: options.warm == Some(true),
             has_exact_status: matches!(resource.kind, ResourceKind::Ocf { .. }),
             is_monitored: options.monitor.or(defaults.monitor) != Some(MonitorInterval::Off),
+            has_check: options.check.is_some(),
             is_replicated: resource.replica_script.is_some(),
             role: ServiceRole::of(resource),
             coupling: resource.coupling(),
@@ -171,6 +176,7 @@ impl Service {
                 == Some(StopFail::Ignore),
             usage: Usage::default(),
             evidence: StatusEvidence::default(),
+            health: MemberHealth::default(),
         }
     }
 }
@@ -238,19 +244,22 @@ pub(super) struct MemberFailure {
     pub is_requested: bool,
 }
 
-/// The state of a group that runs here because no other node can run it.
-#[derive(Debug, Clone)]
+/// A start job whose failure no other node would make up for.
+#[derive(Debug, Clone, Copy)]
 pub(super) struct LastResort {
-    /// When the start job has ended. `None` while it runs.
-    pub started: Option<Moment>,
-    pub postponed: Option<PostponedFailure>,
+    /// `None` while the job runs.
+    pub ended: Option<Moment>,
+    /// It restarts services of the active group for an edit.
+    pub is_edit: bool,
 }
 
-/// A failure that the core has yet to learn of. The group serves without the members from `index` on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PostponedFailure {
-    pub index: usize,
-    pub why: String,
+/// Which members of a group are monitored and repaired.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Supervision {
+    Off,
+    On,
+    /// The core was told that this member has failed. Those that its restart does not touch stay supervised.
+    AroundRestart(usize),
 }
 
 /// Why the supervisor knows a group.
@@ -294,6 +303,7 @@ pub(super) struct Group {
     pub addresses: Vec<AddressSpec>,
     pub presence: Presence,
     pub warm: WarmServices,
+    pub supervision: Supervision,
     pub failure: Option<MemberFailure>,
     /// Set by a start that no other node could have made instead.
     pub last_resort: Option<LastResort>,
@@ -348,6 +358,7 @@ impl Group {
             members,
             presence: Presence::Unknown,
             warm: WarmServices::Unknown,
+            supervision: Supervision::Off,
             failure: None,
             last_resort: None,
             is_unmanaged: false,
@@ -372,6 +383,11 @@ impl Group {
     /// Returns whether services of the group are known to be here, with or without its addresses.
     pub fn is_known_here(&self) -> bool {
         matches!(self.presence, Presence::Present | Presence::Withdrawn)
+    }
+
+    /// Returns whether the core restarts one member while the others stay supervised.
+    pub fn is_restarting_member(&self) -> bool {
+        matches!(self.supervision, Supervision::AroundRestart(_))
     }
 
     /// Returns whether any service is configured to run on the standby nodes too.

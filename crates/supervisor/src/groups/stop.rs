@@ -251,7 +251,7 @@ impl StopSequence {
         if is_warm && group.warm == WarmServices::Running {
             group.warm = WarmServices::Unknown;
         }
-        let has_failed = group.failure.is_some_and(|it| it.index == member.index);
+        let has_failed = supervisor.failed_at(member).is_some();
 
         if let Some(text) = self.reason_to_keep(supervisor, member, turn.now) {
             supervisor.log(Severity::Info, text);

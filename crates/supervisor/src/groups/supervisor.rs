@@ -27,7 +27,8 @@ use systole_types::{GroupId, Moment};
 ///    pass its outcome to [`conclude_job`](Self::conclude_job), unless it was a hand-back;
 /// 3. advance each procedure through an [`Execution`](super::Execution), which also explains how to
 ///    cancel it;
-/// 4. report what it sees while it monitors: [`record_running`](Self::record_running),
+/// 4. run one task for each of the [`duties`](Self::duties), and report what it sees while it monitors:
+///    [`record_running`](Self::record_running),
 ///    [`member_failed`](Self::member_failed) and the results of `check=`;
 /// 5. pass a reloaded configuration to [`configure`](Self::configure), at the point between the jobs
 ///    at which the core has accepted it;
@@ -219,25 +220,6 @@ impl Supervisor {
         !self.group(group).is_unmanaged
     }
 
-    /// Returns the indexes of the services to monitor: on a standby only the warm ones, and on the
-    /// active node all but those that are known not to run.
-    pub fn monitored_members(&self, group: GroupHandle) -> Vec<usize> {
-        let serving = self.serving_members(group);
-        let group = self.group(group);
-        let mut monitored = Vec::new();
-        for (index, service) in group.services() {
-            let should_run = if group.is_held() {
-                index < serving && !group.is_left_out(index)
-            } else {
-                service.is_warm
-            };
-            if should_run && service.is_monitored {
-                monitored.push(index);
-            }
-        }
-        monitored
-    }
-
     /// Returns whether the service's `status` has reported that it runs.
     pub fn status_evidence(&self, member: MemberRef) -> StatusEvidence {
         match self.service(member) {
@@ -269,6 +251,9 @@ impl Supervisor {
     pub(super) fn set_presence(&mut self, handle: GroupHandle, presence: Presence) {
         let group = self.group_mut(handle);
         group.presence = presence;
+        if !group.is_held() {
+            group.reset_health();
+        }
         if !matches!(group.origin, Origin::Configured) {
             return;
         }

@@ -9,6 +9,9 @@ mod daemon;
 mod haresources;
 mod invariants;
 mod machine;
+mod members;
+mod node;
+mod repairs;
 mod world;
 
 use invariants::{Coverage, INVARIANTS};

@@ -38,10 +38,8 @@ pub enum CheckVerdict {
 /// Decides when a health check shows that a service has failed.
 ///
 /// The driver waits for [`take_pause`](Self::take_pause), runs the check, and calls
-/// [`passed`](Self::passed) or [`failed`](Self::failed). It drops the result of a check that no
-/// longer applies, as after a port was closed. Two other state machines can excuse a failure:
-/// [`crate::groups::Supervisor::excuse_check`] for a new check, and
-/// [`crate::containers::ProjectSupervisor::excuses_check`] for a user's work on containers.
+/// [`passed`](Self::passed) or [`crate::groups::Supervisor::check_failed`]. It drops the result of a
+/// check that no longer applies, as after a port was closed.
 #[derive(Debug, Clone)]
 pub struct CheckMonitor {
     period: Duration,

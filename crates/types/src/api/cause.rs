@@ -12,6 +12,8 @@ pub enum GroupCause {
     Start(StartCause),
     /// An operator ran `systole group restart`.
     Restart,
+    /// One service is restarted while the others keep running.
+    Repair,
     /// This node gives the group up. `to` is the node that is expected to run it next.
     Stop {
         cause: StopCause,

@@ -134,9 +134,12 @@ pub enum Input {
     /// Like `ResourceFailed`, but an administrator or a package upgrade stopped the resource, so it
     /// does not count against this node.
     ResourceStopped { group: GroupId, why: String },
-    /// A group has started here, but a port that worked on another node refuses connections.
-    /// Repeated while that lasts.
-    PortRefused { group: GroupId, why: String },
+    /// The supervisor restarts a failed service by itself, while its group keeps running.
+    MemberRestarting { group: GroupId, why: String },
+    /// A running group has a fault that a restart here does not repair, such as a port that worked on
+    /// another node and refuses connections. Repeated while that lasts.
+    #[serde(rename = "PortRefused")]
+    StillFailing { group: GroupId, why: String },
     /// The resources of a group that failed to stop have exited by themselves.
     EndedAfterAll { group: GroupId },
     /// The hands process has finished a job.

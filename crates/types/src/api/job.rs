@@ -33,6 +33,10 @@ pub struct Job {
     /// For `Start`: no other node could take the group, so a part of it is better than nothing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub last_resort: bool,
+    /// For `Inspect`: this node is the rightful primary, so first promote a database that an
+    /// administrator has restarted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_promote: bool,
 }
 
 /// The operation that a job performs.

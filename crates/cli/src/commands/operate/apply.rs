@@ -174,7 +174,7 @@ fn install(
     Ok(())
 }
 
-/// Moves new groups to their home nodes. They have started on the node that was reloaded first.
+/// Moves new groups to their home nodes. A restarted daemon, or one of version 0.6, does not wait for those.
 fn move_home(paths: &Paths, new_groups: &[GroupId], consent: ConsentArgs) -> anyhow::Result<()> {
     let client = ControlClient::of(paths).within(MOVE_TIMEOUT);
     for group in client.request(StatusQuery)?.status.groups {

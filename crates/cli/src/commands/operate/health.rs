@@ -73,13 +73,18 @@ pub fn wait_for_starts(paths: &Paths, before: &ClusterStatus) -> anyhow::Result<
 }
 
 /// Waits until the new groups have started somewhere, because the daemon's verdict covers only those
-/// that it runs. A group may rightly wait, for example for a leader.
+/// that it runs. A group may rightly wait, for example for a leader or for its home node.
 pub fn wait_for_new_groups(paths: &Paths, before: &ClusterStatus) -> anyhow::Result<()> {
     let started = Instant::now();
+    let has_live_home_elsewhere = |group: &GroupStatus| {
+        let mut peers = before.nodes.iter().filter(|node| node.name != before.node);
+        peers.any(|peer| peer.name == group.home && peer.hears_us == Some(true))
+    };
     let is_unplaced = |group: &GroupStatus| {
         group.active_nodes.is_empty()
             && group.starting.is_empty()
             && earlier(before, group).is_none()
+            && !has_live_home_elsewhere(group)
     };
     while started.elapsed() < PLACEMENT_TIMEOUT {
         let status = ControlClient::of(paths).request(StatusQuery)?.status;

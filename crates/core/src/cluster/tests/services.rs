@@ -197,7 +197,7 @@ fn a_refusing_port_moves_the_group_only_to_a_node_that_can_take_it() {
     for node in ["a", "b"] {
         world.input(
             node,
-            Input::PortRefused {
+            Input::StillFailing {
                 group: GroupId::of_key(KEY),
                 why: "port 80 refuses".into(),
             },

@@ -192,7 +192,7 @@ impl Peer {
             .find(|report| report.group == group)
     }
 
-    fn check_failures(&self, group: GroupId) -> Option<CheckFailures> {
+    pub(crate) fn check_failures(&self, group: GroupId) -> Option<CheckFailures> {
         self.check_report(group)
             .map_or(Some(CheckFailures::default()), |report| report.failures)
     }

@@ -115,6 +115,19 @@ impl FailureHistory {
         self.on_trial = true;
     }
 
+    /// Lets the next ban be longer than the last one, although the group has sat out a peer's ban here in
+    /// between. A fault on all nodes would otherwise move it back and forth at a constant rate.
+    pub(crate) fn continue_bans(&mut self, retries: &RetryLimit, now: Moment) {
+        let Some(ban) = &mut self.ban else {
+            return;
+        };
+        let length = ban_duration(retries, ban.times);
+        let age = now.since(ban.at);
+        if (length..length * 4).contains(&age) {
+            ban.at = ban.at + (age - length);
+        }
+    }
+
     /// Returns until when the failed group is banned from this node. The ban applies only while a
     /// peer runs it.
     pub(crate) fn banned_until(&self, retries: &RetryLimit) -> Option<Moment> {
@@ -217,6 +230,31 @@ mod tests {
                 begun = failures.next_try();
             }
         }
+    }
+
+    #[test]
+    fn fault_on_both_nodes_moves_the_group_less_and_less_often() {
+        let mut nodes = [FailureHistory::default(), FailureHistory::default()];
+        let mut now = at(0);
+        let mut minutes = Vec::new();
+        for turn in 0..12 {
+            let failures = &mut nodes[turn % 2];
+            failures.continue_bans(&RETRIES, now);
+            failures.give_up(&RETRIES, "it answers 500", now);
+            minutes.push(
+                failures
+                    .banned_until(&RETRIES)
+                    .unwrap()
+                    .since(now)
+                    .as_secs()
+                    / 60,
+            );
+            now = failures.banned_until(&RETRIES).unwrap() + Duration::from_secs(5);
+        }
+        assert_eq!(
+            minutes,
+            [10, 10, 20, 20, 40, 40, 80, 80, 160, 160, 320, 320]
+        );
     }
 
     #[test]

@@ -39,6 +39,7 @@ pub(super) fn read(run_dir: &Path) -> files::Result<Option<SavedState>> {
     };
 
     Ok(Some(SavedState {
+        health: Default::default(),
         configured,
         stopping: state::load_runtime(run_dir, STOPPING_GROUPS)?.unwrap_or_default(),
         cooled: state::load_runtime(run_dir, COOLED)?.unwrap_or_default(),

@@ -59,6 +59,7 @@ fn the_address_goes_last_and_first_where_another_node_has_it() {
             voluntary: false,
             restart: false,
             last_resort: false,
+            may_promote: false,
         };
         fixture.executor.run(job(100, true));
         assert!(!has_address("10.9.0.7/"), "at once");

@@ -56,6 +56,7 @@ pub struct ServiceModel {
     scale: Option<usize>,
     deploy: Deployment,
     depends_on: BTreeMap<String, Condition>,
+    network_mode: Option<String>,
     ports: Vec<serde::de::IgnoredAny>,
     volumes: Vec<MountModel>,
 }
@@ -159,6 +160,11 @@ impl ServiceModel {
     /// Returns whether the service publishes a port.
     pub fn has_clients(&self) -> bool {
         !self.ports.is_empty()
+    }
+
+    /// Returns whether the service can listen on the machine's own addresses without publishing a port.
+    pub fn uses_host_network(&self) -> bool {
+        self.network_mode.as_deref() == Some("host")
     }
 
     /// Returns whether even an exit with status 0 is a fault.

@@ -14,6 +14,7 @@ use systole_supervisor::containers::{
     ProjectPolicy, ProjectSupervisor, RepairAction, RunState, STABLE, ServiceDefinition,
     UserCommand,
 };
+use systole_supervisor::groups::Clients;
 use tokio::time::{Instant, sleep};
 
 const POLL: Duration = Duration::from_secs(5);
@@ -77,6 +78,19 @@ impl ComposeProject {
             events
                 .wait(if is_busy { POLL_DURING_FAULT } else { POLL })
                 .await;
+        }
+    }
+
+    /// Returns whether clients can reach any container directly.
+    pub fn clients(&self) -> Clients {
+        let Some(model) = self.known_model() else {
+            return Clients::Unknown;
+        };
+        let mut services = model.services.values();
+        if services.any(|service| service.has_clients() || service.uses_host_network()) {
+            Clients::Some
+        } else {
+            Clients::None
         }
     }
 

@@ -258,7 +258,7 @@ impl Verification<'_> {
                 && let Some(error) = run_check(
                     &check,
                     agent.check_timing().deadline,
-                    &self.runner.process_lock,
+                    &self.runner.process_lock(agent),
                 )
                 .await
             {

@@ -381,7 +381,11 @@ async fn passes_check(
     if !afresh {
         return runner.memory().passed_check.contains(&index);
     }
-    run_check(&check, agent.check_timing().deadline, &runner.process_lock)
-        .await
-        .is_none()
+    run_check(
+        &check,
+        agent.check_timing().deadline,
+        &runner.process_lock(agent),
+    )
+    .await
+    .is_none()
 }

@@ -99,6 +99,8 @@ impl SimWorld {
                 let slot = addresses.first().and_then(|it| self.slot_with(index, it));
                 return Reply::Lifetime(slot.and_then(|slot| self.seconds_left(index, slot)));
             }
+            Action::CheckSite(_) => return Reply::Answer(false),
+            Action::ResumePrimary(_) => return Reply::Finished(Ok(())),
             Action::Diagnose { .. } => return Reply::Advice(None),
 
             Action::StartService { member, .. } => {

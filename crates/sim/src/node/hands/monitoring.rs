@@ -1,16 +1,18 @@
 //! Watches a group between its jobs, and reports what fails.
 
 use super::plain::SERVICE_INDEX;
-use super::tasks::Work;
-use crate::clock::SECOND;
+use super::tasks::{Task, Work};
+use crate::clock::{MS, SECOND};
 use crate::world::SimWorld;
 use systole_supervisor::groups::{
-    ChangeReview, EndCheck, Execution, FailureResponse, GroupHandle, MemberRef, Monitoring,
+    ChangeReview, Duty, EndCheck, Execution, FailureResponse, GroupHandle, MemberRef, MemberRepair,
+    Monitoring,
 };
-use systole_types::{GroupId, Input, JobKind, JobOutcome};
+use systole_types::{GroupId, Input, Job, JobKind, JobOutcome};
 
 /// The interval for polling a group that could not be stopped.
 const STUCK_POLL_NS: u64 = 5 * SECOND;
+const DUTY_DELAY_NS: u64 = 10 * MS;
 
 impl SimWorld {
     /// Records the outcome of a job, and begins the monitoring that follows it.
@@ -36,29 +38,66 @@ impl SimWorld {
     }
 
     pub(super) fn start_monitoring(&mut self, index: usize, group: GroupHandle) {
-        self.stop_monitoring(index, group);
+        self.end_review(index, group);
         let delay = self.duration(1, 20);
-        self.spawn(index, group, Work::Watch, delay);
-
         let review = Execution::new(ChangeReview::new(group));
         self.spawn(index, group, Work::Review(review), delay);
+
+        self.supervisor(index).begin_supervision(group);
+        self.follow_duties(index, group);
     }
 
     pub(super) fn stop_monitoring(&mut self, index: usize, group: GroupHandle) {
-        self.cancel_tasks(index, |task| task.group == group && task.is_monitoring());
+        self.supervisor(index).end_supervision(group);
+        self.follow_duties(index, group);
+        self.end_review(index, group);
     }
 
-    /// Asks the monitored services for their status, and reports the first that has exited.
-    pub(super) fn check_services(&mut self, index: usize, group: GroupHandle) {
-        for position in self.supervisor(index).monitored_members(group) {
-            let member = group.member(position);
-            let hands = &mut self.nodes[index].hands;
-            if !hands.runs(member) {
-                let why = format!("{}: the process exited", hands.word_of(member));
-                return self.report_failure(index, member, why);
-            }
-            hands.supervisor.record_running(member);
+    /// Cancels whatever would interfere with the job.
+    pub(super) fn make_way_for(&mut self, index: usize, group: GroupHandle, job: &Job) {
+        self.supervisor(index).make_way_for(group, job);
+        self.follow_duties(index, group);
+        if job.kind != JobKind::Inspect {
+            self.end_review(index, group);
         }
+    }
+
+    fn end_review(&mut self, index: usize, group: GroupHandle) {
+        self.cancel_tasks(index, |task| task.group == group && task.is_review());
+    }
+
+    /// Gives each member of the group the task that its duty needs, and no other.
+    pub(super) fn follow_duties(&mut self, index: usize, group: GroupHandle) {
+        let wanted = Vec::from_iter(self.supervisor(index).duties(group));
+        let tasks = self.nodes[index].hands.tasks.values();
+        let own = tasks.filter(|task| task.group == group);
+        let running: Vec<_> = own.filter_map(Task::duty).collect();
+
+        for ended in running.iter().filter(|it| !wanted.contains(it)) {
+            self.cancel_tasks(index, |task| {
+                task.group == group && task.duty() == Some(*ended)
+            });
+        }
+        for (member, duty) in wanted.into_iter().filter(|it| !running.contains(it)) {
+            let work = match duty {
+                Duty::Monitor => Work::Watch(member),
+                Duty::Repair => Work::Repair(
+                    member,
+                    Execution::new(MemberRepair::new(group.member(member))),
+                ),
+            };
+            self.spawn(index, group, work, DUTY_DELAY_NS);
+        }
+    }
+
+    /// Asks a monitored service for its status, and reports if it has exited.
+    pub(super) fn monitor_member(&mut self, index: usize, member: MemberRef) {
+        let hands = &mut self.nodes[index].hands;
+        if hands.runs(member) {
+            return hands.supervisor.record_running(member);
+        }
+        let why = format!("{}: the process exited", hands.word_of(member));
+        self.report_failure(index, member, why);
     }
 
     pub(super) fn report_failure(&mut self, index: usize, member: MemberRef, why: String) {
@@ -67,8 +106,9 @@ impl SimWorld {
         let group = supervisor.definition(member.group).id;
         match supervisor.member_failed(member, &why, now) {
             FailureResponse::Contained => self.start_monitoring(index, member.group),
+            FailureResponse::Repair => {}
             FailureResponse::TellCore => {
-                self.stop_monitoring(index, member.group);
+                self.end_review(index, member.group);
                 self.report_to_core(index, Input::ResourceFailed { group, why });
             }
         }

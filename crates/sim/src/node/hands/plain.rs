@@ -98,6 +98,8 @@ impl SimWorld {
             }
             Action::FindAddresses(_) => Reply::Addresses(Ok(Vec::new())),
             Action::FindLifetime(_) => Reply::Lifetime(self.seconds_left(index, slot)),
+            Action::CheckSite(_) => Reply::Answer(false),
+            Action::ResumePrimary(_) => Reply::Finished(Ok(())),
             Action::Diagnose { .. } => Reply::Advice(None),
 
             Action::StartService { .. } => Reply::Finished(resource.start_service(is_bound)),

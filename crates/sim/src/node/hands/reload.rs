@@ -1,7 +1,6 @@
 //! Gives a node another haresources: at the start of its daemon, or through a reload.
 
 use super::of_node;
-use super::tasks::Work;
 use crate::plan::SimHaresources;
 use crate::world::SimWorld;
 use std::collections::{BTreeMap, BTreeSet};
@@ -194,10 +193,9 @@ impl SimWorld {
     fn retire_groups(&mut self, index: usize, retired: &[GroupHandle]) -> BTreeSet<GroupId> {
         let hands = &self.nodes[index].hands;
         let mut monitored = BTreeSet::new();
-        for task in hands.tasks.values() {
-            if retired.contains(&task.group) && matches!(task.work, Work::Watch | Work::EndCheck(_))
-            {
-                monitored.insert(hands.supervisor.definition(task.group).id);
+        for group in retired {
+            if hands.supervisor.is_supervised(*group) {
+                monitored.insert(hands.supervisor.definition(*group).id);
             }
         }
 

@@ -7,8 +7,8 @@ use crate::run::nanos;
 use crate::world::{ScheduledEvent, SimWorld};
 use std::ops::ControlFlow::{Break, Continue};
 use systole_supervisor::groups::{
-    Action, ChangeReview, DueFailure, EndCheck, Execution, GroupHandle, JobProcedure, Procedure,
-    Progress, Removal, Reply, ResourceLock, Supervisor,
+    Action, ChangeReview, DueFailure, Duty, EndCheck, Execution, GroupHandle, JobProcedure,
+    MemberRepair, Procedure, Progress, Removal, Reply, ResourceLock, Supervisor,
 };
 use systole_types::{Input, Job, JobKind, JobOutcome, Moment};
 
@@ -28,8 +28,9 @@ pub(super) enum Work {
     Queued(Job),
     Job(Execution<JobProcedure>, Job),
     Removal(Execution<Removal>),
-    /// The monitoring of the group's services.
-    Watch,
+    /// The monitoring of the member with this index.
+    Watch(usize),
+    Repair(usize, Execution<MemberRepair>),
     Review(Execution<ChangeReview>),
     EndCheck(Execution<EndCheck>),
 }
@@ -41,7 +42,8 @@ enum Conclusion {
     EndCheck { has_ended: bool },
     Removal,
     MayNotBegin,
-    Watch,
+    Watch(usize),
+    Repair,
 }
 
 #[derive(Debug, Clone)]
@@ -68,8 +70,18 @@ impl Task {
         matches!(self.work, Work::Queued(_) | Work::Job(..))
     }
 
-    pub(super) fn is_monitoring(&self) -> bool {
-        matches!(self.work, Work::Watch | Work::Review(_) | Work::EndCheck(_))
+    /// Returns whether the task watches the group as a whole.
+    pub(super) fn is_review(&self) -> bool {
+        matches!(self.work, Work::Review(_) | Work::EndCheck(_))
+    }
+
+    /// Returns the index and the duty of the member for which the task runs.
+    pub(super) fn duty(&self) -> Option<(usize, Duty)> {
+        match self.work {
+            Work::Watch(member) => Some((member, Duty::Monitor)),
+            Work::Repair(member, _) => Some((member, Duty::Repair)),
+            _ => None,
+        }
     }
 
     fn advance(
@@ -93,7 +105,11 @@ impl Task {
                 execution.advance(supervisor, reply, now)?;
                 Conclusion::Removal
             }
-            Work::Watch => Conclusion::Watch,
+            Work::Watch(member) => Conclusion::Watch(*member),
+            Work::Repair(_, execution) => {
+                execution.advance(supervisor, reply, now)?;
+                Conclusion::Repair
+            }
             Work::Review(execution) => {
                 Conclusion::Review(execution.advance(supervisor, reply, now)?)
             }
@@ -108,7 +124,8 @@ impl Task {
             Work::Job(execution, _) => execution.take_lock(),
             Work::Removal(execution) => execution.take_lock(),
             Work::Review(execution) => execution.take_lock(),
-            Work::Queued(_) | Work::Watch | Work::EndCheck(_) => None,
+            Work::Repair(_, execution) => execution.take_lock(),
+            Work::Queued(_) | Work::Watch(_) | Work::EndCheck(_) => None,
         }
     }
 }
@@ -195,6 +212,7 @@ impl SimWorld {
             return self.finish_plain_job(index, id, task);
         }
 
+        let group = task.group;
         let ended = task.action.take();
         let reply = ended.map(|(action, result)| self.perform(index, &action, result));
 
@@ -209,6 +227,7 @@ impl SimWorld {
             }
             Continue(conclusion) => self.conclude_task(index, id, task, conclusion),
         }
+        self.follow_duties(index, group);
         self.handle_supervisor_events(index);
     }
 
@@ -310,12 +329,12 @@ impl SimWorld {
             Conclusion::Review(Some(exited)) => {
                 self.report_failure(index, group.member(exited.index), exited.why);
             }
-            Conclusion::Review(None) | Conclusion::Removal => {}
+            Conclusion::Review(None) | Conclusion::Removal | Conclusion::Repair => {}
             Conclusion::EndCheck { has_ended } => self.conclude_end_check(index, group, has_ended),
             Conclusion::MayNotBegin => self.suspend(index, id, task, None),
-            Conclusion::Watch => {
+            Conclusion::Watch(member) => {
                 self.suspend(index, id, task, None);
-                self.check_services(index, group);
+                self.monitor_member(index, group.member(member));
             }
         }
     }

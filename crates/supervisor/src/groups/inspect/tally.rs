@@ -59,12 +59,13 @@ impl Tally {
         status: &AgentStatus,
         seen: &Observations<'_>,
     ) {
-        let is_left_out = supervisor.group(member.group).is_left_out(member.index);
+        let group = supervisor.group(member.group);
+        let is_left_out = group.is_left_out(member.index) || group.runs_without(member.index);
         let service = supervisor.service(member);
         let is_exact = service.is_some_and(|service| service.has_exact_status);
 
         match status {
-            // The group is whole without a new service, unless that may be all that runs.
+            // The group is whole without a new or dispensable service, unless that may be all that runs.
             AgentStatus::Stopped if is_left_out => {}
             AgentStatus::Unknown(_) | AgentStatus::Partial(_)
                 if is_left_out && self.running > 0 => {}

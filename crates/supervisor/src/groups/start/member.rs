@@ -7,8 +7,9 @@ use crate::groups::stop::forget_failure;
 use crate::groups::supervisor::Supervisor;
 use std::ops::ControlFlow::Continue;
 
+/// How the start of a member has ended.
 #[derive(Debug, Clone)]
-pub(super) enum MemberOutcome {
+pub enum MemberOutcome {
     Started,
     /// It was running, or has no state.
     Unchanged,
@@ -31,8 +32,9 @@ enum Phase {
     Done(MemberOutcome),
 }
 
+/// The start of one member.
 #[derive(Debug, Clone)]
-pub(super) struct MemberStart {
+pub struct MemberStart {
     pub member: MemberRef,
     /// A degraded status means that a worker unit has exited, which a start brings back.
     pub repairs_degraded: bool,

@@ -1,135 +1,10 @@
 //! Single courses of events that the random seeds reach too rarely.
 
-use super::haresources::{me, resource};
 use super::machine::{Change, Machine};
-use crate::groups::{
-    Action, ChangeReview, Execution, FailureResponse, GroupHandle, JobProcedure, NodeConfiguration,
-    Reply, SavedState, Supervisor,
-};
+use super::node::{ADDRESS, Node, line, maintenance, other_line};
+use crate::groups::{Action, FailureResponse, SavedState};
 use crate::maintenance::Maintenance;
-use fastrand::Rng;
-use std::ops::ControlFlow::{Break, Continue};
-use systole_config::{ResourceGroup, ServiceOptions};
-use systole_types::{GroupCondition, Job, JobId, JobKind, JobOutcome, MaintenanceRecord, Moment};
-
-const ADDRESS: &str = "10.0.0.1";
-
-fn line(services: &[&str]) -> ResourceGroup {
-    let mut group = super::haresources::random_group(0, &mut Rng::with_seed(0));
-    let words = [ADDRESS].iter().chain(services);
-    group.resources = words.map(|word| resource(word)).collect();
-    group
-}
-
-/// Returns a line that differs from [`line`] in its address and ID.
-fn other_line(services: &[&str]) -> ResourceGroup {
-    let mut group = line(services);
-    group.id = super::haresources::id_of(1);
-    group.key = "10.0.1.1".to_owned();
-    group.resources[0] = resource(&group.key);
-    group
-}
-
-fn maintenance() -> Maintenance {
-    let record = MaintenanceRecord {
-        number: 1,
-        left_ms: 60_000,
-        echo_ms: 0,
-        groups: Vec::new(),
-        why: String::new(),
-    };
-    Maintenance::new(&record, Moment(0))
-}
-
-/// A daemon with one group.
-struct Node {
-    supervisor: Supervisor,
-    group: GroupHandle,
-    machine: Machine,
-    /// The value for the following jobs.
-    is_last_resort: bool,
-}
-
-impl Node {
-    fn start(services: &[&str], previous: SavedState, machine: Machine) -> Node {
-        let configuration = NodeConfiguration {
-            me: &me(),
-            groups: &[line(services)],
-            service_defaults: &ServiceOptions::default(),
-        };
-        let supervisor = Supervisor::new(configuration, previous, Moment(0));
-        Node {
-            group: supervisor.configured_groups()[0],
-            supervisor,
-            machine,
-            is_last_resort: false,
-        }
-    }
-
-    /// Reloads without running the removals that follow.
-    fn reload(&mut self, groups: &[ResourceGroup]) {
-        let configuration = NodeConfiguration {
-            me: &me(),
-            groups,
-            service_defaults: &ServiceOptions::default(),
-        };
-        let edited = groups.iter().map(|group| group.id).collect();
-        let replaced = self.supervisor.configure(configuration, &edited, Moment(0));
-        self.group = replaced.configured.first().copied().unwrap_or(self.group);
-    }
-
-    fn assert_stops_leftovers(&mut self) {
-        let found = self.run(JobKind::Inspect);
-        assert_eq!(found, JobOutcome::Found(GroupCondition::Partial));
-        self.run(JobKind::Stop);
-        assert!(self.machine.running.is_empty());
-    }
-
-    fn run(&mut self, kind: JobKind) -> JobOutcome {
-        self.run_with(kind, |_, _| {})
-    }
-
-    /// Runs a job, and calls `meanwhile` before each of its actions.
-    fn run_with(
-        &mut self,
-        kind: JobKind,
-        mut meanwhile: impl FnMut(&mut Supervisor, &Action),
-    ) -> JobOutcome {
-        self.run_disturbed(kind, |supervisor, action, _| meanwhile(supervisor, action))
-    }
-
-    /// Like `run_with`, but `meanwhile` can change the machine too.
-    fn run_disturbed(
-        &mut self,
-        kind: JobKind,
-        mut meanwhile: impl FnMut(&mut Supervisor, &Action, &mut Machine),
-    ) -> JobOutcome {
-        let supervisor = &mut self.supervisor;
-        let job = Job {
-            id: JobId(0),
-            group: supervisor.definition(self.group).id,
-            kind,
-            with: None,
-            addresses_first: false,
-            voluntary: false,
-            restart: false,
-            last_resort: self.is_last_resort,
-        };
-
-        let procedure = JobProcedure::new(supervisor, self.group, &job, Moment(0));
-        let mut execution = Execution::new(procedure);
-        let mut reply = None;
-        loop {
-            match execution.advance(supervisor, reply, Moment(0)) {
-                Break(action) => {
-                    meanwhile(supervisor, &action, &mut self.machine);
-                    reply = Some(self.machine.perform(&action, supervisor));
-                }
-                Continue(outcome) => return outcome,
-            }
-        }
-    }
-}
+use systole_types::{GroupCondition, JobKind, JobOutcome, Moment};
 
 #[test]
 fn next_daemon_stops_a_removed_service_after_the_address_has_expired() {
@@ -214,12 +89,12 @@ fn failed_server_restarts_only_what_may_depend_on_it() {
         (&["unit1", "unit2", "unit3"][..], true, &[][..]),
         (&["unit1", "unit2", "script", "unit3"], true, &[4, 3]),
         (&["postgresql-replica", "unit2"], false, &[1]),
-        (&["mariadb-replica", "unit2"], true, &[2, 1]),
+        (&["mariadb-replica", "unit2"], true, &[1]),
         (&["unit1", "mariadb-replica"], false, &[1]),
         (&["postgresql-replica", "script"], true, &[2, 1]),
         (&["script", "unit2"], true, &[2, 1]),
         (&["checked-unit", "unit2"], true, &[]),
-        (&["checked-unit", "unit2"], false, &[2, 1]),
+        (&["checked-unit", "unit2"], false, &[1]),
     ] {
         let mut node = Node::start(services, SavedState::default(), Machine::default());
         node.run(JobKind::Start);
@@ -237,91 +112,6 @@ fn failed_server_restarts_only_what_may_depend_on_it() {
         });
         assert_eq!(stopped, expected, "{services:?}");
         assert_eq!(node.machine.running.len(), services.len() + 1);
-    }
-}
-
-/// Starts a group whose `worker` fails to start, on the last node that could run it.
-fn last_resort(services: &[&str]) -> (Node, JobOutcome) {
-    let mut node = Node::start(services, SavedState::default(), Machine::default());
-    node.machine.failing_starts.insert("worker".to_owned());
-    node.is_last_resort = true;
-    let outcome = node.run(JobKind::Start);
-    (node, outcome)
-}
-
-#[test]
-fn web_server_keeps_running_while_a_later_service_is_retried() {
-    let (mut node, outcome) = last_resort(&["nginx", "worker", "cron"]);
-    assert_eq!(outcome, JobOutcome::Done);
-    assert!(node.machine.running.contains("nginx") && !node.machine.running.contains("cron"));
-    assert_eq!(node.supervisor.monitored_members(node.group), [1]);
-
-    let mut review = Execution::new(ChangeReview::new(node.group));
-    let Break(Action::Sleep(pause)) = review.advance(&mut node.supervisor, None, Moment(0)) else {
-        panic!("the retry must wait");
-    };
-    let later = Moment(0) + pause;
-    let Continue(Some(due)) = review.advance(&mut node.supervisor, Some(Reply::Done), later) else {
-        panic!("the failure must be due");
-    };
-    let member = node.group.member(due.index);
-    let response = node.supervisor.member_failed(member, &due.why, later);
-    assert_eq!((pause.as_secs(), response), (20, FailureResponse::TellCore));
-
-    node.machine.failing_starts.clear();
-    node.run_with(JobKind::Start, |_, action| {
-        if let Action::StopService(stop) = action {
-            assert!(stop.member.index > 1, "{action:?}");
-        }
-    });
-    assert_eq!(node.machine.running.len(), 4);
-    assert_eq!(node.supervisor.postponed_failure(node.group), None);
-}
-
-#[test]
-fn database_keeps_running_without_a_worker_but_not_without_its_application() {
-    let (node, outcome) = last_resort(&["postgresql-replica", "worker"]);
-    assert_eq!(outcome, JobOutcome::Done);
-    assert!(node.machine.running.contains("postgresql-replica"));
-
-    let (_, outcome) = last_resort(&["postgresql-replica", "worker", "checked"]);
-    assert!(matches!(outcome, JobOutcome::Failed { .. }));
-}
-
-#[test]
-fn group_that_cannot_serve_without_the_failed_service_is_rolled_back() {
-    for services in [
-        &["worker", "nginx"][..],
-        &["app", "worker"],
-        &["haproxy", "worker", "nginx"],
-        &["nginx", "worker", "filesystem"],
-    ] {
-        let (node, outcome) = last_resort(services);
-        assert!(matches!(outcome, JobOutcome::Failed { .. }), "{services:?}");
-        assert!(node.machine.running.is_empty(), "{services:?}");
-    }
-}
-
-#[test]
-fn crash_is_postponed_only_soon_after_a_last_resort_start() {
-    for (is_last_resort, after_ms, expected) in [
-        (true, 19_000, FailureResponse::Contained),
-        (true, 20_000, FailureResponse::TellCore),
-        (false, 1_000, FailureResponse::TellCore),
-    ] {
-        let mut node = Node::start(
-            &["nginx", "worker"],
-            SavedState::default(),
-            Machine::default(),
-        );
-        node.is_last_resort = is_last_resort;
-        node.run(JobKind::Start);
-
-        let worker = node.group.member(2);
-        let response =
-            node.supervisor
-                .member_failed(worker, "it has exited", Moment::from_ms(after_ms));
-        assert_eq!(response, expected, "{is_last_resort} {after_ms}");
     }
 }
 

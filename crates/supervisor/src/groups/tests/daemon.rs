@@ -2,8 +2,9 @@
 
 use super::haresources;
 use crate::groups::{
-    Action, ChangeReview, DueFailure, Execution, GroupHandle, JobProcedure, NodeConfiguration,
-    Progress, Removal, ReplacedGroups, Reply, ResourceLock, SavedState, Supervisor,
+    Action, ChangeReview, DueFailure, Execution, GroupHandle, JobProcedure, MemberRepair,
+    NodeConfiguration, Progress, Removal, ReplacedGroups, Reply, ResourceLock, SavedState,
+    Supervisor,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use systole_config::{ResourceGroup, ServiceOptions};
@@ -15,6 +16,7 @@ pub enum Work {
     Job(Execution<JobProcedure>, Job),
     Review(Execution<ChangeReview>),
     Removal(Execution<Removal>),
+    Repair(usize, Execution<MemberRepair>),
 }
 
 #[derive(Debug)]
@@ -22,6 +24,7 @@ pub enum WorkResult {
     Job(JobOutcome),
     Review(Option<DueFailure>),
     Removal,
+    Repair,
 }
 
 /// A procedure, and the action that it waits for.
@@ -53,6 +56,7 @@ impl Task {
             Work::Job(_, job) if job.restart => "Restart".to_owned(),
             Work::Job(_, job) => format!("{:?}", job.kind),
             Work::Review(_) => "review".to_owned(),
+            Work::Repair(..) => "repair".to_owned(),
             Work::Removal(_) => "removal".to_owned(),
         }
     }
@@ -73,6 +77,9 @@ impl Task {
             Work::Removal(removal) => removal
                 .advance(supervisor, reply, now)
                 .map_continue(|()| WorkResult::Removal),
+            Work::Repair(_, repair) => repair
+                .advance(supervisor, reply, now)
+                .map_continue(|()| WorkResult::Repair),
         }
     }
 
@@ -81,6 +88,7 @@ impl Task {
             Work::FirstInspection(job) | Work::Job(job, _) => job.take_lock(),
             Work::Review(review) => review.take_lock(),
             Work::Removal(removal) => removal.take_lock(),
+            Work::Repair(_, repair) => repair.take_lock(),
         }
     }
 }
@@ -96,6 +104,10 @@ pub struct GroupView {
     pub needs_restart: bool,
     pub has_failed_during_job: bool,
     pub is_monitored: bool,
+    /// The one service that has failed in a serving group, until the job for that has ended.
+    pub restarting: Option<String>,
+    /// The running job stops all services, or continues one that did.
+    pub restarts_all: bool,
 }
 
 #[derive(Debug)]

@@ -25,6 +25,8 @@ pub fn candidates(line: usize) -> Vec<Resource> {
         "ocf",
         "unit",
         "checked-unit",
+        "worker-unit",
+        "nginx@unit",
         "warm",
         "filesystem",
     ];
@@ -38,6 +40,10 @@ pub fn is_shared(word: &str) -> bool {
     word.starts_with("shared")
 }
 
+pub fn is_unit(word: &str) -> bool {
+    word.contains("unit")
+}
+
 pub fn is_warm(word: &str) -> bool {
     word.contains("warm")
 }
@@ -49,7 +55,7 @@ pub fn resource(word: &str) -> Resource {
         ResourceKind::Address
     } else if word == "MailTo" {
         ResourceKind::MailTo
-    } else if word.contains("unit") {
+    } else if is_unit(word) {
         ResourceKind::Systemd {
             unit: format!("{word}.service"),
         }
@@ -87,6 +93,10 @@ pub fn random_group(line: usize, rng: &mut Rng) -> ResourceGroup {
     let key = format!("10.0.{line}.1");
     let mut resources = candidates(line);
     rng.shuffle(&mut resources);
+    // Many sites have only units, which restart without each other.
+    if rng.u8(0..3) == 0 {
+        resources.retain(|resource| is_unit(&resource.word));
+    }
     resources.truncate(rng.usize(0..=4));
     resources.insert(0, resource(&key));
 

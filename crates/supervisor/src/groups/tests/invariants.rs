@@ -3,7 +3,8 @@
 
 use super::daemon::{Daemon, Task, Work};
 use super::haresources::{is_shared, is_warm, words};
-use super::machine::{Change, Machine};
+use super::machine::{Change, Machine, words_of};
+use super::members::MemberRecord;
 use crate::groups::{GroupHandle, SavedState};
 use std::collections::{BTreeMap, BTreeSet};
 use systole_config::{ResourceChanges, ResourceGroup};
@@ -25,9 +26,17 @@ pub enum Invariant {
     SharedServiceStays,
     /// After the faults have ended, what runs is what is configured.
     Convergence,
+    /// A unit stays supervised while another one restarts.
+    NeighbourIsSupervised,
+    /// A restart stops a healthy unit only if a script or disk precedes it.
+    HealthyUnitStays,
+    /// A running service is restarted once for a failing check, also across restarts of the daemon.
+    OneRestartForCheck,
+    /// The core does not learn of a worker's failure while the site works, also across such restarts.
+    WorkerMovesNothing,
 }
 
-pub const INVARIANTS: [Invariant; 7] = [
+pub const INVARIANTS: [Invariant; 11] = [
     Invariant::Maintenance,
     Invariant::OneActionAtATime,
     Invariant::IdleMeansStopped,
@@ -35,6 +44,10 @@ pub const INVARIANTS: [Invariant; 7] = [
     Invariant::AdditionIsContained,
     Invariant::SharedServiceStays,
     Invariant::Convergence,
+    Invariant::NeighbourIsSupervised,
+    Invariant::HealthyUnitStays,
+    Invariant::OneRestartForCheck,
+    Invariant::WorkerMovesNothing,
 ];
 
 /// How often each invariant has applied.
@@ -48,7 +61,7 @@ pub struct Scene<'a> {
 }
 
 impl Scene<'_> {
-    fn definition(&self, group: GroupHandle) -> &ResourceGroup {
+    pub fn definition(&self, group: GroupHandle) -> &ResourceGroup {
         self.daemon.supervisor.definition(group)
     }
 
@@ -84,6 +97,8 @@ pub struct Oracle {
     plans: BTreeMap<String, Plan>,
     /// A service has crashed since the daemon started.
     has_crash: bool,
+    /// By word.
+    pub members: BTreeMap<String, MemberRecord>,
 }
 
 impl Oracle {
@@ -96,6 +111,7 @@ impl Oracle {
             groups: groups.to_vec(),
             plans: BTreeMap::new(),
             has_crash: false,
+            members: BTreeMap::new(),
         };
         oracle.daemon_starts(groups, &SavedState::default());
         oracle
@@ -113,7 +129,14 @@ impl Oracle {
         )
     }
 
-    fn demand(&mut self, invariant: Invariant, holds: bool, what: impl FnOnce() -> String) {
+    /// Returns whether an edit of the group may be in progress.
+    pub fn is_edited(&self, group: &ResourceGroup) -> bool {
+        self.plans
+            .get(&group.key)
+            .is_some_and(|plan| !plan.added.is_empty() || !plan.stopped().is_empty())
+    }
+
+    pub fn demand(&mut self, invariant: Invariant, holds: bool, what: impl FnOnce() -> String) {
         *self.coverage.entry(invariant).or_default() += 1;
         if !holds {
             self.fail(&format!("{invariant:?}: {}", what()));
@@ -166,13 +189,21 @@ impl Oracle {
             plan.added.extend(changes.new.into_iter().map(|it| it.word));
         }
         self.groups = groups.to_vec();
+        for group in groups {
+            if self.is_edited(group) {
+                self.forget_members(group);
+            }
+        }
     }
 
     pub fn change_begins(&mut self, scene: &Scene<'_>, task: &Task, change: &Change) {
         let key = &scene.definition(task.group).key;
         self.note(format!("{key}: {}: {change:?}", task.name()));
 
-        if matches!(task.work, Work::Review(_) | Work::FirstInspection(_)) {
+        if matches!(
+            task.work,
+            Work::Review(_) | Work::Repair(..) | Work::FirstInspection(_)
+        ) {
             let holds = !self.is_in_maintenance;
             self.demand(Invariant::Maintenance, holds, || format!("{change:?}"));
         }
@@ -194,6 +225,7 @@ impl Oracle {
                 .filter(|it| scene.machine.running.contains(*it))
             {
                 self.check_interruption(scene, task, word);
+                self.check_healthy_unit(scene, task, word);
                 self.check_sharing(scene, task, word);
             }
         }
@@ -202,6 +234,7 @@ impl Oracle {
     fn check_interruption(&mut self, scene: &Scene<'_>, task: &Task, word: &str) {
         let plan = self.plans.get(&scene.definition(task.group).key);
         let holds = match &task.work {
+            Work::Repair(..) => return,
             Work::Job(..) if task.is_rolling_back || scene.needs_restart(task.group) => return,
             Work::Job(_, job) if job.kind.releases() || job.kind == JobKind::Cool => return,
             Work::Job(_, job) if job.kind != JobKind::Start => false,
@@ -223,7 +256,8 @@ impl Oracle {
             .into_iter()
             .chain(plan.into_iter().flat_map(Plan::stopped));
         let has_disk = all.any(|word| word.starts_with("filesystem"));
-        if !is_shared(word) || has_disk || scene.needs_restart(task.group) {
+        let has_failed = matches!(task.work, Work::Repair(index, _) if words_of(&scene.daemon.supervisor, task.group.member(index)) == [word]);
+        if !is_shared(word) || has_disk || has_failed || scene.needs_restart(task.group) {
             return;
         }
 

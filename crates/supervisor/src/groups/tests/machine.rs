@@ -10,6 +10,10 @@ pub struct Machine {
     pub running: BTreeSet<String>,
     pub failing_starts: BTreeSet<String>,
     pub failing_stops: BTreeSet<String>,
+    /// Every `check=` fails, and the web servers answer with errors.
+    pub has_broken_backend: bool,
+    /// The databases that run, but are not the primary.
+    pub read_only: BTreeSet<String>,
 }
 
 /// A start or a stop, with the resources that it applies to.
@@ -63,6 +67,12 @@ impl Machine {
             };
         }
 
+        if let Action::ResumePrimary(member) = action {
+            let word = &words_of(supervisor, *member)[0];
+            self.running.extend(self.read_only.take(word));
+            return Reply::Finished(Ok(()));
+        }
+
         let runs = |member: &MemberRef| self.running.contains(&words_of(supervisor, *member)[0]);
         let status = |member| {
             if runs(member) {
@@ -83,6 +93,7 @@ impl Machine {
                 let is_present = |it: &&AddressSpec| self.running.contains(&it.ip.to_string());
                 Reply::Addresses(Ok(addresses.iter().filter(is_present).cloned().collect()))
             }
+            Action::CheckSite(_) => Reply::Answer(self.has_broken_backend),
             Action::FindLifetime(_) => Reply::Lifetime(Some(10)),
             Action::Diagnose { .. } => Reply::Advice(None),
             _ => Reply::Done,

@@ -1,12 +1,13 @@
 //! The random course of one seed. It plays the driver, the core, the administrator and bad luck.
 
+mod monitoring;
+
 use super::daemon::{Daemon, Task, Work, WorkResult};
 use super::haresources::{self, LINES};
 use super::invariants::{Coverage, Oracle, Scene};
 use super::machine::{Change, Machine, words_of};
 use crate::groups::{
-    Action, ChangeReview, Event, Execution, FailureResponse, GroupHandle, JobProcedure, Monitoring,
-    Removal, SavedState,
+    Action, Event, Execution, GroupHandle, JobProcedure, Monitoring, Removal, Reply, SavedState,
 };
 use crate::maintenance::Maintenance;
 use fastrand::Rng;
@@ -14,7 +15,9 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
 use systole_config::ResourceGroup;
-use systole_types::{GroupCondition, Job, JobId, JobKind, JobOutcome, MaintenanceRecord, Moment};
+use systole_types::{
+    GroupCondition, Input, Job, JobId, JobKind, JobOutcome, MaintenanceRecord, Moment,
+};
 
 const STEPS: usize = 400;
 /// No procedure needs this many actions, so one that does is waiting for ever.
@@ -64,6 +67,7 @@ impl World {
                 96..98 => self.restart(),
                 _ => self.reload(),
             }
+            self.follow_duties();
         }
         self.recover();
         self.oracle.coverage
@@ -96,6 +100,11 @@ impl World {
                         task.due = Some(self.now);
                     }
                 }
+                Event::TellCore(input) => {
+                    if let Input::ResourceFailed { group, .. } = *input {
+                        self.repair_given_up(group);
+                    }
+                }
                 Event::Unblocked => self.wake_all(),
                 Event::ChangeProblem { .. } | Event::Removed(_) | Event::TakeOver { .. } => {}
             }
@@ -123,7 +132,16 @@ impl World {
             self.start_monitoring(task.group);
         }
         let supervisor = &mut self.daemon.supervisor;
-        let reply = action.map(|action| self.machine.perform(&action, supervisor));
+        let reply = action
+            .as_ref()
+            .map(|action| self.machine.perform(action, supervisor));
+        if let (Some(Action::StartService { member, .. }), Some(Reply::Finished(Err(_)))) =
+            (&action, &reply)
+        {
+            self.oracle
+                .member(&words_of(supervisor, *member)[0])
+                .has_failed = true;
+        }
         let progress = task.advance(supervisor, reply, self.now);
         self.handle_events();
 
@@ -133,8 +151,9 @@ impl World {
             Continue(WorkResult::Review(Some(exited))) => {
                 self.member_failed(task.group, exited.index);
             }
-            Continue(WorkResult::Review(None) | WorkResult::Removal) => {}
+            Continue(WorkResult::Review(None) | WorkResult::Removal | WorkResult::Repair) => {}
         }
+        self.follow_duties();
     }
 
     fn begin_action(&mut self, mut task: Task, action: Action) {
@@ -142,6 +161,9 @@ impl World {
             action,
             Action::AwaitReplicas { .. } | Action::Diagnose { .. }
         );
+        if task.is_rolling_back {
+            self.daemon.view(task.group).restarting = None;
+        }
         task.due = match action {
             Action::Wait(_) => None,
             Action::Sleep(time) => Some(self.now + time),
@@ -176,8 +198,10 @@ impl World {
         };
         if outcome == JobOutcome::Done && matches!(job.kind, JobKind::Start | JobKind::Stop) {
             view.needs_restart = view.has_failed_during_job;
+            view.restarts_all = false;
             view.is_serving = job.kind == JobKind::Start && !view.needs_restart;
         }
+        view.restarting = None;
         self.conclude_job(group, job.kind, &outcome);
     }
 
@@ -204,19 +228,6 @@ impl World {
         self.handle_events();
     }
 
-    fn start_monitoring(&mut self, group: GroupHandle) {
-        self.stop_monitoring(group);
-        self.daemon.view(group).is_monitored = true;
-        let review = Execution::new(ChangeReview::new(group));
-        let task = Task::new(group, Work::Review(review));
-        self.daemon.tasks.push(task);
-    }
-
-    fn stop_monitoring(&mut self, group: GroupHandle) {
-        self.daemon.view(group).is_monitored = false;
-        self.cancel(|task| task.group == group && matches!(task.work, Work::Review(_)));
-    }
-
     /// Cancels procedures. The action of each may or may not have had its effect.
     fn cancel(&mut self, is_cancelled: impl Fn(&Task) -> bool) {
         while let Some(position) = self.daemon.tasks.iter().position(&is_cancelled) {
@@ -236,47 +247,6 @@ impl World {
             self.oracle.note(format!("{} is cancelled", task.name()));
         }
         self.handle_events();
-    }
-
-    fn monitor(&mut self) {
-        for group in self.daemon.supervisor.configured_groups() {
-            if !self.daemon.view(group).is_monitored {
-                continue;
-            }
-            for index in self.daemon.supervisor.monitored_members(group) {
-                let supervisor = &mut self.daemon.supervisor;
-                let member = group.member(index);
-                let word = &words_of(supervisor, member)[0];
-                if !self.machine.running.contains(word) {
-                    supervisor.excuse_check(member, "no process");
-                    self.member_failed(group, index);
-                    break;
-                }
-                supervisor.record_running(member);
-                supervisor.trust_check(member);
-            }
-        }
-        self.handle_events();
-    }
-
-    fn member_failed(&mut self, group: GroupHandle, index: usize) {
-        let supervisor = &mut self.daemon.supervisor;
-        let member = group.member(index);
-        let response = supervisor.member_failed(member, "it has exited", self.now);
-        let words = words_of(supervisor, member);
-        self.oracle
-            .note(format!("{words:?} has failed: {response:?}"));
-
-        match response {
-            FailureResponse::Contained => self.start_monitoring(group),
-            FailureResponse::TellCore => {
-                let view = self.daemon.view(group);
-                view.is_serving = false;
-                view.needs_restart = true;
-                view.has_failed_during_job = true;
-                self.stop_monitoring(group);
-            }
-        }
     }
 
     fn give_job(&mut self) {
@@ -308,11 +278,14 @@ impl World {
         }
         self.cancel(|task| task.group == group && matches!(task.work, Work::Job(..)));
         if kind != JobKind::Inspect {
-            self.stop_monitoring(group);
+            self.end_review(group);
             self.daemon.view(group).is_serving = false;
         }
         let view = self.daemon.view(group);
         view.needs_restart |= restart;
+        view.restarts_all |= restart;
+        view.restarting
+            .take_if(|_| restart || kind != JobKind::Start);
         view.has_failed_during_job = false;
 
         let supervisor = &mut self.daemon.supervisor;
@@ -325,22 +298,26 @@ impl World {
             addresses_first: kind.releases() && self.rng.bool(),
             voluntary: false,
             restart,
-            last_resort: false,
+            last_resort: kind == JobKind::Start && !restart && self.rng.u8(0..3) == 0,
+            may_promote: false,
         };
         let key = definition.key.clone();
+        if restart {
+            self.oracle.forget_members(definition);
+        }
         let procedure = JobProcedure::new(supervisor, group, &job, self.now);
         let task = Task::new(group, Work::Job(Execution::new(procedure), job));
 
         self.oracle.note(format!("{key}: {} begins", task.name()));
         self.daemon.tasks.push(task);
-        self.handle_events();
+        self.follow_duties();
     }
 
     /// Runs until every job and removal has ended.
     fn settle(&mut self) {
         for _ in 0..SETTLE_STEPS {
             let mut tasks = self.daemon.tasks.iter();
-            if tasks.all(|task| matches!(task.work, Work::Review(_))) {
+            if tasks.all(|task| matches!(task.work, Work::Review(_)) || task.due > Some(self.now)) {
                 return;
             }
             self.advance_any();
@@ -361,7 +338,8 @@ impl World {
         let line = self.rng.usize(0..LINES);
         let word = self.rng.choice(haresources::candidates(line)).unwrap().word;
         let machine = &mut self.machine;
-        match self.rng.u8(0..4) {
+        match self.rng.u8(0..5) {
+            4 => machine.has_broken_backend ^= true,
             0 | 1 => drop(machine.failing_starts.insert(word)),
             2 if !word.starts_with("10.") => drop(machine.failing_stops.insert(word)),
             _ => {
@@ -440,6 +418,7 @@ impl World {
             let mut view = views.remove(&id).unwrap_or_default();
             // The last inspection has judged another definition.
             view.found = None;
+            view.restarting = None;
             self.daemon.groups.insert(*group, view);
         }
         self.cancel(|task| replaced.retired.contains(&task.group));
@@ -466,6 +445,7 @@ impl World {
     fn recover(&mut self) {
         self.machine.failing_starts.clear();
         self.machine.failing_stops.clear();
+        self.machine.has_broken_backend = false;
         self.set_maintenance(false);
         self.replace_daemon();
         self.settle();

@@ -166,3 +166,110 @@ fn status_is_degraded_while_a_restart_has_not_repaired_a_check() {
     pair.sh(ALPHA, "rm /run/bug");
     pair.wait(ALPHA, "systole status");
 }
+
+/// Starts a pair whose group has a web server, and then a worker that `/run/slow` and `/run/bug` keep from
+/// starting.
+fn site_with_worker(worker: &str) -> SystemdPair {
+    let pair = SystemdPair::start_after("", |pair, node| {
+        pair.sh(
+            node,
+            &format!(
+                r"sed -i 's/$/ systemd:caddy.service systemd:mail.service/' haresources
+                  echo 'echo >>/run/starts; while test -e /run/slow; do sleep 0.1; done; test ! -e /run/bug' >/run/prepare
+                  cd /etc/systemd/system
+                  printf '{ALONE}[Service]\nExecStart=sleep 9999' >caddy.service
+                  printf '{ALONE}[Service]\nExecStartPre=sh /run/prepare\nExecStart={worker}' >mail.service
+                  systemctl daemon-reload"
+            ),
+        );
+    });
+    pair.wait(ALPHA, "systemctl is-active mail && systole status");
+    pair
+}
+
+#[test]
+fn web_server_is_restarted_while_another_service_is_slow_to_start() {
+    let pair = site_with_worker("systemd-socket-activate -l /run/mail.sock true");
+    pair.wait(ALPHA, r#"grep '"clients":"Some"' /run/systole/supervisor"#);
+    pair.sh(ALPHA, "touch /run/slow; systemctl kill -s KILL mail");
+    pair.wait(ALPHA, "test $(wc -l </run/starts) = 2");
+
+    let pid = pair.sh(
+        ALPHA,
+        "systemctl show -P MainPID caddy; systemctl kill -s KILL caddy",
+    );
+    let has_restarted = format!(
+        "systemctl show -P MainPID caddy | grep -vx -e 0 -e {}",
+        pid.trim()
+    );
+    pair.wait(ALPHA, &has_restarted);
+    pair.sh(
+        ALPHA,
+        "systemctl is-active mail | grep activating; rm /run/slow",
+    );
+    pair.wait(ALPHA, "systemctl is-active mail && systole status");
+}
+
+#[test]
+fn failing_worker_moves_nothing_even_after_a_restart_of_the_daemon() {
+    let pair = site_with_worker("sleep 9999");
+    pair.wait(ALPHA, r#"grep '"clients":"None"' /run/systole/supervisor"#);
+    let web = pair.sh(ALPHA, WEB_RUN);
+
+    pair.sh(ALPHA, "touch /run/bug; systemctl kill -s KILL mail");
+    pair.wait(ALPHA, "test $(wc -l </run/starts) -ge 3");
+    pair.sh(ALPHA, "systole restart");
+    pair.wait(ALPHA, "test $(wc -l </run/starts) -ge 5");
+    pair.fails(ALPHA, "systole status", &["its group runs without it"]);
+
+    pair.sh(ALPHA, "rm /run/bug");
+    pair.wait(ALPHA, "systemctl is-active mail && systole status");
+    assert_eq!(pair.sh(ALPHA, WEB_RUN), web);
+    pair.sh(BETA, "test ! -e /run/starts");
+}
+
+#[test]
+fn check_that_fails_on_both_nodes_causes_one_move_and_no_further_restart() {
+    let pair = SystemdPair::start_after("", |pair, node| {
+        pair.sh(
+            node,
+            r"printf '#!/bin/sh\necho >>/run/checks; test ! -e /run/bug\n' | install /dev/stdin ready
+              echo '#@ systemd:shop.service: check=cmd=/etc/ha.d/ready start=3s monitor=1s' >>haresources",
+        );
+    });
+    pair.wait(ALPHA, "systole status");
+    for node in [BETA, ALPHA] {
+        pair.sh(node, "touch /run/bug");
+    }
+    pair.wait(
+        BETA,
+        "systemctl is-active shop && systole status | grep 'not restarted again'",
+    );
+
+    let shop = pair.sh(BETA, &format!("rm /run/checks; {SHOP_RUN}"));
+    pair.wait(BETA, "test $(wc -l </run/checks) -ge 10");
+    pair.sh(BETA, "rm /run/bug");
+    pair.wait(BETA, "! systole status | grep unhealthy");
+    assert_eq!(pair.sh(BETA, SHOP_RUN), shop);
+}
+
+#[test]
+fn new_group_starts_only_at_home_and_a_failed_replacement_spares_its_neighbour() {
+    let pair = SystemdPair::start("");
+    pair.sh(
+        ALPHA,
+        "echo alpha 192.168.1.237/24/eth0 systemd:mail.service >>haresources; systole apply
+         systemctl is-active mail; sed -i '$d' haresources; systole apply",
+    );
+    pair.sh(BETA, "! grep 'mail.service start' /run/said");
+
+    pair.sh(
+        ALPHA,
+        "sed -i 's/$/ systemd:mail.service/' haresources; systole apply",
+    );
+    let shop = pair.sh(ALPHA, SHOP_RUN);
+    let insert = "sed -i 's/ systemd:mail/ script::broken&/' haresources; systole apply --restart";
+    pair.fails(ALPHA, insert, &["previous configuration"]);
+    pair.wait(ALPHA, "systemctl is-active mail && systole status");
+    assert_eq!(pair.sh(ALPHA, SHOP_RUN), shop);
+}

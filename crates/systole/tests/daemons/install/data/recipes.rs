@@ -358,3 +358,21 @@ fn upgrade_from_shell_script(old_program: Option<&str>) {
     assert_eq!(directory(), before, "no base backup was needed");
     assert_eq!([alpha, beta].map(|node| node.sh("driver check")), ["", ""]);
 }
+
+#[test]
+fn primary_that_is_started_during_maintenance_accepts_writes() {
+    let fixture = ManualLab::with_programs();
+    let [alpha, beta] = installed(&fixture, debian_version());
+    set_up(&fixture, [alpha, beta], false);
+    let steps = recipe("Restart the primary in place", alpha.version);
+
+    fixture.run_blocks(&steps[..1]);
+    alpha.has_all("two", "alpha one two");
+    alpha.sh("systemctl stop $UNIT; driver resume; ! systemctl is-active $UNIT");
+    alpha.sh("systemctl start $UNIT");
+    alpha.has_all("up", "alpha one two up");
+
+    fixture.run_blocks(&steps[1..]);
+    alpha.serves("up", "alpha one two up");
+    alpha.switches_over("up", "alpha one two up");
+}

@@ -174,3 +174,19 @@ fn events_run_on_the_primary_only_and_keep_their_status_and_definer() {
         }
     });
 }
+
+#[test]
+fn privileged_application_commits_nothing_alone_while_its_primary_restarts() {
+    with_pair(|alpha, _| {
+        alpha.sh("driver stop");
+        alpha.isolate();
+        // This runs as root, after the server's start and before its promotion.
+        alpha.sh(r#"echo "mariadb shop -e 'INSERT INTO orders (id) VALUES (7)' 2>/run/mysqld/early" >/srv/early.sh
+            printf '[Service]\nExecStartPost=-+/bin/sh /srv/early.sh\n' >/etc/systemd/system/mariadb.service.d/early.conf
+            systemctl daemon-reload"#);
+        alpha.promote();
+        alpha.expect("cat /run/mysqld/early", 0, "READ ONLY transaction");
+        alpha.order(1);
+        assert_eq!(alpha.orders(), "1");
+    });
+}

@@ -131,3 +131,28 @@ fn the_recipes_for_rebuilding_leaving_and_upgrading_work() {
         }
     });
 }
+
+#[test]
+fn primary_that_is_started_during_maintenance_accepts_writes() {
+    with_servers(|fixture, alpha, beta| {
+        set_up(fixture, alpha);
+        fixture.run_blocks(&recipe("Restart the primary in place")[..1]);
+        alpha.until("app 'INSERT INTO orders (id) VALUES (2)'", "");
+
+        alpha.sh("systemctl stop mariadb; driver resume; ! systemctl is-active mariadb");
+        alpha.sh("systemctl start mariadb");
+        alpha.until("app 'INSERT INTO orders (id) VALUES (3)'", "");
+
+        // After a crash, the unit refuses a start by hand.
+        alpha.sh(
+            "kill -STOP $(systemctl show -P MainPID mariadb); systemctl stop mariadb
+            driver resume; ! systemctl is-active mariadb",
+        );
+        alpha.sh("systemctl start mariadb");
+        alpha.until("app 'INSERT INTO orders (id) VALUES (4)'", "");
+
+        fixture.run_blocks(&recipe("Restart the primary in place")[1..]);
+        alpha.leads();
+        beta.until("sql 'SELECT GROUP_CONCAT(id) FROM orders'", "1,2,3,4");
+    });
+}

@@ -139,6 +139,21 @@ fn database() -> Vec<TwinAction> {
         ]),
         action("database-rebuild", "Rebuild the replica", CommitPause)
             .then(&[Command(Standby, "systole replica rebuild mariadb-replica")]),
+        action(
+            "database-maintenance",
+            "Restart the database during maintenance",
+            Reference,
+        )
+        .then(&[
+            Run(Active, "systole maintenance on"),
+            Run(Serving, "systemctl restart mariadb"),
+            TWO_HEALTH_CHECKS,
+            Run(Active, "systole maintenance off"),
+        ]),
+        action("database-crash", "The database crashes", Reference).then(&[
+            Run(Serving, "systemctl kill -s KILL mariadb"),
+            ONE_HEALTH_CHECK,
+        ]),
         action("database-verify", "Compare the databases", Harmless)
             .then(&[Command(Standby, "systole replica verify")]),
         action(

@@ -2,7 +2,7 @@
 
 use super::step::ActionStep::{self, Boot, Command, PowerCut, Run, ServedBy, ShutDown, Watch};
 use super::step::Machines::{Active, Nodes, Standby};
-use super::step::OutageTarget::{CommitPause, Harmless, Reference, Refused};
+use super::step::OutageTarget::{CommitPause, Harmless, Moves, Reference, Refused};
 use super::step::{TwinAction, action};
 
 const ADD_GROUP: &str = "edit /etc/ha.d/haresources '$a alpha 192.168.1.237/24'";
@@ -16,6 +16,9 @@ pub fn actions() -> Vec<TwinAction> {
     let add_failing = "edit /etc/ha.d/haresources '$a alpha 192.168.1.237/24 broken'";
     let append_failing = "edit /etc/ha.d/haresources '/^alpha/s/$/ broken/'";
     let worker = "printf '[Service]\\nExecStart=sleep infinity' >/etc/systemd/system/job.service";
+    let check =
+        r"printf '#!/bin/sh\ntest ! -e /run/bug\n' | install /dev/stdin /usr/local/sbin/ready";
+    let add_check = r#"edit /etc/ha.d/haresources "\$a #@ $WEB: check=cmd=/usr/local/sbin/ready""#;
     let append_worker = "edit /etc/ha.d/haresources '/^alpha/s|$| 192.168.1.237/24 job|'";
 
     vec![
@@ -34,6 +37,20 @@ pub fn actions() -> Vec<TwinAction> {
         )
         .then(&[Run(Nodes, failing), Run(Active, append_failing)])
         .then(&[Run(Active, "systole apply | grep 'rolled back'"), RESTORE]),
+        action(
+            "failing-check",
+            "A `check=` fails on both nodes for two minutes",
+            Moves(3),
+        )
+        .then(&[Run(Nodes, check), Run(Active, add_check), APPLY])
+        .then(&[Run(Nodes, "touch /run/bug"), Watch(120)])
+        .then(&[
+            Run(Nodes, "rm /run/bug"),
+            Watch(11),
+            Run(Nodes, "systole cleanup"),
+            RESTORE,
+            APPLY,
+        ]),
         action("apply-group", "Add and remove a group", Harmless).then(&[
             Run(Active, ADD_GROUP),
             APPLY,
@@ -48,7 +65,10 @@ pub fn actions() -> Vec<TwinAction> {
         .then(&[Run(Active, own_address), APPLY, RESTORE]),
         action("apply-empty", "Preview an empty haresources", Harmless).then(&[
             Run(Active, "edit /etc/ha.d/haresources d"),
-            Run(Active, "systole apply --dry-run | grep 'has no group'"),
+            Run(
+                Active,
+                "systole apply --dry-run --allow-empty | grep 'has no group'",
+            ),
             RESTORE,
         ]),
         action(
