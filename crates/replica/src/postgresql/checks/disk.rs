@@ -8,12 +8,19 @@ use crate::account::as_root;
 use crate::files;
 use crate::postgresql::cluster::PgCluster;
 use crate::postgresql::error::{Error, Result};
+use crate::postgresql::peer;
 use crate::postgresql::session::SqlSession;
 use std::time::Duration;
 
 const PROBE: &str = "SET application_name = 'systole disk probe'; SET synchronous_commit = local;
     SELECT pg_logical_emit_message(true, 'systole', '')";
 const PROBES: &str = "SELECT FROM pg_stat_activity WHERE application_name = 'systole disk probe' AND usename = session_user";
+/// A temporary slot is one of the few things that a replica can be made to sync. It ends with its session.
+const REPLICA_PROBE: &str =
+    "SELECT pg_create_physical_replication_slot('systole_disk_probe', false, true)";
+const REPLICA_PROBES: &str =
+    "SELECT FROM pg_stat_activity WHERE usename = session_user AND state = 'active'
+    AND query LIKE 'SELECT pg_create_physical%' AND query_start < now() - interval '2 s'";
 const REPLY_WAIT: Duration = Duration::from_millis(200);
 /// Longer than the freeze of a snapshot, and the pauses of a busy disk.
 const HUNG_SECONDS: u64 = 15;
@@ -49,6 +56,18 @@ pub fn probe(mut session: SqlSession) -> Result<()> {
         Err(Error::Silent(_)) => Ok(()),
         result => result,
     }
+}
+
+/// Whether the replica cannot write either.
+pub fn hangs_on_replica(cluster: &PgCluster, host: &str) -> bool {
+    let probed = peer::connect(cluster, host).and_then(|replica| {
+        // Further probes would use up the replica's connections.
+        if replica.value(&format!("EXISTS ({REPLICA_PROBES})"))? {
+            return Ok(true);
+        }
+        replica.execute(REPLICA_PROBE).map(|()| false)
+    });
+    matches!(probed, Ok(true) | Err(Error::Silent(_)))
 }
 
 /// Makes the next [`refuse_restart`] fail.

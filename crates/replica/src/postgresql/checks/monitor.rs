@@ -63,15 +63,7 @@ fn examine(cluster: &PgCluster, session: SqlSession) -> Result<bool> {
 
     // A lock on a catalog must not look like a hung server.
     session.execute("SET lock_timeout = '1s'")?;
-    if disk::hangs(&session)?
-        && assess(
-            cluster,
-            &ReplicationObservation::take(&session)?,
-            is_standalone(cluster),
-        )
-        .state
-            == DriverSyncState::InSync
-    {
+    if disk::hangs(&session)? && would_failover_help(cluster, &session)? {
         disk::record_hang(cluster)?;
         return Err(Error::Blocked(Box::new(PgFinding::DiskHangs)));
     }
@@ -79,6 +71,17 @@ fn examine(cluster: &PgCluster, session: SqlSession) -> Result<bool> {
     disk::forget_hang(cluster)?;
     disk::probe(session)?;
     Ok(true)
+}
+
+/// Storage that the nodes share hangs on both.
+fn would_failover_help(cluster: &PgCluster, session: &SqlSession) -> Result<bool> {
+    let observation = ReplicationObservation::take(session)?;
+    if assess(cluster, &observation, is_standalone(cluster)).state != DriverSyncState::InSync {
+        return Ok(false);
+    }
+    Ok(!observation
+        .peer_host()
+        .is_some_and(|host| disk::hangs_on_replica(cluster, host)))
 }
 
 /// Like [`ReplicationObservation::assess`], but a replica that holds up commits counts as lost.
