@@ -9,6 +9,8 @@ use crate::world::{KERNEL_LATE, ScheduledEvent, SimWorld};
 use std::collections::BTreeSet;
 use systole_types::{Message, MessageBody, Moment};
 
+const USUAL_RESTART_NS: u64 = 3 * SECOND;
+
 /// The remaining lifetime of an address that is not being renewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SimAddressLifetime {
@@ -213,12 +215,11 @@ impl SimWorld {
     /// Checks invariant S1 (no split brain) during a daemon restart: node `index` must not start a
     /// group that `other` left running until the group's addresses have expired there.
     pub(crate) fn check_left(&mut self, index: usize, other: usize, group: usize) {
-        // A pair without a witness or data cannot tell a restarting peer that is cut off from one that
-        // has died (decision 22).
+        // A pair cannot tell a restarting peer that is cut off from one that has died (decision 22). With a
+        // witness, a daemon that returns in time gives its groups up first.
         let settings = &self.nodes[index].settings;
-        let is_plain_pair =
-            settings.is_pair() && settings.quorum.is_none() && !settings.groups[group].has_data;
-        if is_plain_pair && self.was_segment_broken(index, other) {
+        let is_unguarded = settings.quorum.is_none() || self.is_restart_overdue(other, group);
+        if settings.is_pair() && is_unguarded && self.was_segment_broken(index, other) {
             return;
         }
 
@@ -235,6 +236,20 @@ impl SimWorld {
             );
             self.oracle.violate(Invariant::S1, self.now, what);
         }
+    }
+
+    /// Returns whether a restart has left the group without a daemon for too long, and no new one has had
+    /// its time to give the group up.
+    pub(crate) fn is_restart_overdue(&self, index: usize, group: usize) -> bool {
+        let node = &self.nodes[index];
+        let Some(lifetime) = node.resources[group].lifetime else {
+            return false;
+        };
+        let deadtime = nanos(self.plan.timing().deadtime()).max(2 * SECOND);
+        // The clocks may differ by two percent.
+        let due_at = lifetime.since + USUAL_RESTART_NS - (USUAL_RESTART_NS + deadtime) / 50;
+        let is_late = node.booted_at > due_at && self.now < node.booted_at + deadtime + SECOND;
+        lifetime.reason == LifetimeReason::Restart && (node.core.is_none() || is_late)
     }
 
     /// Returns whether a freeze has stopped the node's clock while the group's address was waiting to

@@ -1,8 +1,9 @@
-//! Checks the invariants of the supervisor and of configuration changes, C1 to C5, against the single
+//! Checks the invariants of the supervisor and of configuration changes, against the single
 //! services and addresses that run on each node.
 
 mod configured;
 mod interruptions;
+mod new_groups;
 
 use super::Invariant;
 use super::final_checks::ROUND_NS;
@@ -10,7 +11,7 @@ use crate::clock::{MS, SECOND};
 use crate::run::nanos;
 use crate::world::SimWorld;
 use interruptions::Protection;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use systole_config::Resource;
 use systole_supervisor::groups::Action;
 use systole_types::{Beat, ClaimState, GroupId};
@@ -34,6 +35,8 @@ pub struct ChangeDemands {
     pub is_in_maintenance: bool,
     /// The groups that a change is adding to a cluster without faults.
     pub new_groups: Vec<usize>,
+    /// When a reload last added each group that no node has served since.
+    pub(crate) added_at: BTreeMap<usize, u64>,
     protection: Protection,
     /// By node, the groups that a reload has removed under the running hands process.
     removed: BTreeSet<(usize, usize)>,
@@ -127,15 +130,18 @@ impl SimWorld {
             if !is_configured || edited.contains(&self.plan.groups()[group].id) {
                 observed.failed.remove(&group);
             }
+            let id = self.plan.groups()[group].id;
+            let was_claimed = self.oracle.claims[index].own_claim(id).is_some();
             if is_configured {
-                self.oracle.changes.removed.remove(&(index, group));
+                if self.oracle.changes.removed.remove(&(index, group)) || !was_claimed {
+                    self.oracle.changes.added_at.insert(group, self.now);
+                }
                 continue;
             }
 
             observed.stuck.remove(&group);
             observed.lapsed.remove(&group);
-            let id = self.plan.groups()[group].id;
-            if self.oracle.claims[index].own_claim(id).is_some() {
+            if was_claimed {
                 self.oracle.changes.removed.insert((index, group));
             }
         }
@@ -195,7 +201,7 @@ impl SimWorld {
         address.is_some_and(|address| self.slot_with(index, &address).is_some())
     }
 
-    fn is_running(&self, index: usize, resource: &Resource) -> bool {
+    pub(crate) fn is_running(&self, index: usize, resource: &Resource) -> bool {
         let services = &self.nodes[index].hands.services;
         services.contains_key(&resource.word) || self.has_address(index, resource)
     }

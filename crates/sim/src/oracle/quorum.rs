@@ -94,6 +94,7 @@ impl SimWorld {
             .is_some_and(|(_, end)| self.now < end + dead + SECOND);
         self.was_frozen_since(other, self.now.saturating_sub(dead + SECOND))
             || self.has_freeze_delayed_expiry(other, group)
+            || self.is_restart_overdue(other, group)
             || without_daemon && kernel_late
             || active_node.core.is_some() && !active_node.hands_up
             || is_maintained && without_daemon

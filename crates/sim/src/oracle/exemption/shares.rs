@@ -9,7 +9,7 @@ use std::fmt;
 /// The simulated time between samples. It is a prime number, so that no timer keeps step with it.
 const SAMPLE_EVERY: u64 = 1999 * MS;
 /// The most exemptions that one invariant has.
-const EXEMPTIONS_MAX: usize = 8;
+const EXEMPTIONS_MAX: usize = 9;
 
 /// The samples of one or more runs, for each invariant that has exemptions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -62,7 +62,8 @@ impl SimWorld {
         for index in 0..self.nodes.len() {
             let could = self.could_serve(index, group)
                 && !self.is_in_maintenance(index)
-                && !self.may_wait_for_silence(index);
+                && !self.may_wait_for_silence(index)
+                && !self.awaits_home(index, group);
             let observed = &mut self.oracle.observations[index];
             if !could {
                 observed.idle.remove(&group);
@@ -173,6 +174,7 @@ impl SimWorld {
     /// Clears every node's deadline for starting the group, because the group now runs on some
     /// node.
     pub(crate) fn note_served(&mut self, group: usize) {
+        self.oracle.changes.added_at.remove(&group);
         for observed in &mut self.oracle.observations {
             observed.idle.remove(&group);
         }
