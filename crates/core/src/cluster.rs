@@ -179,6 +179,7 @@ impl Cluster {
             Input::OverridesWritten { overrides } => self.overrides.on_written(&overrides),
             Input::StillFailing { group, why } => self.still_failing(group, &why),
             Input::MemberRestarting { group, why } => self.member_restarting(group, why),
+            Input::DiskHangs { group, why } => self.on_hung_disk(group, why),
             Input::EndedAfterAll { group } => self.on_blocked_group_exited(group),
             Input::JobDone { id, group, outcome } => self.job_done(id, group, outcome),
             Input::Requested { id, request } => self.on_request(id, request),

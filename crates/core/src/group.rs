@@ -11,6 +11,7 @@ mod conflict;
 mod crashes;
 mod edits;
 mod effects;
+mod hung_disk;
 mod leftovers;
 mod pin;
 pub(crate) mod placement;

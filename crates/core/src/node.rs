@@ -30,6 +30,7 @@ pub(crate) use links::LocalNetwork;
 pub(crate) use maintenance::MaintenanceState;
 pub(crate) use neighbours::service_links;
 pub(crate) use pings::PingNodes;
+pub(crate) use restart::DEFAULT_RESTART_TIMEOUT;
 pub(crate) use retransmit::RetransmitResponse;
 pub(crate) use sender::HeartbeatSender;
 pub(crate) use sending::FAST_INTERVAL;

@@ -4,6 +4,7 @@
 pub mod async_fd;
 pub mod capture;
 pub mod environment;
+pub mod lasting;
 mod names;
 pub mod orphans;
 pub mod preflight;

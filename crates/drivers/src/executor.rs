@@ -24,6 +24,7 @@ mod start;
 pub mod state_file;
 mod stop;
 
+use crate::agent::lasting::LastingCall;
 use crate::agent::{ActionTimeouts, orphans};
 use crate::group_checks::GroupChecks;
 use crate::kinds::mailto::Mailer;
@@ -366,12 +367,32 @@ impl Executor {
             return;
         };
 
-        orphans::kill_previous(run_dir);
+        let rejoins = self.lasting_rejoins();
+        let names: Vec<_> = rejoins.keys().cloned().collect();
+        let spared = orphans::kill_previous(run_dir, &names);
+        for (name, call) in rejoins {
+            if let Some(process) = spared.get(&name) {
+                call.inherit(*process);
+            }
+        }
+
         let addresses = &self.shared.network.addresses;
         if let Err(error) = addresses.lock().source_routes.recover(run_dir) {
             let text = format!("{error}. Check the routes whose source is a service address");
             self.shared.log(LogLevel::Warn, text);
         }
+    }
+
+    fn lasting_rejoins(&self) -> BTreeMap<String, LastingCall> {
+        let replicas = self.replicas.values();
+        replicas.flat_map(GroupReplicas::lasting_rejoins).collect()
+    }
+
+    fn leave_rejoins(&self) {
+        for (name, call) in self.lasting_rejoins() {
+            call.leave(&name);
+        }
+        self.replicas.values().for_each(GroupReplicas::suspend);
     }
 
     fn remove_switchover_rules(&self) {
@@ -401,6 +422,7 @@ impl GroupExecutor for Executor {
                 since_ns,
                 lifetime_s,
             } => self.leave(&groups, since_ns, lifetime_s),
+            GroupRequest::LeaveRejoins => self.leave_rejoins(),
             GroupRequest::SetMaintenance(record) => {
                 // A daemon that starts during maintenance spares all groups, even those that it runs
                 // only later.

@@ -4,6 +4,7 @@
 
 mod checks;
 pub(crate) mod clients;
+pub(crate) mod disk;
 mod health_check;
 pub(crate) mod packages;
 pub mod ports;

@@ -3,6 +3,7 @@
 
 mod control_loop;
 mod diverged;
+mod inherited;
 mod mirror;
 mod output;
 mod prepare;
@@ -194,6 +195,11 @@ impl GroupReplicas {
         inner.instructed = false;
         inner.replica_task.task = None;
         inner.mirror_task.task = None;
+        for (script, _) in &inner.control_loop.scripts {
+            if let Some(process) = script.inherited_rejoin() {
+                process.kill();
+            }
+        }
     }
 }
 
@@ -251,6 +257,7 @@ impl ReplicaHandle {
         let busy = VerbGuard(self);
         let process_lock = self.replicas.0.lock().process_lock(self.slot);
         process_lock.wait().await;
+        self.script.end_inherited_rejoin().await;
         busy
     }
 

@@ -176,7 +176,9 @@ impl GroupExecutor for Scripted {
             } => self.note(format!("leave {groups:?} for {lifetime_s} s")),
             GroupRequest::Steer { steer, .. } => self.note(format!("steer {steer:?}")),
             GroupRequest::RenewAddresses { groups, .. } => self.note(format!("keep {groups:?}")),
-            GroupRequest::DisableAddresses { .. } | GroupRequest::SetMaintenance(_) => {}
+            GroupRequest::LeaveRejoins
+            | GroupRequest::DisableAddresses { .. }
+            | GroupRequest::SetMaintenance(_) => {}
             GroupRequest::Probe { group, span_ms } => {
                 self.note(format!("probe within {span_ms} ms"));
                 self.report(Input::Reply(NetworkResponse::Probed {

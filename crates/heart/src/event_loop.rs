@@ -431,6 +431,8 @@ impl Heart {
             Output::DisableAddresses { groups } => self.disable_addresses(groups),
             Output::Reconfigured { result } => self.reconfigured(result),
             Output::Restart { since, lifetime_s } => {
+                self.hands
+                    .queue(&ToHands::GroupRequest(GroupRequest::LeaveRejoins));
                 self.leave_addresses(since, lifetime_s);
                 self.exit_deadline_ns = Some(wait::monotonic_ns() + EXIT_TIMEOUT_NS);
             }

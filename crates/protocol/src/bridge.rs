@@ -197,6 +197,8 @@ pub enum GroupRequest {
         since_ns: u64,
         lifetime_s: u32,
     },
+    /// Let the replicas that are rejoining continue until the restarted daemon takes them over.
+    LeaveRejoins,
     /// Remove the addresses of these groups but keep their services running. Groups that are no
     /// longer listed get theirs back.
     #[serde(rename = "withhold")]

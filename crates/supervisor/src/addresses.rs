@@ -25,7 +25,7 @@ const MISSING_AUDITS_MAX: u32 = 3;
 ///
 /// The active node keeps its addresses during maintenance too. A restart of the network removes them,
 /// and would give a single server its address back. Such repairs do not count against the group.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct AddressSupervisor {
     counts: InterferenceCounts,
     /// How often each address, or its route, was put back since the last audit.

@@ -3,12 +3,12 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | `definition`, `state`, `supervisor` | the groups, their members, and the state of each resource |
+//! | `definition`, `state`, `lifecycle`, `supervisor` | the groups, their members, and the state of each member |
 //! | `action`, `execution` | what the supervisor asks of a driver, and how a procedure waits for it |
 //! | `job`, `start`, `stop`, `inspect`, `resume` | the procedures that carry out the core's jobs |
 //! | `sharing` | services that several groups use |
 //! | `dependencies`, `health` | what each member needs and is needed for, and how it fares |
-//! | `supervision`, `checks`, `failure`, `repair` | the monitoring of each member, and what follows its failure |
+//! | `supervision`, `checks`, `failure`, `repair`, `hung_disk` | the monitoring of each member, and what follows its failure |
 //! | `changes`, `removal` | the difference from the groups that ran before, and its stops |
 //! | `reload`, `saved` | a new configuration while the daemon runs, and the state for the next daemon |
 //! | `probation`, `containment`, `review`, `outcome` | additions that have not worked yet, and the result of a change |
@@ -22,8 +22,10 @@ mod dependencies;
 mod execution;
 mod failure;
 mod health;
+mod hung_disk;
 mod inspect;
 mod job;
+mod lifecycle;
 mod outcome;
 mod probation;
 mod reload;
@@ -50,6 +52,7 @@ pub use definition::{MemberDefinition, NodeConfiguration, members};
 pub use execution::{Execution, Procedure, Progress, ResourceLock, Turn};
 pub use failure::FailureResponse;
 pub use health::{Clients, GroupHealth, MemberHealth};
+pub use hung_disk::{BlockedThread, DiskMonitor};
 pub use inspect::EndCheck;
 pub use job::{JobProcedure, Monitoring};
 pub use outcome::{ChangeState, OpenChange};

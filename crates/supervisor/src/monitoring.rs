@@ -7,6 +7,7 @@
 //! | `check=`, and the default check of a web server | [`CheckMonitor`] |
 //! | `needs=` and `prefers=`, which concern the node | [`NodeCheckMonitor`] |
 //! | one slow or refused request to a web server | [`PendingRequest`] |
+//! | a port that a move has closed | [`RefusedPort`] |
 //! | the state of a systemd unit | [`UnitMonitor`] |
 //! | a stop that somebody has requested | [`OutsideJobWait`], [`OutageCause`] |
 //! | the containers of a Compose project | [`crate::containers`] |
@@ -26,7 +27,7 @@ mod tests;
 pub use check::{CheckMonitor, CheckVerdict, FailedCheck};
 pub use node_check::NodeCheckMonitor;
 pub use outage::{OutageCause, OutsideJob, OutsideJobStep, OutsideJobWait};
-pub use request::{PendingRequest, ServerTraits, SilenceVerdict};
+pub use request::{PendingRequest, RefusedPort, ServerTraits, SilenceVerdict};
 pub use status::{
     StatusDecision, StatusDisplay, StatusFault, StatusMonitor, StatusPolicy, StatusReading,
     StatusStep, StatusWarning,

@@ -212,6 +212,11 @@ impl Resource {
         self.is_volume() || name(self).is_some_and(|name| is_disk(&name.to_lowercase()))
     }
 
+    /// Returns whether the resource is a disk or database that must run on only one node.
+    pub fn keeps_data(&self) -> bool {
+        is_exclusive(self)
+    }
+
     /// Returns whether several nodes can safely use the resource at once, even for writing.
     pub fn is_shareable(&self) -> bool {
         !self.is_disk()

@@ -322,10 +322,9 @@ fn suspects(
         }
     }
 
-    let limit = if peer.is_probed_during_restart(cluster) {
-        cluster.deadtime()
-    } else {
-        dead_timeout(peer, cluster.settings.timing)?
+    let limit = match peer.probed_restart_timeout(cluster) {
+        Some(timeout) => timeout,
+        None => dead_timeout(peer, cluster.settings.timing)?,
     };
     if !placement::is_next(group, peer, cluster) {
         return None;

@@ -121,6 +121,9 @@ fn leftover_action(cluster: &Cluster, index: usize) -> LeftoverAction {
         Ok(proof) if !cluster.clock.due(leftover.until) => LeftoverAction::Keep(proof),
         Ok(_) => left("its service address has expired while no daemon renewed it"),
         Err(blocker) if cluster.clock.due(leftover.until) => left(&why_unknown(&blocker)),
+        Err(_) if cluster.quorum.has_started_cut_off(cluster.context(), group) => {
+            left("this node has no quorum, so its peer may take over")
+        }
         Err(_) => LeftoverAction::Wait,
     }
 }

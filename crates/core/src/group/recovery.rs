@@ -4,7 +4,7 @@ pub(crate) mod history;
 
 use crate::cluster::{Cluster, RuleContext};
 use crate::group::warm::lingering::LINGERING;
-use crate::group::{DeferredFailure, GroupStep, RETRY_DELAY_MAX, placement};
+use crate::group::{DeferredFailure, GroupState, GroupStep, RETRY_DELAY_MAX, placement};
 use crate::legacy;
 use crate::peer::{Peer, PeerPresence, Peers};
 use std::time::Duration;
@@ -47,8 +47,12 @@ impl Cluster {
             let step = self.groups[index].leave_failed(why, self.clock.now);
             return self.apply_step(index, step);
         }
-        if self.groups[index].leftover().is_some() {
-            // A group left by the previous daemon is only adopted while it is healthy.
+        if let GroupState::Found(leftover) = &mut self.groups[index].state {
+            if self.settings.rules.include(Rules::LateEvidence) {
+                // The start that follows the adoption restarts only what has failed.
+                leftover.partial = true;
+                return self.groups[index].warm.forget();
+            }
             let step = self.groups[index].stop(why, self.clock.now);
             return self.apply_step(index, step);
         }

@@ -22,8 +22,7 @@ use systole_types::time::{Moment, ms, ms32};
 /// The longest wait for a restarting peer, whatever it announces. If its host dies meanwhile, the
 /// outage lasts this long.
 const LONGEST: Duration = Duration::from_secs(60);
-/// The default restart timeout.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const DEFAULT_RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 const SHORTEST: Duration = Duration::from_secs(2);
 /// The time that peers get to confirm a restart. One round trip is enough, and heartbeats repeat
 /// every 100 ms.
@@ -55,7 +54,7 @@ pub(crate) fn begin(
 ) -> Option<ClusterResponse> {
     // A node that boots during the restart misses the announcement, and waits only for initdead.
     let most = LONGEST.min(cluster.settings.timing.initdead());
-    let within = within_ms.map_or(DEFAULT_TIMEOUT.min(most), Duration::from_millis);
+    let within = within_ms.map_or(DEFAULT_RESTART_TIMEOUT.min(most), Duration::from_millis);
     if within < SHORTEST || within > most {
         let because = if most < LONGEST {
             " (limited by initdead)"

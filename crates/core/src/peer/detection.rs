@@ -4,12 +4,11 @@
 //! See signs.rs for early evidence such as carrier loss, and group/safety.rs for whether a failover
 //! may follow.
 
-use super::AnnouncedRestart;
 use super::signs::{FailureSign, SignEvaluation};
 use crate::cluster::{Cluster, RuleContext};
 use crate::group::placement;
 use crate::legacy;
-use crate::node::LocalNetwork;
+use crate::node::{DEFAULT_RESTART_TIMEOUT, LocalNetwork};
 use crate::peer::{HostCheckState, Peer, PeerPresence};
 use crate::quorum::QuorumState;
 use std::time::Duration;
@@ -35,6 +34,9 @@ const SLOW_REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of liveness requests to a legacy peer, which answers each with a full node
 /// list.
 const LEGACY_REQUESTS_MAX: u32 = 3;
+/// The time within which a restarted daemon normally runs. If it is only cut off, it gives its groups up
+/// within another deadtime.
+const USUAL_RESTART: Duration = Duration::from_secs(3);
 
 /// A timeout for declaring a peer dead before the configured deadtime, and its reason, such as
 /// carrier loss.
@@ -289,33 +291,55 @@ impl Peer {
         (due && self.are_addresses_unanswered(cluster)).then_some(verdict)
     }
 
-    /// Whether unanswered ARP probes end the wait for a restarting peer. With a quorum they do not,
-    /// because the announced time is the peer's lease.
-    pub(crate) fn is_probed_during_restart(&self, cluster: &Cluster) -> bool {
-        let holds_data = |group: &crate::group::ManagedGroup| {
-            group.settings.has_data && self.holds(group.settings.id)
-        };
+    /// The silence after which unanswered ARP probes end the wait for a restarting peer, if they do.
+    pub(crate) fn probed_restart_timeout(&self, cluster: &Cluster) -> Option<Duration> {
+        let settings = &cluster.settings;
         // The last deadtime is left to the regular probes, which an old reply would delay.
-        let is_early = |restart: AnnouncedRestart| {
-            let limit = restart.within.saturating_sub(cluster.deadtime());
-            !cluster.clock.due(self.contact.silence.reaches(limit))
-        };
-        self.restart.is_some_and(is_early)
-            && cluster.settings.rules.include(Rules::NoHarm)
-            && cluster.settings.is_pair()
-            && cluster.settings.quorum.is_none()
-            && !cluster.groups.iter().any(holds_data)
+        let within = self.restart?.within;
+        let limit = within.saturating_sub(cluster.deadtime());
+        if cluster.clock.due(self.contact.silence.reaches(limit))
+            || !settings.rules.include(Rules::NoHarm)
+            || !settings.is_pair()
+        {
+            return None;
+        }
+
+        let groups = cluster.groups.iter().map(|group| &group.settings);
+        let mut with_data = groups.filter(|group| group.has_data && self.holds(group.id));
+        if settings.quorum.is_none() && with_data.clone().next().is_none() {
+            return Some(cluster.deadtime());
+        }
+
+        // Nothing but time protects a shared disk without a fence.
+        let is_protected =
+            settings.fenced.contains(&self.name) || with_data.all(|group| group.replica.is_some());
+        // Whoever asks for more time expects a slow restart.
+        let is_usual = within <= DEFAULT_RESTART_TIMEOUT;
+        (is_protected && is_usual && settings.rules.include(Rules::LateEvidence))
+            .then(|| USUAL_RESTART + QuorumState::first_lease_timeout(cluster.context()))
     }
 
     /// Whether the addresses have vanished that a restarting peer has promised to keep up.
     fn has_died_during_restart(&self, cluster: &Cluster) -> bool {
-        self.is_probed_during_restart(cluster)
-            && self.candidate.is_none()
+        let Some(timeout) = self.probed_restart_timeout(cluster) else {
+            return false;
+        };
+        self.candidate.is_none()
             && !cluster.clock.stalls.draining
-            && cluster
-                .clock
-                .due(self.contact.silence.reaches(cluster.deadtime()))
+            && cluster.clock.due(self.contact.silence.reaches(timeout))
             && self.are_addresses_unanswered(cluster)
+    }
+
+    /// Whether the time that a dead peer has announced for its restart is still running.
+    pub(crate) fn is_restart_cut_short(&self, cx: RuleContext<'_>) -> bool {
+        let beat = self.incarnation.beat.as_ref();
+        let Some(within_ms) = beat.and_then(|beat| beat.back_within_ms) else {
+            return false;
+        };
+        let within = Duration::from_millis(within_ms.into());
+        cx.settings.rules.include(Rules::LateEvidence)
+            && self.is_gone()
+            && !cx.clock.due(self.contact.silence.reaches(within))
     }
 
     /// Whether the peer holds groups that would fail over to this node, and no host answers ARP for
@@ -325,7 +349,11 @@ impl Peer {
         for (index, group) in cluster.groups.iter().enumerate() {
             let is_held = self.holds(group.settings.id)
                 || (self.is_legacy() && legacy::legacy_peer_holds(cluster, index));
-            if !is_held || !placement::is_next(group, self, cluster) {
+            // A new daemon claims every group until it has inspected them, even those that run here.
+            let runs_here = self.restart.is_some()
+                && group.hold().is_some()
+                && cluster.settings.rules.include(Rules::LateEvidence);
+            if !is_held || runs_here || !placement::is_next(group, self, cluster) {
                 continue;
             }
 

@@ -84,6 +84,11 @@ impl QuorumState {
     }
 
     fn exclusion_cause(&self, cx: RuleContext<'_>, peer: &Peer) -> Option<ExclusionCause> {
+        // The witness would wait for the whole restart. It cannot see that the addresses have vanished.
+        if matches!(cx.third_voter(), Some(ThirdVoter::Daemon(_))) && peer.is_restart_cut_short(cx)
+        {
+            return Some(ExclusionCause::Sign);
+        }
         if self.isolated_since(cx, peer).is_some()
             || cx.clock.due(peer.contact.silence.reaches(cx.deadtime()))
         {

@@ -24,6 +24,8 @@ use systole_types::vote::{NodeIndex, QuorumRule, ThirdVoter};
 /// How long the active node waits for a voter's reply when it seems to be cut off. It then
 /// withdraws its addresses, 20 ms before the peer's host probe could trigger a failover.
 const WITHDRAWAL_GRACE: Duration = Duration::from_millis(80);
+/// A new daemon must open its links and verify its peer, however short deadtime is.
+const FIRST_LEASE_WITHIN: Duration = Duration::from_secs(2);
 
 /// This node's lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,6 +89,23 @@ impl QuorumState {
     pub(crate) fn has_lease(&self, cx: RuleContext<'_>) -> bool {
         let lease = self.lease(cx.settings);
         !lease.is_needed() || is_lease_valid(cx, lease.start())
+    }
+
+    /// Whether a new daemon is cut off, so that the peer may stop waiting for its restart.
+    pub(crate) fn has_started_cut_off(&self, cx: RuleContext<'_>, group: &ManagedGroup) -> bool {
+        cx.settings.rules.include(Rules::LateEvidence)
+            && cx.settings.is_pair()
+            && group.settings.probe == ArpProbeMode::On
+            && !self.has_lease(cx)
+            && !self.is_kept_by_grant(cx, group)
+            && (self.witness.answered.is_none() || self.is_excluded(cx))
+            && cx
+                .clock
+                .due(cx.incarnation.started + Self::first_lease_timeout(cx))
+    }
+
+    pub(crate) fn first_lease_timeout(cx: RuleContext<'_>) -> Duration {
+        cx.deadtime().max(FIRST_LEASE_WITHIN)
     }
 
     /// Whether the quorum allows this node to add service addresses now.

@@ -18,6 +18,7 @@ use systole_types::message::beat::{Claim, ClaimState, Fitness};
 use systole_types::names::GroupId;
 use systole_types::replication::DetailKind;
 use systole_types::settings::ClusterSettings;
+use systole_types::settings::rules::Rules;
 
 /// The primary replicates synchronously once the replica lags by no more than this.
 const NEAR_BYTES: u64 = 16 << 20;
@@ -79,6 +80,11 @@ impl LocalReplica {
 
     pub(crate) fn is_primary(&self) -> bool {
         self.observed.is_primary
+    }
+
+    /// Whether the peer has every committed write, and its promotion would end this primary's commits.
+    pub(crate) fn is_fenced_by_promotion(&self) -> bool {
+        self.settings.reports && self.grant.in_sync
     }
 
     pub(crate) fn is_standalone(&self) -> bool {
@@ -256,6 +262,15 @@ impl LocalReplica {
         let id = cluster.groups[index].settings.id;
         if !self.grant.is_stale() || cluster.maintenance.covers(id) {
             return ReplicaRole::Watch;
+        }
+
+        // A restarted peer has yet to send a heartbeat, and an interrupted copy would begin again.
+        if self.last_announcement(peer).is_none()
+            && matches!(self.role(), ReplicaRole::Rejoin { .. })
+            && peer.restart.is_some()
+            && cluster.settings.rules.include(Rules::LateEvidence)
+        {
+            return self.role();
         }
 
         // Resynchronise from the peer only if it reports this replica as out of sync. Otherwise

@@ -3,6 +3,7 @@
 //! affected.
 
 use rustix::process::{Pid, Signal};
+use std::collections::BTreeMap;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -10,24 +11,49 @@ use systole_host::machine::processes;
 use systole_host::machine::processes::ProcessStat;
 
 /// A subdirectory of the run directory with one file per running agent, named by pid and holding
-/// its start time.
+/// its start time. A file with another name holds the pid of an agent that is left to the next daemon.
 const DIRECTORY: &str = "agents";
 
 static RUNNING: OnceLock<PathBuf> = OnceLock::new();
 
 /// Kills the agent processes left by the daemon's previous run, and starts recording the agents of
-/// the current run.
-pub fn kill_previous(run_dir: &Path) {
+/// the current run. Returns those that it has spared, because they were left under one of the `wanted` names.
+pub fn kill_previous(run_dir: &Path, wanted: &[String]) -> BTreeMap<String, ProcessStat> {
     if RUNNING.get().is_some() {
         // This function has already run, so the recorded agents belong to the current daemon and
         // must not be killed.
-        return;
+        return BTreeMap::new();
     }
     let directory = run_dir.join(DIRECTORY);
     // If the directory cannot be created, agents still run but their pids are not recorded.
     let _ = std::fs::DirBuilder::new().mode(0o700).create(&directory);
+    let mut spared = BTreeMap::new();
+    for name in wanted {
+        if let Some(process) = take_left(&directory, name) {
+            spared.insert(name.clone(), process);
+        }
+    }
     kill_recorded(&directory);
     let _ = RUNNING.set(directory);
+    spared
+}
+
+fn take_left(directory: &Path, name: &str) -> Option<ProcessStat> {
+    let pid: i32 = std::fs::read_to_string(directory.join(name))
+        .ok()?
+        .parse()
+        .ok()?;
+    let file = directory.join(pid.to_string());
+    let process = recorded_process(&file)?;
+    std::fs::remove_file(file).ok()?;
+    Some(process)
+}
+
+/// Returns the process that a file records, if it is still running.
+fn recorded_process(file: &Path) -> Option<ProcessStat> {
+    let process = ProcessStat::of(file.file_name()?.to_str()?.parse().ok()?)?;
+    let started = std::fs::read_to_string(file).ok()?;
+    (started == process.started.to_string()).then_some(process)
 }
 
 fn kill_recorded(directory: &Path) {
@@ -37,17 +63,7 @@ fn kill_recorded(directory: &Path) {
         .flatten()
         .map(|entry| entry.path())
     {
-        let pid = file
-            .file_name()
-            .and_then(|name| name.to_str()?.parse().ok());
-        let same = |stat: &ProcessStat| {
-            std::fs::read_to_string(&file).is_ok_and(|text| text == stat.started.to_string())
-        };
-        if let Some(leader) = pid
-            .and_then(ProcessStat::of)
-            .filter(same)
-            .and_then(|stat| Pid::from_raw(stat.pid))
-        {
+        if let Some(leader) = recorded_process(&file).and_then(|stat| Pid::from_raw(stat.pid)) {
             processes::signal(leader, Signal::KILL);
         }
         let _ = std::fs::remove_file(&file);
@@ -71,6 +87,19 @@ impl AgentPidFile {
                     .map(|()| file)
             });
         AgentPidFile(file)
+    }
+
+    /// Leaves the agent to the next daemon, and returns whether that has worked. The record stays, so
+    /// that a daemon which does not ask for `name` kills the agent.
+    pub fn leave_as(&mut self, name: &str) -> bool {
+        if let Some(file) = &self.0
+            && let Some(pid) = file.file_name()
+            && std::fs::write(file.with_file_name(name), pid.as_encoded_bytes()).is_ok()
+        {
+            self.0 = None;
+            return true;
+        }
+        false
     }
 }
 

@@ -7,7 +7,7 @@
 
 use crate::agent::capture::OutputCapture;
 use crate::agent::environment::PATH;
-use crate::agent::orphans::AgentPidFile;
+use crate::agent::lasting::LastingCall;
 use crate::agent::trusted;
 use crate::task::Locked;
 use rustix::io::Errno;
@@ -187,12 +187,25 @@ impl ProgramCall {
         process_lock: &ProcessLock,
         tap: Option<OutputTap>,
     ) -> Result<FinishedProcess, CallError> {
+        self.run_lasting(process_lock, tap, LastingCall::default())
+            .await
+    }
+
+    /// Like [`ProgramCall::run_tapped`], but `lasting` can leave the process to the next daemon.
+    pub async fn run_lasting(
+        self,
+        process_lock: &ProcessLock,
+        tap: Option<OutputTap>,
+        lasting: LastingCall,
+    ) -> Result<FinishedProcess, CallError> {
         let supervise = |mut process: SupervisedProcess, mut sender| async move {
+            lasting.begin(process.group);
             process.tap = tap;
-            let _pid_file = AgentPidFile::new(process.group);
+            process.lasting = lasting;
             let ended = process
                 .wait(std::future::pending::<Infallible>(), &mut sender)
                 .await;
+            process.lasting.end();
             let finished = ended.map(|WaitOutcome::Exit(status, output)| {
                 let leftover = process.group.and_then(LeftoverGroup::find);
                 keep_open(process.pipe);
@@ -300,28 +313,29 @@ impl ProgramCall {
         let deadline = self.deadline;
         let mut starting = tokio::task::spawn_blocking(move || self.spawn_in_time());
         let error = tokio::select! {
-            started = &mut starting => match started.unwrap_or_else(|error| Err(error.into())) {
-                Ok((child, pipe)) => {
-                    let process = SupervisedProcess {
-                        group: group_of(&child),
-                        child,
-                        pipe,
-                        program,
-                        deadline,
-                        lock_guard: process_lock,
-                        tap: None,
-                    };
-                    return Some((process, sender));
-                }
-                Err(error) => {
-                    drop(process_lock);
-                    let _ = sender.send(Err(CallError::Spawn { program, error }));
-                    return None;
-                }
-            },
-            () = tokio::time::sleep(deadline) => "its file system is not responding",
-            () = sender.closed() => "cancelled",
-        };
+                    started = &mut starting => match started.unwrap_or_else(|error| Err(error.into())) {
+                        Ok((child, pipe)) => {
+                            let process = SupervisedProcess {
+                                group: group_of(&child),
+                                child,
+                                pipe,
+                                program,
+                                deadline,
+                                lock_guard: process_lock,
+        tap: None,
+        lasting: LastingCall::default(),
+                            };
+                            return Some((process, sender));
+                        }
+                        Err(error) => {
+                            drop(process_lock);
+                            let _ = sender.send(Err(CallError::Spawn { program, error }));
+                            return None;
+                        }
+                    },
+                    () = tokio::time::sleep(deadline) => "its file system is not responding",
+                    () = sender.closed() => "cancelled",
+                };
         let error = std::io::Error::new(std::io::ErrorKind::TimedOut, error);
         let _ = sender.send(Err(CallError::Spawn { program, error }));
         let mut late = Box::pin(async move {
@@ -441,6 +455,7 @@ struct SupervisedProcess {
     deadline: Duration,
     lock_guard: OwnedMutexGuard<()>,
     tap: Option<OutputTap>,
+    lasting: LastingCall,
 }
 
 enum WaitOutcome<R> {
@@ -472,7 +487,7 @@ impl SupervisedProcess {
             exit = timeout(self.deadline, watch(&mut self.child, &mut self.pipe, take)) => exit.ok(),
             ready = ready => return Ok(WaitOutcome::Ready(ready)),
         };
-        if exit.is_none() {
+        if exit.is_none() && !self.lasting.is_left() {
             kill_and_reap(&mut self.child).await;
         }
         drain_now(&self.pipe, &mut output);

@@ -115,7 +115,7 @@ impl<'a> ActionDriver<'a> {
             Action::VerifyStart(member) => return Reply::Verified(self.verify(member).await),
             Action::CheckHealth(member) => return Reply::Answer(self.fails_check(member).await),
             Action::CheckSite(group) => {
-                return Reply::Answer(monitor::clients::get_errors(self.runner(group)).await);
+                return Reply::Answer(monitor::clients::site_has_errors(self.runner(group)).await);
             }
             Action::CheckExit {
                 member,

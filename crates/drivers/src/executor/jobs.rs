@@ -14,7 +14,11 @@ impl GroupRunner {
         while !self.supervisor().may_begin_job(self.handle) {
             self.shared.unblocked.notified().await;
         }
-        self.await_idle_agents().await;
+        self.watch_disk();
+        // A withdrawal runs no agent, and a hung disk may keep those of the last job from exiting.
+        if job.kind != JobKind::Withdraw {
+            self.await_idle_agents().await;
+        }
 
         if let Some(procedure) = JobProcedure::hand_back(self.handle, job.kind)
             && self

@@ -26,6 +26,9 @@ const CHANGE_POLL: Duration = Duration::from_millis(100);
 impl GroupRunner {
     /// Records the outcome of a job, and begins the monitoring that follows it.
     pub(super) fn conclude(self: &Arc<Self>, kind: JobKind, outcome: &JobOutcome) {
+        if !matches!(outcome, JobOutcome::Stuck { .. }) {
+            self.memory().disk_watch = None;
+        }
         let monitoring = self
             .shared
             .supervise(|supervisor| supervisor.conclude_job(self.handle, kind, outcome));
@@ -88,6 +91,18 @@ impl GroupRunner {
         if job.kind != JobKind::Inspect {
             self.cancel_group_tasks();
         }
+    }
+
+    /// Begins to look for a hung disk, if the next job follows a failure.
+    pub(super) fn watch_disk(&self) {
+        let Some(disk_monitor) = self.supervisor().disk_monitor(self.handle) else {
+            return;
+        };
+        let prefixes = monitor::disk::unit_prefixes(self);
+        let watch = monitor::disk::watch(prefixes, disk_monitor, self.shared.reports.clone());
+        self.memory()
+            .disk_watch
+            .get_or_insert_with(|| Task::spawn(watch));
     }
 
     fn cancel_group_tasks(&self) {

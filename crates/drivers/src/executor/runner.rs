@@ -38,6 +38,8 @@ pub struct RunnerState {
     pub start_ticks: BTreeMap<usize, RangeInclusive<u64>>,
     /// The task that runs the group's preflight and standby checks.
     pub standby_check: Option<Task>,
+    /// The task that looks for a hung disk during the recovery from a failure.
+    pub(super) disk_watch: Option<Task>,
     pub(super) hand_over: DataHandOver,
     /// The task that reviews the last change, or awaits the end of a failed stop.
     pub(super) monitoring: Option<Task>,

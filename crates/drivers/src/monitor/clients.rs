@@ -31,7 +31,7 @@ pub(super) async fn watch(runner: &GroupRunner, at: usize, agent: &ServiceAgent)
 }
 
 /// Returns whether a web server of the group answers a client's request with a server error.
-pub async fn get_errors(runner: &GroupRunner) -> bool {
+pub async fn site_has_errors(runner: &GroupRunner) -> bool {
     let profile = GroupProfile::learn(runner, true).await;
     let mut answers = profile.services.iter().flat_map(|service| &service.answers);
     answers.any(|answer| answer.is_server_error())

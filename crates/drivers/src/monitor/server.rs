@@ -112,10 +112,17 @@ pub async fn suspension(server: &WebServer, deadline: Duration) -> Option<Health
         return None;
     }
 
-    let before = listening::context_switches(at)?;
+    let clock = Stopwatch::start();
+    let mut silence = PendingRequest::new(clock.now(), deadline, Duration::MAX);
+    silence.timed_out(clock.now(), Duration::ZERO, listening::context_switches(at));
+    let began = clock.now();
     sleep(deadline).await;
-    (listening::context_switches(at)? == before)
-        .then_some(HealthCheckError::Suspended { span: deadline })
+
+    let waited = clock.now().since(began);
+    match silence.timed_out(clock.now(), waited, listening::context_switches(at)) {
+        SilenceVerdict::Frozen { .. } => Some(HealthCheckError::Suspended { span: deadline }),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -259,6 +259,11 @@ impl ReplicaLoop {
         is_primary: bool,
         progress: &mut LoopState,
     ) -> Result<SyncResult, VerbFailure<'a>> {
+        let show = |step| self.send_step(script, step, progress);
+        script
+            .await_inherited_rejoin(self.instruction.role, show)
+            .await;
+
         let was_steady = self.scripts.len() == 1 && progress.is_steady();
         let (mut fit, mut answer) = script.fit(was_steady, &self.process_lock).await;
 

@@ -5,6 +5,7 @@ use super::output::{ScriptAnswer, StepReader};
 use super::secrets::{self, SecretUse};
 use crate::agent::capture::OutputCapture;
 use crate::agent::environment::ScriptEnvironment;
+use crate::agent::lasting::LastingCall;
 use crate::agent::process::{CallError, OutputTap, ProcessLock, ProgramCall, describe_exit};
 use crate::kinds::script::DriverAnswer;
 use crate::task::Locked;
@@ -73,6 +74,8 @@ pub struct ReplicaScript {
     /// True if the script copies files asynchronously.
     pub is_mirror: bool,
     pub is_volume: bool,
+    /// The process of `rejoin`, if that may continue while the daemon restarts.
+    pub(super) lasting_rejoin: Option<LastingCall>,
     pub path: PathBuf,
     arguments: Vec<String>,
     pub(crate) environment: ScriptEnvironment,
@@ -126,6 +129,7 @@ impl ReplicaScript {
                 prepares: has_protocol_2 && scripts::has_prepare_step(&path),
                 is_mirror: resource.is_mirror,
                 is_volume: resource.is_volume(),
+                lasting_rejoin: scripts::has_lasting_rejoin(&path).then(LastingCall::default),
                 path,
                 arguments: resource.arguments.clone(),
                 environment,
@@ -216,7 +220,11 @@ impl ReplicaScript {
                 .extend(secrets::variables(state_dir, self.secret_use()).await);
         }
 
-        let finished = match call.run_tapped(process_lock, tap).await {
+        let lasting = match &self.lasting_rejoin {
+            Some(rejoin) if verb == Verb::Rejoin => rejoin.clone(),
+            _ => LastingCall::default(),
+        };
+        let finished = match call.run_lasting(process_lock, tap, lasting).await {
             Ok(finished) => finished,
             Err(error) => {
                 return (

@@ -17,6 +17,7 @@ use systole_drivers::ports::{ListeningSockets, RefusalCause, RunningService, lis
 use systole_drivers::requests::{HeartRequest, fetch_status};
 use systole_drivers::work::TaskReport;
 use systole_protocol::{AddressKey, ProbeMessage, RunEvidence};
+use systole_supervisor::monitoring::RefusedPort;
 use systole_types::readiness::service;
 use systole_types::status::{GroupStatus, NodeStatus};
 use systole_types::switchover::{MoveStage, MoveStatus};
@@ -440,7 +441,8 @@ impl ProbeRounds {
                     runner,
                     SocketAddr::new(ip, port),
                     &worked_on,
-                    length >= address.start_timeout,
+                    length,
+                    address.start_timeout,
                 );
             }
             let known = address.proven_ports().collect();
@@ -452,17 +454,23 @@ impl ProbeRounds {
         due.into_iter().filter_map(announce).collect()
     }
 
-    /// Reports a port that refuses connections after a move as a failed start: at once if the
-    /// service listens on another address, otherwise after its start timeout.
+    /// Reports a port that refuses connections after a move, once that counts as a failed start.
     fn fail_start(
         &self,
         runner: &GroupRunner,
         at: SocketAddr,
         worked_on: &NodeName,
-        is_overdue: bool,
+        uptime: Duration,
+        start_timeout: Duration,
     ) {
         let cause = self.listeners.refusal_cause(runner, at);
-        if !is_overdue && !matches!(cause, RefusalCause::OtherAddress(_)) {
+        let listens_elsewhere = matches!(cause, RefusalCause::OtherAddress(_));
+        let port = RefusedPort {
+            uptime,
+            start_timeout,
+            listens_elsewhere,
+        };
+        if !port.fails_start() {
             return;
         }
         let why = format!("{at} refuses connections, although it answered on {worked_on}: {cause}");

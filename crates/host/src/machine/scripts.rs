@@ -50,6 +50,11 @@ pub fn needs_secrets(path: &Path) -> bool {
     declares(path, b"# systole: secrets")
 }
 
+/// Returns whether a replica script declares that its `rejoin` can continue while the daemon restarts.
+pub fn has_lasting_rejoin(path: &Path) -> bool {
+    declares(path, b"# systole: lasting rejoin")
+}
+
 fn declares(path: &Path, marker: &[u8]) -> bool {
     let mut head = Vec::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(4096).read_to_end(&mut head));

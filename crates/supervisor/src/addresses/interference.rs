@@ -39,7 +39,7 @@ impl Interference {
 }
 
 /// The times of recent interference, by kind and subject.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct InterferenceCounts(BTreeMap<Interference, VecDeque<Moment>>);
 
 impl InterferenceCounts {

@@ -5,9 +5,7 @@ use super::action::{Event, SaveUrgency};
 use super::definition::{CommonDrivers, NodeConfiguration};
 use super::probation::Probation;
 use super::saved::SavedState;
-use super::state::{
-    Earlier, Group, GroupHandle, Origin, ResourceId, ResourceRecord, Usage, WarmServices,
-};
+use super::state::{Earlier, Group, GroupHandle, Origin, ResourceId, ResourceRecord, WarmServices};
 use super::supervisor::Supervisor;
 use std::collections::BTreeMap;
 use systole_config::{AddressSpec, Resource, ResourceChanges, ResourceGroup, dropped_groups};
@@ -257,7 +255,7 @@ impl Supervisor {
             return;
         };
         for (_, service) in self.groups[outdated.0].services() {
-            if service.usage == Usage::Released
+            if service.state.is_stopped()
                 && let Some(position) = rest
                     .resources
                     .iter()

@@ -124,12 +124,12 @@ impl Supervisor {
 
     fn was_restarted_for_check(&self, member: MemberRef) -> bool {
         self.service(member)
-            .is_some_and(|service| service.health.was_restarted_for_check)
+            .is_some_and(|service| service.history.was_restarted_for_check)
     }
 
     fn set_restarted_for_check(&mut self, member: MemberRef, value: bool) {
         if let Some(service) = self.service_mut(member)
-            && std::mem::replace(&mut service.health.was_restarted_for_check, value) != value
+            && std::mem::replace(&mut service.history.was_restarted_for_check, value) != value
         {
             self.save(SaveUrgency::Soon);
         }

@@ -26,7 +26,7 @@ impl Service {
 
     /// A `check=` is the user's request for a failover.
     fn is_background(&self) -> bool {
-        self.health.clients == Clients::None && !self.has_check
+        self.history.clients == Clients::None && !self.has_check
     }
 }
 
@@ -113,5 +113,5 @@ fn has_role(services: &[&Service], role: ServiceRole) -> bool {
 }
 
 fn is_public_project(service: &Service) -> bool {
-    service.role == ServiceRole::Application && service.health.clients == Clients::Some
+    service.role == ServiceRole::Application && service.history.clients == Clients::Some
 }

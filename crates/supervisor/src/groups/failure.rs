@@ -4,8 +4,9 @@
 //! a member by itself if a move would be needless or impossible, or while the core is busy with another.
 
 use super::action::{Event, SaveUrgency, Severity};
+use super::lifecycle::MemberFailure;
 use super::probation::ProbationStage;
-use super::state::{Group, GroupHandle, LastResort, MemberFailure, MemberRef, Supervision};
+use super::state::{Group, GroupHandle, LastResort, MemberRef, Supervision};
 use super::supervisor::Supervisor;
 use std::time::Duration;
 use systole_types::util::text::clean;
@@ -77,7 +78,7 @@ impl Supervisor {
             return false;
         };
         let is_dispensable = group.is_background(member.index)
-            || service.health.is_unstable(now) && group.serves_without(member.index);
+            || service.is_unstable(now) && group.serves_without(member.index);
         let is_established = group.is_held() && !group.probation.is_new(&service.word);
 
         let repairs = group.is_restarting_member() && group.is_repairable(member.index)
@@ -132,7 +133,7 @@ impl Supervisor {
             clean(why, REASON_MAX)
         );
         let service = self.service(member);
-        if service.is_some_and(|it| it.health.failures <= REPORTED_RESTARTS_MAX) {
+        if service.is_some_and(|it| it.history.failures <= REPORTED_RESTARTS_MAX) {
             self.tell_core(Input::MemberRestarting { group, why });
         } else {
             self.log(Severity::Error, why);
@@ -149,11 +150,14 @@ impl Supervisor {
     pub(super) fn leave_to_core(&mut self, member: MemberRef, now: Moment) -> FailureResponse {
         let may_act = self.may_act(member.group, now);
         let group = self.group_mut(member.group);
-        group.failure = Some(MemberFailure {
-            index: member.index,
-            at: now,
-            is_requested: false,
-        });
+        let is_requested = false;
+        group.set_failure(
+            member.index,
+            MemberFailure {
+                at: now,
+                is_requested,
+            },
+        );
         group.end_essential_repairs();
 
         let is_only_restart = may_act

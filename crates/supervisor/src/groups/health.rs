@@ -1,6 +1,7 @@
 //! How each member of an active group fares. This outlasts a reload and a restart of the daemon.
 
-use super::state::{Group, MemberKind};
+use super::lifecycle::{MemberFailure, MemberState};
+use super::state::{Group, Service};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,94 +27,95 @@ pub enum Clients {
     Some,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum MemberState {
-    /// It runs, or a job of the core is in charge of it.
-    #[default]
-    Working,
-    /// The group runs without it, and the supervisor restarts it.
-    Failed {
-        why: String,
-        at: Moment,
-        retry_at: Moment,
-    },
-    /// It starts again after a failed member on which it depends.
-    AwaitsDependency,
-}
-
-/// What is known of one service since its group came to this node.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberHealth {
-    pub(super) state: MemberState,
-    pub(super) clients: Clients,
+/// What has been learned of one service since its group came to this node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct MemberHistory {
+    pub clients: Clients,
     /// The failures without a recovery in between, of those that the supervisor has handled itself.
-    pub(super) failures: u32,
+    pub failures: u32,
     repaired_at: Moment,
     /// Its health check has failed it, and has not passed since.
-    pub(super) was_restarted_for_check: bool,
+    pub was_restarted_for_check: bool,
 }
 
-impl MemberHealth {
-    pub(super) fn is_working(&self) -> bool {
-        self.state == MemberState::Working
-    }
+/// What an inspection could not find out about a member.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberHealth {
+    repair: Option<MemberState>,
+    history: MemberHistory,
+}
 
-    pub(super) fn failed_at(&self) -> Option<Moment> {
-        match self.state {
-            MemberState::Failed { at, .. } => Some(at),
-            MemberState::Working | MemberState::AwaitsDependency => None,
-        }
-    }
-
+impl Service {
     /// Returns whether the member has yet to recover from its last failure.
     pub(super) fn is_unstable(&self, now: Moment) -> bool {
-        self.failures > 0 && (!self.is_working() || now.since(self.repaired_at) < STABLE)
+        let is_recent = now.since(self.history.repaired_at) < STABLE;
+        self.history.failures > 0 && (self.state.is_in_repair() || is_recent)
     }
 
     pub(super) fn repaired(&mut self, now: Moment) {
-        self.state = MemberState::Working;
-        self.repaired_at = now;
+        self.state.end_repair();
+        self.history.repaired_at = now;
     }
 
-    fn fail(&mut self, why: &str, least_pause: Duration, now: Moment) {
+    fn schedule_repair(&mut self, why: &str, least_pause: Duration, now: Moment) {
         let mut pause = Duration::ZERO;
         if self.is_unstable(now) {
-            pause = backoff_delay(RETRY_PAUSE_MIN, self.failures).min(RETRY_PAUSE_MAX);
+            pause = backoff_delay(RETRY_PAUSE_MIN, self.history.failures).min(RETRY_PAUSE_MAX);
         } else {
-            self.failures = 0;
+            self.history.failures = 0;
         }
 
-        self.failures = self.failures.saturating_add(1);
-        self.state = MemberState::Failed {
-            why: why.to_owned(),
-            at: now,
-            retry_at: now + pause.max(least_pause),
-        };
+        self.history.failures = self.history.failures.saturating_add(1);
+        self.state
+            .begin_repair(why, now, now + pause.max(least_pause));
     }
 }
 
 impl Group {
-    /// Records that the member is down, and that its dependants start again after it.
-    pub(super) fn mark_failed(&mut self, index: usize, why: &str, pause: Duration, now: Moment) {
-        for affected in self.with_dependants(index) {
-            match self.health_mut(affected) {
-                Some(health) if affected == index => health.fail(why, pause, now),
-                Some(health) if health.is_working() => health.state = MemberState::AwaitsDependency,
-                _ => {}
+    /// Returns the index and the failure of the member from which the next start restarts the group.
+    pub(super) fn failure(&self) -> Option<(usize, MemberFailure)> {
+        let mut services = self.services();
+        services.find_map(|(index, service)| Some((index, service.state.failure()?)))
+    }
+
+    /// Makes the next start restart this member, instead of one that has failed earlier.
+    pub(super) fn set_failure(&mut self, failed: usize, failure: MemberFailure) {
+        for (index, service) in self.services_mut() {
+            if index == failed {
+                service.state.fail(failure);
+            } else {
+                service.state.forget_failure();
             }
         }
     }
 
-    /// Returns whether the member is down while the supervisor, and no job, is in charge of it.
+    pub(super) fn forget_failure(&mut self) {
+        for (_, service) in self.services_mut() {
+            service.state.forget_failure();
+        }
+    }
+
+    /// Records that the member is down, and that its dependants start again after it.
+    pub(super) fn mark_failed(&mut self, failed: usize, why: &str, pause: Duration, now: Moment) {
+        let affected = self.with_dependants(failed);
+        for (index, service) in self.services_mut() {
+            if index == failed {
+                service.schedule_repair(why, pause, now);
+            } else if affected.contains(&index) {
+                service.state.await_dependency();
+            }
+        }
+    }
+
     pub(super) fn is_under_repair(&self, index: usize) -> bool {
         let service = self.members.get(index).and_then(|member| member.service());
-        service.is_some_and(|service| !service.health.is_working())
+        service.is_some_and(|service| service.state.is_in_repair())
     }
 
     /// Returns whether the group counts as whole although this member is down.
     pub(super) fn runs_without(&self, index: usize) -> bool {
         self.services().any(|(failed, service)| {
-            service.health.failed_at().is_some()
+            matches!(service.state, MemberState::UnderRepair { .. })
                 && self.with_dependants(failed).contains(&index)
                 && self.serves_without(failed)
         })
@@ -121,30 +123,32 @@ impl Group {
 
     /// Leaves the members that the group cannot do without to the next start job.
     pub(super) fn end_essential_repairs(&mut self) {
-        for index in 0..self.members.len() {
-            if self.is_under_repair(index)
-                && !self.runs_without(index)
-                && let Some(health) = self.health_mut(index)
-            {
-                health.state = MemberState::Working;
+        let indexes = 0..self.members.len();
+        let dispensable: Vec<_> = indexes.filter(|index| self.runs_without(*index)).collect();
+        for (index, service) in self.services_mut() {
+            if !dispensable.contains(&index) {
+                service.state.end_repair();
             }
         }
     }
 
     /// Forgets what is known of the members, because they all start afresh.
     pub(super) fn reset_health(&mut self) {
-        for index in 0..self.members.len() {
-            if let Some(health) = self.health_mut(index) {
-                *health = MemberHealth::default();
-            }
+        for (_, service) in self.services_mut() {
+            service.state.end_repair();
+            service.history = MemberHistory::default();
         }
     }
 
     pub(super) fn saved_health(&self) -> GroupHealth {
         let mut saved = GroupHealth::new();
         for (_, service) in self.services() {
-            if service.health != MemberHealth::default() {
-                saved.insert(service.word.clone(), service.health.clone());
+            let health = MemberHealth {
+                repair: service.state.is_in_repair().then(|| service.state.clone()),
+                history: service.history,
+            };
+            if health != MemberHealth::default() {
+                saved.insert(service.word.clone(), health);
             }
         }
         saved
@@ -152,28 +156,21 @@ impl Group {
 
     /// Takes over what was known before a reload, or under the previous daemon.
     pub(super) fn restore_health(&mut self, saved: &GroupHealth) {
-        for member in &mut self.members {
-            if let MemberKind::Service(service) = &mut member.kind
-                && let Some(health) = saved.get(&service.word)
-            {
-                service.health = health.clone();
+        for (_, service) in self.services_mut() {
+            if let Some(health) = saved.get(&service.word) {
+                service.state = health.repair.clone().unwrap_or(MemberState::Untouched);
+                service.history = health.history;
             }
         }
 
         // An edit can be judged only if all that it touches is started.
         let has_new_dependant = self.services().any(|(index, it)| {
-            self.runs_without(index) && (it.health.is_working() || self.probation.is_new(&it.word))
+            self.runs_without(index)
+                && (!it.state.is_in_repair() || self.probation.is_new(&it.word))
         });
         if self.probation.is_interrupting || has_new_dependant {
             self.reset_health();
         }
         self.end_essential_repairs();
-    }
-
-    pub(super) fn health_mut(&mut self, index: usize) -> Option<&mut MemberHealth> {
-        match &mut self.members.get_mut(index)?.kind {
-            MemberKind::Service(service) => Some(&mut service.health),
-            _ => None,
-        }
     }
 }

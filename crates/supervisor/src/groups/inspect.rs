@@ -281,8 +281,8 @@ impl Inspection {
             return Phase::QueryWarmService(member);
         }
 
-        match group.failure {
-            Some(failure) => Phase::CheckFailedService(self.group.member(failure.index)),
+        match group.failure() {
+            Some((index, _)) => Phase::CheckFailedService(self.group.member(index)),
             None => Phase::FindAddressesAgain { is_healthy: true },
         }
     }

@@ -3,9 +3,10 @@
 use super::action::{Action, SaveUrgency};
 use super::execution::{Procedure, Progress, Turn};
 use super::inspect::Inspection;
+use super::lifecycle::MemberFailure;
 use super::resume::PrimaryResume;
 use super::start::{GroupStart, StartScope};
-use super::state::{GroupHandle, LastResort, MemberFailure, Presence, WarmServices};
+use super::state::{GroupHandle, LastResort, Presence, WarmServices};
 use super::stop::{GroupStop, StopOrder, StopScope};
 use super::supervisor::Supervisor;
 use std::ops::ControlFlow::Continue;
@@ -65,7 +66,7 @@ impl JobProcedure {
             let state = supervisor.group(group);
             procedure.begins_monitoring = state.is_held()
                 && state.probation.is_pending()
-                && state.failure.is_none()
+                && state.failure().is_none()
                 && !job.restart;
             supervisor.prepare_probation(group, job, now);
         }
@@ -158,12 +159,17 @@ impl Supervisor {
 
         if job.restart {
             group.reset_health();
-            let first_service = group.services().next();
-            group.failure = first_service.map(|(index, _)| MemberFailure {
-                index,
-                at: now,
-                is_requested: true,
-            });
+            let first_service = group.services().next().map(|(index, _)| index);
+            if let Some(index) = first_service {
+                let is_requested = true;
+                group.set_failure(
+                    index,
+                    MemberFailure {
+                        at: now,
+                        is_requested,
+                    },
+                );
+            }
         } else if !group.is_restarting_member() {
             group.end_essential_repairs();
         }
@@ -193,7 +199,7 @@ impl Supervisor {
         {
             // An operator may have restarted the failed service.
             let group = self.group_mut(group);
-            group.failure = None;
+            group.forget_failure();
             group.last_resort = None;
             return Monitoring::Services;
         }

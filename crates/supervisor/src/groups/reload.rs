@@ -6,9 +6,10 @@
 use super::action::{Event, SaveUrgency};
 use super::changes::GroupBuilder;
 use super::definition::{CommonDrivers, NodeConfiguration};
+use super::lifecycle::MemberFailure;
 use super::probation::ProbationStage;
 use super::saved::SavedState;
-use super::state::{GroupHandle, MemberFailure, Origin, Presence, WarmServices};
+use super::state::{GroupHandle, Origin, Presence, WarmServices};
 use super::supervisor::Supervisor;
 use std::collections::{BTreeMap, BTreeSet};
 use systole_config::{ResourceGroup, dropped_groups};
@@ -107,7 +108,7 @@ impl Supervisor {
     pub fn may_resume_monitoring(&self, handle: GroupHandle) -> bool {
         let group = self.group(handle);
         group.presence == Presence::Present
-            && group.failure.is_none()
+            && group.failure().is_none()
             && group.probation.stage != ProbationStage::Watching
     }
 
@@ -206,7 +207,9 @@ impl Supervisor {
         group.had_address = had_address;
         group.presence = presence;
         group.is_unmanaged = is_unmanaged;
-        group.failure = failure;
+        if let Some((index, failure)) = failure {
+            group.set_failure(index, failure);
+        }
 
         if self.loses_warm_service(old, new) {
             self.present.insert(self.definition(new).id);
@@ -233,25 +236,34 @@ impl Supervisor {
     fn inherit_services(&mut self, old: GroupHandle, new: GroupHandle) {
         let mut known = BTreeMap::new();
         for (_, service) in self.group(old).services() {
-            known.insert(service.resource, (service.usage, service.evidence));
+            // Failures and repairs pass only to the group's new definition, and by rules of their own.
+            let mut state = service.state.clone();
+            state.forget_failure();
+            state.end_repair();
+            known.insert(service.resource, (state, service.evidence));
         }
 
-        for index in 0..self.group(new).members.len() {
-            if let Some(service) = self.service_mut(new.member(index))
-                && let Some((usage, evidence)) = known.get(&service.resource)
-            {
-                service.usage = *usage;
-                service.evidence = *evidence;
+        for (_, service) in self.group_mut(new).services_mut() {
+            let Some((state, evidence)) = known.get(&service.resource) else {
+                continue;
+            };
+            service.evidence = *evidence;
+            if !service.state.is_in_repair() {
+                service.state = state.clone();
             }
         }
     }
 
-    fn inherited_failure(&self, old: GroupHandle, new: GroupHandle) -> Option<MemberFailure> {
-        let failure = self.group(old).failure?;
-        let resource = self.service(old.member(failure.index))?.resource;
+    fn inherited_failure(
+        &self,
+        old: GroupHandle,
+        new: GroupHandle,
+    ) -> Option<(usize, MemberFailure)> {
+        let (index, failure) = self.group(old).failure()?;
+        let resource = self.service(old.member(index))?.resource;
         let mut services = self.group(new).services();
         let (index, _) = services.find(|(_, service)| service.resource == resource)?;
-        Some(MemberFailure { index, ..failure })
+        Some((index, failure))
     }
 }
 

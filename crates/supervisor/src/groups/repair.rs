@@ -2,9 +2,9 @@
 
 use super::action::{Action, AgentStatus, SaveUrgency};
 use super::execution::{Procedure, Progress, Turn};
-use super::health::MemberState;
+use super::lifecycle::MemberState;
 use super::start::member::{MemberOutcome, MemberStart};
-use super::state::{MemberRef, Usage};
+use super::state::MemberRef;
 use super::stop::{StopPurpose, StopSequence};
 use super::supervisor::Supervisor;
 use std::ops::ControlFlow::{Break, Continue};
@@ -112,7 +112,7 @@ impl MemberRepair {
         now: Moment,
     ) -> Phase {
         let member = self.member;
-        let Some(health) = supervisor.service(member).map(|it| it.health.clone()) else {
+        let Some(service) = supervisor.service(member) else {
             return Phase::Done;
         };
         let start = Phase::Start(MemberStart::new(supervisor, member, false));
@@ -124,7 +124,7 @@ impl MemberRepair {
             return Phase::Sleep(MAINTENANCE_POLL);
         }
 
-        let MemberState::Failed { why, retry_at, .. } = health.state else {
+        let MemberState::UnderRepair { why, retry_at, .. } = service.state.clone() else {
             return start;
         };
         if now < retry_at {
@@ -139,7 +139,7 @@ impl MemberRepair {
             return Phase::Done;
         }
 
-        if health.failures >= FAILURES_BEFORE_MOVE {
+        if service.history.failures >= FAILURES_BEFORE_MOVE {
             if group.is_background(member.index) {
                 return Phase::CheckSite { why, status };
             }
@@ -156,7 +156,7 @@ impl MemberRepair {
 
     fn succeed(&self, supervisor: &mut Supervisor, now: Moment) -> Phase {
         if let Some(service) = supervisor.service_mut(self.member) {
-            service.health.repaired(now);
+            service.repaired(now);
         }
         supervisor.save(SaveUrgency::Soon);
         Phase::Done
@@ -173,7 +173,7 @@ fn stop(supervisor: &Supervisor, failed: MemberRef, status: &AgentStatus) -> Pha
         let is_down = if index == failed.index {
             service.needs_only_start(status)
         } else {
-            service.usage == Usage::Released || group.is_left_out(index)
+            service.state.is_stopped() || group.is_left_out(index)
         };
         if affected.contains(&index) && !is_down {
             indexes.push(index);
@@ -189,9 +189,9 @@ fn stop(supervisor: &Supervisor, failed: MemberRef, status: &AgentStatus) -> Pha
 impl Supervisor {
     /// Returns the last failure of a member whose duty is its repair.
     pub fn failure_of(&self, member: MemberRef) -> Option<&str> {
-        match &self.service(member)?.health.state {
-            MemberState::Failed { why, .. } => Some(why),
-            MemberState::Working | MemberState::AwaitsDependency => None,
+        match &self.service(member)?.state {
+            MemberState::UnderRepair { why, .. } => Some(why),
+            _ => None,
         }
     }
 }

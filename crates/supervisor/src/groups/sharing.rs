@@ -1,7 +1,7 @@
 //! Services that several groups share, possibly under different names. The first group starts such
 //! a service, and the last one to release it stops it.
 
-use super::state::{GroupHandle, MemberRef, Origin, Presence, Storage, Usage, WarmServices};
+use super::state::{GroupHandle, MemberRef, Origin, Presence, Storage, WarmServices};
 use super::supervisor::Supervisor;
 use std::time::Duration;
 use systole_config::AddressSpec;
@@ -49,7 +49,7 @@ impl Supervisor {
                 continue;
             };
             let mut services = self.group(earlier).services();
-            if services.any(|(_, it)| it.resource == resource && it.usage != Usage::Released) {
+            if services.any(|(_, it)| it.resource == resource && !it.state.is_stopped()) {
                 return Some(handle);
             }
         }
@@ -73,10 +73,7 @@ impl Supervisor {
 
     /// Returns when the member has failed, if it awaits its restart.
     pub(super) fn failed_at(&self, member: MemberRef) -> Option<Moment> {
-        match self.group(member.group).failure {
-            Some(failure) if failure.index == member.index => Some(failure.at),
-            _ => self.service(member)?.health.failed_at(),
-        }
+        self.service(member)?.state.failed_at()
     }
 
     /// Returns whether a shared service must stop although another group needs it, when its group
@@ -126,7 +123,7 @@ impl Supervisor {
         let Some(service) = self.service(member) else {
             return false;
         };
-        if matches!(service.usage, Usage::Releasing | Usage::Released) {
+        if service.state.is_given_up() {
             return false;
         }
 

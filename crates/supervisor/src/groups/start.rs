@@ -88,7 +88,7 @@ impl Procedure for GroupStart {
                     Some(why) => Phase::Done(JobOutcome::Stuck { why }),
                     None => {
                         // The failed member may be an addition that was left out of the stops.
-                        turn.supervisor.group_mut(group).failure = None;
+                        turn.supervisor.group_mut(group).forget_failure();
                         self.stop_earlier(turn.supervisor)
                     }
                 },
@@ -190,17 +190,17 @@ impl GroupStart {
         }
 
         let group = supervisor.group(self.group);
-        let Some(failure) = group.failure else {
+        let Some((index, failure)) = group.failure() else {
             return self.stop_earlier(supervisor);
         };
         self.is_restart = true;
 
-        let failed = self.group.member(failure.index);
+        let failed = self.group.member(index);
         let service = supervisor.service(failed);
         if !failure.is_requested && service.is_some_and(|it| it.may_restart_without_stop()) {
             return Phase::QueryFailed(failed);
         }
-        self.stop_failed(supervisor, failure.index, failure.is_requested)
+        self.stop_failed(supervisor, index, failure.is_requested)
     }
 
     fn stop_failed(&self, supervisor: &Supervisor, failed: usize, with_all_later: bool) -> Phase {
@@ -302,7 +302,7 @@ impl GroupStart {
             // The failure of a start has been reported already.
             let is_up = supervisor.has_started(member)
                 && supervisor.resource(service.resource).state == ResourceState::Started;
-            if index >= first && service.health.is_working() && !is_monitored && is_up {
+            if index >= first && !service.state.is_in_repair() && !is_monitored && is_up {
                 return Phase::Verify(member);
             }
         }

@@ -1,7 +1,8 @@
 //! What the supervisor knows of each group, member and resource.
 
 use super::definition::{self, MemberDefinition};
-use super::health::MemberHealth;
+use super::health::MemberHistory;
+use super::lifecycle::MemberState;
 use super::probation::Probation;
 use systole_config::service_options::{MonitorInterval, StopFail};
 use systole_config::{
@@ -56,19 +57,6 @@ pub(super) struct ResourceRecord {
     pub users: Vec<MemberRef>,
 }
 
-/// What one group has done with a service, which it may share with others.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Usage {
-    #[default]
-    Untouched,
-    /// A start of the group has reached the service.
-    Claimed,
-    /// Its stop is running, has failed or was cancelled.
-    Releasing,
-    /// It was stopped, or left to another group.
-    Released,
-}
-
 /// Whether a service's `status` has reported that it runs. A script's "stopped" proves nothing
 /// before that, because its `status` may be missing or lag.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -118,9 +106,9 @@ pub(super) struct Service {
     pub coupling: Coupling,
     pub is_unit: bool,
     pub ignores_failed_stops: bool,
-    pub usage: Usage,
+    pub state: MemberState,
     pub evidence: StatusEvidence,
-    pub health: MemberHealth,
+    pub history: MemberHistory,
 }
 
 /// What a service is to the clients of its group, as far as the configuration shows.
@@ -174,9 +162,9 @@ impl Service {
             is_unit: matches!(resource.kind, ResourceKind::Systemd { .. }),
             ignores_failed_stops: options.stop_fail.or(defaults.stop_fail)
                 == Some(StopFail::Ignore),
-            usage: Usage::default(),
+            state: MemberState::default(),
             evidence: StatusEvidence::default(),
-            health: MemberHealth::default(),
+            history: MemberHistory::default(),
         }
     }
 }
@@ -233,15 +221,6 @@ pub(super) enum WarmServices {
     Running,
     /// They are verified to be stopped.
     Stopped,
-}
-
-/// The member that the next start must restart, together with those that depend on it.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct MemberFailure {
-    pub index: usize,
-    pub at: Moment,
-    /// An operator has asked for a restart of all services.
-    pub is_requested: bool,
 }
 
 /// A start job whose failure no other node would make up for.
@@ -304,7 +283,6 @@ pub(super) struct Group {
     pub presence: Presence,
     pub warm: WarmServices,
     pub supervision: Supervision,
-    pub failure: Option<MemberFailure>,
     /// Set by a start that no other node could have made instead.
     pub last_resort: Option<LastResort>,
     /// The services still belong to the service manager, until the group first starts or stops.
@@ -359,7 +337,6 @@ impl Group {
             presence: Presence::Unknown,
             warm: WarmServices::Unknown,
             supervision: Supervision::Off,
-            failure: None,
             last_resort: None,
             is_unmanaged: false,
             had_address: false,
@@ -373,6 +350,15 @@ impl Group {
     pub fn services(&self) -> impl DoubleEndedIterator<Item = (usize, &Service)> {
         let members = self.members.iter().enumerate();
         members.filter_map(|(index, member)| Some((index, member.service()?)))
+    }
+
+    /// Iterates over the services with their member indexes, in order to change them.
+    pub fn services_mut(&mut self) -> impl Iterator<Item = (usize, &mut Service)> {
+        let members = self.members.iter_mut().enumerate();
+        members.filter_map(|(index, member)| match &mut member.kind {
+            MemberKind::Service(service) => Some((index, service)),
+            _ => None,
+        })
     }
 
     /// Returns whether the group may be active here, as it may before its inspection.

@@ -3,9 +3,10 @@
 
 use super::action::{Action, MailOccasion, ServiceStop, Severity};
 use super::execution::{Procedure, Progress, Turn};
+use super::lifecycle::MemberState;
 use super::state::{
     GroupHandle, Member, MemberKind, MemberRef, Presence, ResourceId, ResourceState,
-    StatusEvidence, Usage, WarmServices,
+    StatusEvidence, WarmServices,
 };
 use super::supervisor::Supervisor;
 use std::collections::VecDeque;
@@ -245,7 +246,8 @@ impl StopSequence {
         let has_run = supervisor.has_started(member)
             || supervisor.status_evidence(member) == StatusEvidence::CurrentRun;
         let service = supervisor.service_mut(member)?;
-        service.usage = Usage::Releasing;
+        let is_restart = matches!(self.purpose, StopPurpose::Restart { .. });
+        service.state.begin_stop(is_restart);
         let is_warm = service.is_warm;
         let group = supervisor.group_mut(member.group);
         if is_warm && group.warm == WarmServices::Running {
@@ -255,8 +257,7 @@ impl StopSequence {
 
         if let Some(text) = self.reason_to_keep(supervisor, member, turn.now) {
             supervisor.log(Severity::Info, text);
-            forget_failure(supervisor, member);
-            end_usage(supervisor, member);
+            end_stop(supervisor, member);
             return None;
         }
         if !has_failed && supervisor.other_user(member).is_some() {
@@ -331,7 +332,6 @@ fn conclude_service(
     if let Err(why) = result {
         let service = supervisor.service(member);
         if !service.is_some_and(|service| service.ignores_failed_stops) {
-            // Its failure stays, or the next start would take a hung service for a running one.
             return Err(why);
         }
         let text = format!(
@@ -342,20 +342,20 @@ fn conclude_service(
         supervisor.log(Severity::Critical, text);
     }
 
-    forget_failure(supervisor, member);
     supervisor.resource_mut(stop.resource).state = ResourceState::NotStarted;
-    end_usage(supervisor, member);
+    end_stop(supervisor, member);
     Ok(())
 }
 
 pub(super) fn forget_failure(supervisor: &mut Supervisor, member: MemberRef) {
-    let failure = &mut supervisor.group_mut(member.group).failure;
-    failure.take_if(|failure| failure.index == member.index);
+    if let Some(service) = supervisor.service_mut(member) {
+        service.state.forget_failure();
+    }
 }
 
-fn end_usage(supervisor: &mut Supervisor, member: MemberRef) {
+fn end_stop(supervisor: &mut Supervisor, member: MemberRef) {
     if let Some(service) = supervisor.service_mut(member) {
-        service.usage = Usage::Released;
+        service.state.end_stop();
         service.evidence.end_run();
     }
 }
@@ -367,7 +367,8 @@ impl Supervisor {
         let Some(service) = self.service(member) else {
             return false;
         };
-        matches!(service.usage, Usage::Claimed | Usage::Releasing)
+        service.state != MemberState::Untouched
+            && !service.state.is_stopped()
             && self.resource(service.resource).state != ResourceState::NotStarted
     }
 
@@ -478,7 +479,7 @@ impl GroupStop {
             }
             // A health check may have failed only because the addresses were already gone. That must
             // not cause a restart.
-            StopScope::Addresses => supervisor.group_mut(self.group).failure = None,
+            StopScope::Addresses => supervisor.group_mut(self.group).forget_failure(),
             StopScope::Warm => {}
         }
         self.stop_current(supervisor)

@@ -2,7 +2,8 @@
 //! of another.
 
 use super::action::SaveUrgency;
-use super::health::{Clients, MemberState};
+use super::health::Clients;
+use super::lifecycle::MemberState;
 use super::state::{Group, GroupHandle, MemberRef, Service, ServiceRole, Supervision};
 use super::supervisor::Supervisor;
 use std::collections::BTreeMap;
@@ -86,7 +87,7 @@ impl Supervisor {
             return false;
         };
         group.is_held()
-            && service.health.clients != Clients::Some
+            && service.history.clients != Clients::Some
             && matches!(service.role, ServiceRole::Application | ServiceRole::Other)
             && group.has_independent_service(member.index)
     }
@@ -94,10 +95,10 @@ impl Supervisor {
     /// Records whether a running service listens for clients. One that has ever done so is a server.
     pub fn record_clients(&mut self, member: MemberRef, clients: Clients) {
         if let Some(service) = self.service_mut(member)
-            && ![Clients::Unknown, service.health.clients].contains(&clients)
-            && service.health.clients != Clients::Some
+            && ![Clients::Unknown, service.history.clients].contains(&clients)
+            && service.history.clients != Clients::Some
         {
-            service.health.clients = clients;
+            service.history.clients = clients;
             self.save(SaveUrgency::Soon);
         }
     }
@@ -125,7 +126,7 @@ fn duty_of(group: &Group, index: usize, service: &Service) -> Option<Duty> {
     if !should_run {
         return None;
     }
-    if service.health.is_working() {
+    if !service.state.is_in_repair() {
         return service.is_monitored.then_some(Duty::Monitor);
     }
     (!awaits_earlier_member(group, index, service)).then_some(Duty::Repair)
@@ -134,12 +135,12 @@ fn duty_of(group: &Group, index: usize, service: &Service) -> Option<Duty> {
 /// Dependants start after the member that has failed, and in the order of their line.
 fn awaits_earlier_member(group: &Group, index: usize, service: &Service) -> bool {
     for (earlier, other) in group.services().take_while(|(at, _)| *at < index) {
-        if other.health.is_working() || group.is_left_out(earlier) {
+        if !other.state.is_in_repair() || group.is_left_out(earlier) {
             continue;
         }
         let both_wait = [service, other]
             .iter()
-            .all(|it| it.health.state == MemberState::AwaitsDependency);
+            .all(|it| matches!(it.state, MemberState::AwaitsDependency { .. }));
         if both_wait || group.with_dependants(earlier).contains(&index) {
             return true;
         }

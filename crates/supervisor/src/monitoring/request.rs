@@ -103,3 +103,19 @@ impl PendingRequest {
         }
     }
 }
+
+/// A port that refuses connections after a move, although it answered on the previous node.
+#[derive(Debug, Clone, Copy)]
+pub struct RefusedPort {
+    pub uptime: Duration,
+    pub start_timeout: Duration,
+    /// The service has opened the port, but not for the service address.
+    pub listens_elsewhere: bool,
+}
+
+impl RefusedPort {
+    /// Returns whether waiting cannot help, so that the start has failed.
+    pub fn fails_start(self) -> bool {
+        self.listens_elsewhere || self.uptime >= self.start_timeout
+    }
+}

@@ -140,6 +140,9 @@ pub enum Input {
     /// another node and refuses connections. Repeated while that lasts.
     #[serde(rename = "PortRefused")]
     StillFailing { group: GroupId, why: String },
+    /// A failed group can neither restart nor stop, because a disk hangs. It has no data that two nodes
+    /// could write to. Repeated while that lasts.
+    DiskHangs { group: GroupId, why: String },
     /// The resources of a group that failed to stop have exited by themselves.
     EndedAfterAll { group: GroupId },
     /// The hands process has finished a job.

@@ -49,7 +49,7 @@ impl Cluster {
         self.apply_step(index, step);
     }
 
-    fn why_lingering_ends(&self, index: usize) -> Option<String> {
+    pub(crate) fn why_lingering_ends(&self, index: usize) -> Option<String> {
         if self.incarnation.is_leaving() {
             return Some(StopReason::Leaving.sentence(None));
         }
@@ -62,12 +62,13 @@ impl Cluster {
             ));
         }
 
-        // `Starting` is not enough: the start may fail for the same reason for which it would fail
-        // here.
-        let id = self.groups[index].settings.id;
+        // A web server waits for the peer's start, which may fail for the same reason for which it would
+        // fail here. Other services linger only on a hung disk, and must not overlap for longer than needed.
+        let settings = &self.groups[index].settings;
+        let is_urgent = !settings.stateless && self.settings.rules.include(Rules::LateEvidence);
         let runs = |peer: &&Peer| {
-            peer.claim(id)
-                .is_some_and(|claim| claim.state == ClaimState::Running)
+            peer.is_in_state(settings.id, ClaimState::Running)
+                || is_urgent && peer.is_in_state(settings.id, ClaimState::Starting)
         };
         let active = self.peers.values().find(runs)?;
         Some(format!(

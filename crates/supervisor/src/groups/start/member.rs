@@ -2,7 +2,7 @@
 
 use crate::groups::action::{Action, AgentStatus, MailOccasion, Severity};
 use crate::groups::execution::{Procedure, Progress, Turn};
-use crate::groups::state::{MemberKind, MemberRef, ResourceId, ResourceState, Usage, WarmServices};
+use crate::groups::state::{MemberKind, MemberRef, ResourceId, ResourceState, WarmServices};
 use crate::groups::stop::forget_failure;
 use crate::groups::supervisor::Supervisor;
 use std::ops::ControlFlow::Continue;
@@ -124,7 +124,7 @@ impl Procedure for MemberStart {
                 Phase::Lock(resource) => {
                     turn.lock(member, resource)?;
                     if let Some(service) = turn.supervisor.service_mut(member) {
-                        service.usage = Usage::Claimed;
+                        service.state.begin_start();
                     }
                     Phase::Query(resource)
                 }
@@ -172,6 +172,6 @@ fn is_repetition(supervisor: &Supervisor, member: MemberRef) -> bool {
         return false;
     };
     let mut services = supervisor.group(member.group).services();
-    service.usage != Usage::Claimed
+    !service.state.is_claimed()
         && services.any(|(index, it)| index < member.index && it.resource == service.resource)
 }

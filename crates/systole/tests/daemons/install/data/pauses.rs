@@ -21,9 +21,7 @@ fn with_disk(scenario: impl FnOnce(&ManualLab, PostgresNode<'_>, PostgresNode<'_
     let fixture = ManualLab::with_programs();
     let disk = LoopDisk::new("/mnt/disk");
     let [alpha, beta] = installed(&fixture, debian_version());
-    alpha.sh(&disk.mount_command());
-    alpha.sh("systemctl stop $UNIT; mv /var/lib/postgresql/$V /mnt/disk; mount --bind /mnt/disk /var/lib/postgresql
-        systemctl start systemd-journald $UNIT");
+    alpha.move_to(&disk);
     scenario(&fixture, alpha, beta);
 }
 
@@ -61,12 +59,59 @@ fn commits_continue_after_a_key_rotation_a_slow_replica_and_a_hung_disk() {
         alpha.sh("tc qdisc del dev eth0 root");
         alpha.serves("two", "alpha one two");
 
+        alpha.add_service_on_disk();
         let disk = FrozenDisk::fail_over(alpha);
         beta.has_all("up", "alpha one two up");
+        alpha.sh("test -z \"$(ip address show to 192.168.1.237)\"; pgrep -f '[>]/mnt/disk/log'");
         drop(disk);
         beta.serves("up", "alpha one two up");
-        alpha.sh("test ! -e confirmed");
+        alpha.sh("test ! -e confirmed; ! systemctl is-active writer");
     });
+}
+
+#[test]
+fn primary_keeps_serving_reads_if_both_disks_hang() {
+    LoopDisk::require();
+    let second_disk = LoopDisk::new("/mnt/disk");
+    with_disk(|fixture, alpha, beta| {
+        beta.move_to(&second_disk);
+        set_up(fixture, [alpha, beta], false);
+        beta.relax_replication_timeouts();
+        alpha.serves("one", "alpha one");
+        let server = alpha.sh("postmaster");
+
+        let _disks = [alpha, beta].map(|node| {
+            node.sh("fsfreeze --freeze /mnt/disk");
+            FrozenDisk(node)
+        });
+        alpha.sh("sql \"INSERT INTO orders VALUES ('hung')\" &>/dev/null &");
+        beta.until(
+            "sql \"SELECT query FROM pg_stat_activity WHERE query_start < now() - interval '12 s'\"",
+            "systole_disk_probe",
+        );
+        assert_eq!(alpha.sh("postmaster"), server);
+        assert_eq!(alpha.sql("SELECT count(*) FROM orders"), "2");
+    });
+}
+
+#[test]
+fn copy_continues_while_both_daemons_restart() {
+    let fixture = ManualLab::with_programs();
+    let [alpha, beta] = installed(&fixture, debian_version());
+    set_up(&fixture, [alpha, beta], false);
+
+    alpha.sh(THROTTLE);
+    beta.sh("systole replica rebuild &>/dev/null &");
+    beta.until("pgrep -ox pg_basebackup", "");
+    let copy = beta.sh("pgrep -ox pg_basebackup");
+    for node in [beta, alpha] {
+        node.sh("systole restart");
+    }
+    beta.until("! systole status", "% of");
+    assert_eq!(beta.sh("pgrep -ox pg_basebackup"), copy);
+
+    alpha.sh("tc qdisc del dev eth0 root");
+    alpha.serves("one", "alpha one");
 }
 
 impl PostgresNode<'_> {
@@ -82,6 +127,21 @@ impl PostgresNode<'_> {
         standby.until("read line </mnt/nas/key", "");
         standby.sh("systole keys rotate --join </mnt/nas/key");
         standby.until(&format!("! {old_login}"), "password authentication failed");
+    }
+
+    fn move_to(self, disk: &LoopDisk) {
+        self.sh(&disk.mount_command());
+        self.sh("systemctl stop $UNIT; mv /var/lib/postgresql/$V /mnt/disk; mount --bind /mnt/disk /var/lib/postgresql
+            systemctl start systemd-journald $UNIT");
+    }
+
+    /// Gives the group a service that no signal can end while the disk is frozen.
+    fn add_service_on_disk(self) {
+        for node in [self, self.peer()] {
+            node.sh(r#"mkdir -p /mnt/disk
+                printf '[Service]\nExecStart=sh -c "while sleep 0.2; do echo >/mnt/disk/log; done"' >/etc/systemd/system/writer.service"#);
+            node.sh("sed -i '/^alpha.*postgresql-replica/s/$/ writer/' /etc/ha.d/haresources; systole reload");
+        }
     }
 
     /// Keeps this replica connected on a busy machine. A primary whose disk hangs could not bring it

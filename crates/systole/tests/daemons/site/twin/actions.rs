@@ -140,6 +140,20 @@ fn database() -> Vec<TwinAction> {
         action("database-rebuild", "Rebuild the replica", CommitPause)
             .then(&[Command(Standby, "systole replica rebuild mariadb-replica")]),
         action(
+            "database-copy-restart",
+            "Restart both daemons while the replica is rebuilt",
+            CommitPause,
+        )
+        .then(&[
+            Run(
+                Standby,
+                "systemd-run systole replica rebuild mariadb-replica; retry pgrep -x mbstream",
+            ),
+            Run(Standby, "pgrep -x mbstream >/run/copy; systole restart"),
+            Run(Active, "systole restart"),
+            Run(Standby, "pgrep -x mbstream | cmp - /run/copy"),
+        ]),
+        action(
             "database-maintenance",
             "Restart the database during maintenance",
             Reference,
@@ -438,6 +452,12 @@ fn failures() -> Vec<TwinAction> {
             TWO_HEALTH_CHECKS,
         ])
         .then(&[Run(Active, "mv /srv/systole-replica /usr/lib/systole")]),
+        action("restart-cut", "The active node loses power while its daemon restarts", Reference).then(&[
+            Run(Active, "sync -f /; systemd-run systole restart; while systemctl is-active -q systoled; do :; done"),
+            PowerCut(Active),
+            ServedBy(Standby),
+            Boot(Active),
+        ]),
         action(
             "power-cut",
             "The serving machine loses power for 10 s",

@@ -1,5 +1,6 @@
 //! The twin's actions that change Systole's configuration.
 
+use super::sites::TwinSite::Php;
 use super::step::ActionStep::{self, Boot, Command, PowerCut, Run, ServedBy, ShutDown, Watch};
 use super::step::Machines::{Active, Nodes, Standby};
 use super::step::OutageTarget::{CommitPause, Harmless, Moves, Reference, Refused};
@@ -15,6 +16,7 @@ pub fn actions() -> Vec<TwinAction> {
         "printf '[Service]\\nType=oneshot\\nExecStart=false' >/etc/systemd/system/broken.service";
     let add_failing = "edit /etc/ha.d/haresources '$a alpha 192.168.1.237/24 broken'";
     let append_failing = "edit /etc/ha.d/haresources '/^alpha/s/$/ broken/'";
+    let replace_server = r#"edit /etc/ha.d/haresources "s/ $WEB/ broken/""#;
     let worker = "printf '[Service]\\nExecStart=sleep infinity' >/etc/systemd/system/job.service";
     let check =
         r"printf '#!/bin/sh\ntest ! -e /run/bug\n' | install /dev/stdin /usr/local/sbin/ready";
@@ -37,6 +39,21 @@ pub fn actions() -> Vec<TwinAction> {
         )
         .then(&[Run(Nodes, failing), Run(Active, append_failing)])
         .then(&[Run(Active, "systole apply | grep 'rolled back'"), RESTORE]),
+        action(
+            "apply-rollback",
+            "Replace the web server by a failing service; the change is rolled back",
+            Reference,
+        )
+        .only(Php)
+        .then(&[Run(Nodes, failing), Run(Active, replace_server)])
+        .then(&[
+            Run(
+                Active,
+                "pidof mariadbd >/run/database; systole apply --yes --restart | grep 'rolled back'",
+            ),
+            Run(Active, "pidof mariadbd | cmp - /run/database"),
+            RESTORE,
+        ]),
         action(
             "failing-check",
             "A `check=` fails on both nodes for two minutes",
