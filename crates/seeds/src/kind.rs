@@ -69,7 +69,7 @@ pub static KINDS: [SeedKind; 9] = [
     SeedKind {
         name: "changes",
         run: run::run_changes,
-        invariants: &[L1, L13, C1, C2, C3, C4, C5],
+        invariants: &[L1, L13, D1, C1, C2, C3, C4, C5, C6, C7],
     },
 ];
 

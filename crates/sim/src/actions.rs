@@ -162,7 +162,8 @@ impl SimWorld {
                 count_cause(&mut self.nodes[node].disk_faults.unreadable, on)
             }
             LastingFault::DiskHangs { node } => {
-                count_cause(&mut self.nodes[node].disk_faults.hangs, on)
+                count_cause(&mut self.nodes[node].disk_faults.hangs, on);
+                self.disk_changed(node);
             }
             LastingFault::ForkFails { node } => self.fork_fails(node, on),
             LastingFault::Agent {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
+use systole_sim::node::hands::DATABASE;
 use systole_sim::plan::{ClusterPlan, SimHaresources, groups_of, timing_of};
 use systole_sim::random::SeededRandom;
 use systole_types::{ClusterSettings, Failback, NodeName, ThirdVoter};
@@ -13,9 +14,40 @@ const SERVERS: [&str; LINES] = ["nginx", "haproxy", "caddy"];
 /// Long enough for a restart of the daemon to keep its addresses.
 const INITDEAD_MS: u64 = 30_000;
 
+/// The kinds of service that a cluster has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SiteKind {
+    Scripts,
+    /// Scripts, units and Compose projects.
+    Mixed,
+    /// The first line also has a replicated database, and the cluster is a pair with a witness.
+    WithDatabase,
+}
+
+impl SiteKind {
+    /// Replication makes a seed slow.
+    pub(crate) fn of_seed(seed: u64) -> SiteKind {
+        match seed % 7 {
+            0 => SiteKind::WithDatabase,
+            1 | 2 => SiteKind::Mixed,
+            _ => SiteKind::Scripts,
+        }
+    }
+
+    fn spell(self, word: &str) -> String {
+        match word {
+            _ if self == SiteKind::Scripts => word.to_owned(),
+            _ if word.starts_with("app") => format!("compose::/srv/{word}"),
+            _ if word.starts_with("worker") || SERVERS.contains(&word) => format!("{word}.service"),
+            _ => word.to_owned(),
+        }
+    }
+}
+
 /// A haresources that is easy to edit.
 #[derive(Debug, Clone)]
 pub(crate) struct HaresourcesDraft {
+    pub(crate) site: SiteKind,
     nodes: Vec<NodeName>,
     failback: Failback,
     lines: Vec<Line>,
@@ -78,7 +110,11 @@ impl Line {
 }
 
 impl HaresourcesDraft {
-    fn random(settings: &ClusterSettings, random: &mut SeededRandom) -> HaresourcesDraft {
+    fn random(
+        settings: &ClusterSettings,
+        site: SiteKind,
+        random: &mut SeededRandom,
+    ) -> HaresourcesDraft {
         let mut lines = Vec::new();
         for number in 0..=random.index(LINES) {
             lines.push(Line::random(number, random));
@@ -86,6 +122,7 @@ impl HaresourcesDraft {
         let mut warm = BTreeSet::from(["cache".to_owned()]);
         warm.extend((0..LINES).map(|number| format!("proxy{number}")));
         HaresourcesDraft {
+            site,
             nodes: settings.nodes.clone(),
             failback: settings.failback,
             lines,
@@ -112,7 +149,7 @@ impl HaresourcesDraft {
         match random.below(13) {
             12 if self.failback == Failback::On => self.failback = Failback::Off,
             12 => self.failback = Failback::On,
-            0 | 1 => drop(self.lines.remove(position)),
+            0 | 1 if !self.has_database(number) => drop(self.lines.remove(position)),
             2 => self.lines.swap(0, position),
             3 => {
                 let word = format!("proxy{number}");
@@ -136,11 +173,21 @@ impl HaresourcesDraft {
         }
     }
 
+    /// A change of the replication would need a restart of the daemon.
+    fn has_database(&self, number: usize) -> bool {
+        self.site == SiteKind::WithDatabase && number == 0
+    }
+
     pub(crate) fn parse(&self) -> SimHaresources {
         let groups = groups_of(&self.nodes, LINES);
         let mut text = String::new();
         for Line { number, words } in &self.lines {
             let group = &groups[*number];
+            let mut words: Vec<_> = words.iter().map(|word| self.site.spell(word)).collect();
+            if self.has_database(*number) {
+                words.retain(|word| !self.warm.contains(word));
+                words.insert(0, DATABASE.to_owned());
+            }
             let _ = writeln!(text, "{} {} {}", group.nodes[0], group.key, words.join(" "));
             for word in words.iter().filter(|word| self.warm.contains(*word)) {
                 let _ = writeln!(text, "#@ {word}: warm=yes");
@@ -152,9 +199,13 @@ impl HaresourcesDraft {
 }
 
 /// Generates a cluster of two or three nodes, and the haresources with which they begin.
-pub(crate) fn generate_cluster(random: &mut SeededRandom) -> (ClusterPlan, HaresourcesDraft) {
+pub(crate) fn generate_cluster(
+    site: SiteKind,
+    random: &mut SeededRandom,
+) -> (ClusterPlan, HaresourcesDraft) {
     let mut plan = ClusterPlan::random(random);
-    while plan.count() > 3
+    let nodes_max = if site == SiteKind::WithDatabase { 2 } else { 3 };
+    while plan.count() > nodes_max
         || plan
             .settings
             .iter()
@@ -162,12 +213,12 @@ pub(crate) fn generate_cluster(random: &mut SeededRandom) -> (ClusterPlan, Hares
     {
         plan = ClusterPlan::random(random);
     }
-    // A witness store is reached through the hands process, so the frequent kills of that would cost quorum.
-    if plan.count() == 2
-        && random.chance(500)
-        && let Ok(name) = NodeName::new("wit")
-    {
-        plan = plan.witnessed_by(&ThirdVoter::Daemon(name));
+    if plan.count() == 2 && (random.chance(500) || site == SiteKind::WithDatabase) {
+        let voter = match NodeName::new("wit") {
+            Ok(name) if site == SiteKind::Scripts => ThirdVoter::Daemon(name),
+            _ => super::witness::random_witness(random, &plan),
+        };
+        plan = plan.witnessed_by(&voter);
     }
 
     let timing = plan.timing();
@@ -178,8 +229,8 @@ pub(crate) fn generate_cluster(random: &mut SeededRandom) -> (ClusterPlan, Hares
         settings.timing = timing_of([keepalive, warntime, deadtime, INITDEAD_MS]);
     }
 
-    let draft = HaresourcesDraft::random(&plan.settings[0], random);
-    plan.haresources = Some(draft.parse());
+    let draft = HaresourcesDraft::random(&plan.settings[0], site, random);
+    plan.begin_with(draft.parse());
     plan.bound = false;
     (plan, draft)
 }

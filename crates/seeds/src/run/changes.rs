@@ -3,8 +3,9 @@
 
 mod apply;
 mod faults;
+mod incidents;
 
-use crate::generate::changes::{HaresourcesDraft, generate_cluster};
+use crate::generate::changes::{HaresourcesDraft, SiteKind, generate_cluster};
 use faults::Disturbance;
 use systole_sim::clock::{MS, SECOND};
 use systole_sim::node::hands::ServiceDefect;
@@ -29,7 +30,7 @@ type Verdict<T = ()> = Result<T, InvariantViolation>;
 /// Runs a random series of edits, reloads and restarts.
 pub fn run_changes(seed: u64, traced: bool) -> RunReport {
     let mut random = SeededRandom::new(seed);
-    let (plan, draft) = generate_cluster(&mut random);
+    let (plan, draft) = generate_cluster(SiteKind::of_seed(seed), &mut random);
     let mut world = SimWorld::new(plan, random.number(), traced);
     world.batch_window = seed.is_multiple_of(4).then_some(BATCH_WINDOW_NS);
     let story = |world: &mut SimWorld| {
@@ -77,6 +78,7 @@ impl Operator<'_> {
         self.settle()?;
 
         for _ in 0..CHANGES {
+            self.world.demand_in_sync()?;
             self.world.demand_no_interruption();
             match self.random.below(10) {
                 0..3 => self.change_healthy_cluster()?,
@@ -85,6 +87,9 @@ impl Operator<'_> {
                 6 => self.change_with_power_cut()?,
                 _ => self.change_with_faults()?,
             }
+        }
+        if self.draft.site != SiteKind::Scripts {
+            self.play_incident()?;
         }
         Ok(())
     }
@@ -154,21 +159,29 @@ impl Operator<'_> {
 
     fn change_during_maintenance(&mut self) -> Verdict {
         self.world.trace(|_| "a change during maintenance".into());
+        let node = self.random_node();
+        self.begin_maintenance(node)?;
+
+        let change = self.random_change(false);
+        self.schedule(3, Self::maintenance_disturbance);
+        self.apply(change)?;
+        self.await_disturbances()?;
+        self.end_maintenance(node)
+    }
+
+    fn begin_maintenance(&mut self, node: usize) -> Verdict {
         let request = ClusterRequest::Maintain {
             groups: Vec::new(),
             for_ms: Some(300_000),
             why: String::new(),
         };
-        let node = self.random_node();
         self.world.submit(node, request);
         self.wait(3 * SECOND)?;
-
-        let change = self.random_change(false);
         self.world.oracle.changes.is_in_maintenance = true;
-        self.schedule(3, Self::maintenance_disturbance);
-        self.apply(change)?;
-        self.await_disturbances()?;
+        Ok(())
+    }
 
+    fn end_maintenance(&mut self, node: usize) -> Verdict {
         self.world.oracle.changes.is_in_maintenance = false;
         self.world.submit(node, ClusterRequest::EndMaintenance);
         self.settle()

@@ -5,6 +5,7 @@ use crate::clock::SECOND;
 use crate::node::logic::NodeLogic;
 use crate::run::nanos;
 use crate::world::SimWorld;
+use systole_supervisor::survival::SparedGroups;
 use systole_types::{Input, MaintenanceRecord};
 
 impl SimWorld {
@@ -35,11 +36,19 @@ impl SimWorld {
     /// Would the hands process leave services running if the heart process died?
     pub(crate) fn is_spared(&self, index: usize) -> bool {
         let node = &self.nodes[index];
-        node.hands_up
-            && node
+        let mut spared = SparedGroups::default();
+        if node.hands_up
+            && let Some((groups, until)) = node
                 .core
                 .as_ref()
-                .is_some_and(|core| core.maintenance_addresses().is_some())
+                .and_then(NodeLogic::maintenance_addresses)
+        {
+            spared.replace(groups, until);
+        }
+        let running = node.hands.groups_that_may_run();
+        spared
+            .reprieve(node.clock.shows(self.now), &running)
+            .is_some()
     }
 
     /// The time from the last repair until any maintenance is over on all nodes, including the dead

@@ -260,10 +260,18 @@ impl SimWorld {
         fails && instruction.is_some_and(|(instruction, _)| instruction.keep_primary)
     }
 
-    /// Is the node a primary? The replica is the group's first resource, so it is promoted while
+    /// Is the node a primary? The replica is a plain group's first resource, so it is promoted while
     /// any part of the group runs.
     fn writes(&self, node: usize, group: usize) -> bool {
+        if self.has_haresources() {
+            return self.runs_database(node);
+        }
         self.nodes[node].resources[group].found != GroupCondition::Stopped
+    }
+
+    /// A plain group's database fails with its one service.
+    fn is_database_down(&self, node: usize, group: usize) -> bool {
+        !self.has_haresources() && self.nodes[node].resources[group].down.is_some()
     }
 
     pub(crate) fn instruct_replica(
@@ -338,7 +346,7 @@ impl SimWorld {
     }
 
     fn streams(&self, writer: usize, group: usize, connected: bool) -> bool {
-        let healthy = self.nodes[writer].resources[group].down.is_none();
+        let healthy = !self.is_database_down(writer, group);
         connected
             && healthy
             && self.writes(writer, group)
@@ -384,9 +392,7 @@ impl SimWorld {
         let writer = if writes { node } else { 1 - node };
         let replicas = &self.data[group].replicas;
         let fit = match self.streams(writer, group, connected) {
-            _ if writes && self.nodes[node].resources[group].down.is_some() => {
-                Err("it does not run".to_owned())
-            }
+            _ if writes && self.is_database_down(node, group) => Err("it does not run".to_owned()),
             true if !replicas[writer].standalone
                 && replicas[0].position == replicas[1].position =>
             {
@@ -435,7 +441,7 @@ impl SimWorld {
     /// committed writes.
     fn commit(&mut self, node: usize, group: usize, connected: bool) {
         let streams = self.streams(node, group, connected);
-        let healthy = self.nodes[node].resources[group].down.is_none();
+        let healthy = !self.is_database_down(node, group);
         let writes = self.writes(node, group);
         let late = self.random.chance(500);
         let risk = self.plan.groups()[group]

@@ -6,24 +6,29 @@
 //! | `machine` | the effect of each action on the services and addresses of a haresources |
 //! | `plain` | the same for a plan without one, whose groups have one address and one service |
 //! | `tasks` | the procedures in progress, and the time that their actions take |
-//! | `monitoring` | what is watched between two jobs |
+//! | `monitoring`, `monitors` | what is watched between two jobs, and what each monitor sees |
+//! | `trouble` | the faults of single services and addresses |
 //! | `reload` | a new haresources, for the running daemon or for the next |
 
 mod machine;
 mod monitoring;
+mod monitors;
 mod plain;
 mod reload;
 mod tasks;
+mod trouble;
 
 pub use machine::ServiceDefect;
 pub use reload::{ChangeProgress, ReloadError};
 pub(crate) use tasks::{LIMIT_NS, TaskId};
+pub use trouble::DATABASE;
 
 use crate::plan::SimHaresources;
 use crate::world::SimWorld;
 use machine::RunningService;
 use std::collections::{BTreeMap, BTreeSet};
 use systole_config::ServiceOptions;
+use systole_supervisor::addresses::AddressSupervisor;
 use systole_supervisor::groups::{
     Event, Execution, GroupHandle, JobProcedure, NodeConfiguration, Removal, SavedState, Supervisor,
 };
@@ -58,6 +63,10 @@ pub(crate) struct SimHands {
     last_task: TaskId,
     /// By their word in haresources.
     pub(crate) services: BTreeMap<String, RunningService>,
+    /// The services that an administrator has stopped, or has restarted read-only.
+    stopped_by_hand: BTreeSet<String>,
+    kills_next_start: bool,
+    address_upkeep: AddressSupervisor,
 }
 
 impl SimHands {
@@ -80,6 +89,9 @@ impl SimHands {
             tasks: BTreeMap::new(),
             last_task: TaskId::default(),
             services: BTreeMap::new(),
+            stopped_by_hand: BTreeSet::new(),
+            kills_next_start: false,
+            address_upkeep: AddressSupervisor::default(),
         }
     }
 
@@ -87,9 +99,19 @@ impl SimHands {
     pub(crate) fn lose_power(&mut self) {
         self.tasks.clear();
         self.services.clear();
+        self.stopped_by_hand.clear();
         self.has_maintained = false;
         self.lost_at_crash = None;
         self.saved = SavedState::default();
+    }
+
+    pub(crate) fn groups_that_may_run(&self) -> BTreeSet<GroupId> {
+        let mut groups = self.supervisor.configured_groups();
+        groups.retain(|group| self.supervisor.may_run(*group));
+        groups
+            .into_iter()
+            .map(|group| self.supervisor.definition(group).id)
+            .collect()
     }
 
     fn handle_of(&self, id: GroupId) -> Option<GroupHandle> {
@@ -121,7 +143,12 @@ impl SimWorld {
     pub fn are_hands_idle(&self) -> bool {
         let mut tasks = self.nodes.iter().flat_map(|node| node.hands.tasks.values());
         self.nodes.iter().all(|node| node.runs() && node.hands_up)
-            && tasks.all(|task| matches!(task.work, Work::Watch(_) | Work::EndCheck(_)))
+            && tasks.all(|task| {
+                matches!(
+                    task.work,
+                    Work::Watch(..) | Work::EndCheck(_) | Work::DiskWatch(_)
+                )
+            })
     }
 
     /// Replaces the node's supervisor by that of a new hands process.
@@ -183,6 +210,7 @@ impl SimWorld {
             resource.lifetime = None;
         }
         if self.has_haresources() {
+            self.watch_disk(index, group);
             self.spawn(index, group, Work::Queued(job), 0);
         } else {
             let span = self.begin_plain_job(index, slot, job.kind);

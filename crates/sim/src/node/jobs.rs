@@ -38,7 +38,9 @@ impl SimWorld {
             }
             self.check_start(index, group);
             self.check_fenced(index, group);
-            self.promote(index, group);
+            if !self.has_haresources() {
+                self.promote(index, group);
+            }
         }
         self.stops += u64::from(matches!(
             job.kind,

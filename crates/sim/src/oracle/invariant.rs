@@ -112,6 +112,10 @@ pub enum Invariant {
     C4,
     /// In a healthy cluster, a new group runs only on its home node.
     C5,
+    /// A primary that is restarted during maintenance accepts writes again.
+    C6,
+    /// With a witness, a group leaves a node whose disk hangs, and on which it cannot stop.
+    C7,
 }
 
 impl Invariant {
@@ -121,7 +125,7 @@ impl Invariant {
         &[
             S1, S2, S3, S4, S5, S6, S7, S8, S9, S10, S11, S12, S13, S14, L1, L2, L3, L4, L5, L7,
             L8, L9, L10, L11, L12, L13, L14, L15, V1, V2, V3, V4, W1, W2, W3, W4, D1, D2, H1, H2,
-            H3, C1, C2, C3, C4, C5,
+            H3, C1, C2, C3, C4, C5, C6, C7,
         ]
     };
 }

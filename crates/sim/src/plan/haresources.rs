@@ -2,8 +2,10 @@
 
 use super::ClusterPlan;
 use super::files::{InvalidPlanFiles, sources_of};
+use crate::node::hands::DATABASE;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use systole_config::{Configuration, HostFacts, Resource, ResourceGroup, read};
 use systole_types::{ClusterSettings, Failback, GroupId, GroupSettings, NodeName};
@@ -16,7 +18,8 @@ pub struct SimHaresources {
 }
 
 impl SimHaresources {
-    /// Parses the text for a cluster of these nodes, which have a script for each of its services.
+    /// Parses the text for a cluster of these nodes, which have a script or unit for each of its services.
+    /// A pair with a database needs a witness.
     ///
     /// # Errors
     /// The text has errors.
@@ -31,7 +34,7 @@ impl SimHaresources {
         } else {
             "on"
         };
-        let ha_cf = format!(
+        let mut ha_cf = format!(
             "bcast eth0\nauto_failback {failback}\nnode {}\n",
             names.join(" ")
         );
@@ -40,10 +43,18 @@ impl SimHaresources {
             ..HostFacts::default()
         };
         for word in text.split_whitespace() {
-            if word.chars().all(|it| it.is_ascii_alphanumeric()) {
-                let path = format!("/etc/ha.d/resource.d/{word}");
-                let scripts = &mut facts.catalogue.resource_d;
-                scripts.insert(word.to_owned(), path.into());
+            let catalogue = &mut facts.catalogue;
+            let path = PathBuf::from(format!("/etc/ha.d/resource.d/{word}"));
+            if word == DATABASE {
+                ha_cf += "#@ witness wit\n";
+                catalogue.replica_scripts.insert(path.clone());
+                catalogue.reporting.insert(path.clone());
+            }
+            if word.ends_with(".service") {
+                catalogue.systemd_runs = true;
+                catalogue.units.insert(word.to_owned());
+            } else if word == DATABASE || word.chars().all(|it| it.is_ascii_alphanumeric()) {
+                catalogue.resource_d.insert(word.to_owned(), path);
             }
         }
 
@@ -103,6 +114,17 @@ impl ClusterPlan {
             plan.edits.insert(name.clone(), edit);
         }
         Ok(plan)
+    }
+
+    /// Lets the cluster begin with `haresources`, whose groups it already lists.
+    pub fn begin_with(&mut self, haresources: SimHaresources) {
+        for group in self.settings.iter_mut().flat_map(|it| &mut it.groups) {
+            let mut parsed = haresources.configuration.core.groups.iter();
+            group.replica = parsed
+                .find(|it| it.id == group.id)
+                .and_then(|it| it.replica);
+        }
+        self.haresources = Some(haresources);
     }
 
     fn add_groups_of(&mut self, haresources: &SimHaresources) {

@@ -13,6 +13,9 @@ pub(super) enum Disturbance {
     ServiceCrash {
         node: usize,
     },
+    Trouble {
+        node: usize,
+    },
     /// The node loses power, and those of these groups that it runs must fail over in time.
     Failover {
         node: usize,
@@ -62,6 +65,7 @@ impl Operator<'_> {
         match disturbance {
             Disturbance::Action(action) => self.act(&action),
             Disturbance::ServiceCrash { node } => self.world.crash_any_service(node),
+            Disturbance::Trouble { node } => self.world.trouble_any_resource(node),
             Disturbance::Failover { node, mut groups } => {
                 groups.retain(|group| self.world.nodes[node].resources[*group].holds);
                 self.cut_power(node);

@@ -1,12 +1,13 @@
 //! The services and addresses of a node, and the effect of the supervisor's actions on them.
 
-use super::SimHands;
+use super::{DATABASE, SimHands};
 use crate::clock::SECOND;
 use crate::plan::is_warm;
 use crate::world::{ScheduledEvent, SimWorld};
 use systole_config::{AddressSpec, Resource, ResourceGroup};
+use systole_supervisor::attempts::{NextAttempt, StartAttempts, StartFault};
 use systole_supervisor::groups::{
-    Action, AgentStatus, GroupHandle, MemberDefinition, MemberRef, Reply, members,
+    Action, GroupHandle, MemberDefinition, MemberRef, Reply, members,
 };
 use systole_types::GroupCondition;
 
@@ -16,6 +17,15 @@ pub enum ServiceDefect {
     FailsToStart,
     /// It exits within three seconds after each start.
     Exits,
+}
+
+/// A fault of a running service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ServiceTrouble {
+    /// Only a restart of the whole service helps.
+    Unresponsive,
+    /// A container without clients has exited.
+    WorkerCrashed,
 }
 
 /// How a start or stop of a service ends.
@@ -30,11 +40,12 @@ pub(super) enum ActionResult {
 pub(crate) struct RunningService {
     /// The group for which it may run on one node only. `None` if it is warm, shared or lingering.
     pub(crate) exclusive_to: Option<usize>,
+    pub(crate) trouble: Option<ServiceTrouble>,
     started_at: u64,
 }
 
 impl SimHands {
-    fn service(&self, member: MemberRef) -> Option<&Resource> {
+    pub(super) fn service(&self, member: MemberRef) -> Option<&Resource> {
         match members(self.supervisor.definition(member.group)).get(member.index)? {
             MemberDefinition::Service(resource) => Some(resource),
             _ => None,
@@ -54,14 +65,6 @@ impl SimHands {
 
     pub(super) fn runs(&self, member: MemberRef) -> bool {
         self.services.contains_key(self.word_of(member))
-    }
-
-    fn status(&self, member: MemberRef) -> AgentStatus {
-        if self.runs(member) {
-            AgentStatus::Running
-        } else {
-            AgentStatus::Stopped
-        }
     }
 
     /// Returns whether the file in use lets the service run on several nodes at once.
@@ -84,10 +87,18 @@ impl SimWorld {
         let hands = &self.nodes[index].hands;
         match action {
             Action::Query(member) | Action::QueryBeforeStart(member) => {
-                return Reply::Status(hands.status(*member));
+                return Reply::Status(self.service_status(index, *member));
             }
-            Action::VerifyStart(member) => return Reply::Verified(Some(hands.status(*member))),
-            Action::CheckHealth(member) | Action::CheckExit { member, .. } => {
+            Action::VerifyStart(member) => {
+                return Reply::Verified(Some(self.service_status(index, *member)));
+            }
+            Action::CheckHealth(member) => {
+                let service = hands.services.get(hands.word_of(*member));
+                return Reply::Answer(
+                    service.is_none_or(|it| it.trouble == Some(ServiceTrouble::Unresponsive)),
+                );
+            }
+            Action::CheckExit { member, .. } => {
                 return Reply::Answer(!hands.runs(*member));
             }
             Action::FindAddresses(addresses) => {
@@ -100,6 +111,9 @@ impl SimWorld {
                 return Reply::Lifetime(slot.and_then(|slot| self.seconds_left(index, slot)));
             }
             Action::CheckSite(_) => return Reply::Answer(false),
+            Action::ResumePrimary(member) if hands.stopped_by_hand.contains(DATABASE) => {
+                return Reply::Finished(self.start_service(index, *member, result));
+            }
             Action::ResumePrimary(_) => return Reply::Finished(Ok(())),
             Action::Diagnose { .. } => return Reply::Advice(None),
 
@@ -205,15 +219,26 @@ impl SimWorld {
     ) -> Result<(), String> {
         let word = self.nodes[node].hands.word_of(member).to_owned();
         let defect = self.service_defects.get(&word).copied();
+        let mut attempts = StartAttempts::default();
+        if std::mem::take(&mut self.nodes[node].hands.kills_next_start)
+            && attempts.failed(StartFault::Killed) == NextAttempt::GiveUp
+        {
+            return Err("killed by signal 9".to_owned());
+        }
         if result == ActionResult::Fails || defect == Some(ServiceDefect::FailsToStart) {
             self.excuse_failure(node, self.slot_of(node, member.group));
             return Err("exit code 1".to_owned());
         }
 
         self.log_resources(node, &format!("{word} has started"));
+        self.nodes[node].hands.stopped_by_hand.remove(&word);
+        if word == DATABASE {
+            self.promote(node, self.slot_of(node, member.group));
+        }
         let started_at = self.now;
         let service = RunningService {
             exclusive_to: None,
+            trouble: None,
             started_at,
         };
         let services = &mut self.nodes[node].hands.services;
@@ -263,7 +288,7 @@ impl SimWorld {
         }
     }
 
-    /// Records that the group's web servers may keep running without its addresses (decision 51).
+    /// Records that the group's services may keep running without its addresses (decisions 19 and 51).
     pub(super) fn let_services_linger(&mut self, index: usize, group: GroupHandle) {
         let hands = &mut self.nodes[index].hands;
         for resource in &hands.supervisor.definition(group).resources {
@@ -308,7 +333,7 @@ impl SimWorld {
         }
     }
 
-    fn end_service(&mut self, index: usize, word: &str, verb: &str) {
+    pub(super) fn end_service(&mut self, index: usize, word: &str, verb: &str) {
         if self.nodes[index].hands.services.remove(word).is_some() {
             self.log_resources(index, &format!("{word} {verb}"));
             self.wake_waiting_tasks(index);

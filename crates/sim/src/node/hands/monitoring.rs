@@ -1,18 +1,25 @@
 //! Watches a group between its jobs, and reports what fails.
 
+use super::monitors::WatchStep;
 use super::plain::SERVICE_INDEX;
-use super::tasks::{Task, Work};
+use super::tasks::{Task, TaskId, Work};
 use crate::clock::{MS, SECOND};
+use crate::run::nanos;
 use crate::world::SimWorld;
 use systole_supervisor::groups::{
-    ChangeReview, Duty, EndCheck, Execution, FailureResponse, GroupHandle, MemberRef, MemberRepair,
-    Monitoring,
+    BlockedThread, ChangeReview, DiskMonitor, Duty, EndCheck, Execution, FailureResponse,
+    GroupHandle, MemberRef, MemberRepair, Monitoring,
 };
+use systole_supervisor::monitoring::OutageCause;
 use systole_types::{GroupId, Input, Job, JobKind, JobOutcome};
 
 /// The interval for polling a group that could not be stopped.
 const STUCK_POLL_NS: u64 = 5 * SECOND;
 const DUTY_DELAY_NS: u64 = 10 * MS;
+
+fn is_disk_watch(task: &Task, group: GroupHandle) -> bool {
+    task.group == group && matches!(task.work, Work::DiskWatch(_))
+}
 
 impl SimWorld {
     /// Records the outcome of a job, and begins the monitoring that follows it.
@@ -29,6 +36,9 @@ impl SimWorld {
             return self.conclude_plain(index, self.slot_of(index, group), kind, outcome);
         }
 
+        if !matches!(outcome, JobOutcome::Stuck { .. }) {
+            self.cancel_tasks(index, |task| is_disk_watch(task, group));
+        }
         match monitoring {
             Monitoring::Services => self.start_monitoring(index, group),
             Monitoring::End => self.await_end(index, group),
@@ -80,7 +90,7 @@ impl SimWorld {
         }
         for (member, duty) in wanted.into_iter().filter(|it| !running.contains(it)) {
             let work = match duty {
-                Duty::Monitor => Work::Watch(member),
+                Duty::Monitor => Work::Watch(member, None),
                 Duty::Repair => Work::Repair(
                     member,
                     Execution::new(MemberRepair::new(group.member(member))),
@@ -90,26 +100,87 @@ impl SimWorld {
         }
     }
 
-    /// Asks a monitored service for its status, and reports if it has exited.
-    pub(super) fn monitor_member(&mut self, index: usize, member: MemberRef) {
-        let hands = &mut self.nodes[index].hands;
-        if hands.runs(member) {
-            return hands.supervisor.record_running(member);
+    /// Begins to look for a hung disk, if the next job follows a failure.
+    pub(super) fn watch_disk(&mut self, index: usize, group: GroupHandle) {
+        let hands = &self.nodes[index].hands;
+        if !hands.tasks.values().any(|task| is_disk_watch(task, group))
+            && let Some(monitor) = hands.supervisor.disk_monitor(group)
+        {
+            self.spawn(
+                index,
+                group,
+                Work::DiskWatch(monitor),
+                nanos(DiskMonitor::PERIOD),
+            );
         }
-        let why = format!("{}: the process exited", hands.word_of(member));
-        self.report_failure(index, member, why);
+    }
+
+    /// Lets a task look at its member or disk, and reports what has failed.
+    pub(super) fn continue_watch(&mut self, index: usize, id: TaskId, mut task: Task) {
+        match &mut task.work {
+            Work::Watch(member, monitors) => {
+                let member = task.group.member(*member);
+                match self.watch_member(index, member, monitors) {
+                    WatchStep::Wait(span) => self.suspend(index, id, task, span),
+                    WatchStep::Report(cause) => {
+                        self.suspend(index, id, task, None);
+                        let hands = &self.nodes[index].hands;
+                        let fault = if hands.runs(member) {
+                            "it does not answer"
+                        } else {
+                            "the process exited"
+                        };
+                        let why = format!("{}: {fault}", hands.word_of(member));
+                        self.report_outage(index, member, cause, why);
+                    }
+                }
+            }
+            Work::DiskWatch(monitor) => {
+                let is_hung = self.has_hung_disk(index);
+                let blocked = is_hung.then(|| BlockedThread {
+                    id: 1,
+                    context_switches: 0,
+                    program: "a service".to_owned(),
+                });
+                if let Some(input) = monitor.observe(self.moment(index), Vec::from_iter(blocked)) {
+                    self.report_to_core(index, input);
+                }
+                self.suspend(
+                    index,
+                    id,
+                    task,
+                    is_hung.then_some(nanos(DiskMonitor::PERIOD)),
+                );
+            }
+            _ => {}
+        }
     }
 
     pub(super) fn report_failure(&mut self, index: usize, member: MemberRef, why: String) {
+        self.report_outage(index, member, OutageCause::Failure, why);
+    }
+
+    fn report_outage(&mut self, index: usize, member: MemberRef, cause: OutageCause, why: String) {
         let now = self.moment(index);
         let supervisor = self.supervisor(index);
         let group = supervisor.definition(member.group).id;
-        match supervisor.member_failed(member, &why, now) {
+        let (response, input) = if cause == OutageCause::Failure {
+            (
+                supervisor.member_failed(member, &why, now),
+                Input::ResourceFailed { group, why },
+            )
+        } else {
+            (
+                supervisor.member_stopped(member, &why, now),
+                Input::ResourceStopped { group, why },
+            )
+        };
+        match response {
             FailureResponse::Contained => self.start_monitoring(index, member.group),
             FailureResponse::Repair => {}
             FailureResponse::TellCore => {
                 self.end_review(index, member.group);
-                self.report_to_core(index, Input::ResourceFailed { group, why });
+                self.report_to_core(index, input);
             }
         }
     }

@@ -2,13 +2,14 @@
 //! hang.
 
 use super::machine::ActionResult;
+use super::monitors::MemberMonitors;
 use crate::clock::{MS, SECOND};
 use crate::run::nanos;
 use crate::world::{ScheduledEvent, SimWorld};
 use std::ops::ControlFlow::{Break, Continue};
 use systole_supervisor::groups::{
-    Action, ChangeReview, DueFailure, Duty, EndCheck, Execution, GroupHandle, JobProcedure,
-    MemberRepair, Procedure, Progress, Removal, Reply, ResourceLock, Supervisor,
+    Action, ChangeReview, DiskMonitor, DueFailure, Duty, EndCheck, Execution, GroupHandle,
+    JobProcedure, MemberRepair, Procedure, Progress, Removal, Reply, ResourceLock, Supervisor,
 };
 use systole_types::{Input, Job, JobKind, JobOutcome, Moment};
 
@@ -29,7 +30,8 @@ pub(super) enum Work {
     Job(Execution<JobProcedure>, Job),
     Removal(Execution<Removal>),
     /// The monitoring of the member with this index.
-    Watch(usize),
+    Watch(usize, Option<Box<MemberMonitors>>),
+    DiskWatch(DiskMonitor),
     Repair(usize, Execution<MemberRepair>),
     Review(Execution<ChangeReview>),
     EndCheck(Execution<EndCheck>),
@@ -42,7 +44,7 @@ enum Conclusion {
     EndCheck { has_ended: bool },
     Removal,
     MayNotBegin,
-    Watch(usize),
+    Watch,
     Repair,
 }
 
@@ -78,7 +80,7 @@ impl Task {
     /// Returns the index and the duty of the member for which the task runs.
     pub(super) fn duty(&self) -> Option<(usize, Duty)> {
         match self.work {
-            Work::Watch(member) => Some((member, Duty::Monitor)),
+            Work::Watch(member, _) => Some((member, Duty::Monitor)),
             Work::Repair(member, _) => Some((member, Duty::Repair)),
             _ => None,
         }
@@ -105,7 +107,7 @@ impl Task {
                 execution.advance(supervisor, reply, now)?;
                 Conclusion::Removal
             }
-            Work::Watch(member) => Conclusion::Watch(*member),
+            Work::Watch(..) | Work::DiskWatch(_) => Conclusion::Watch,
             Work::Repair(_, execution) => {
                 execution.advance(supervisor, reply, now)?;
                 Conclusion::Repair
@@ -125,7 +127,7 @@ impl Task {
             Work::Removal(execution) => execution.take_lock(),
             Work::Review(execution) => execution.take_lock(),
             Work::Repair(_, execution) => execution.take_lock(),
-            Work::Queued(_) | Work::Watch(_) | Work::EndCheck(_) => None,
+            Work::Queued(_) | Work::Watch(..) | Work::DiskWatch(_) | Work::EndCheck(_) => None,
         }
     }
 }
@@ -164,7 +166,7 @@ impl SimWorld {
     }
 
     /// Lets a task continue after `span` nanoseconds, or else when it is woken.
-    fn suspend(&mut self, node: usize, id: TaskId, mut task: Task, span: Option<u64>) {
+    pub(super) fn suspend(&mut self, node: usize, id: TaskId, mut task: Task, span: Option<u64>) {
         task.is_waiting = span.is_none();
         self.nodes[node].hands.tasks.insert(id, task);
         if let Some(span) = span {
@@ -307,7 +309,7 @@ impl SimWorld {
             _ => faults.stop_fails,
         };
         let is_affected = self.random.steady_chance(AFFECTED_PER_MILLE);
-        if is_affected && faults.hangs > 0 {
+        if is_affected && faults.hangs > 0 || self.has_hung_disk(index) {
             return (Some(LIMIT_NS), ActionResult::Fails);
         }
 
@@ -332,10 +334,7 @@ impl SimWorld {
             Conclusion::Review(None) | Conclusion::Removal | Conclusion::Repair => {}
             Conclusion::EndCheck { has_ended } => self.conclude_end_check(index, group, has_ended),
             Conclusion::MayNotBegin => self.suspend(index, id, task, None),
-            Conclusion::Watch(member) => {
-                self.suspend(index, id, task, None);
-                self.monitor_member(index, group.member(member));
-            }
+            Conclusion::Watch => self.continue_watch(index, id, task),
         }
     }
 

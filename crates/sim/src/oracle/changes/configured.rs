@@ -76,6 +76,15 @@ impl SimWorld {
 
     fn deviation_on(&self, index: usize, haresources: &SimHaresources) -> Option<String> {
         let node = &self.nodes[index];
+        if let Some((word, _)) = node
+            .hands
+            .services
+            .iter()
+            .find(|(_, it)| it.trouble.is_some())
+        {
+            return Some(format!("{} has not repaired {word}", node.name));
+        }
+
         let mut surplus: BTreeSet<_> = node.hands.services.keys().cloned().collect();
         for resource in node.resources.iter().filter(|resource| resource.holds) {
             surplus.extend(resource.addresses.iter().map(ToString::to_string));

@@ -9,7 +9,7 @@ use crate::script::{LastingFault, SimAction};
 use crate::world::SimWorld;
 use std::collections::{BTreeMap, BTreeSet};
 use systole_config::{Resource, ResourceChanges, ResourceKind};
-use systole_types::{ClusterRequest, GroupId, StopCause};
+use systole_types::{ClusterRequest, GroupId, StopCause, ThirdVoter};
 
 /// The resources that must keep running, and the faults since they were chosen.
 #[derive(Debug, Clone, Default)]
@@ -105,8 +105,7 @@ fn restarted_services(before: &[Resource], after: &[Resource]) -> Vec<Resource> 
     restarted
 }
 
-/// Returns whether the services to the left of this one have changed. All simulated services are scripts,
-/// which restart then.
+/// Returns whether the services to the left of this one have changed. A script restarts then.
 fn follows_edit(service: &Resource, before: &[Resource], after: &[Resource]) -> bool {
     services_before(service, before) != services_before(service, after)
 }
@@ -272,7 +271,17 @@ impl SimWorld {
         match action {
             SimAction::PowerCut { node, .. }
             | SimAction::KillHeart { node }
-            | SimAction::KillBoth { node, .. } => protection.lose_node(*node),
+            | SimAction::KillBoth { node, .. }
+            | SimAction::Fault {
+                fault: LastingFault::DiskHangs { node },
+                ..
+            } => protection.lose_node(*node),
+            // Only the hands process reaches a witness store.
+            SimAction::KillHands { node }
+                if matches!(self.plan.third_voter(), Some(ThirdVoter::Store { .. })) =>
+            {
+                protection.restarted.insert(Voter::Node(*node));
+            }
             SimAction::Command { node, request } => match request {
                 ClusterRequest::Shutdown => protection.lose_node(*node),
                 ClusterRequest::Restart { .. } => {
