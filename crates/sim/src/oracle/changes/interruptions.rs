@@ -277,10 +277,10 @@ impl SimWorld {
                 ..
             } => protection.lose_node(*node),
             // Only the hands process reaches a witness store.
-            SimAction::KillHands { node }
+            SimAction::KillHands { .. }
                 if matches!(self.plan.third_voter(), Some(ThirdVoter::Store { .. })) =>
             {
-                protection.restarted.insert(Voter::Node(*node));
+                protection.lost.insert(Voter::Witness);
             }
             SimAction::Command { node, request } => match request {
                 ClusterRequest::Shutdown => protection.lose_node(*node),
