@@ -591,10 +591,22 @@ impl SafetyCheck<'_> {
             return Err(StartBlocker::NotConfirmed { by: name() });
         }
 
-        if peer.lacks_group(id) {
-            return self.examine_other_names(peer);
+        if !peer.lacks_group(id) {
+            return Ok(StartEvidence::Free);
         }
-        Ok(StartEvidence::Free)
+        if self.has_failed_since_consent(peer) {
+            return Err(StartBlocker::NotConfirmed { by: name() });
+        }
+        self.examine_other_names(peer)
+    }
+
+    /// Returns whether the peer seems to have failed during the ARP probes that follow its consent. A group
+    /// that started without a vote would have to stop at once.
+    fn has_failed_since_consent(&self, peer: &Peer) -> bool {
+        let cluster = self.cluster;
+        cluster.settings.rules.include(Rules::LateEvidence)
+            && cluster.rule() != QuorumRule::Pair
+            && peer.first_sign(cluster.context(), &cluster.quorum) > peer.contact.last
     }
 
     /// Returns whether the peer asks this node to hand over a group that it has yet to adopt. That peer
