@@ -46,6 +46,14 @@ impl Cluster {
         true
     }
 
+    /// Returns whether this daemon only awaits its peers' first confirmation. Any other wait may be long, and
+    /// the address of a failed group would keep a peer from taking over meanwhile.
+    pub(super) fn expects_adoption(&self) -> bool {
+        self.settings.rules.include(Rules::LateEvidence)
+            && self.clock.now.since(self.incarnation.started) < self.deadtime()
+            && self.peers.values().all(|peer| peer.is_alive())
+    }
+
     /// Returns whether a group found running at startup needs ARP probes, because a peer has not
     /// reported on it.
     pub(super) fn leftover_needs_arp_probe(&self, index: usize) -> bool {

@@ -47,8 +47,9 @@ impl Cluster {
             let step = self.groups[index].leave_failed(why, self.clock.now);
             return self.apply_step(index, step);
         }
+        let expects_adoption = self.expects_adoption();
         if let GroupState::Found(leftover) = &mut self.groups[index].state {
-            if self.settings.rules.include(Rules::LateEvidence) {
+            if expects_adoption {
                 // The start that follows the adoption restarts only what has failed.
                 leftover.partial = true;
                 return self.groups[index].warm.forget();
