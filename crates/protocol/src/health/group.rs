@@ -162,13 +162,8 @@ impl ReportedGroup<'_> {
                 .map(|problem| problem.because(ProblemCause::Unserved)),
         );
         if let Some(why) = &group.left_failed {
-            let advice = if group.replica.is_some() {
-                "a restarted primary accepts no writes until you run"
-            } else {
-                "fix it, or run"
-            };
             all.push(down!(
-                "{name} failed here ({why}) and is not recovered during maintenance; {advice}: systole \
+                "{name} failed here ({why}) and is not recovered during maintenance; fix it, or run: systole \
                  maintenance off"
             ).because(ProblemCause::Maintenance));
         }

@@ -299,6 +299,25 @@ fn database_keeps_running_while_a_failed_replacement_is_rolled_back() {
 }
 
 #[test]
+fn repair_starts_nothing_once_maintenance_has_begun() {
+    let (mut node, _) = last_resort(&["nginx", "worker"]);
+    node.machine.failing_starts.clear();
+
+    let mut repair = Execution::new(MemberRepair::new(node.group.member(2)));
+    let mut reply = None;
+    while let Break(action) = repair.advance(&mut node.supervisor, reply, Moment(0)) {
+        match action {
+            Action::StopService(_) => node.supervisor.set_maintenance(maintenance()),
+            Action::Sleep(_) => break,
+            _ => {}
+        }
+        reply = Some(node.machine.perform(&action, &node.supervisor));
+    }
+    assert!(!node.supervisor.may_act(node.group, Moment(0)));
+    assert!(!node.machine.running.contains("worker"));
+}
+
+#[test]
 fn maintenance_promotes_only_a_restarted_database_on_the_rightful_primary() {
     const DATABASE: &str = "postgresql-replica";
     for (is_restarted, may_promote) in [(true, true), (true, false), (false, true)] {

@@ -89,14 +89,11 @@ fn a_full_run_directory_does_not_prevent_a_failover() {
 }
 
 #[test]
-fn a_restart_during_maintenance_is_explained() {
+fn primary_that_is_restarted_during_maintenance_accepts_writes() {
     with_daemons(|alpha, _| {
         alpha.sh("systole maintenance on; systemctl restart $UNIT");
-        alpha.until(
-            "! systole status",
-            "a restarted primary accepts no writes until",
-        );
-        alpha.sh("systole maintenance off");
         alpha.has_all("two", "alpha one two");
+        alpha.sh("systole maintenance off");
+        alpha.serves("two", "alpha one two");
     });
 }
