@@ -313,7 +313,7 @@ impl Peer {
         // Nothing but time protects a shared disk without a fence.
         let is_protected =
             settings.fenced.contains(&self.name) || with_data.all(|group| group.replica.is_some());
-        // Whoever asks for more time expects a slow restart.
+        // An operator who asks for more time expects a slow restart.
         let is_usual = within <= DEFAULT_RESTART_TIMEOUT;
         (is_protected && is_usual && settings.rules.include(Rules::LateEvidence))
             .then(|| USUAL_RESTART + QuorumState::first_lease_timeout(cluster.context()))
