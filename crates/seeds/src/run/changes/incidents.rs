@@ -5,7 +5,6 @@ use super::{Operator, Verdict};
 use systole_sim::clock::SECOND;
 use systole_sim::node::hands::DATABASE;
 use systole_sim::oracle::Invariant;
-use systole_sim::run::nanos;
 use systole_sim::script::{LastingFault, SimAction};
 use systole_types::ClusterRequest;
 
@@ -13,7 +12,7 @@ const PROMOTION_NS: u64 = 5 * SECOND;
 /// The time to notice a hang, to confirm it, and to get the write grant from the witness.
 const HUNG_DISK_NS: u64 = 25 * SECOND;
 /// The time by which a restart of the daemon may delay a failover.
-const RESTART_DELAY_NS: u64 = 3 * SECOND;
+const RESTART_DELAY_NS: u64 = 4 * SECOND;
 
 impl Operator<'_> {
     pub(super) fn play_incident(&mut self) -> Verdict {
@@ -77,8 +76,7 @@ impl Operator<'_> {
         self.wait(delay)?;
         self.cut_power(node);
 
-        // The heartbeats of a new daemon that dies at once count from when the peer has verified them.
-        self.wait(RESTART_DELAY_NS + nanos(self.world.plan.timing().keepalive()).max(SECOND))?;
+        self.wait(RESTART_DELAY_NS)?;
         self.world.demand_failover(&groups);
         self.wait(2 * self.deadtime() + 2 * SECOND)?;
         self.recover()
