@@ -13,13 +13,16 @@ use super::password::Passwords;
 use super::session::{HEALTH_CHECK_TIMEOUT, MariaSession};
 use super::{password, peer, trust};
 use crate::protocol::{self, VerbEnvironment};
-use crate::wait;
+use crate::{files, wait};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, ToSocketAddrs};
+use std::path::Path;
 use std::time::Duration;
 
 /// A broken name service must not hold up `fit`.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a primary keeps the old password for a replica that has not learned the new key.
+const NEW_KEY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Who may log in from another machine.
 #[derive(Debug, Default)]
@@ -171,6 +174,13 @@ pub fn maintain(
         admission.follow_addresses(request, replica.as_deref());
     }
 
+    if is_in_sync
+        && let Some(host) = &replica
+        && awaits_replicas_key(instance, host, &request.secret)?
+    {
+        return Ok(None);
+    }
+
     let mut outdated = admission.accounts(identity, &request.secret);
     outdated.retain(|account| !existing.contains(account));
     password::adopt(&password::derive(&request.secret))?;
@@ -183,6 +193,22 @@ pub fn maintain(
         return Ok(replica.map(MariaFinding::AdmitsAnyHost));
     }
     Ok((!trust::is_required()?).then_some(MariaFinding::NotVerified))
+}
+
+/// Whether the replica's certificate has yet to prove a new password. After the change, this node could
+/// not verify it. The wait is limited, because a thief of the old key could prolong it.
+fn awaits_replicas_key(instance: &MariaInstance, host: &str, secret: &str) -> Result<bool> {
+    let passwords = Passwords::read()?;
+    let next = password::derive(secret);
+    if passwords.current() == next
+        || !files::is_newer_than(Path::new(password::PASSWORD_FILE), NEW_KEY_TIMEOUT)
+    {
+        return Ok(false);
+    }
+
+    let replica = MariaSession::by_tcp(instance, host, HEALTH_CHECK_TIMEOUT)?;
+    let protection = replica.protection();
+    Ok(protection.proves(passwords.current()) && !protection.proves(&next))
 }
 
 /// Whether the peer has no account left, as after loading a dump from before the setup.

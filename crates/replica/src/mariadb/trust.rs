@@ -65,6 +65,14 @@ impl Protection {
         }
     }
 
+    /// Whether the anchor is a certificate that the driver has made with this password.
+    pub fn proves(&self, password: &str) -> bool {
+        let chain = tls::parse(self.anchor().unwrap_or_default());
+        chain
+            .first()
+            .is_some_and(|leaf| tls::proves(leaf, password))
+    }
+
     /// Saves the anchor, if there is one, and returns its file.
     pub fn save_anchor(&self, instance: &MariaInstance) -> Result<Option<PathBuf>> {
         let Some(anchor) = self.anchor() else {

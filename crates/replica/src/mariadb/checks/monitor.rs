@@ -101,7 +101,8 @@ pub fn fit(
     report.add(upkeep::run(instance, request));
 
     let purpose = Purpose {
-        linger: request.was_in_sync,
+        // The peer may be waiting for the new certificate, which the server gets after the observation.
+        linger: request.was_in_sync && !RuntimeFlag::CertificatePending.is_set()?,
         may_upgrade: !request.secret.is_empty(),
     };
     // Our session may have been killed although the server is healthy.

@@ -29,8 +29,11 @@ const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 /// Frames with the old key may be queued this long on a slow serial link. Rejecting them would log
 /// a warning.
 const SERIAL_DRAIN_TIME: Duration = Duration::from_secs(1);
+/// A replica's driver learns a new key within this time. The primary of an earlier version does not wait
+/// for that before it changes its password.
+const REPLICA_LEARNS_WITHIN: Duration = Duration::from_secs(12);
 const LINE_MAX: u64 = 4096;
-/// The first version that gives each replica driver its own secret.
+/// The first version that gives each replica driver its own secret, and waits until the replica has it.
 const SEPARATE_SECRETS_FROM: (u32, u32) = (0, 7);
 
 struct RotationRun<'a> {
@@ -130,6 +133,12 @@ impl RotationRun<'_> {
                 .ok_or_else(changed)?;
             print_progress(&format!("{}: {}", status.node, step.describe(key.index)));
             self.await_others(new, step)?;
+            let has_replica = status.groups.iter().any(|group| group.replica.is_some());
+            if step == RotationStep::Accepts && has_replica && has_earlier_version(&status) {
+                print_progress("waiting: the replicas are learning the new key");
+                std::thread::sleep(REPLICA_LEARNS_WITHIN);
+            }
+
             let file = self.read()?;
             match step {
                 RotationStep::Refuses => break,
@@ -200,14 +209,15 @@ fn new_key(arguments: &KeysArgs, file: &KeyRotation, status: &ClusterStatus) -> 
         .context("authkeys has no free key number; remove an old key")?;
     let mut key = arguments.method.generate(number)?;
     // An earlier version would derive other passwords from a marked key than its peer.
-    if status
-        .nodes
-        .iter()
-        .all(|node| release_of(node) >= Some(SEPARATE_SECRETS_FROM))
-    {
+    if !has_earlier_version(status) {
         key.separate_secrets();
     }
     Ok(key)
+}
+
+fn has_earlier_version(status: &ClusterStatus) -> bool {
+    let mut nodes = status.nodes.iter();
+    nodes.any(|node| release_of(node) < Some(SEPARATE_SECRETS_FROM))
 }
 
 /// Returns the major and minor version of a node's daemon.

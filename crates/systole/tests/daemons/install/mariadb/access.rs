@@ -1,7 +1,7 @@
 //! Replication is encrypted, admits only the peer, and follows a key rotation.
 
 use super::recipes::set_up;
-use super::{MariaNode, with_servers};
+use super::{MariaNode, with_pair, with_servers};
 
 const SERVER: &str = "systemctl show -p MainPID mariadb";
 
@@ -55,6 +55,25 @@ fn a_key_rotation_ends_the_old_password_and_restarts_nothing() {
         alpha.assert_narrow_admission();
         alpha.assert_verified();
         assert_eq!(alpha.orders(), "1,2");
+    });
+}
+
+#[test]
+fn the_primary_keeps_its_password_until_the_replica_has_the_new_key_or_for_a_minute() {
+    const PASSWORD: &str = "grep ^password /etc/mysql/systole-client.cnf";
+
+    with_pair(|alpha, beta| {
+        beta.assert_verified();
+        let old = alpha.sh(PASSWORD);
+        alpha.sh("SECRET=second; driver fit; driver prepare");
+        assert_eq!(alpha.sh(PASSWORD), old);
+
+        beta.sh("SECRET=second; driver fit");
+        alpha.sh("SECRET=second; driver fit; driver prepare");
+        assert_eq!(alpha.sh(PASSWORD), "password=second");
+
+        alpha.sh("SECRET=third; driver fit; touch -d '-61 seconds' /etc/mysql/systole-client.cnf; driver fit");
+        assert_eq!(alpha.sh(PASSWORD), "password=third");
     });
 }
 
