@@ -1,7 +1,7 @@
 //! The state of one simulated node: its disk, its clock, and both daemon processes.
 
 pub mod agents;
-mod checks;
+pub(crate) mod checks;
 pub mod hands;
 mod jobs;
 pub(crate) mod leaders;

@@ -26,6 +26,7 @@ use crate::network::{
     self, CapturedFrame, FrameFate, LinkDirection, NetworkConditions, SimLinkKind,
 };
 use crate::node::agents::SimResource;
+use crate::node::checks::SimNodeCheck;
 use crate::node::hands::{ServiceDefect, SimHands};
 use crate::node::leaders::LeaderElection;
 use crate::node::logic::NodeLogic;
@@ -43,7 +44,6 @@ use idle::IdleTracker;
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use systole_types::node_check::CheckFailures;
 use systole_types::{
     ClusterRequest, Generation, Input, LinkName, Message, Moment, NodeIdentity, QuorumRecord,
     RequestId, Uuid,
@@ -152,8 +152,8 @@ pub struct SimWorld {
     pub(crate) hosts: Vec<SimPingNode>,
     /// For each group, the leader election of the application that it follows.
     pub(crate) leaders: Vec<LeaderElection>,
-    /// The failing `needs=` and `prefers=` checks, by node and group.
-    pub(crate) check_failures: BTreeMap<(usize, usize), CheckFailures>,
+    /// The `needs=` and `prefers=` checks that have failed at some time, by node and group.
+    pub(crate) node_checks: BTreeMap<(usize, usize), Vec<SimNodeCheck>>,
     /// The duration of every ordinary job, if it must not depend on the order of the jobs.
     pub(crate) job_ns: Option<u64>,
     /// The recording of one of the nodes.
@@ -223,7 +223,7 @@ impl SimWorld {
             failbacks: 0,
             ping_moves: 0,
             hosts: vec![SimPingNode::default(); plan.hosts().len()],
-            check_failures: BTreeMap::new(),
+            node_checks: BTreeMap::new(),
             job_ns: None,
             leaders: vec![LeaderElection::default(); plan.groups().len()],
             recorder: None,

@@ -160,7 +160,7 @@ impl SimWorld {
         self.restore_maintenance(index);
         self.input(index, Input::HandsUp { found });
         self.start_leader_checks(index);
-        self.report_node_checks(index);
+        self.start_node_checks(index);
         self.start_self_checks(index);
         if !self.has_haresources() {
             self.resume_monitoring(index);
