@@ -295,6 +295,7 @@ impl ClusterPlan {
             group.replica = Some(ReplicaSettings {
                 id: group.id,
                 grant_on_timeout: risk,
+                has_shared_disk: false,
                 reports: false,
             });
             group.has_data = true;

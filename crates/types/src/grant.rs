@@ -22,6 +22,9 @@ pub struct ReplicaSettings {
     /// Whether the replica script reports [`ReplicaFacts`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reports: bool,
+    /// The group also has a disk that both nodes reach, which the write grant does not protect.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_shared_disk: bool,
 }
 
 /// A numbered period in which one node, or neither, may commit writes alone. A term with a higher

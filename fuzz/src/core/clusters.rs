@@ -150,6 +150,7 @@ fn group(bytes: &mut Unstructured<'_>, key: &str, nodes: &[NodeName]) -> Result<
     let replica = ReplicaSettings {
         id: GroupId::of_key(key),
         grant_on_timeout: bytes.ratio(1, 4)?,
+        has_shared_disk: false,
         reports: bytes.arbitrary()?,
     };
     let replica = (nodes.len() == 2 && !follows && bytes.ratio(1, 3)?).then_some(replica);

@@ -1,5 +1,6 @@
 //! Identifies replica resources and validates the groups that contain them.
 
+use super::data_map::{self, Carrier};
 use super::{GroupBuilder, exclusive};
 use crate::configuration::{Resource, ResourceKind};
 use crate::diagnostic::{Diagnostic, Severity};
@@ -168,10 +169,15 @@ impl GroupBuilder<'_> {
         } else if !risk && !self.guards.arbiter {
             self.found.push(self.unguarded(&span, name));
         }
+
+        let map = data_map::of(resources, false, &self.facts.database_directories);
         Some(ReplicaSettings {
             id,
             grant_on_timeout: risk,
             reports: deciding().any(|replica| self.speaks_protocol_2(replica)),
+            has_shared_disk: map
+                .iter()
+                .any(|it| it.carrier == Carrier::Share && it.resource.keeps_data()),
         })
     }
 

@@ -435,3 +435,16 @@ fn drbd_mount_without_sync_is_noted() {
         assert_eq!(is_noted, expected, "{options}");
     }
 }
+
+#[test]
+fn a_shared_disk_beside_a_replica_is_recognised() {
+    for (line, expected) in [
+        ("postgresql-replica", false),
+        ("drbd::r0 Filesystem::/dev/drbd0::/srv::ext4", false),
+        ("postgresql-replica Filesystem::/dev/sdb1::/srv::ext4", true),
+    ] {
+        let configuration = parse_group(WITNESS, line).configuration.unwrap();
+        let replica = configuration.core.groups[0].replica.unwrap();
+        assert_eq!(replica.has_shared_disk, expected, "{line}");
+    }
+}

@@ -311,8 +311,8 @@ impl Peer {
         }
 
         // Nothing but time protects a shared disk without a fence.
-        let is_protected =
-            settings.fenced.contains(&self.name) || with_data.all(|group| group.replica.is_some());
+        let is_protected = settings.fenced.contains(&self.name)
+            || with_data.all(|group| group.replica.is_some_and(|it| !it.has_shared_disk));
         // An operator who asks for more time expects a slow restart.
         let is_usual = within <= DEFAULT_RESTART_TIMEOUT;
         (is_protected && is_usual && settings.rules.include(Rules::LateEvidence))

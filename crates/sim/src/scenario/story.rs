@@ -196,6 +196,9 @@ impl ScenarioStory {
                 {
                     group.has_data = true;
                     group.stateless = false;
+                    if let Some(replica) = &mut group.replica {
+                        replica.has_shared_disk = true;
+                    }
                 }
             }
             ["learnt", span] => {

@@ -18,6 +18,7 @@ fn holder() -> (Cluster, Input, Moment) {
     let settings = ReplicaSettings {
         id: GroupId(1),
         grant_on_timeout: false,
+        has_shared_disk: false,
         reports: false,
     };
     core.groups[0].replica = Some(LocalReplica::new(
