@@ -24,7 +24,7 @@ pub mod web_server;
 pub mod diagnostics;
 #[path = "../../crates/drivers/src/lines.rs"]
 pub mod framing;
-#[path = "../../crates/drivers/src/kinds/compose/digest.rs"]
+#[path = "../../crates/drivers/src/services/kinds/compose/digest.rs"]
 pub mod project_digest;
 
 use std::fmt::{self, Write};

@@ -2,9 +2,9 @@
 
 #[path = "../../crates/drivers/src/http/certificate.rs"]
 pub mod certificate;
-#[path = "../../crates/drivers/src/monitor/web/config/dialects.rs"]
+#[path = "../../crates/drivers/src/services/web/config/dialects.rs"]
 pub mod dialects;
-#[path = "../../crates/drivers/src/monitor/web/config/syntax.rs"]
+#[path = "../../crates/drivers/src/services/web/config/syntax.rs"]
 pub mod syntax;
 
 use syntax::Syntax;

@@ -20,7 +20,7 @@ pub use names::ascii_name;
 pub use secret::check_file as check_secret_file;
 pub use systole_supervisor::route::Verification;
 
-use crate::agent::environment::ScriptEnvironment;
+use crate::process::environment::ScriptEnvironment;
 use api::JsonApi;
 use balancer::BalancerRoute;
 use bird::BirdRoute;

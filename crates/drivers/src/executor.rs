@@ -24,15 +24,16 @@ mod start;
 pub mod state_file;
 mod stop;
 
-use crate::agent::lasting::LastingCall;
-use crate::agent::{ActionTimeouts, orphans};
 use crate::group_checks::GroupChecks;
-use crate::kinds::mailto::Mailer;
-use crate::kinds::systemd::SystemdBus;
 use crate::network::forwarding::PortForwarder;
 use crate::network::{NetworkWatchers, ServiceNetwork, seconds_left};
-use crate::replica::GroupReplicas;
-use crate::services::ServiceReporter;
+use crate::process::lasting::LastingCall;
+use crate::process::orphans;
+use crate::services::activity::ServiceReporter;
+use crate::services::agent::ActionTimeouts;
+use crate::services::kinds::mailto::Mailer;
+use crate::services::kinds::systemd::SystemdBus;
+use crate::services::replica::GroupReplicas;
 use crate::task::{Locked, Stopwatch, now};
 use crate::work::{GroupExecutor, TaskReport};
 pub use changes::ChangeTracker;
@@ -95,7 +96,7 @@ pub struct ExecutorOptions {
     pub run_dir: Option<PathBuf>,
     /// The directory with the saved copy of the keys.
     pub state_dir: Option<PathBuf>,
-    pub instance_names: crate::kinds::ocf::InstanceNames,
+    pub instance_names: crate::services::kinds::ocf::InstanceNames,
 }
 
 /// Ends the first inspection, also if the heart process exits meanwhile and everything must stop.
@@ -332,7 +333,7 @@ impl Executor {
 
     /// Returns each agent's process lock, so that a test can wait until no agent runs.
     #[cfg(any(test, feature = "testing"))]
-    pub fn process_locks(&self) -> Vec<crate::agent::process::ProcessLock> {
+    pub fn process_locks(&self) -> Vec<crate::process::ProcessLock> {
         self.groups
             .values()
             .flat_map(|runner| runner.agents().map(|(_, agent)| runner.process_lock(agent)))

@@ -5,7 +5,6 @@ mod follow;
 mod node;
 mod states;
 
-pub use crate::monitor::{HealthCheckError, run_program};
 pub use follow::leader_state;
 pub use node::failure_of;
 

@@ -19,26 +19,22 @@
 //! | `testing` | Test fixtures, behind the feature of that name. |
 #![forbid(unsafe_code)]
 
-pub mod agent;
 pub mod client_route;
 pub mod executor;
 pub mod fence;
 pub mod group_checks;
 pub mod http;
-pub mod inventory;
-pub mod kinds;
 pub mod lines;
 mod monitor;
 pub mod network;
 pub mod peer_messages;
-pub mod replica;
+pub mod probe;
+pub mod process;
 pub mod requests;
-mod services;
+pub mod services;
 pub mod task;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod tick;
 pub mod witness_store;
 pub mod work;
-
-pub use monitor::{HealthCheckError, ServiceHealthCheck, ports, run_check, web};

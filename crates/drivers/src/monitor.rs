@@ -5,25 +5,18 @@
 mod checks;
 pub(crate) mod clients;
 pub(crate) mod disk;
-mod health_check;
 pub(crate) mod packages;
-pub mod ports;
 mod selection;
-mod server;
 mod status;
-pub mod web;
 
-pub use health_check::{HealthCheckError, ServiceHealthCheck, run_program};
-
-use crate::agent::ServiceAgent;
-use crate::agent::process::ProcessLock;
 use crate::executor::GroupRunner;
+use crate::services::agent::ServiceAgent;
+use crate::services::web;
 use crate::work::InterruptionKind;
-use std::time::Duration;
 use systole_host::machine::listening;
 use systole_protocol::bridge::LogLevel;
-use systole_supervisor::monitoring::{OutageCause, OutsideJob, has_stalled};
-use tokio::time::{Instant, timeout};
+use systole_supervisor::monitoring::{OutageCause, OutsideJob};
+use tokio::time::Instant;
 
 /// The reason why a service no longer works, with its description.
 #[derive(Debug)]
@@ -131,25 +124,4 @@ fn log_transient(runner: &GroupRunner, agent: &ServiceAgent, why: &dyn std::fmt:
         agent.label
     );
     runner.log(LogLevel::Warn, text);
-}
-
-/// Runs a health check once. Returns `None` if it passed or this node stalled.
-pub async fn run_check(
-    check: &ServiceHealthCheck,
-    deadline: Duration,
-    process_lock: &ProcessLock,
-) -> Option<HealthCheckError> {
-    if matches!(check, ServiceHealthCheck::Program { .. }) {
-        // A program has its own timeout, which starts once it has its agent's lock.
-        return check.run(deadline, process_lock).await.err();
-    }
-    let from = Instant::now();
-    match timeout(deadline, check.run(deadline, process_lock)).await {
-        Ok(answer) => answer.err(),
-        Err(_) if has_stalled(from.elapsed(), deadline) => None,
-        Err(_) => Some(HealthCheckError::Timeout {
-            target: check.to_string(),
-            after: deadline,
-        }),
-    }
 }

@@ -2,8 +2,8 @@
 //! harm, and earlier versions ignore unknown ones. See hands/src/control/compare.rs for requests
 //! and responses.
 
-use crate::kinds::compose::digest::{AppliedProject, ProjectDigest};
-use crate::web::request::ClientRequest;
+use crate::services::kinds::compose::digest::{AppliedProject, ProjectDigest};
+use crate::services::web::request::ClientRequest;
 use serde_json::from_str;
 use std::collections::BTreeSet;
 use std::net::IpAddr;

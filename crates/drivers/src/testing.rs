@@ -5,8 +5,8 @@ mod clock;
 
 pub use clock::{Lockstep, VirtualTime, lockstep, skip_time};
 
-use crate::agent::ActionTimeouts;
 use crate::executor::{Executor, ExecutorOptions};
+use crate::services::agent::ActionTimeouts;
 use crate::work::TaskReport;
 use std::future::Future;
 use std::io::Write;
@@ -354,8 +354,8 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
 }
 
 /// Returns the script environment for [`configuration`].
-pub fn environment() -> crate::agent::environment::ScriptEnvironment {
-    crate::agent::environment::ScriptEnvironment::new(&configuration(vec![]))
+pub fn environment() -> crate::process::environment::ScriptEnvironment {
+    crate::process::environment::ScriptEnvironment::new(&configuration(vec![]))
 }
 
 /// Converts problem details into the list of problems that `systole status` would show.

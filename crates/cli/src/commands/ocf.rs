@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use systole_config::{Configuration, Diagnostic, FileKind, ResourceKind, Severity};
-use systole_drivers::agent::environment::ScriptEnvironment;
-use systole_drivers::kinds::ocf::{OcfAgent, OcfParameter};
+use systole_drivers::process::environment::ScriptEnvironment;
+use systole_drivers::services::kinds::ocf::{OcfAgent, OcfParameter};
 use systole_protocol::text::clean;
 
 /// The OCF shell library and the cluster manager define these for every agent.

@@ -1,8 +1,8 @@
 //! Checks BIRD, which announces a service address by BGP for as long as this node has it.
 
 use super::error::ClientRouteError;
-use crate::agent::process::ProgramCall;
 use crate::fence::secrets::Secrets;
+use crate::process::ProgramCall;
 use std::net::IpAddr;
 use std::time::Duration;
 

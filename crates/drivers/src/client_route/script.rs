@@ -2,14 +2,14 @@
 
 use super::error::ClientRouteError;
 use super::secret;
-use crate::agent::environment::ScriptEnvironment;
-use crate::agent::process::ProgramCall;
-use crate::agent::trusted;
 use crate::fence::secrets::{Secrets, text_of};
+use crate::process::ProgramCall;
+use crate::process::environment::ScriptEnvironment;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use systole_config::client_route::ClientRoute;
+use systole_io::executable::trusted;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// Some providers take a minute to move an address.

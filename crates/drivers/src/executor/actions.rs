@@ -2,11 +2,12 @@
 
 use super::member::{GroupMember, name_of_addresses};
 use super::runner::GroupRunner;
-use crate::agent::process::ProcessLock;
-use crate::agent::{AgentStatus, ServiceAgent};
 use crate::monitor;
 use crate::network::kernel;
-use crate::services::{ActivityGuard, ServiceActivity};
+use crate::probe::health_check::run_check;
+use crate::process::ProcessLock;
+use crate::services::activity::{ActivityGuard, ServiceActivity};
+use crate::services::agent::{AgentStatus, ServiceAgent};
 use crate::task::now;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
@@ -204,7 +205,7 @@ impl<'a> ActionDriver<'a> {
             return false;
         };
         let deadline = agent.check_timing().deadline;
-        let failure = monitor::run_check(&check, deadline, &runner.process_lock(agent)).await;
+        let failure = run_check(&check, deadline, &runner.process_lock(agent)).await;
         failure.is_some()
     }
 

@@ -3,8 +3,8 @@
 use super::adoption::UnmanagedServices;
 use super::runner::GroupRunner;
 use super::{Executor, member};
-use crate::agent::environment::ScriptEnvironment;
 use crate::network::GroupStanding;
+use crate::process::environment::ScriptEnvironment;
 use crate::task::now;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use super::standby::StandbyFindings;
 use super::{change_findings, state_file};
 use crate::network::ServiceNetwork;
 use crate::network::forwarding::PortForwarder;
-use crate::services::ServiceReporter;
+use crate::services::activity::ServiceReporter;
 use crate::task::{Locked, Task};
 use crate::work::TaskReport;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Errors of starting and stopping a member of a group. They become text in the job's outcome.
 
-use crate::agent::ActionFailure;
 use crate::network::NetworkError;
+use crate::services::agent::ActionFailure;
 use std::net::IpAddr;
 
 /// The reason why a member did not start.

@@ -1,9 +1,9 @@
 //! Begins and ends the port forwarding of a group that moves by DNS, around its jobs.
 
 use super::GroupRunner;
-use crate::kinds::compose::ComposeProject;
-use crate::monitor::ports::ListeningSockets;
 use crate::network::forwarding::{ForwardingError, PortForwarder};
+use crate::services::kinds::compose::ComposeProject;
+use crate::services::ports::ListeningSockets;
 use systole_config::client_route::ClientRoute;
 use systole_protocol::bridge::LogLevel;
 use systole_types::{Job, JobKind, JobOutcome, NodeName};
@@ -91,7 +91,7 @@ impl GroupRunner {
 
     /// Returns the web ports on which the group's services listen.
     async fn web_ports(&self) -> Vec<u16> {
-        let sockets = ListeningSockets::of_group(self).await;
+        let sockets = ListeningSockets::of_group(&self.services()).await;
         let open: Vec<_> = self
             .agents()
             .flat_map(|(_, agent)| sockets.of_service(&agent.resource).0)

@@ -2,8 +2,8 @@
 //! reach the peer.
 
 use super::runner::GroupRunner;
-use crate::agent::{ActionFailure, ActionOutput, ServiceAgent};
-use crate::replica::HAND_OVER_TIMEOUT;
+use crate::services::agent::{ActionFailure, ActionOutput, ServiceAgent};
+use crate::services::replica::HAND_OVER_TIMEOUT;
 use std::time::Duration;
 use systole_types::JobOutcome;
 

@@ -1,12 +1,12 @@
 //! The members of a group in start order, each with its driver.
 
 use super::ExecutorOptions;
-use crate::agent::ServiceAgent;
-use crate::agent::environment::ScriptEnvironment;
-use crate::kinds::KindSettings;
-use crate::kinds::mailto::MailTo;
-use crate::kinds::systemd::SystemdBus;
-use crate::replica::GroupReplicas;
+use crate::process::environment::ScriptEnvironment;
+use crate::services::agent::ServiceAgent;
+use crate::services::kinds::KindSettings;
+use crate::services::kinds::mailto::MailTo;
+use crate::services::kinds::systemd::SystemdBus;
+use crate::services::replica::GroupReplicas;
 use std::sync::Arc;
 use systole_config::address::AddressSpec;
 use systole_config::{Configuration, ResourceGroup};

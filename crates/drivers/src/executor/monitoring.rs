@@ -3,7 +3,7 @@
 use super::change_findings::UnverifiedChange;
 use super::runner::GroupRunner;
 use crate::monitor::{self, ServiceOutage};
-use crate::services::ServiceActivity;
+use crate::services::activity::ServiceActivity;
 use crate::task::{Task, now};
 use crate::work::TaskReport;
 use std::convert::Infallible;

@@ -1,10 +1,10 @@
 //! Connects the driver of a service to its group.
 
 use super::runner::GroupRunner;
-use crate::agent::ServiceAgent;
-use crate::agent::process::ProcessLock;
-use crate::kinds::ServiceOwner;
-use crate::services::ServiceActivity;
+use crate::process::ProcessLock;
+use crate::services::activity::ServiceActivity;
+use crate::services::agent::ServiceAgent;
+use crate::services::kinds::ServiceOwner;
 use crate::task::now;
 use crate::work::InterruptionKind;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -35,7 +35,7 @@ impl GroupRunner {
 
 impl GroupService<'_> {
     fn has_health_check(&self) -> bool {
-        self.agent.check().0.is_some() || self.runner.memory().passed_check.contains(&self.at)
+        self.agent.check().0.is_some() || self.runner.history.lock().passed_check.contains(&self.at)
     }
 }
 

@@ -6,25 +6,21 @@ use super::error::Ipv6Unavailable;
 use super::member::{self, GroupMember};
 use super::runner::GroupRunner;
 use super::standby::StandbyFindings;
-pub use super::standby::{CheckOutcome, CheckResult, cannot_take_over};
-use crate::agent::ServiceAgent;
-use crate::agent::environment::ScriptEnvironment;
-use crate::agent::preflight::{AbsentDependencies, PreflightError};
-use crate::kinds::compose::{ComposeProject, ProjectProblem};
-use crate::kinds::systemd::SystemdBus;
+pub use super::standby::cannot_take_over;
 use crate::network::kernel;
-use crate::web::files;
+use crate::probe::files;
+use crate::probe::outcome::{CheckOutcome, CheckResult};
+use crate::probe::space::full_disk;
+use crate::process::environment::ScriptEnvironment;
+use crate::services::agent::ServiceAgent;
+use crate::services::agent::preflight::{AbsentDependencies, PreflightError};
+use crate::services::kinds::compose::{ComposeProject, ProjectProblem};
+use crate::services::kinds::systemd::SystemdBus;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use systole_config::{AddressSpec, Configuration, Resource, ResourceGroup};
 use systole_protocol::FindingKind;
-
-/// The directories that are checked for free space, because a starting service writes its pid file,
-/// log and state there.
-const DIRECTORIES: [&str; 4] = ["/run", "/tmp", "/var/log", "/var/lib"];
-/// A file system with fewer free bytes is full.
-const FREE_MIN: u64 = 256 * 1024;
 
 impl GroupRunner {
     /// Returns the problems that this node has found when checking its own readiness to take over.
@@ -307,26 +303,4 @@ pub(super) fn address_problem(specs: &[AddressSpec]) -> Option<Ipv6Unavailable> 
                 _ => None,
             }
         })
-}
-
-/// Names a directory in which a service could not write. Blocks if a disk hangs.
-pub fn full_disk() -> Option<String> {
-    DIRECTORIES.into_iter().find_map(lack_of_space)
-}
-
-/// Says why nothing more can be written in a directory, if that is so.
-pub(crate) fn lack_of_space(directory: &str) -> Option<String> {
-    let space = rustix::fs::statvfs(directory).ok()?;
-    // A read-only image has no free blocks, and a file system without a limit reports no total.
-    if space.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY) {
-        None
-    } else if space.f_blocks > 0 && space.f_bavail.saturating_mul(space.f_frsize) < FREE_MIN {
-        Some(format!(
-            "{directory} is full; free some space (see: df {directory})"
-        ))
-    } else {
-        (space.f_files > 0 && space.f_ffree == 0).then(|| {
-            format!("{directory} has no free inode; delete unneeded files (see: df -i {directory})")
-        })
-    }
 }

@@ -4,15 +4,16 @@
 use super::context::ExecutorContext;
 use super::hand_over::DataHandOver;
 use super::member::GroupMember;
-use crate::agent::ServiceAgent;
-use crate::agent::process::{ProcessLock, ProcessLocks};
 use crate::network::{Handover, kernel, service};
-use crate::replica::GroupReplicas;
-use crate::services::{ActivityGuard, ServiceActivity};
+use crate::process::{ProcessLock, ProcessLocks};
+use crate::services::activity::{ActivityGuard, ServiceActivity};
+use crate::services::agent::ServiceAgent;
+use crate::services::group::{GroupServices, ServiceHistory};
+use crate::services::replica::GroupReplicas;
 use crate::task::{Locked, Task, now};
 use crate::work::{InterruptionKind, ServiceInterruption, TaskReport};
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Deref, RangeInclusive};
+use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use systole_config::ResourceGroup;
@@ -29,13 +30,8 @@ const NOTABLE_STOP: Duration = Duration::from_millis(750);
 /// What the drivers of a group remember between jobs. Members are identified by their index.
 #[derive(Debug, Default)]
 pub struct RunnerState {
-    /// Members that have passed a health check since the daemon started.
-    pub passed_check: BTreeSet<usize>,
     /// When the first health check began that a member has failed, or has left waiting for long.
     pub unanswered_since: BTreeMap<usize, tokio::time::Instant>,
-    /// When each member's last start action ran, in clock ticks since boot. Its processes were
-    /// created then.
-    pub start_ticks: BTreeMap<usize, RangeInclusive<u64>>,
     /// The task that runs the group's preflight and standby checks.
     pub standby_check: Option<Task>,
     /// The task that looks for a hung disk during the recovery from a failure.
@@ -70,6 +66,7 @@ pub struct GroupRunner {
     pub(super) client_route: Option<ClientRoute>,
     pub(super) shared: Arc<ExecutorContext>,
     memory: Locked<RunnerState>,
+    pub history: Locked<ServiceHistory>,
 }
 
 impl GroupRunner {
@@ -113,6 +110,7 @@ impl GroupRunner {
             client_route: group.route.clone(),
             shared,
             memory,
+            history: Locked::default(),
         }
     }
 
@@ -124,8 +122,8 @@ impl GroupRunner {
         let supervisor = self.supervisor();
         let before = members(supervisor.definition(previous.handle));
         let after = members(supervisor.definition(self.handle));
-        let known = previous.memory();
-        let mut memory = self.memory();
+        let known = previous.history.lock();
+        let mut history = self.history.lock();
         for (index, member) in after.iter().enumerate() {
             let MemberDefinition::Service(resource) = member else {
                 continue;
@@ -137,10 +135,10 @@ impl GroupRunner {
                 if old.word == resource.word
                     && let Some(ticks) = known.start_ticks.get(&old_index)
                 {
-                    memory.start_ticks.insert(index, ticks.clone());
+                    history.start_ticks.insert(index, ticks.clone());
                 }
                 if old == resource && known.passed_check.contains(&old_index) {
-                    memory.passed_check.insert(index);
+                    history.passed_check.insert(index);
                 }
             }
         }
@@ -207,6 +205,17 @@ impl GroupRunner {
     /// Returns the lock that keeps the calls of one agent apart.
     pub fn process_lock(&self, agent: &ServiceAgent) -> ProcessLock {
         self.process_locks.of(&agent.resource)
+    }
+
+    /// Returns the view of the group that a probe needs.
+    pub fn services(&self) -> GroupServices<'_> {
+        GroupServices {
+            by_index: self.agents().collect(),
+            addresses: self.addresses(),
+            is_held: self.is_held(),
+            history: &self.history,
+            process_locks: &self.process_locks,
+        }
     }
 
     /// Locks what the group's drivers remember.

@@ -1,5 +1,6 @@
 //! Reports the problems that this node finds when it checks its own readiness to take over.
 
+use crate::probe::outcome::CheckResult;
 use crate::task::Locked;
 use crate::work::TaskReport;
 use std::collections::BTreeMap;
@@ -7,41 +8,6 @@ use systole_protocol::{Finding, FindingKey};
 use systole_types::readiness::SafeguardHealth;
 use systole_types::readiness::evidence::{Evidence, Thresholds};
 use tokio::sync::mpsc::UnboundedSender;
-
-/// The result of one preflight or standby check.
-#[derive(Debug, Clone)]
-pub struct CheckResult {
-    pub about: FindingKey,
-    pub outcome: CheckOutcome,
-}
-
-/// The outcome of a check, with the message for the operator.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CheckOutcome {
-    Passed,
-    /// The check has found a fault that would not hurt a start.
-    Warning(String),
-    Failed(String),
-    /// The check hung or could not run.
-    Inconclusive(String),
-}
-
-impl CheckResult {
-    fn finding(&self, group: Option<&str>) -> Option<Finding> {
-        let (CheckOutcome::Warning(text)
-        | CheckOutcome::Failed(text)
-        | CheckOutcome::Inconclusive(text)) = &self.outcome
-        else {
-            return None;
-        };
-        Some(Finding {
-            group: group.map(str::to_owned),
-            not_ready: !matches!(self.outcome, CheckOutcome::Warning(_)),
-            inconclusive: matches!(self.outcome, CheckOutcome::Inconclusive(_)),
-            ..Finding::new(self.about.clone(), text)
-        })
-    }
-}
 
 /// Stores the results of this node's preflight and standby checks, and reports failed checks as
 /// lasting problems.

@@ -4,8 +4,8 @@ use super::error::MemberStartError;
 use super::member::name_of_addresses;
 use super::preflight::address_problem;
 use super::runner::GroupRunner;
-use crate::agent::{ActionOutput, AgentAction, AgentStatus, ServiceAgent};
 use crate::monitor::packages;
+use crate::services::agent::{ActionOutput, AgentAction, AgentStatus, ServiceAgent};
 use crate::task::poll_until;
 use std::time::Duration;
 use systole_config::AddressSpec;
@@ -75,7 +75,8 @@ impl GroupRunner {
             begun_ns,
         ));
         self.log_output(agent, AgentAction::Start, &started.output);
-        self.memory()
+        self.history
+            .lock()
             .start_ticks
             .insert(index, first_tick..=ticks_now());
         if let Some(left) = started.leftover {

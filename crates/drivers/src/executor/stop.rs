@@ -4,9 +4,9 @@
 use super::error::MemberStopError;
 use super::hand_over::DataHandOver;
 use super::runner::GroupRunner;
-use crate::agent::{AgentAction, AgentStatus, ServiceAgent};
-use crate::replica::GroupReplicas;
-use crate::services::ServiceActivity;
+use crate::services::activity::ServiceActivity;
+use crate::services::agent::{AgentAction, AgentStatus, ServiceAgent};
+use crate::services::replica::GroupReplicas;
 use crate::task::poll_until;
 use rustix::process::Signal;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The errors of fence devices. No variant contains a secret.
 
 use super::driver::FOREIGN;
-use crate::agent::process::describe_exit;
+use crate::process::describe_exit;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;

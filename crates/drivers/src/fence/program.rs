@@ -2,11 +2,11 @@
 //! read a command line.
 
 use super::FenceError;
-use crate::agent::process::ProgramCall;
-use crate::agent::trusted;
+use crate::process::ProgramCall;
 use std::path::Path;
 use std::process::ExitStatus;
 use std::time::Duration;
+use systole_io::executable::trusted;
 
 /// Runs a program and returns its exit status and output.
 ///

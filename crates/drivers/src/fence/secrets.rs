@@ -2,7 +2,7 @@
 //! output.
 
 use super::FenceError;
-use crate::agent::capture::OutputCapture;
+use crate::process::capture::OutputCapture;
 use rustix::fs::OFlags;
 use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;

@@ -2,9 +2,9 @@
 //! heart process.
 
 use super::ChangeFilter;
-use crate::agent::process::{ProcessLock, ProgramCall, describe_exit};
 use crate::http::Method;
 use crate::http::probe::{Probe, StatusLine};
+use crate::process::{ProcessLock, ProgramCall, describe_exit};
 use crate::work::TaskReport;
 use std::io::ErrorKind;
 use std::net::IpAddr;

@@ -3,8 +3,8 @@
 
 use super::ChangeFilter;
 use super::states::{CheckState, CheckStates};
-use crate::agent::process::{ProcessLock, ProgramCall};
-use crate::monitor::{HealthCheckError, ServiceHealthCheck, run_check, run_program};
+use crate::probe::health_check::{HealthCheckError, ServiceHealthCheck, run_check, run_program};
+use crate::process::{ProcessLock, ProgramCall};
 use crate::task::{Locked, Task};
 use crate::work::TaskReport;
 use std::collections::BTreeMap;

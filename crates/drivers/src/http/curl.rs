@@ -4,8 +4,8 @@
 //! Released versions could fence through them, so an upgrade must not end that.
 
 use super::{HttpClient, HttpRequest, HttpResponse, Login, tls};
-use crate::agent::environment::PATH;
-use crate::agent::process::ProcessTree;
+use crate::process::ProcessTree;
+use crate::process::environment::PATH;
 use reqwest::header::{HeaderMap, WWW_AUTHENTICATE};
 use rustix::fs::{MemfdFlags, memfd_create};
 use std::fmt::Display;

@@ -1,9 +1,12 @@
 //! Runs the health check of a service periodically, and carries out what the supervisor decides.
 
-use super::{HealthCheckError, ServiceHealthCheck, log_transient, run_check, server, web};
-use crate::agent::{AgentStatus, ServiceAgent};
+use super::log_transient;
 use crate::executor::GroupRunner;
-use crate::services::{ActivityGuard, ServiceActivity};
+use crate::probe::health_check::{HealthCheckError, ServiceHealthCheck, run_check};
+use crate::probe::server;
+use crate::services::activity::{ActivityGuard, ServiceActivity};
+use crate::services::agent::{AgentStatus, ServiceAgent};
+use crate::services::web;
 use crate::task::Stopwatch;
 use crate::work::TaskReport;
 use std::convert::Infallible;
@@ -301,7 +304,7 @@ async fn show_silence(
         "no answer from {check} for more than {} s; check the web server's load and log",
         slow.as_secs()
     );
-    let has_answered = runner.memory().passed_check.contains(&at);
+    let has_answered = runner.history.lock().passed_check.contains(&at);
     if has_answered {
         runner.memory().unanswered_since.entry(at).or_insert(began);
     }

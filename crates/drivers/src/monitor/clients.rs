@@ -1,9 +1,9 @@
 //! Finds out whether clients would miss a service, and whether they do.
 
-use super::ports::EPHEMERAL;
-use super::web::profile::GroupProfile;
-use crate::agent::ServiceAgent;
 use crate::executor::GroupRunner;
+use crate::probe::profile::GroupProfile;
+use crate::services::agent::ServiceAgent;
+use crate::services::ports::EPHEMERAL;
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) async fn watch(runner: &GroupRunner, at: usize, agent: &ServiceAgent)
 
 /// Returns whether a web server of the group answers a client's request with a server error.
 pub async fn site_has_errors(runner: &GroupRunner) -> bool {
-    let profile = GroupProfile::learn(runner, true).await;
+    let profile = GroupProfile::learn(&runner.services(), true).await;
     let mut answers = profile.services.iter().flat_map(|service| &service.answers);
     answers.any(|answer| answer.is_server_error())
 }

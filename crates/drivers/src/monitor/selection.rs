@@ -1,10 +1,10 @@
 //! Chooses the health check of a service: the configured one, or a request to the ports of a web
 //! server.
 
-use super::ServiceHealthCheck;
-use super::web::Transport;
-use crate::agent::ServiceAgent;
 use crate::executor::GroupRunner;
+use crate::probe::health_check::ServiceHealthCheck;
+use crate::services::agent::ServiceAgent;
+use crate::services::web::Transport;
 use std::net::IpAddr;
 use systole_config::service_options::CheckUrl;
 use systole_protocol::{FindingKey, FindingKind};
@@ -20,18 +20,6 @@ impl GroupRunner {
         kind.of(format!("{} of {}", agent.public_name(), self.key))
     }
 
-    /// Returns a service's `check=`. A standby lacks the service addresses, so it checks a warm
-    /// service on loopback.
-    pub fn configured_check(&self, agent: &ServiceAgent) -> Option<ServiceHealthCheck> {
-        let (check, expect) = agent.check();
-        let elsewhere = if self.is_held() {
-            Vec::new()
-        } else {
-            self.addresses()
-        };
-        Some(ServiceHealthCheck::of(check?, expect)?.redirect_to_loopback(&elsewhere))
-    }
-
     /// Returns a service's health check, and whether its failure counts. A learned check may not
     /// suit the service, so it counts only once it has passed, and must pass again after a port was
     /// closed.
@@ -42,12 +30,12 @@ impl GroupRunner {
     ) -> Option<(ServiceHealthCheck, bool)> {
         let (configured, expect) = agent.check();
         if configured.is_some() {
-            return Some((self.configured_check(agent)?, true));
+            return Some((self.services().configured_check(agent)?, true));
         }
 
         let server = agent.web.as_ref()?;
         let mut requests = server
-            .discover(self, index, false)
+            .discover(&self.services(), index, false)
             .await
             .requests(&self.addresses(), self.is_held());
         let first = requests.first()?;
@@ -85,7 +73,7 @@ impl GroupRunner {
         agent: &ServiceAgent,
         check: &ServiceHealthCheck,
     ) {
-        self.memory().passed_check.insert(index);
+        self.history.lock().passed_check.insert(index);
         self.check_passed(index);
         let Some(server) = &agent.web else { return };
         *server.checked_ports.lock() = check.ports();

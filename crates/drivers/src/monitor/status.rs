@@ -1,10 +1,10 @@
 //! Polls the `status` action of a service, and carries out what its [`StatusMonitor`] decides.
 
 use super::log_transient;
-use crate::agent::ServiceAgent;
-use crate::agent::process::KILL_TIMEOUT;
 use crate::executor::GroupRunner;
-use crate::services::ServiceActivity;
+use crate::process::KILL_TIMEOUT;
+use crate::services::activity::ServiceActivity;
+use crate::services::agent::ServiceAgent;
 use crate::task::Stopwatch;
 use systole_protocol::bridge::LogLevel;
 use systole_supervisor::monitoring::{

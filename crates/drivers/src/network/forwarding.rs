@@ -5,7 +5,7 @@ mod rules;
 
 use super::handover::{HandoverError, flows, rules as nft};
 use super::{NetworkError, kernel};
-use crate::agent::process::{ProcessLock, ProgramCall};
+use crate::process::{ProcessLock, ProgramCall};
 use crate::work::TaskReport;
 use rules::{ForwardedPorts, ForwardingState, ForwardingSwitch};
 use std::io::ErrorKind;

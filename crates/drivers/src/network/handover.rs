@@ -14,7 +14,7 @@ pub use rules::possible;
 
 use super::kernel;
 use super::probe::{AddressProbeResult, AddressProber};
-use crate::agent::process::ProcessLock;
+use crate::process::ProcessLock;
 use crate::task::{Locked, Task};
 use rules::{FORWARD_FOR, HandoverInterface};
 use std::time::{Duration, Instant};

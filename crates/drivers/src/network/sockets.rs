@@ -1,6 +1,6 @@
 //! Async adapters for the sockets of systole-sys: waiting for input, and closing without blocking.
 
-use crate::agent::async_fd;
+use crate::process::async_fd;
 use std::io;
 use std::ops::Deref;
 use std::os::fd::{AsFd, OwnedFd};

@@ -3,7 +3,7 @@
 //! `start_paused` does not fit there: it jumps to the next timer whenever the runtime waits for a
 //! process or a socket.
 
-use crate::agent::process::ProcessLock;
+use crate::process::ProcessLock;
 use crate::task::Task;
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;

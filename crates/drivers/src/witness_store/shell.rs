@@ -2,9 +2,9 @@
 //! that shell. The shell is kept between requests, because a login is too slow for a lease renewal.
 
 use super::{ALONE, KEPT, SequenceListing, StoreError, StoreOperation, digits, is_digits};
-use crate::agent::environment::PATH;
-use crate::agent::process::{ProcessTree, isolated_command};
 use crate::lines;
+use crate::process::environment::PATH;
+use crate::process::{ProcessTree, isolated_command};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -6,7 +6,7 @@ use crate::notify::SCRIPT;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::Path;
-use systole_drivers::agent::trusted;
+use systole_io::executable::trusted;
 
 /// The most bytes of a script that are inspected.
 const SIZE: u64 = 256 * 1024;

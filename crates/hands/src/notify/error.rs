@@ -2,7 +2,7 @@
 
 use std::process::ExitStatus;
 use std::time::Duration;
-use systole_drivers::agent::process::describe_exit;
+use systole_drivers::process::describe_exit;
 
 /// Why a notification was not delivered.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -12,7 +12,7 @@ use crate::events::EventFormatter;
 use crate::incidents::incident::{Incident, Symptom};
 use systole_config::NotifyTarget as To;
 use systole_drivers::http::HttpClient;
-use systole_drivers::kinds::mailto::Mailer;
+use systole_drivers::services::kinds::mailto::Mailer;
 use systole_drivers::testing::{address, configuration};
 use systole_protocol::health::{ProblemCause, VerdictInput, verdict};
 use systole_protocol::{Finding, NodeFindings, samples};

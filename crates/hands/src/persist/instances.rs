@@ -2,7 +2,7 @@
 //! finds its running service by that name, so an upgrade must not change it.
 
 use std::path::Path;
-use systole_drivers::kinds::ocf::InstanceNames;
+use systole_drivers::services::kinds::ocf::InstanceNames;
 use systole_host::state;
 
 const FILE: &str = "instances";

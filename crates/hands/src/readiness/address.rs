@@ -15,7 +15,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_config::{AddressSpec, ResourceGroup, ResourceKind};
-use systole_drivers::ports::PORTS_MAX;
+use systole_drivers::services::ports::PORTS_MAX;
 use systole_protocol::time::ms;
 use systole_protocol::{
     AddressKey, Finding, FindingKey, ProbeMessage, ProbeOutcome, ProbedAddress,

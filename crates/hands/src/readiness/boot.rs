@@ -3,7 +3,7 @@
 
 use std::path::Path;
 use std::time::Duration;
-use systole_drivers::agent::process::{CallError, ExitFailure, ProcessLock, ProgramCall};
+use systole_drivers::process::{CallError, ExitFailure, ProcessLock, ProgramCall};
 use systole_host::timer::FixedTimer;
 use systole_protocol::time::{ms, span};
 use systole_protocol::{Finding, FindingKind};

@@ -8,7 +8,7 @@ use super::probing::ProbePath;
 use std::collections::BTreeSet;
 use systole_drivers::network::ClientProbe;
 use systole_drivers::peer_messages::{PeerMessage, ProbeReply, ProbeRequest};
-use systole_drivers::ports::PORTS_MAX;
+use systole_drivers::services::ports::PORTS_MAX;
 use systole_protocol::RunEvidence;
 use systole_types::readiness::service::{ServiceResponse, ServiceTarget};
 use systole_types::{GroupId, NodeName};

@@ -4,7 +4,7 @@
 use super::{Readiness, standby};
 use std::time::Duration;
 use systole_drivers::executor::GroupRunner;
-use systole_drivers::kinds::compose::ProjectRole;
+use systole_drivers::services::kinds::compose::ProjectRole;
 use systole_host::timer::FixedTimer;
 use systole_protocol::finding_key::with_key;
 use systole_protocol::{Finding, FindingKind};

@@ -1,5 +1,5 @@
 //! Fetches the inventory of each group from its active node, and reports how this standby differs
-//! (decision 57). See `systole_drivers::inventory` for the items.
+//! (decision 57). See `systole_drivers::probe::inventory` for the items.
 //!
 //! The standby asks, so each comparison is with a fresh inventory. A file that was removed on both nodes
 //! is then never reported as missing.
@@ -19,9 +19,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_drivers::executor::GroupRunner;
-use systole_drivers::executor::preflight::{CheckOutcome, CheckResult};
-use systole_drivers::inventory::{self, GroupInventory, Inspector, NodeSetup};
 use systole_drivers::peer_messages::{PeerMessage, TextPart};
+use systole_drivers::probe::inventory;
+use systole_drivers::probe::inventory::{GroupInventory, Inspector, NodeSetup};
+use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
 use systole_drivers::task::{Locked, Task};
 use systole_drivers::work::TaskReport;
 use systole_protocol::RunEvidence;
@@ -214,7 +215,10 @@ impl Readiness {
         let (peers, peer) = (self.peers.clone(), to.clone());
         let sending = Task::spawn(async move {
             // The standby reports an inventory that does not arrive.
-            let Ok(inventory) = inspector.collect(&runner, disks, is_encrypted).await else {
+            let Ok(inventory) = inspector
+                .collect(&runner.services(), disks, is_encrypted)
+                .await
+            else {
                 return;
             };
             // Services that are stopping use too little.

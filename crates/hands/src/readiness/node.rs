@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use systole_config::{Configuration, ResourceKind};
-use systole_drivers::executor::preflight::{self, CheckOutcome, CheckResult};
 use systole_drivers::network::DefaultRoute;
+use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
+use systole_drivers::probe::space;
 use systole_drivers::task::Locked;
 use systole_drivers::work::{CheckedPart, TaskReport};
 use systole_protocol::{Finding, FindingKey, FindingKind, IpFamily};
@@ -165,7 +166,7 @@ impl NodeChecks {
             let turn = Arc::clone(&self.disk_turn).lock_owned().await;
             spawn_blocking(move || {
                 let _turn = turn;
-                preflight::full_disk()
+                space::full_disk()
             })
             .await
         };

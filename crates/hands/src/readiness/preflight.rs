@@ -6,8 +6,8 @@ use super::scheduler::{
 use super::{HEALTHY_ROUNDS, Readiness, standby};
 use std::time::Duration;
 use systole_drivers::executor::GroupRunner;
-use systole_drivers::executor::preflight::{CheckOutcome, CheckResult};
-use systole_drivers::kinds::compose::ProjectRole;
+use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
+use systole_drivers::services::kinds::compose::ProjectRole;
 use systole_drivers::work::{CheckedPart, TaskReport};
 use systole_host::timer::FixedTimer;
 use systole_types::GroupId;

@@ -1,7 +1,7 @@
 //! Shares how a group answers on its active node (its *profile*), and holds standbys and moves to
 //! it (decision 50).
 //!
-//! See `systole_drivers::web` for the requests themselves.
+//! See `systole_drivers::services::web` for the requests themselves.
 
 mod exchange;
 mod findings;
@@ -17,8 +17,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use systole_drivers::executor::GroupRunner;
 use systole_drivers::peer_messages::TextPart;
-use systole_drivers::web::compare::{self, VerifyError};
-use systole_drivers::web::profile::GroupProfile;
+use systole_drivers::probe::compare;
+use systole_drivers::probe::compare::VerifyError;
+use systole_drivers::probe::profile::GroupProfile;
 use systole_protocol::{FindingKey, FindingKind};
 use systole_types::{GroupId, NodeName};
 
@@ -42,7 +43,7 @@ impl Readiness {
 
     /// Makes the requests afresh on the source of a move, and sends the profile to the peers.
     pub async fn share_profile_afresh(&self, runner: &GroupRunner) {
-        if GroupProfile::applies_to(runner) {
+        if GroupProfile::applies_to(&runner.services()) {
             self.learn_profile(runner, true).await;
             self.profiles.send_until_received(runner.id).await;
         }
@@ -82,12 +83,12 @@ impl Readiness {
                     .for_each(|answer| answer.certificate = None);
             }
         }
-        compare::verify(runner, &profile, &received.from).await
+        compare::verify(&runner.services(), &profile, &received.from).await
     }
 
     /// Learns the profile of a group that runs here. Returns `None` if a job has interfered.
     async fn learn_profile(&self, runner: &GroupRunner, afresh: bool) -> Option<Arc<GroupProfile>> {
-        let profile = Arc::new(GroupProfile::learn(runner, afresh).await);
+        let profile = Arc::new(GroupProfile::learn(&runner.services(), afresh).await);
         // The answers of a stopping service must not become the standard for its successor.
         if !afresh && !is_serving(runner) {
             return None;

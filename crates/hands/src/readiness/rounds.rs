@@ -13,8 +13,10 @@ use std::time::Duration;
 use systole_drivers::executor::GroupRunner;
 use systole_drivers::network::CannotProbe;
 use systole_drivers::peer_messages::{PeerMessage, ProbeRequest};
-use systole_drivers::ports::{ListeningSockets, RefusalCause, RunningService, listens_within};
 use systole_drivers::requests::{HeartRequest, fetch_status};
+use systole_drivers::services::ports::{
+    ListeningSockets, RefusalCause, RunningService, listens_within,
+};
 use systole_drivers::work::TaskReport;
 use systole_protocol::{AddressKey, ProbeMessage, RunEvidence};
 use systole_supervisor::monitoring::RefusedPort;
@@ -194,7 +196,7 @@ impl ProbeRounds {
             if let Some((active, _)) = service {
                 served.record(group.group, active, RunEvidence::Started);
             }
-            services.insert(group.group, (service, listens_within(&runner)));
+            services.insert(group.group, (service, listens_within(&runner.services())));
         }
         for address in addresses.values_mut() {
             let Some(&(service, start_timeout)) = services.get(&address.group) else {
@@ -422,7 +424,7 @@ impl ProbeRounds {
                 .configured
                 .runners
                 .values()
-                .flat_map(|runner| RunningService::all_of(runner))
+                .flat_map(|runner| RunningService::all_of(&runner.services()))
                 .collect();
             self.listeners = spawn_blocking(move || before.scan(&services, after_start))
                 .await
@@ -447,8 +449,8 @@ impl ProbeRounds {
             }
             let known = address.proven_ports().collect();
             address.announce(
-                self.listeners.ports(runner, ip, &known),
-                self.listeners.udp_ports(runner, ip),
+                self.listeners.ports(&runner.services(), ip, &known),
+                self.listeners.udp_ports(&runner.services(), ip),
             )
         };
         due.into_iter().filter_map(announce).collect()
@@ -463,7 +465,7 @@ impl ProbeRounds {
         uptime: Duration,
         start_timeout: Duration,
     ) {
-        let cause = self.listeners.refusal_cause(runner, at);
+        let cause = self.listeners.refusal_cause(&runner.services(), at);
         let listens_elsewhere = matches!(cause, RefusalCause::OtherAddress(_));
         let port = RefusedPort {
             uptime,

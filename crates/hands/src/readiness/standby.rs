@@ -2,11 +2,11 @@
 //! See executor/preflight.rs for the checks that the active node runs too.
 
 use std::net::SocketAddr;
-use systole_drivers::agent::process::ProcessLock;
-use systole_drivers::agent::{AgentStatus, ServiceAgent};
-use systole_drivers::executor::GroupRunner;
-use systole_drivers::executor::preflight::{self, CheckOutcome, CheckResult};
-use systole_drivers::kinds::compose::ComposeProject;
+use systole_drivers::executor::{GroupRunner, preflight};
+use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
+use systole_drivers::process::ProcessLock;
+use systole_drivers::services::agent::{AgentStatus, ServiceAgent};
+use systole_drivers::services::kinds::compose::ComposeProject;
 use systole_host::machine::listening;
 use systole_protocol::{FindingKey, FindingKind};
 use tokio::task::spawn_blocking;

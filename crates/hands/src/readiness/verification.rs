@@ -8,9 +8,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use systole_drivers::executor::GroupRunner;
 use systole_drivers::peer_messages::ProbeRequest;
-use systole_drivers::ports::{ListeningSockets, RefusalCause, listens_within};
-use systole_drivers::web::pages::WEB_REQUESTS_MAX;
-use systole_drivers::web::request::{Answer, ClientRequest};
+use systole_drivers::probe::pages::WEB_REQUESTS_MAX;
+use systole_drivers::services::ports::{ListeningSockets, RefusalCause, listens_within};
+use systole_drivers::services::web::request::{Answer, ClientRequest};
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::{FindingKind, RunEvidence};
 use systole_types::NodeName;
@@ -212,7 +212,7 @@ impl Readiness {
         };
         let start_time = match self.groups.lock().get(&runner.id) {
             Some(group) if !group.starts_programs => Duration::ZERO,
-            _ => listens_within(runner),
+            _ => listens_within(&runner.services()),
         };
         let verifier = Verifier {
             readiness: self,
@@ -273,7 +273,7 @@ impl Verifier<'_> {
             failures.retain(|(_, response)| response.is_failure());
             let mut sockets = ListeningSockets::default();
             if !failures.is_empty() {
-                sockets = ListeningSockets::of_group(self.runner).await;
+                sockets = ListeningSockets::of_group(&self.runner.services()).await;
             }
             for (target, response) in failures {
                 if self.is_starting(ip, target, response, &sockets) {
@@ -337,7 +337,7 @@ impl Verifier<'_> {
         let is_closed = match (target, response) {
             (ServiceTarget::Port(port), ServiceResponse::Refused) => {
                 let at = SocketAddr::new(ip, port);
-                sockets.refusal_cause(self.runner, at) == RefusalCause::NotListening
+                sockets.refusal_cause(&self.runner.services(), at) == RefusalCause::NotListening
             }
             // Docker holds the port of a container that is still starting.
             (ServiceTarget::NameService { dns }, ServiceResponse::Silent) => {
@@ -362,7 +362,7 @@ impl Verifier<'_> {
         } = unreached;
         let cause = match (target, response) {
             (ServiceTarget::Port(port), ServiceResponse::Refused) => sockets
-                .refusal_cause(self.runner, SocketAddr::new(ip, port))
+                .refusal_cause(&self.runner.services(), SocketAddr::new(ip, port))
                 .to_string(),
             (_, ServiceResponse::Silent) => "check the firewall and the routes".to_owned(),
             _ => "check the service's configuration".to_owned(),

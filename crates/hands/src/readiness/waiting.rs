@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
-use systole_drivers::agent::ServiceAgent;
 use systole_drivers::executor::GroupRunner;
-use systole_drivers::executor::preflight::{CheckOutcome, CheckResult};
-use systole_drivers::ports::ListeningSockets;
+use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
+use systole_drivers::services::agent::ServiceAgent;
+use systole_drivers::services::ports::ListeningSockets;
 use systole_protocol::{FindingKey, FindingKind};
 use systole_sys::netlink::{WaitingConnection, waiting_connections};
 use systole_types::readiness::SafeguardHealth;
@@ -126,7 +126,7 @@ async fn judge(
         return CheckOutcome::Passed;
     }
 
-    let sockets = ListeningSockets::of_group(runner).await;
+    let sockets = ListeningSockets::of_group(&runner.services()).await;
     for (_, agent) in runner.agents().filter(|(_, agent)| is_covered(agent)) {
         let (listeners, _) = sockets.of_service(&agent.resource);
         let own: BTreeSet<u16> = listeners.iter().map(SocketAddr::port).collect();

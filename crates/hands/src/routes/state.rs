@@ -11,10 +11,10 @@ use std::path::Path;
 use std::time::Duration;
 use systole_config::client_route::{ClientRoute, RouteProvider};
 use systole_config::{Configuration, ResourceGroup, WitnessConfig};
-use systole_drivers::agent::environment::ScriptEnvironment;
 use systole_drivers::client_route::{
     ClientRouteDriver, ClientRouteError, OwnerPolls, cluster_addresses, service_addresses,
 };
+use systole_drivers::process::environment::ScriptEnvironment;
 use systole_drivers::task::{Locked, now, poll_until};
 use systole_drivers::work::{CheckedPart, TaskReport};
 use systole_host::timer::FixedTimer;

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 use systole_config::{Configuration, Diagnostic, FileKind, ResourceKind, Severity};
-use systole_drivers::kinds::compose::writers::{self, WritableFile, Writer};
+use systole_drivers::services::kinds::compose::writers;
+use systole_drivers::services::kinds::compose::writers::{WritableFile, Writer};
 use systole_protocol::text::clean;
 
 /// Returns a warning for each such project. Does nothing unless run as root, because the files may be

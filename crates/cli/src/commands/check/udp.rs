@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use systole_config::{Configuration, Diagnostic, FileKind, ResourceKind, Severity};
-use systole_drivers::ports::EPHEMERAL;
+use systole_drivers::services::ports::EPHEMERAL;
 use systole_host::machine::listening;
 use systole_host::machine::processes::{ProcessStat, system_units};
 use systole_protocol::text::clean;

@@ -4,8 +4,8 @@ use super::ChangeKind;
 use std::io;
 use std::net::IpAddr;
 use systole_config::LinkConfig;
-use systole_drivers::HealthCheckError;
 use systole_drivers::client_route::ClientRouteError;
+use systole_drivers::probe::health_check::HealthCheckError;
 use systole_drivers::witness_store::StoreError;
 use systole_host::links::LinkError;
 

@@ -1,7 +1,7 @@
 //! Errors that prevent a switchover from keeping client connections open.
 
-use crate::agent::process::{CallError, ExitFailure};
 use crate::network::error::{AddressProbeError, NetworkError};
+use crate::process::{CallError, ExitFailure};
 use std::io;
 use systole_types::NodeName;
 

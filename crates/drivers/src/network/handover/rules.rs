@@ -5,10 +5,10 @@
 
 use super::error::HandoverError;
 use super::flows::TcpFlow;
-use crate::agent::environment::PATH;
-use crate::agent::process::{ProcessLock, ProgramCall};
 use crate::network::snapshot::AddressSegment;
 use crate::network::wire::{Mac, format_mac};
+use crate::process::environment::PATH;
+use crate::process::{ProcessLock, ProgramCall};
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};

@@ -2,8 +2,9 @@
 
 use super::DIFFERENCES_MAX;
 use systole_drivers::executor::GroupRunner;
-use systole_drivers::executor::preflight::{CheckOutcome, CheckResult};
-use systole_drivers::inventory::{self, InventoryTimeout, NodeSetup, ServiceComparison};
+use systole_drivers::probe::inventory;
+use systole_drivers::probe::inventory::{InventoryTimeout, NodeSetup, ServiceComparison};
+use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
 use systole_protocol::text::several;
 use systole_protocol::{FindingKey, FindingKind};
 use systole_types::NodeName;

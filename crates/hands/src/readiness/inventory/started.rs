@@ -5,7 +5,7 @@ use crate::readiness::evidence_file::{EvidenceFile, FileDescription};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
-use systole_drivers::inventory::NodeSetup;
+use systole_drivers::probe::inventory::NodeSetup;
 use systole_drivers::work::TaskReport;
 use systole_types::GroupId;
 use tokio::sync::mpsc::UnboundedSender;

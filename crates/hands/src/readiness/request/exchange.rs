@@ -9,9 +9,10 @@ use std::time::Duration;
 use systole_config::ResourceGroup;
 use systole_drivers::executor::GroupRunner;
 use systole_drivers::peer_messages::{PeerMessage, PeerSender, TextPart};
+use systole_drivers::probe::profile::GroupProfile;
+use systole_drivers::services::web::observation::SiteId;
+use systole_drivers::services::web::request::ClientRequest;
 use systole_drivers::task::{Locked, poll_until};
-use systole_drivers::web::profile::{GroupProfile, SiteId};
-use systole_drivers::web::request::ClientRequest;
 use systole_protocol::CertificateExpiry;
 use systole_protocol::bridge::StartupMessage;
 use systole_types::{ClusterStatus, GroupId, NodeName};
@@ -129,7 +130,9 @@ impl ProfileExchange {
         for runner in runners {
             let group = match before.remove(&runner.id) {
                 Some(group) if Arc::ptr_eq(&group.runner, runner) => group,
-                _ if GroupProfile::applies_to(runner) => GroupExchange::new(Arc::clone(runner)),
+                _ if GroupProfile::applies_to(&runner.services()) => {
+                    GroupExchange::new(Arc::clone(runner))
+                }
                 _ => continue,
             };
             state.groups.insert(runner.id, group);
@@ -223,7 +226,7 @@ impl ProfileExchange {
         let number = part.number;
         let profile = Arc::new(group.incoming.add::<GroupProfile>(part)?);
 
-        for (service, agent) in profile.with_agents(&group.runner) {
+        for (service, agent) in profile.with_agents(&group.runner.services()) {
             if let Some(server) = &agent.web {
                 *server.on_peer.lock() = Some(service.clone());
             }

@@ -3,10 +3,12 @@
 use super::exchange::ReceivedProfile;
 use std::collections::BTreeSet;
 use systole_drivers::executor::GroupRunner;
-use systole_drivers::executor::preflight::{CheckOutcome, CheckResult};
-use systole_drivers::web::files::ServerFiles;
-use systole_drivers::web::profile::{GroupProfile, ServiceProfile, SiteId};
-use systole_drivers::web::{backends, compare};
+use systole_drivers::probe::compare;
+use systole_drivers::probe::files::ServerFiles;
+use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
+use systole_drivers::probe::profile::GroupProfile;
+use systole_drivers::services::web::backends;
+use systole_drivers::services::web::observation::{ServiceProfile, SiteId};
 use systole_drivers::work::TaskReport;
 use systole_protocol::{Finding, FindingKey, FindingKind};
 
@@ -38,12 +40,12 @@ pub async fn of_warm_services(
     received: &ReceivedProfile,
 ) -> Vec<CheckResult> {
     let mut results = Vec::new();
-    for (service, agent) in received.profile.with_agents(runner) {
+    for (service, agent) in received.profile.with_agents(&runner.services()) {
         // The health check reports a warm service that is not running.
         if !agent.is_warm() || !agent.takes_requests() || !runner.is_monitoring() {
             continue;
         }
-        let outcome = match compare::check_warm(runner, service, &received.from).await {
+        let outcome = match compare::check_warm(&runner.services(), service, &received.from).await {
             None => CheckOutcome::Passed,
             Some(mismatch) => CheckOutcome::Failed(format!(
                 "{} would not serve {} after a failover: {mismatch}. Check its configuration and backends, and reload it",
@@ -61,7 +63,7 @@ pub async fn of_warm_services(
 /// Compares the files on this standby with those of the active node, and notes any difference.
 pub async fn compare_files(runner: &GroupRunner, received: &ReceivedProfile) -> Vec<CheckResult> {
     let mut results = Vec::new();
-    for (service, agent) in received.profile.with_agents(runner) {
+    for (service, agent) in received.profile.with_agents(&runner.services()) {
         for kind in [FindingKind::ServedCertificate, FindingKind::ServerError] {
             results.push(CheckResult {
                 about: runner.service_key(kind, agent),
@@ -104,7 +106,7 @@ pub async fn compare_files(runner: &GroupRunner, received: &ReceivedProfile) -> 
 pub fn of_active_node(runner: &GroupRunner, profile: &GroupProfile) -> Vec<CheckResult> {
     let mut results = Vec::new();
     for (service, agent) in profile
-        .with_agents(runner)
+        .with_agents(&runner.services())
         .into_iter()
         .filter(|(_, agent)| agent.web.is_some())
     {
@@ -142,7 +144,7 @@ pub fn server_errors(
 ) -> Vec<CheckResult> {
     let mut results = Vec::new();
     for (service, agent) in profile
-        .with_agents(runner)
+        .with_agents(&runner.services())
         .into_iter()
         .filter(|(_, agent)| agent.web.is_some())
     {
@@ -166,7 +168,7 @@ pub fn server_errors(
 /// no move, because systemd or another group may start it.
 pub fn of_backends(runner: &GroupRunner, received: &ReceivedProfile) -> Vec<CheckResult> {
     let mut results = Vec::new();
-    for (service, agent) in received.profile.with_agents(runner) {
+    for (service, agent) in received.profile.with_agents(&runner.services()) {
         let ServiceProfile {
             name,
             backends: expected,

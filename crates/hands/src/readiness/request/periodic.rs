@@ -7,7 +7,8 @@ use crate::readiness::{ROUND, Readiness};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use systole_drivers::executor::GroupRunner;
-use systole_drivers::web::profile::{GroupProfile, Observation};
+use systole_drivers::probe::profile::GroupProfile;
+use systole_drivers::services::web::observation::Observation;
 use systole_types::NodeName;
 use systole_types::readiness::SafeguardHealth;
 use tokio::task::JoinSet;
@@ -68,7 +69,7 @@ impl ProfileCheck {
             self.send_at = 0;
         }
 
-        let generation = GroupProfile::generation(runner).await;
+        let generation = GroupProfile::generation(&runner.services()).await;
         let is_outdated = self.learn_at <= round
             || self.generation != generation
             || self.send_at <= round && has_new_server_error(readiness, runner).await;

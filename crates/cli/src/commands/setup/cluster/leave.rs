@@ -20,7 +20,7 @@ use steps::LeaveStep;
 use systole_config::{
     AuthKeys, Configuration, ResourceGroup, ResourceKind, StoreLocation, WitnessConfig, redact_line,
 };
-use systole_drivers::replica::verbs::ReplicaScript;
+use systole_drivers::services::replica::verbs::ReplicaScript;
 use systole_host::config_files;
 use systole_host::machine::manager::ServiceManager;
 use systole_host::machine::{host_facts, running, scripts};

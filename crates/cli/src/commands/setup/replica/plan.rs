@@ -5,7 +5,7 @@ use crate::commands::client::{ClientError, ControlClient, StatusQuery};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use systole_config::Configuration;
-use systole_drivers::replica::verbs::{Verb, variable};
+use systole_drivers::services::replica::verbs::{Verb, variable};
 use systole_host::paths::Paths;
 use systole_host::state::accepted;
 use systole_io::process;

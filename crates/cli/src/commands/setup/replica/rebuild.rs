@@ -5,7 +5,7 @@
 use super::{ConfiguredReplica, ReplicaError};
 use crate::commands::client::{ControlClient, StatusQuery};
 use std::time::{Duration, Instant};
-use systole_drivers::replica::verbs::{Verb, variable};
+use systole_drivers::services::replica::verbs::{Verb, variable};
 use systole_host::paths::Paths;
 use systole_protocol::text::clean;
 use systole_types::replication::DetailKind;

@@ -8,7 +8,7 @@ use super::{ConfiguredReplica, ReplicaError, names};
 use crate::commands::client::{ClientError, ControlClient};
 use std::os::unix::process::CommandExt;
 use systole_config::{AuthKeys, ResourceGroup};
-use systole_drivers::replica::verbs::{ReplicaScript, Verb, variable};
+use systole_drivers::services::replica::verbs::{ReplicaScript, Verb, variable};
 use systole_host::paths::Paths;
 use systole_host::state::grants;
 use systole_io::files;

@@ -2,7 +2,7 @@
 
 use super::{ViewRow, ViewSeverity};
 use crate::commands::status::{StatusReport, volume_durability, volume_space};
-use systole_drivers::replica::verbs::VOLUME_FREE_PERCENT_MIN;
+use systole_drivers::services::replica::verbs::VOLUME_FREE_PERCENT_MIN;
 use systole_protocol::health::{readiness, replica_state};
 use systole_protocol::incident::DAY_MS;
 use systole_protocol::time::{LocalTimestamp, span};

@@ -6,10 +6,10 @@ use super::volume::{self, VolumeLayout, WriteMode};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use std::path::{Path, PathBuf};
-use systole_drivers::kinds::compose::volumes::{
+use systole_drivers::services::kinds::compose::volumes::{
     ProjectVolume, Treatment, Untreated, VolumeKind, VolumePolicy,
 };
-use systole_drivers::kinds::compose::{ComposeError, ComposeProject};
+use systole_drivers::services::kinds::compose::{ComposeError, ComposeProject};
 use systole_io::files;
 use systole_protocol::text::clean;
 

@@ -4,7 +4,7 @@
 use clap::ValueEnum;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use systole_drivers::kinds::compose::volumes::DATABASE_FILES;
+use systole_drivers::services::kinds::compose::volumes::DATABASE_FILES;
 use systole_host::machine::host_facts::databases::SERVERS;
 use systole_host::machine::manager::query_systemd;
 use systole_io::files;
