@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, RuleContext};
 use crate::group::placement;
 use crate::legacy;
 use crate::node::{DEFAULT_RESTART_TIMEOUT, LocalNetwork};
-use crate::peer::{HostCheckState, Peer, PeerPresence};
+use crate::peer::{AnnouncedRestart, HostCheckState, Peer, PeerPresence};
 use crate::quorum::QuorumState;
 use std::time::Duration;
 use systole_types::api::decision::SilenceTimeline;
@@ -295,7 +295,7 @@ impl Peer {
     pub(crate) fn probed_restart_timeout(&self, cluster: &Cluster) -> Option<Duration> {
         let settings = &cluster.settings;
         // The last deadtime is left to the regular probes, which an old reply would delay.
-        let within = self.restart?.within;
+        let AnnouncedRestart { until, within, .. } = self.restart?;
         let limit = within.saturating_sub(cluster.deadtime());
         if cluster.clock.due(self.contact.silence.reaches(limit))
             || !settings.rules.include(Rules::NoHarm)
@@ -315,8 +315,11 @@ impl Peer {
             || with_data.all(|group| group.replica.is_some_and(|it| !it.has_shared_disk));
         // An operator who asks for more time expects a slow restart.
         let is_usual = within <= DEFAULT_RESTART_TIMEOUT;
+        // The time for the restart runs from its announcement, and not from the new daemon's heartbeats.
+        let spent = within.saturating_sub(until.since(self.contact.last?));
+        let to_start = USUAL_RESTART.saturating_sub(spent);
         (is_protected && is_usual && settings.rules.include(Rules::LateEvidence))
-            .then(|| USUAL_RESTART + QuorumState::first_lease_timeout(cluster.context()))
+            .then(|| to_start + QuorumState::first_lease_timeout(cluster.context()))
     }
 
     /// Whether the addresses have vanished that a restarting peer has promised to keep up.
