@@ -16,9 +16,9 @@ mod worker;
 
 pub use error::FenceError;
 
+use crate::reports::{FindingOrigin, TaskReport};
 use crate::requests::HeartRequest;
 use crate::task::{Locked, Task};
-use crate::work::{FindingOrigin, TaskReport};
 use driver::FenceDriver;
 use health::DeviceHealth;
 use std::collections::BTreeMap;

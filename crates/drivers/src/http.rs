@@ -6,7 +6,7 @@ pub(crate) mod certificate;
 mod curl;
 mod error;
 mod login;
-pub(crate) mod probe;
+pub mod probe;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tls;

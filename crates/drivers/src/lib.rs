@@ -1,35 +1,26 @@
-//! Acts on the outside world for the hands process. The core decides; these drivers carry out its
-//! requests and report the results.
+//! Acts on the outside world for the hands process. The drivers carry out single requests, and report
+//! the results. Each module uses only those in the rows below its own.
 //!
 //! | Modules | Purpose |
 //! | --- | --- |
-//! | [`executor`], [`work`] | Start, stop and inspect resource groups, and report to the main loop. |
-//! | [`kinds`] | Start, stop, observe and check each kind of resource, behind one contract. |
-//! | [`agent`] | Apply the settings that all kinds share, and run programs. |
-//! | `monitor`, `services`, `follow` | Check the health of services, publish their state, and run leader checks. |
-//! | [`ports`], [`web`] | Find the ports of services, and make a client's request to web servers. |
-//! | [`inventory`] | List what running services use, and look for the same on a standby. |
-//! | [`network`] | Manage service addresses, ARP probes and connection draining. |
-//! | [`client_route`] | Read, claim and verify a `route=`. |
-//! | [`fence`] | Operate and poll fence devices. |
-//! | [`replica`] | Run replica scripts. |
-//! | [`witness_store`] | Access a witness in a directory, an S3 bucket or etcd. |
-//! | [`requests`], [`peer_messages`] | Exchange messages with the heart process and with peers. |
-//! | [`http`], [`lines`], [`task`], [`tick`] | Shared helpers for HTTP, streams and async tasks. |
+//! | [`probe`] | Examine services, as a client or as their standby. |
+//! | [`services`], [`client_route`] | Start, stop and watch services and replicas; read, claim and verify a `route=`. |
+//! | [`network`], [`fence`], [`witness_store`] | Manage service addresses; operate fence devices; access a witness store. |
+//! | [`http`] | Make requests. |
+//! | [`process`] | Run programs. |
+//! | [`reports`], [`requests`] | Send messages to the main loop, and to the heart process. |
+//! | [`lines`], [`task`], [`tick`] | Helpers for streams and async tasks. |
 //! | `testing` | Test fixtures, behind the feature of that name. |
 #![forbid(unsafe_code)]
 
 pub mod client_route;
-pub mod executor;
 pub mod fence;
-pub mod group_checks;
 pub mod http;
 pub mod lines;
-mod monitor;
 pub mod network;
-pub mod peer_messages;
 pub mod probe;
 pub mod process;
+pub mod reports;
 pub mod requests;
 pub mod services;
 pub mod task;
@@ -37,4 +28,3 @@ pub mod task;
 pub mod testing;
 pub mod tick;
 pub mod witness_store;
-pub mod work;

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `forwarding` | forward the clients of a group that has moved by DNS |
 //! | `upkeep`, `conflicts`, `handover` | defend held addresses against other programs and other machines; move them without loss |
-//! | `addresses`, `probe`, `service_probe`, `neighbours`, `suppression` | hold service addresses; find out who has one, which hosts are up, and whether a cache answers for them |
+//! | `addresses`, `probe`, `service_probe`, `neighbours`, `arp_test` | hold service addresses; find out who has one, which hosts are up, and whether a cache answers for them |
 //! | `wire`, `client_probe`, `drift`, `default_route` | send and receive frames; probe ports; compare wanted and present addresses; look up default routes |
 //! | `kernel`, `snapshot`, `service_addresses` | read interfaces and addresses; list the configured ones |
 //!
@@ -12,6 +12,7 @@
 //! this node is responsible for it. The frame formats are in systole-sys.
 
 mod addresses;
+pub mod arp_test;
 mod client_probe;
 mod conflicts;
 mod default_route;
@@ -27,7 +28,6 @@ mod service_addresses;
 mod service_probe;
 mod snapshot;
 mod sockets;
-mod suppression;
 mod upkeep;
 mod wire;
 
@@ -39,11 +39,11 @@ pub use handover::{Handover, HandoverError, possible as can_hand_over};
 pub use neighbours::NeighbourMonitor;
 pub use probe::service;
 pub use service_probe::{CannotProbe, ServiceProbe};
-pub use suppression::ArpSuppression;
+pub use snapshot::{AddressSegment, NetworkSnapshot};
 pub use upkeep::audit::GroupStanding;
 
+use crate::reports::TaskReport;
 use crate::task::{Locked, Task};
-use crate::work::TaskReport;
 use addresses::HeldAddresses;
 use addresses::queue::{AddedAddresses, AddressQueue};
 use handover::PacketFilter;
@@ -181,5 +181,3 @@ impl ServiceNetwork {
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-#[cfg(test)]
-mod tests;

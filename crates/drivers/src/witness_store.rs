@@ -15,8 +15,8 @@ pub mod shell;
 mod tests;
 
 use crate::http::HttpError;
+use crate::reports::TaskReport;
 use crate::task::{Locked, Task};
-use crate::work::TaskReport;
 use bucket::BucketStore;
 use etcd::EtcdStore;
 use namespace::{StoreNamespace, StoreSequence};

@@ -1,6 +1,7 @@
 //! Background checks of this node and its peers. The problems that they find are shown until they
 //! are resolved.
 
+pub mod arp_suppression;
 pub(crate) mod clocks;
 pub(crate) mod config_changes;
 pub(crate) mod data_figures;

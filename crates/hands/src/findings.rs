@@ -13,7 +13,7 @@ mod subjects;
 pub use subjects::FindingSubjects;
 
 use std::collections::{BTreeMap, BTreeSet};
-use systole_drivers::work::{CheckedPart, FindingSource};
+use systole_drivers::reports::{CheckedPart, FindingSource};
 use systole_protocol::ServiceState::{Starting, Stopping};
 use systole_protocol::time::ms;
 use systole_protocol::{Finding, FindingDetail, FindingKey, NodeFindings, ServiceFinding};

@@ -13,7 +13,7 @@ use std::time::Duration;
 use systole_config::Configuration;
 use systole_drivers::process::environment::ScriptEnvironment;
 use systole_drivers::process::{ProcessLock, ProgramCall, describe_exit};
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_io::executable::trusted;
 use systole_protocol::FindingKind;
 use systole_protocol::bridge::LogLevel;

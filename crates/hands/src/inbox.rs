@@ -4,6 +4,7 @@
 mod peers;
 pub mod reload;
 
+use crate::checks::arp_suppression::ArpSuppression;
 use crate::checks::data_figures::DataFigures;
 use crate::checks::split_brain::SplitBrains;
 use crate::checks::witness_host::WitnessHost;
@@ -36,11 +37,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use systole_config::Configuration;
 use systole_drivers::fence::FenceManager;
-use systole_drivers::lines;
-use systole_drivers::network::{ArpSuppression, NeighbourMonitor};
+use systole_drivers::network::NeighbourMonitor;
+use systole_drivers::reports::{InterruptionKind, TaskReport};
 use systole_drivers::requests::{HeartRequest, PendingRequests};
-use systole_drivers::witness_store;
-use systole_drivers::work::{InterruptionKind, TaskReport};
+use systole_drivers::{lines, witness_store};
 use systole_host::state::peers::StoredPeer;
 use systole_protocol::bridge::{self, GroupRequest, LINE_MAX, LogLevel, ToHands, ToHeart};
 use systole_protocol::text::clean;

@@ -9,6 +9,7 @@
 //! | --- | --- |
 //! | `lifecycle`, `lock`, `wiring` | start, serve and exit; wait for the previous process; create and connect the components |
 //! | `inbox`, `outbox` | dispatch all input, including a reload; write to the bridge |
+//! | `runner`, `peer_messages` | carry out the supervisor's actions, and monitor services; talk to the peers' hands processes |
 //! | `control`, `web_unit`, `kept` | serve the commands; run the status page, and inform it during a restart |
 //! | `switchover`, `routes` | carry out the steps of a move; keep each `route=` at its active node |
 //! | `checks`, `readiness`, `findings` | detect problems, and collect them |
@@ -35,9 +36,11 @@ mod lock;
 pub mod log;
 pub mod notify;
 mod outbox;
+pub mod peer_messages;
 mod persist;
 mod readiness;
 mod routes;
+pub mod runner;
 mod switchover;
 #[cfg(test)]
 pub mod tests;

@@ -10,13 +10,14 @@ use crate::inbox::{Inbox, InboxEvent};
 use crate::lock;
 use crate::persist::periods;
 use crate::readiness::ReadinessTasks;
+use crate::runner::GroupExecutor;
 use crate::timeouts::FLUSH_TIMEOUT;
 use crate::wiring::{self, RunnerSource};
 use anyhow::{Context, bail};
 use std::process::ExitCode;
 use std::time::Duration;
 use systole_drivers::lines;
-use systole_drivers::work::{GroupExecutor, TaskReport};
+use systole_drivers::reports::TaskReport;
 use systole_protocol::bridge::{
     CONFIGURATION_LINE_MAX, GroupRequest, LogLevel, StartupMessage, ToHands, ToHeart,
 };

@@ -58,7 +58,7 @@ fn is_limited(message: &ToHeart) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use systole_drivers::peer_messages::PeerMessage;
+    use crate::peer_messages::PeerMessage;
     use systole_types::NodeName;
     use tokio::io::{AsyncBufReadExt, BufReader};
 

@@ -5,14 +5,14 @@
 
 use crate::readiness::{ClientsNotServed, Readiness, TargetNotReady};
 use crate::routes::RouteMoveError;
+use crate::runner::GroupRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use systole_drivers::executor::GroupRunner;
 use systole_drivers::probe::compare::{REPORT_MARGIN, VerifyError};
+use systole_drivers::reports::TaskReport;
 use systole_drivers::services::kinds::compose::ComposeError;
 use systole_drivers::services::replica::PrepareError;
 use systole_drivers::task::Task;
-use systole_drivers::work::TaskReport;
 use systole_types::switchover::{MoveStep, MoveTask, StepReport, VERIFY_TIMEOUT};
 use systole_types::{GroupId, Input};
 use tokio::sync::mpsc::UnboundedSender;

@@ -7,12 +7,13 @@ mod reload;
 
 use crate::lifecycle::run;
 use crate::lock;
+use crate::runner::GroupExecutor;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use systole_config::{Configuration, LogTarget, LoggingConfig, RealtimeConfig, ResourceGroup};
+use systole_drivers::reports::TaskReport;
 use systole_drivers::testing::{LONG, until};
-use systole_drivers::work::{GroupExecutor, TaskReport};
 use systole_protocol::bridge::{GroupRequest, LogLevel, StartupMessage, ToHands, ToHeart};
 use systole_protocol::samples::status;
 use systole_types::{
@@ -138,11 +139,11 @@ impl Scripted {
 }
 
 impl crate::wiring::RunnerSource for Scripted {
-    fn change_tracker(&self) -> Option<systole_drivers::executor::ChangeTracker> {
+    fn change_tracker(&self) -> Option<crate::runner::ChangeTracker> {
         None
     }
 
-    fn runners(&self) -> Vec<Arc<systole_drivers::executor::GroupRunner>> {
+    fn runners(&self) -> Vec<Arc<crate::runner::GroupRunner>> {
         Vec::new()
     }
 }

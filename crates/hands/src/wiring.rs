@@ -1,5 +1,6 @@
 //! Creates the components of the process from the start-up message, and connects them.
 
+use crate::checks::arp_suppression::ArpSuppression;
 use crate::checks::{
     clocks, config_changes, data_figures, etcd_history, host_names, keepalived, open_change,
     split_brain, witness_host,
@@ -10,14 +11,17 @@ use crate::persist::{
     history, instances, lost_peers, maintained, maintenance, overrides, peers, periods, record,
     rule, silences,
 };
-use crate::{events, findings, hooks, kept, log, notify, outbox, readiness, switchover, web_unit};
+use crate::runner::{ChangeTracker, Executor, ExecutorOptions, GroupRunner};
+use crate::{
+    events, findings, hooks, kept, log, notify, outbox, peer_messages, readiness, switchover,
+    web_unit,
+};
 use anyhow::Context;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use systole_drivers::executor::{ChangeTracker, Executor, ExecutorOptions, GroupRunner};
+use systole_drivers::reports::TaskReport;
 use systole_drivers::services::kinds;
-use systole_drivers::work::TaskReport;
-use systole_drivers::{fence, network, peer_messages, requests, witness_store};
+use systole_drivers::{fence, network, requests, witness_store};
 use systole_protocol::bridge::StartupMessage;
 use systole_types::Input;
 use tokio::io::BufReader;
@@ -179,7 +183,7 @@ pub fn build_inbox(
         open_findings.clone(),
         reporter.clone(),
     );
-    let arp_suppression = network::ArpSuppression::new(
+    let arp_suppression = ArpSuppression::new(
         &startup.configuration,
         peer_sender.clone(),
         reporter.clone(),

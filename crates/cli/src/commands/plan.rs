@@ -27,7 +27,7 @@ use obstacle::{Obstacle, ObstacleSeverity};
 pub use previous::{accepted_configuration, running_configuration};
 use systole_config::diagnostic::codes;
 use systole_config::{AuthKeys, ConfigSources, Configuration, Diagnostic, ParseResult, Severity};
-use systole_drivers::executor::state_file;
+use systole_hands::runner::state_file;
 use systole_host::config_files;
 use systole_host::machine::host_facts;
 use systole_host::paths::Paths;

@@ -2,7 +2,7 @@
 //! `systole fence test`.
 
 use super::driver::{FOREIGN, FenceDriver, PowerState};
-use crate::work::TaskReport;
+use crate::reports::TaskReport;
 use systole_protocol::time::{ms, span};
 use systole_protocol::{FenceDeviceStatus, FindingKey, FindingKind};
 use systole_types::NodeName;

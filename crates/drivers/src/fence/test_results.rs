@@ -4,8 +4,8 @@
 
 use super::driver::FenceDriver;
 use super::health::DeviceHealth;
+use crate::reports::TaskReport;
 use crate::task::Locked;
-use crate::work::TaskReport;
 use std::path::{Path, PathBuf};
 use systole_config::{Configuration, NodeFence};
 use systole_host::state::fences;

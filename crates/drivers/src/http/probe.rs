@@ -11,6 +11,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 const LINE_MAX: u64 = 1024;
 
 /// The first line of a response.
+#[derive(Debug)]
 pub struct StatusLine {
     pub code: u16,
     /// The code with its reason, such as `200 OK`.
@@ -18,6 +19,7 @@ pub struct StatusLine {
 }
 
 /// A request that has been sent.
+#[derive(Debug)]
 pub struct Probe<S>(BufReader<S>);
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Probe<S> {

@@ -6,7 +6,7 @@ mod rules;
 use super::handover::{HandoverError, flows, rules as nft};
 use super::{NetworkError, kernel};
 use crate::process::{ProcessLock, ProgramCall};
-use crate::work::TaskReport;
+use crate::reports::TaskReport;
 use rules::{ForwardedPorts, ForwardingState, ForwardingSwitch};
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};

@@ -328,6 +328,3 @@ impl Handover {
             .is_ok_and(|flows| flows.iter().any(|flow| !flow.finished))
     }
 }
-
-#[cfg(test)]
-mod tests;

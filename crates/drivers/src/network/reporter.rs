@@ -1,7 +1,7 @@
 //! The channel from the network tasks to the main loop of the hands process.
 
 use super::error::NetworkError;
-use crate::work::TaskReport;
+use crate::reports::TaskReport;
 use systole_protocol::bridge::LogLevel;
 use tokio::sync::mpsc::UnboundedSender;
 

@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used)]
 
 use super::ServiceNetwork;
+use crate::reports::TaskReport;
 use crate::testing::{block_until, ip};
-use crate::work::TaskReport;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
 use systole_lab::{Namespace, StopSignal};

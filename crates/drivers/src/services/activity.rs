@@ -1,7 +1,7 @@
 //! Reports the state of individual services for `status`: slow to start or stop, not monitored, or
 //! degraded.
 
-use crate::work::{FindingSource, TaskReport};
+use crate::reports::{FindingSource, TaskReport};
 use systole_protocol::{FindingDetail, ServiceFinding, ServiceState};
 use systole_types::GroupId;
 use tokio::sync::mpsc::UnboundedSender;

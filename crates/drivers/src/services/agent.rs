@@ -152,7 +152,7 @@ impl ServiceAgent {
 
     /// Applies the settings of the group, those for all services (`defaults`), and optional
     /// replacements for the default timeouts.
-    pub(crate) fn configure(
+    pub fn configure(
         &mut self,
         settings: &KindSettings<'_>,
         defaults: &ServiceOptions,
@@ -219,12 +219,12 @@ impl ServiceAgent {
     }
 
     /// Takes charge of a service that a start has found running.
-    pub(crate) async fn adopt(&self, owner: &impl ServiceOwner) {
+    pub async fn adopt(&self, owner: &impl ServiceOwner) {
         delegate!(self.kind, adopt(owner).await);
     }
 
     /// Lets the kind observe the service, and returns the reason once that has failed.
-    pub(crate) async fn watch(&self, owner: &impl ServiceOwner) -> String {
+    pub async fn watch(&self, owner: &impl ServiceOwner) -> String {
         let timing = WatchTiming {
             limits: self.limits().await,
             start_grace: self.check_timing().start_grace,
@@ -239,22 +239,22 @@ impl ServiceAgent {
     }
 
     /// Returns for how long the service has been running, no matter who started it, if that is known.
-    pub(crate) async fn uptime(&self) -> Option<Duration> {
+    pub async fn uptime(&self) -> Option<Duration> {
         delegate!(self.kind, uptime().await)
     }
 
     /// Waits briefly for the result if someone else is stopping or restarting the service.
-    pub(crate) async fn await_outside_job(&self, owner: &impl ServiceOwner) -> Option<OutsideJob> {
+    pub async fn await_outside_job(&self, owner: &impl ServiceOwner) -> Option<OutsideJob> {
         delegate!(self.kind, await_outside_job(owner).await)
     }
 
     /// Records that the health check has passed.
-    pub(crate) fn check_passed(&self) {
+    pub fn check_passed(&self) {
         delegate!(self.kind, check_passed());
     }
 
     /// Returns the sentence that explains why a failing health check does not count at the moment.
-    pub(crate) async fn excuse_for_check(&self, may_act: bool) -> Option<&'static str> {
+    pub async fn excuse_for_check(&self, may_act: bool) -> Option<&'static str> {
         delegate!(self.kind, excuse_for_check(may_act).await)
     }
 

@@ -24,9 +24,8 @@ pub mod route;
 pub mod script;
 pub mod systemd;
 
-pub(crate) use contract::{
-    KindSettings, KindTraits, ServiceKind, ServiceOwner, StatusPolling, WatchTiming,
-};
+pub use contract::{KindSettings, ServiceOwner};
+pub(crate) use contract::{KindTraits, ServiceKind, StatusPolling, WatchTiming};
 
 use crate::process::environment::ScriptEnvironment;
 use apache::ApacheDriver;

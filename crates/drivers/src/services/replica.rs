@@ -13,8 +13,8 @@ pub mod verbs;
 pub use prepare::{HAND_OVER_TIMEOUT, PrepareError};
 
 use crate::process::ProcessLock;
+use crate::reports::TaskReport;
 use crate::task::{Locked, Task};
-use crate::work::TaskReport;
 use control_loop::ReplicaLoop;
 use diverged::DivergedData;
 use mirror::MirrorSupervisor;
@@ -63,7 +63,7 @@ enum ScriptSlot {
 /// A handle to one replica, for the agent that starts and stops it.
 #[derive(Debug)]
 pub struct ReplicaHandle {
-    pub(crate) replicas: GroupReplicas,
+    pub replicas: GroupReplicas,
     pub(crate) script: ReplicaScript,
     slot: ScriptSlot,
 }

@@ -3,8 +3,8 @@
 
 use super::shell::{ShellStore, Ssh};
 use super::{DEADLINE, StoreError};
+use crate::reports::TaskReport;
 use crate::task::Locked;
-use crate::work::TaskReport;
 use std::time::Duration;
 use systole_host::timer::FixedTimer;
 use systole_protocol::FindingKind;

@@ -4,7 +4,7 @@
 use crate::control::compare::PeerExchange;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_protocol::FindingKind;
 use systole_protocol::time::span;
 use systole_sys::wait::wall_ms;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 use systole_config::{Configuration, StoreLocation, WitnessConfig};
+use systole_drivers::reports::TaskReport;
 use systole_drivers::witness_store::etcd::EtcdStore;
-use systole_drivers::work::TaskReport;
 use systole_protocol::FindingKind;
 use tokio::sync::mpsc::UnboundedSender;
 

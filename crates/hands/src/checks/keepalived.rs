@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::Configuration;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::machine::keepalived::{self, KeepalivedProblem};
 use systole_host::timer::FixedTimer;
 use systole_protocol::text::clean;

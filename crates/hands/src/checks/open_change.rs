@@ -1,8 +1,8 @@
 //! Shows an open transaction of `systole apply`, `init` or `join` in the status.
 
 use std::path::PathBuf;
+use systole_drivers::reports::TaskReport;
 use systole_drivers::tick;
-use systole_drivers::work::TaskReport;
 use systole_host::state::change::{self, ChangeState, OpenChange};
 use systole_protocol::{Finding, FindingKind};
 use tokio::sync::mpsc::UnboundedSender;

@@ -3,13 +3,13 @@
 
 use crate::events::EventFormatter;
 use crate::findings::OpenFindings;
+use crate::peer_messages::{PeerMessage, PeerSender};
 use crate::persist::writer::StateFileWriter;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use systole_config::Configuration;
-use systole_drivers::peer_messages::{PeerMessage, PeerSender};
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
 use systole_protocol::bridge::{LogLevel, StartupMessage};
 use systole_protocol::text::several;

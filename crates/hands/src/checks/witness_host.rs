@@ -4,8 +4,8 @@
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_config::{Configuration, StoreLocation, WitnessConfig};
+use systole_drivers::reports::TaskReport;
 use systole_drivers::witness_store::etcd::EtcdStore;
-use systole_drivers::work::TaskReport;
 use systole_host::links::resolve;
 use systole_host::machine::host_facts::interfaces;
 use systole_protocol::FindingKind;

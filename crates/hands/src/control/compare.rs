@@ -495,7 +495,7 @@ mod tests {
             }
             alpha.receive(NodeName::new("beta").unwrap(), body);
             let output = match reports.recv().await {
-                Some(systole_drivers::work::TaskReport::Findings(_, all)) if all.is_empty() => {
+                Some(systole_drivers::reports::TaskReport::Findings(_, all)) if all.is_empty() => {
                     "resolved".to_owned()
                 }
                 other => format!("{other:?}"),

@@ -5,12 +5,12 @@
 
 use super::keys::{KeyReloadError, KeyReloader};
 use crate::persist::copies::SavedCopies;
+use crate::runner::ChangeTracker;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use systole_config::{ConfigSources, Configuration, RestartCause, edited_groups};
-use systole_drivers::executor::ChangeTracker;
+use systole_drivers::reports::TaskReport;
 use systole_drivers::task::Locked;
-use systole_drivers::work::TaskReport;
 use systole_host::config_files::{self, LoadError, LoadedConfig};
 use systole_host::paths::Paths;
 use systole_host::redact;

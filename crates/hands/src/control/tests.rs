@@ -1,18 +1,15 @@
 //! Tests the control socket with a real socket and a scripted main loop.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::CONNECTIONS;
-use super::ControlContext;
-use super::accept;
 use super::connection::{self, ConnectionContext};
-use super::socket;
+use super::{CONNECTIONS, ControlContext, accept, socket};
 use crate::findings::OpenFindings;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use systole_drivers::reports::FindingSource;
 use systole_drivers::requests::{CachedStatus, HeartRequest};
 use systole_drivers::testing::{LONG, until};
-use systole_drivers::work::FindingSource;
 use systole_protocol::samples::status;
 use systole_protocol::{
     ControlReply, ControlResponse, FindingDetail, PermanentAddress, REQUEST_MAX,

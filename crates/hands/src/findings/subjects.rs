@@ -5,7 +5,7 @@
 //! so a problem that is still there never shows as resolved. Keys that were never listed are not affected.
 
 use std::collections::{BTreeMap, BTreeSet};
-use systole_drivers::work::FindingOrigin;
+use systole_drivers::reports::FindingOrigin;
 use systole_protocol::{Finding, FindingKey};
 
 /// The keys of the findings that depend on the configuration, and those that each source has listed.

@@ -1,9 +1,9 @@
 //! Dispatches messages from the hands processes of the peers.
 
 use super::Inbox;
+use crate::peer_messages::{PeerMessage, PeerSender};
 use std::time::Instant;
 use systole_config::AuthMethod;
-use systole_drivers::peer_messages::{PeerMessage, PeerSender};
 use systole_protocol::DrillReport;
 use systole_protocol::apply::is_apply_message;
 use systole_protocol::bridge::ToHeart;

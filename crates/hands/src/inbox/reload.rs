@@ -3,10 +3,10 @@
 use super::Inbox;
 use crate::checks::{no_groups, unreplicated};
 use crate::events::EventFormatter;
+use crate::runner::GroupRunner;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use systole_config::Configuration;
-use systole_drivers::executor::GroupRunner;
 use systole_protocol::{Finding, FindingKey};
 use systole_types::GroupId;
 

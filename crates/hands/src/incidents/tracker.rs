@@ -6,7 +6,7 @@ use super::repeats::RecurringFaults;
 use super::{event_causes, sender, title};
 use crate::events::{EventFormatter, ReportedEvent};
 use std::collections::{BTreeMap, BTreeSet};
-use systole_drivers::work::{InterruptionKind, ServiceInterruption};
+use systole_drivers::reports::{InterruptionKind, ServiceInterruption};
 use systole_protocol::DrillReport;
 use systole_protocol::health::{ProblemCause, StatusProblem, switchover};
 use systole_protocol::incident::{IncidentLog, IncidentRecord, RecordedOutage};

@@ -4,10 +4,10 @@
 use super::{final_heartbeat, shutdown};
 use crate::inbox::{Inbox, InboxEvent};
 use crate::persist::maintenance;
+use crate::runner::GroupExecutor;
 use crate::timeouts::FLUSH_TIMEOUT;
 use std::time::Duration;
 use systole_config::Configuration;
-use systole_drivers::work::GroupExecutor;
 use systole_protocol::bridge::{LogLevel, StartupMessage, ToHeart};
 
 /// Leaves the groups running for the next daemon after a clean exit, unless the machine shuts down.

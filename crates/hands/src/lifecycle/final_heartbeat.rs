@@ -4,13 +4,13 @@
 //! The goodbye is sent only if no heart process holds its lock. Replaying it later is harmless,
 //! because it carries the generation and sequence numbers of the crashed incarnation.
 
+use crate::peer_messages::PeerMessage;
 use anyhow::{Context, bail, ensure};
 use rustix::fs::{FlockOperation, flock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use systole_config::LinkConfig;
-use systole_drivers::peer_messages::PeerMessage;
 use systole_host::config_files::keys;
 use systole_host::links::LinkSet;
 use systole_host::links::background::WakeEvent;

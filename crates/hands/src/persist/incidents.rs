@@ -5,7 +5,7 @@ use super::writer::StateFileWriter;
 use crate::incidents::incident::Incident;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::state::{FileContent, grants};
 use systole_protocol::bridge::{LogLevel, StartupMessage};
 use systole_protocol::incident::IncidentLog;

@@ -5,7 +5,7 @@ use super::writer::StateFileWriter;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::state::{self, DiskDirectory, StateStore, WriterProcess, grants};
 use systole_io::files;
 use systole_protocol::bridge::StartupMessage;

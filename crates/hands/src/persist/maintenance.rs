@@ -4,7 +4,7 @@
 use super::writer::StateFileWriter;
 use std::path::Path;
 use std::time::Duration;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::machine::running;
 use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, maintenance};
 use systole_protocol::bridge::{LogLevel, StartupMessage};

@@ -2,7 +2,7 @@
 
 use super::writer::StateFileWriter;
 use std::path::{Path, PathBuf};
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::state::{DiskDirectory, OVERRIDES, StateStore, WriterProcess, grants};
 use systole_types::Input;
 use systole_types::overrides::OverrideSet;

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 use std::time::Duration;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::state::peers::StoredPeer;
 use systole_host::state::{
     self, DiskDirectory, PersistentState, StateDisk, StateStore, WriterProcess,

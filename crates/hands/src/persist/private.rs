@@ -3,7 +3,7 @@
 
 use std::path::Path;
 use systole_config::{Configuration, redact_line};
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::state::{DiskDirectory, StateStore, WriterProcess};
 use systole_io::access::Readers;
 use systole_protocol::bridge::LogLevel;

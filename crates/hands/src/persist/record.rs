@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, channel, sync_channel};
 use std::time::{Duration, Instant};
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::rate_limit::ReportOnce;
 use systole_protocol::FindingKind;
 use systole_protocol::bridge::LogLevel;
@@ -239,8 +239,8 @@ mod tests {
     use super::{FILES, RecordingQueue};
     use rustix::mount::MountFlags;
     use std::time::Duration;
+    use systole_drivers::reports::TaskReport;
     use systole_drivers::testing::in_private_network;
-    use systole_drivers::work::TaskReport;
     use systole_protocol::FindingKind;
     use tokio::sync::mpsc::unbounded_channel;
 

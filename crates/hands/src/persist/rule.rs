@@ -2,7 +2,7 @@
 //! core acts on them only once they are on disk.
 
 use super::writer::StateFileWriter;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::state::{DiskDirectory, StateStore, WriterProcess, grants, rule};
 use systole_protocol::bridge::StartupMessage;
 use systole_types::grant::GrantRecord;

@@ -4,7 +4,7 @@
 use super::writer::StateFileWriter;
 use gaps::{DailyGaps, today};
 use std::time::Duration;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::state::gaps::FILE;
 use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, gaps};
 use systole_protocol::bridge::StartupMessage;

@@ -4,7 +4,7 @@
 use std::io::ErrorKind;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::state::{DiskDirectory, StateDisk, StateStore};
 use systole_protocol::{FindingKey, FindingKind};
 use tokio::sync::mpsc::UnboundedSender;

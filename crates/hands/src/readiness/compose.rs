@@ -2,10 +2,10 @@
 //! their restart policies, and tells the standbys what the active node runs.
 
 use super::{Readiness, TargetNotReady};
+use crate::peer_messages::PeerMessage;
+use crate::runner::GroupRunner;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_drivers::executor::GroupRunner;
-use systole_drivers::peer_messages::PeerMessage;
 use systole_drivers::services::kinds::compose::digest::{AppliedProject, ProjectDigest};
 use systole_drivers::services::kinds::compose::{ComposeError, ComposeProject, ProjectRole};
 use systole_drivers::task::Task;

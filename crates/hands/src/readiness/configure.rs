@@ -3,11 +3,11 @@
 use super::address::{AddressRoute, ServiceAddress, has_services};
 use super::notes::UncheckedParts;
 use super::{CheckedGroup, Readiness, ReadinessEvidence, inventory, standby, store, waiting};
+use crate::runner::GroupRunner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use systole_config::{AddressSpec, Configuration, Resource, ResourceGroup};
-use systole_drivers::executor::GroupRunner;
-use systole_drivers::work::CheckedPart;
+use systole_drivers::reports::CheckedPart;
 use systole_protocol::{AddressKey, FindingKey, FindingKind};
 use systole_types::GroupId;
 

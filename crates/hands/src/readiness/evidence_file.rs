@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::path::Path;
 use std::time::Duration;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
 use systole_protocol::bridge::LogLevel;
 use tokio::sync::mpsc::UnboundedSender;

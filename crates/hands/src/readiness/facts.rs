@@ -1,14 +1,14 @@
 //! Exchanges the facts about each node that its peers need for their own checks and notes.
 
 use super::{Readiness, ReadinessEvidence};
+use crate::peer_messages::PeerMessage;
+use crate::runner::GroupRunner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use systole_drivers::executor::GroupRunner;
 use systole_drivers::network::DefaultRoute;
-use systole_drivers::peer_messages::PeerMessage;
 use systole_drivers::probe::outcome::CheckResult;
+use systole_drivers::reports::TaskReport;
 use systole_drivers::task::poll_until;
-use systole_drivers::work::TaskReport;
 use systole_protocol::health::readiness::{is_standby, reported};
 use systole_protocol::text::clean;
 use systole_protocol::{Finding, FindingKind, NodeFacts, ServedRecord};

@@ -5,9 +5,9 @@
 
 use super::Readiness;
 use super::probing::ProbePath;
+use crate::peer_messages::{PeerMessage, ProbeReply, ProbeRequest};
 use std::collections::BTreeSet;
 use systole_drivers::network::ClientProbe;
-use systole_drivers::peer_messages::{PeerMessage, ProbeReply, ProbeRequest};
 use systole_drivers::services::ports::PORTS_MAX;
 use systole_protocol::RunEvidence;
 use systole_types::readiness::service::{ServiceResponse, ServiceTarget};

@@ -5,13 +5,13 @@
 
 use super::scheduler::{CheckTurn, PeriodicCheck};
 use super::{Readiness, TargetNotReady};
+use crate::peer_messages::ProbeRequest;
+use crate::runner::GroupRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::client_route::ClientRoute;
-use systole_drivers::executor::GroupRunner;
 use systole_drivers::network::forwarding::{ForwardingError, knock};
-use systole_drivers::peer_messages::ProbeRequest;
 use systole_host::timer::FixedTimer;
 use systole_protocol::{Finding, IpFamily, RouteLocation};
 use systole_types::readiness::service::{ServiceResponse, ServiceTarget};

@@ -2,8 +2,8 @@
 //! minute old.
 
 use super::{Readiness, standby};
+use crate::runner::GroupRunner;
 use std::time::Duration;
-use systole_drivers::executor::GroupRunner;
 use systole_drivers::services::kinds::compose::ProjectRole;
 use systole_host::timer::FixedTimer;
 use systole_protocol::finding_key::with_key;

@@ -6,9 +6,9 @@
 use super::address::symptom;
 use super::scheduler::{CheckSummary, CheckTurn, PeriodicCheck};
 use super::{ROUND, Readiness};
+use crate::peer_messages::ProbeRequest;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use systole_drivers::peer_messages::ProbeRequest;
 use systole_types::readiness::service::{ServiceResponse, ServiceResults};
 use systole_types::{GroupId, NodeName};
 

@@ -1,11 +1,11 @@
 //! Splits a profile or an inventory into datagrams, and assembles it again.
 
+use crate::peer_messages::TextPart;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
-use systole_drivers::peer_messages::TextPart;
 use systole_types::GroupId;
 
 /// The characters in one part. With its quotes escaped, it still fits a datagram.

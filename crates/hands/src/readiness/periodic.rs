@@ -9,10 +9,10 @@ use super::request::ProfileCheck;
 use super::scheduler::{CheckRound, CheckSubject, GroupRole, Scheduler};
 use super::waiting::{self, WaitingCheck};
 use super::{Readiness, compose, is_maintained};
+use crate::runner::GroupRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_drivers::executor::GroupRunner;
 use systole_types::status::GroupStatus;
 use systole_types::{ClaimState, ClusterStatus, GroupId, NodeName};
 

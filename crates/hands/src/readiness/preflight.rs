@@ -4,11 +4,11 @@ use super::scheduler::{
     CheckRound, CheckSubject, CheckSummary, CheckTurn, GroupRole, PeriodicCheck,
 };
 use super::{HEALTHY_ROUNDS, Readiness, standby};
+use crate::runner::GroupRunner;
 use std::time::Duration;
-use systole_drivers::executor::GroupRunner;
 use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
+use systole_drivers::reports::{CheckedPart, TaskReport};
 use systole_drivers::services::kinds::compose::ProjectRole;
-use systole_drivers::work::{CheckedPart, TaskReport};
 use systole_host::timer::FixedTimer;
 use systole_types::GroupId;
 use systole_types::readiness::SafeguardHealth;

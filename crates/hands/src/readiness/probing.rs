@@ -2,13 +2,13 @@
 
 use super::Readiness;
 use super::address::ServiceAddress;
+use crate::peer_messages::{PeerMessage, ProbeReply, ProbeRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_drivers::network::{CannotProbe, ClientProbe, ServiceProbe};
-use systole_drivers::peer_messages::{PeerMessage, ProbeReply, ProbeRequest};
 use systole_drivers::probe::pages::{WEB_REQUESTS_MAX, request_pages};
 use systole_drivers::services::ports::PORTS_MAX;
 use systole_drivers::task::Locked;

@@ -4,7 +4,7 @@ use super::Readiness;
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 use std::time::Duration;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_protocol::health::readiness::of_findings;
 use systole_types::readiness::node::GroupReadiness;
 use systole_types::{GroupId, Input};

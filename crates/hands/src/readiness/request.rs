@@ -13,10 +13,10 @@ pub use periodic::ProfileCheck;
 
 use super::Readiness;
 use super::fresh::TargetNotReady;
+use crate::peer_messages::TextPart;
+use crate::runner::GroupRunner;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use systole_drivers::executor::GroupRunner;
-use systole_drivers::peer_messages::TextPart;
 use systole_drivers::probe::compare;
 use systole_drivers::probe::compare::VerifyError;
 use systole_drivers::probe::profile::GroupProfile;

@@ -6,18 +6,18 @@ use super::periodic::{PeriodicChecks, steady_service};
 use super::probing::{ProbePath, ProbeResponses};
 use super::scheduler::CheckRound;
 use super::{HEALTHY_ROUNDS, ROUND, Readiness, ReadinessEvidence};
+use crate::peer_messages::{PeerMessage, ProbeRequest};
+use crate::runner::GroupRunner;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_drivers::executor::GroupRunner;
 use systole_drivers::network::CannotProbe;
-use systole_drivers::peer_messages::{PeerMessage, ProbeRequest};
+use systole_drivers::reports::TaskReport;
 use systole_drivers::requests::{HeartRequest, fetch_status};
 use systole_drivers::services::ports::{
     ListeningSockets, RefusalCause, RunningService, listens_within,
 };
-use systole_drivers::work::TaskReport;
 use systole_protocol::{AddressKey, ProbeMessage, RunEvidence};
 use systole_supervisor::monitoring::RefusedPort;
 use systole_types::readiness::service;

@@ -1,10 +1,10 @@
 //! Runs a periodic check for each group in the background, and limits how many run at once.
 
 use super::Readiness;
+use crate::runner::GroupRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_drivers::executor::GroupRunner;
 use systole_drivers::task::Task;
 use systole_types::{GroupId, NodeName};
 use tokio::sync::Mutex;

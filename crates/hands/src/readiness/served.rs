@@ -7,7 +7,7 @@ use super::store::fingerprint;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use systole_config::ResourceGroup;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_protocol::bridge::StartupMessage;
 use systole_protocol::incident::DAY_MS;
 use systole_protocol::{RunEvidence, ServedRecord};

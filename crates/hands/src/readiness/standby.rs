@@ -1,8 +1,8 @@
 //! The checks of a standby: no service of the group runs here, and no other program has its ports.
-//! See executor/preflight.rs for the checks that the active node runs too.
+//! See runner/preflight.rs for the checks that the active node runs too.
 
+use crate::runner::{GroupRunner, preflight};
 use std::net::SocketAddr;
-use systole_drivers::executor::{GroupRunner, preflight};
 use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
 use systole_drivers::process::ProcessLock;
 use systole_drivers::services::agent::{AgentStatus, ServiceAgent};

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 use systole_config::ResourceGroup;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_types::GroupId;
 use systole_types::readiness::service::ProvenTargets;
 use tokio::sync::mpsc::UnboundedSender;

@@ -4,10 +4,10 @@
 use super::rounds::{ProbeRounds, ProbedGroups};
 use super::{Readiness, report};
 use crate::routes::RouteTasks;
+use crate::runner::GroupRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use systole_config::Configuration;
-use systole_drivers::executor::GroupRunner;
 use systole_drivers::requests::HeartRequest;
 use systole_drivers::task::Task;
 use systole_types::GroupId;

@@ -3,11 +3,11 @@
 
 use super::Readiness;
 use super::address::symptom;
+use crate::peer_messages::ProbeRequest;
+use crate::runner::GroupRunner;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-use systole_drivers::executor::GroupRunner;
-use systole_drivers::peer_messages::ProbeRequest;
 use systole_drivers::probe::pages::WEB_REQUESTS_MAX;
 use systole_drivers::services::ports::{ListeningSockets, RefusalCause, listens_within};
 use systole_drivers::services::web::request::{Answer, ClientRequest};

@@ -3,11 +3,11 @@
 
 use super::scheduler::{CheckSummary, CheckTurn, PeriodicCheck};
 use super::{ROUND, Readiness};
+use crate::runner::GroupRunner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
-use systole_drivers::executor::GroupRunner;
 use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
 use systole_drivers::services::agent::ServiceAgent;
 use systole_drivers::services::ports::ListeningSockets;

@@ -2,11 +2,11 @@
 //! the next move could not do so.
 
 use super::state::GroupRoute;
+use crate::peer_messages::{PeerMessage, PeerSender};
+use crate::runner::GroupRunner;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_drivers::executor::GroupRunner;
 use systole_drivers::network::forwarding::ForwardingError;
-use systole_drivers::peer_messages::{PeerMessage, PeerSender};
 use systole_host::timer::FixedTimer;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::{Finding, FindingKind, RouteReport};

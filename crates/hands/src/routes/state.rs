@@ -15,8 +15,8 @@ use systole_drivers::client_route::{
     ClientRouteDriver, ClientRouteError, OwnerPolls, cluster_addresses, service_addresses,
 };
 use systole_drivers::process::environment::ScriptEnvironment;
+use systole_drivers::reports::{CheckedPart, TaskReport};
 use systole_drivers::task::{Locked, now, poll_until};
-use systole_drivers::work::{CheckedPart, TaskReport};
 use systole_host::timer::FixedTimer;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::health::notes::{ClusterNotes, RouteNote, UnverifiedKind};

@@ -2,11 +2,11 @@
 
 use super::state::GroupRoute;
 use super::{ClientRoutes, forwarding, publication, worker};
+use crate::peer_messages::PeerSender;
+use crate::runner::GroupRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_drivers::executor::GroupRunner;
-use systole_drivers::peer_messages::PeerSender;
 use systole_drivers::requests::{HeartRequest, fetch_status};
 use systole_drivers::task::Task;
 use systole_types::GroupId;

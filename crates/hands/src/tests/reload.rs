@@ -3,14 +3,14 @@
 use super::{job, startup_message};
 use crate::inbox::Inbox;
 use crate::readiness::ReadinessTasks;
+use crate::runner::{Executor, ExecutorOptions, GroupExecutor};
 use crate::wiring::{RunnerSource, build_inbox};
 use std::time::Duration;
 use systole_config::client_route::{ClientRoute, RouteProvider};
 use systole_config::{Configuration, common_lines, edited_groups};
-use systole_drivers::executor::{Executor, ExecutorOptions};
+use systole_drivers::reports::{CheckedPart, TaskReport};
 use systole_drivers::requests::HeartRequest;
 use systole_drivers::testing::{LONG, ScriptedAgents, configuration, until};
-use systole_drivers::work::{CheckedPart, GroupExecutor, TaskReport};
 use systole_protocol::bridge::StartupMessage;
 use systole_protocol::{Finding, FindingKind, NodeConfigLines, samples};
 use systole_types::status::GroupStatus;
@@ -224,7 +224,8 @@ async fn a_list_resolves_only_what_its_own_source_has_dropped() {
     let mut node = TestNode::start(&configuration(vec![vec![agents.agent("web", "")]]));
     let [first, second, other] =
         ["first", "second", "other"].map(|it| Finding::new(FindingKind::ServiceProbe.of(it), it));
-    let list = |all| TaskReport::Findings(systole_drivers::work::FindingOrigin::ServiceProbe, all);
+    let list =
+        |all| TaskReport::Findings(systole_drivers::reports::FindingOrigin::ServiceProbe, all);
     // The real probe has published its empty list at start-up.
     node.inbox.drain_reports();
 

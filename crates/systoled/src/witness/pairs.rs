@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 use systole_config::WitnessedCluster;
 use systole_core::WitnessVoter;
-use systole_drivers::peer_messages::{PeerMessage, ProbeReply, ProbeRequest};
+use systole_hands::peer_messages::{PeerMessage, ProbeReply, ProbeRequest};
 use systole_host::config_files::keys::wire_keys;
 use systole_host::machine::new_session_id;
 use systole_host::rate_limit::SlidingWindow;

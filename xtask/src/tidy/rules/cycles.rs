@@ -67,9 +67,8 @@ fn check_crate(name: &str, root: &str, modules: &Modules<'_>) -> Vec<TidyViolati
         // The simulator needs a large import cycle, because its files all extend `SimWorld`. This
         // limit may only decrease.
         "crates/sim" => 22,
-        // The drivers of services, their monitors and the executor use each other. This limit may
-        // only decrease.
-        "crates/drivers" => 9,
+        // The drivers are layers.
+        "crates/drivers" => 1,
         _ => 4,
     };
     let mut findings = Vec::new();

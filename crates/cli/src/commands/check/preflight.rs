@@ -2,7 +2,7 @@
 
 use systole_config::diagnostic::codes;
 use systole_config::{Configuration, Diagnostic, FileKind, Severity};
-use systole_drivers::executor::preflight;
+use systole_hands::runner::preflight;
 use systole_protocol::text::clean;
 
 /// Tests whether this node could start its services. Does nothing unless run as root, because a

@@ -6,7 +6,7 @@ use crate::commands::output;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use std::process::ExitCode;
-use systole_drivers::executor::preflight;
+use systole_hands::runner::preflight;
 use systole_host::config_files;
 use systole_host::paths::Paths;
 use systole_protocol::text::clean;

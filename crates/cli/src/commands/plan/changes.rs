@@ -2,7 +2,7 @@
 //! haresources with the one on disk.
 
 use systole_config::{Resource, ResourceChanges, ResourceGroup, Severity, dropped_groups};
-use systole_drivers::executor::state_file;
+use systole_hands::runner::state_file;
 use systole_host::config_files;
 use systole_host::machine::host_facts;
 use systole_host::paths::Paths;

@@ -10,9 +10,9 @@ use std::time::Duration;
 use systole_config::service_options::CheckSpec;
 use systole_config::service_options::node_check::NodeCheckKind;
 use systole_config::{Resource, ResourceChanges, ResourceGroup, redact_line};
-use systole_drivers::group_checks;
 use systole_drivers::probe::health_check::{ServiceHealthCheck, run_check};
 use systole_drivers::process::ProcessLock;
+use systole_hands::runner::group_checks;
 use systole_types::status::{GroupStatus, NodeStatus};
 use systole_types::{ArpProbeMode, ClaimState, NodeName, NodeState};
 

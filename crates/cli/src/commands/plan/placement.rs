@@ -5,7 +5,7 @@ use super::{Change, groups};
 use crate::commands::setup::witness;
 use std::io;
 use systole_config::{Configuration, ResourceGroup, WitnessConfig, redact_line};
-use systole_drivers::group_checks::leader_state;
+use systole_hands::runner::group_checks::leader_state;
 use systole_types::{ClusterStatus, Failback, GroupSettings, LeaderState, NodeState};
 
 /// A group that runs on this node, before and after the change.

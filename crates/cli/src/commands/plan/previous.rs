@@ -1,7 +1,7 @@
 //! Reads the configuration that a change replaces.
 
 use systole_config::{ParseResult, ResourceCatalogue, ResourceGroup, ResourceKind};
-use systole_drivers::executor::state_file;
+use systole_hands::runner::state_file;
 use systole_host::machine::{host_facts, running};
 use systole_host::paths::Paths;
 use systole_host::state::accepted;

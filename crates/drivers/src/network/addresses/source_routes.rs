@@ -186,8 +186,8 @@ mod tests {
     use super::*;
     use crate::network::ServiceNetwork;
     use crate::network::testing::{logged, node, spec};
+    use crate::reports::TaskReport;
     use crate::testing::{in_private_network, ip, veth_pair};
-    use crate::work::TaskReport;
     use tokio::sync::mpsc::UnboundedReceiver;
 
     const DEFAULT: &str = "default via 10.9.0.2 dev left";

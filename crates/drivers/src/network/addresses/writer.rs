@@ -4,7 +4,7 @@
 use crate::network::error::NetworkError;
 use crate::network::kernel::{self, netlink};
 use crate::network::reporter::NetworkReporter;
-use crate::work::{FindingSource, TaskReport};
+use crate::reports::{FindingSource, TaskReport};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
@@ -238,8 +238,8 @@ mod tests {
 
     use super::{FOREVER, PermanentAddress};
     use crate::network::testing::{node, spec};
+    use crate::reports::TaskReport;
     use crate::testing::{found, in_private_network, ip, veth_pair};
-    use crate::work::TaskReport;
     use systole_sys::wait::monotonic_ns;
     use tokio::sync::mpsc::UnboundedReceiver;
 

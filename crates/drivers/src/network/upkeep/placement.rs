@@ -5,7 +5,7 @@ use crate::network::kernel;
 use crate::network::reporter::NetworkReporter;
 use crate::network::service_addresses::ServiceAddresses;
 use crate::network::snapshot::NetworkSnapshot;
-use crate::work::TaskReport;
+use crate::reports::TaskReport;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use systole_config::address::AddressSpec;

@@ -1,7 +1,7 @@
 //! The preflight check of one service, which finds a broken standby before a failover does.
 //!
 //! It starts nothing. It checks files, programs and devices, and runs the service's own
-//! configuration test. See executor/preflight.rs for scheduling and reporting.
+//! configuration test. See hands/src/runner/preflight.rs for scheduling and reporting.
 
 mod settings;
 

@@ -23,7 +23,7 @@ pub mod volumes;
 mod watch;
 pub mod writers;
 
-pub(crate) use checks::ProjectProblem;
+pub use checks::ProjectProblem;
 pub use error::ComposeError;
 pub use standby::{ProjectReport, ProjectRole};
 

@@ -2,13 +2,13 @@
 
 use super::ocf::InstanceNames;
 use crate::process::ProcessLock;
+use crate::reports::InterruptionKind;
 use crate::services::activity::ServiceActivity;
 use crate::services::agent::preflight::PreflightError;
 use crate::services::agent::{
     ActionFailure, ActionOutput, ActionTimeouts, AgentAction, AgentStatus,
 };
 use crate::services::web::ConfigSource;
-use crate::work::InterruptionKind;
 use std::time::Duration;
 use systole_config::{Resource, ResourceGroup};
 use systole_supervisor::monitoring::OutsideJob;
@@ -179,7 +179,7 @@ pub(crate) enum StatusPolling {
 
 /// The argument of [`ServiceKind::configure`].
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct KindSettings<'a> {
+pub struct KindSettings<'a> {
     pub resource: &'a Resource,
     pub group: &'a ResourceGroup,
     /// The group's limit on failures.
@@ -198,7 +198,7 @@ pub(crate) struct WatchTiming {
 }
 
 /// The group to which a service belongs, as its kind sees it.
-pub(crate) trait ServiceOwner: Sync {
+pub trait ServiceOwner: Sync {
     /// Returns the resource with its passwords hidden, for messages.
     fn label(&self) -> &str;
     fn process_lock(&self) -> &ProcessLock;

@@ -19,7 +19,7 @@ mod smtp;
 const LIMIT: Duration = Duration::from_secs(30);
 /// The rate limit per `WINDOW`. A failing group is retried every few seconds, which would flood the
 /// mailbox.
-const NOTIFICATIONS_MAX: usize = 12;
+pub const NOTIFICATIONS_MAX: usize = 12;
 const WINDOW: Duration = Duration::from_secs(600);
 
 /// The local mail transports.
@@ -235,6 +235,3 @@ async fn submit(
             _ => MailError::Smtp(error),
         })
 }
-
-#[cfg(test)]
-mod tests;

@@ -398,6 +398,3 @@ impl ResourceScript {
         .await
     }
 }
-
-#[cfg(test)]
-mod tests;

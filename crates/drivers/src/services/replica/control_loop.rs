@@ -7,7 +7,7 @@ use super::mirror::MirrorState;
 use super::output::ScriptAnswer;
 use super::verbs::{ReplicaScript, Verb, VerbError};
 use crate::process::ProcessLock;
-use crate::work::TaskReport;
+use crate::reports::TaskReport;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_protocol::FindingKind;

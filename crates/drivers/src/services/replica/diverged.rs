@@ -1,7 +1,7 @@
 //! Reports data that a replica script has set aside, until an operator deletes them.
 
+use crate::reports::TaskReport;
 use crate::task::Locked;
-use crate::work::TaskReport;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use systole_io::files;

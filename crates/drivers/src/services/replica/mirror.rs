@@ -8,7 +8,7 @@ use super::diverged::DivergedData;
 use super::output::{ReportReader, ScriptAnswer};
 use super::verbs::ReplicaScript;
 use crate::process::{CallError, ProcessLock, describe_exit};
-use crate::work::TaskReport;
+use crate::reports::TaskReport;
 use std::process::ExitStatus;
 use std::time::Duration;
 use systole_protocol::bridge::LogLevel;

@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::notify::deliver::DeliveryTiming;
+use crate::peer_messages::PeerSender;
 use crate::persist::history::EventHistory;
 use crate::readiness::ProfileExchange;
 use systole_config::Webhook;
-use systole_drivers::peer_messages::PeerSender;
+use systole_drivers::reports::FindingOrigin;
 use systole_drivers::testing::{LONG, configuration, write_script};
-use systole_drivers::work::FindingOrigin;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::Sender;

@@ -3,10 +3,9 @@
 use super::*;
 use crate::incidents::incident::IncidentTiming;
 use crate::incidents::outage::ClientAnswer;
-use crate::incidents::tracker::DaemonStart;
-use crate::incidents::tracker::{Currency, IncidentTracker};
+use crate::incidents::tracker::{Currency, DaemonStart, IncidentTracker};
 use std::collections::BTreeMap;
-use systole_drivers::work::InterruptionKind;
+use systole_drivers::reports::InterruptionKind;
 use systole_protocol::{DrillReport, FindingKind};
 use systole_types::api::cause::{GroupCause, StartCause, StopCause};
 

@@ -2,7 +2,7 @@
 
 use super::ServiceAddress;
 use crate::readiness::ROUND;
-use systole_drivers::work::{InterruptionKind, ServiceInterruption};
+use systole_drivers::reports::{InterruptionKind, ServiceInterruption};
 use systole_types::NodeName;
 use systole_types::readiness::service::{MISSES, ServiceResponse, ServiceTarget};
 use tokio::time::Instant;

@@ -1,7 +1,7 @@
 //! Turns the comparison with an inventory into findings, and into the differences that the status names.
 
 use super::DIFFERENCES_MAX;
-use systole_drivers::executor::GroupRunner;
+use crate::runner::GroupRunner;
 use systole_drivers::probe::inventory;
 use systole_drivers::probe::inventory::{InventoryTimeout, NodeSetup, ServiceComparison};
 use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};

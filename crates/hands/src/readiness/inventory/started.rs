@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 use systole_drivers::probe::inventory::NodeSetup;
-use systole_drivers::work::TaskReport;
+use systole_drivers::reports::TaskReport;
 use systole_types::GroupId;
 use tokio::sync::mpsc::UnboundedSender;
 

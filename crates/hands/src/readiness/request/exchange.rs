@@ -2,13 +2,13 @@
 //! part only delays it.
 
 use super::good_sites::GoodSites;
+use crate::peer_messages::{PeerMessage, PeerSender, TextPart};
 use crate::readiness::parts::{Assembly, PART_PAUSE, split};
+use crate::runner::GroupRunner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::ResourceGroup;
-use systole_drivers::executor::GroupRunner;
-use systole_drivers::peer_messages::{PeerMessage, PeerSender, TextPart};
 use systole_drivers::probe::profile::GroupProfile;
 use systole_drivers::services::web::observation::SiteId;
 use systole_drivers::services::web::request::ClientRequest;

@@ -1,15 +1,15 @@
 //! Turns the answers and the files of web servers into findings.
 
 use super::exchange::ReceivedProfile;
+use crate::runner::GroupRunner;
 use std::collections::BTreeSet;
-use systole_drivers::executor::GroupRunner;
 use systole_drivers::probe::compare;
 use systole_drivers::probe::files::ServerFiles;
 use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
 use systole_drivers::probe::profile::GroupProfile;
+use systole_drivers::reports::TaskReport;
 use systole_drivers::services::web::backends;
 use systole_drivers::services::web::observation::{ServiceProfile, SiteId};
-use systole_drivers::work::TaskReport;
 use systole_protocol::{Finding, FindingKey, FindingKind};
 
 /// Returns the keys of the findings that only this module reports.

@@ -1,10 +1,10 @@
 //! Remembers the sites that have answered without a server error, on any node. Only their 5xx answers
 //! are reported, so a restart must not forget them.
 
+use crate::runner::state_file;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use systole_config::ResourceGroup;
-use systole_drivers::executor::state_file;
 use systole_drivers::probe::profile::GroupProfile;
 use systole_drivers::services::web::observation::SiteId;
 use systole_host::state;

@@ -4,9 +4,9 @@
 use super::{findings, is_serving};
 use crate::readiness::scheduler::{CheckTurn, PeriodicCheck};
 use crate::readiness::{ROUND, Readiness};
+use crate::runner::GroupRunner;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use systole_drivers::executor::GroupRunner;
 use systole_drivers::probe::profile::GroupProfile;
 use systole_drivers::services::web::observation::Observation;
 use systole_types::NodeName;

@@ -2,9 +2,9 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
+use crate::peer_messages::PeerSender;
 use std::path::Path;
 use systole_drivers::network::testing::FarHost;
-use systole_drivers::peer_messages::PeerSender;
 use systole_drivers::testing::{
     LONG, VirtualTime, address, configuration, in_private_network, ip, veth_pair,
 };

@@ -6,7 +6,7 @@ use crate::commands::plan::attachments::Attachments;
 use crate::commands::plan::consent::ConsentArgs;
 use anyhow::{Result, bail};
 use systole_config::Configuration;
-use systole_drivers::executor::state_file;
+use systole_hands::runner::state_file;
 use systole_host::machine::host_facts;
 use systole_host::paths::Paths;
 use systole_host::state::revisions::Revisions;

@@ -9,7 +9,7 @@ use systole_protocol::text::{clean, several};
 
 /// The reason why a project is not known to be ready for a failover.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ProjectProblem {
+pub enum ProjectProblem {
     #[error("the images of {0} cannot be compared: {1}")]
     ImagesUnknown(PathBuf, ComposeError),
     #[error("the containers of {0} are not ready for a failover: {1}")]
@@ -43,7 +43,7 @@ pub(crate) enum ProjectProblem {
 impl ComposeProject {
     /// Checks the restart policies, and prepares a standby's containers. A project that is not
     /// `usable` already has a finding of the preflight check.
-    pub(crate) async fn check_containers(
+    pub async fn check_containers(
         &self,
         owner: &impl ServiceOwner,
         absent: &AbsentDependencies,
@@ -89,7 +89,7 @@ impl ComposeProject {
 
     /// Checks that each volume of the running project has a treatment. Returns `None` if the last
     /// result stands.
-    pub(crate) async fn check_volumes(
+    pub async fn check_volumes(
         &self,
         provided: AbsentDependencies,
     ) -> Option<Result<(), ProjectProblem>> {

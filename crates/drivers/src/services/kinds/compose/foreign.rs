@@ -18,7 +18,7 @@ impl ComposeProject {
     }
 
     /// Returns the problem if such containers run on this node.
-    pub(crate) async fn foreign_containers(&self) -> Result<Option<ProjectProblem>> {
+    pub async fn foreign_containers(&self) -> Result<Option<ProjectProblem>> {
         let Some(service) = self.service_with_socket().await? else {
             return Ok(None);
         };
