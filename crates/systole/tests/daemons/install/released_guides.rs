@@ -89,7 +89,7 @@ fn guides_of_0_5_work() {
 }
 
 #[test]
-#[ignore = "make test-full"]
+#[ignore = "make upgrade"]
 fn guides_of_0_6_work() {
     follow_manual("daee8445", &["monitoring.md", "changes.md", "operate.md"]);
 }
