@@ -9,13 +9,11 @@
 //! | [`pages`] | Makes the requests from a peer or a witness. |
 //! | [`inventory`] | Lists what running services use, and looks for the same on a standby. |
 //! | [`space`] | Finds full file systems. |
-//! | [`outcome`] | Describes the result of a check. |
 
 pub mod compare;
 pub mod files;
 pub mod health_check;
 pub mod inventory;
-pub mod outcome;
 pub mod pages;
 pub mod profile;
 pub mod server;

@@ -116,7 +116,6 @@ pub async fn run<W: GroupExecutor + RunnerSource>(
             wiring::start_background_tasks(&startup, &inbox, &reporter);
             inbox.readiness_tasks = Some(ReadinessTasks::start(
                 inbox.readiness.clone(),
-                &startup.configuration,
                 &group_executor.runners(),
                 request_sender.clone(),
             ));

@@ -1,16 +1,13 @@
 //! The evidence that clients reach the services and that the standby is ready, for `status` and
 //! `drill`.
 //!
-//! The active node sends its peers the ports on which a group listens. Each standby probes them and
-//! returns the results, so both sides show a failure. The active node also asks the witness to probe.
-//! A port or address *counts* once it has answered a probe; only then is its failure reported.
+//! [`systole_observer`] schedules the service probe and judges its results. `rounds` carries that out, and
 //! `verification` repeats those probes after a move. See network/client_probe.rs for the packets.
 //!
 //! Each node also checks itself: regularly in `preflight`, and before a switchover in `fresh`.
 //! `periodic` lists all checks that `scheduler` repeats. A failed check becomes a finding, from which `report`
 //! derives the readiness that the peers see.
 
-mod address;
 pub mod boot;
 mod compose;
 mod configure;
@@ -23,7 +20,6 @@ mod inventory;
 mod maintenance;
 mod names;
 mod node;
-mod notes;
 mod parts;
 mod periodic;
 mod preflight;
@@ -32,7 +28,6 @@ mod report;
 mod request;
 mod rounds;
 mod scheduler;
-mod served;
 mod standby;
 mod store;
 mod tasks;
@@ -41,36 +36,33 @@ mod waiting;
 
 use crate::findings::OpenFindings;
 use crate::peer_messages::{PeerMessage, PeerSender};
-use crate::routes::{ClientRoutes, PortResults};
+use crate::routes::ClientRoutes;
 use crate::runner::GroupRunner;
-use address::ServiceAddress;
 use facts::FactExchange;
 pub use fresh::TargetNotReady;
 use inventory::Inventories;
 use node::NodeChecks;
-use notes::UncheckedParts;
 use probing::ProbeRequests;
 pub use request::ProfileExchange;
-use served::ServedFile;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, RandomState};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
-use store::PortsFile;
+use store::EvidenceStore;
 use systole_config::WitnessConfig;
-use systole_drivers::reports::{FindingOrigin, TaskReport};
-use systole_drivers::task::Locked;
+use systole_drivers::reports::{FindingOrigin, InterruptionKind, ServiceInterruption, TaskReport};
+use systole_drivers::task::{Locked, Stopwatch};
 use systole_host::timer::FixedTimer;
+use systole_observer::{Observer, ObserverSettings};
 use systole_protocol::bridge::{LogLevel, StartupMessage};
+use systole_protocol::health::notes::{ClusterNotes, UnverifiedKind};
 use systole_protocol::health::{VerdictInput, verdict};
 use systole_protocol::time::ms;
-use systole_protocol::{
-    AddressKey, DrillReport, FindingKind, ProbeMessage, ProbedAddress, RunEvidence,
-};
+use systole_protocol::{DrillReport, FindingKind, ProbeMessage, ProbedAddress, RunEvidence};
 use systole_sys::wait::wall_ms;
 use systole_types::api::output::GroupChange;
 use systole_types::readiness::{Safeguard, SafeguardCheck, SafeguardHealth, service};
-use systole_types::status::GroupStatus;
 use systole_types::{ClusterStatus, Event, GroupId, Job, JobId, JobKind, NodeName};
 pub use tasks::ReadinessTasks;
 use tokio::sync::mpsc::UnboundedSender;
@@ -80,8 +72,7 @@ pub use verification::ClientsNotServed;
 use verification::MoveBaseline;
 
 const ROUND: FixedTimer = FixedTimer::new("readiness-round", service::ROUND);
-/// A standby checks itself, and the active node lists its ports, once in this many rounds.
-const HEALTHY_ROUNDS: u32 = 4;
+const ROUTE_GRACE: FixedTimer = FixedTimer::new("route-probe", Duration::from_secs(15));
 
 /// A handle to the results of service probes and standby checks. Clones share them.
 #[derive(Debug, Clone)]
@@ -91,9 +82,13 @@ pub struct Readiness {
     config_tests: Arc<Semaphore>,
     groups: Locked<BTreeMap<GroupId, CheckedGroup>>,
     found: watch::Sender<OpenFindings>,
+    observer: Locked<Observer>,
+    clock: Stopwatch,
+    store: Locked<EvidenceStore>,
+    service_addresses: Locked<Arc<BTreeSet<IpAddr>>>,
     evidence: Locked<ReadinessEvidence>,
     pub profiles: request::ProfileExchange,
-    pub inventories: Inventories,
+    inventories: Inventories,
     pub routes: ClientRoutes,
     peers: PeerSender,
     /// The name of the witness, if it is a machine.
@@ -108,7 +103,6 @@ pub struct Readiness {
 struct CheckedGroup {
     runner: Arc<GroupRunner>,
     may_run_here: bool,
-    unchecked: UncheckedParts,
     /// Whether a start runs a service or a hook, which may open a port later.
     starts_programs: bool,
     /// The job that is running for the group.
@@ -119,23 +113,19 @@ struct CheckedGroup {
 
 #[derive(Debug)]
 struct ReadinessEvidence {
-    addresses: BTreeMap<AddressKey, ServiceAddress>,
-    service_addresses: Arc<BTreeSet<IpAddr>>,
     /// What worked before the move of each group that is coming to this node.
     baselines: BTreeMap<GroupId, MoveBaseline>,
-    file: PortsFile,
     /// The time of the oldest standby check, or `None` if this node is not a standby.
     standby_checked: Option<Instant>,
     /// What the periodic checks have left unverified. Each round replaces the list.
     unverified: Vec<String>,
     facts: FactExchange,
-    served: ServedFile,
     /// The safeguard that has recovered since a failover was last possible.
     recovered: Option<String>,
 }
 
 impl Readiness {
-    /// Loads from the state directory which addresses and ports have answered a probe before.
+    /// Creates the observer, with the evidence in the state directory.
     pub fn open(
         startup: &StartupMessage,
         runners: &[Arc<GroupRunner>],
@@ -143,15 +133,22 @@ impl Readiness {
         found: watch::Sender<OpenFindings>,
         reports: UnboundedSender<TaskReport>,
     ) -> Readiness {
+        let store = EvidenceStore::open(&startup.state_dir, &reports);
+        let settings = ObserverSettings {
+            me: startup.configuration.core.me.clone(),
+            peers: peers.nodes.clone(),
+            keepalive: startup.configuration.core.timing.keepalive(),
+            round: ROUND.get(),
+            route_grace: ROUTE_GRACE.get(),
+        };
+        let random = RandomState::new().hash_one(0_u8);
+        let observer = Observer::new(settings, store.content().clone(), random);
+
         let evidence = Locked::new(ReadinessEvidence {
-            addresses: BTreeMap::new(),
-            service_addresses: Arc::default(),
             baselines: BTreeMap::new(),
-            file: PortsFile::open(&startup.state_dir, reports.clone()),
             standby_checked: None,
             unverified: Vec::new(),
             facts: FactExchange::new(),
-            served: ServedFile::open(startup, reports.clone()),
             recovered: None,
         });
         let readiness = Readiness {
@@ -160,9 +157,13 @@ impl Readiness {
             config_tests: Arc::new(Semaphore::new(preflight::CONFIG_TESTS)),
             groups: Locked::default(),
             profiles: request::ProfileExchange::new(startup, peers.clone()),
-            inventories: Inventories::open(&startup.state_dir, reports.clone()),
+            inventories: Inventories::default(),
             routes: ClientRoutes::new(&startup.run_dir),
             found,
+            observer: Locked::new(observer),
+            clock: Stopwatch::start(),
+            store: Locked::new(store),
+            service_addresses: Locked::default(),
             evidence,
             peers,
             witness: match &startup.configuration.witness {
@@ -173,8 +174,15 @@ impl Readiness {
             passed_trials: Arc::default(),
             reports,
         };
-        readiness.configure(&[], &startup.configuration, runners);
+        readiness.configure(&startup.configuration, runners);
         readiness
+    }
+
+    /// Locks the observer, and tells it the time.
+    fn observer(&self) -> MutexGuard<'_, Observer> {
+        let mut observer = self.observer.lock();
+        observer.set_time(self.clock.now(), wall_ms());
+        observer
     }
 
     /// Returns the runner of some group, if there is one.
@@ -221,9 +229,7 @@ impl Readiness {
     /// Handles a peer's probe messages.
     pub fn receive(&self, from: &NodeName, messages: Vec<ProbeMessage>) {
         for message in messages {
-            if let Some(address) = self.evidence.lock().addresses.get_mut(&message.address()) {
-                address.receive(from, message);
-            }
+            self.observer().receive(from, message);
         }
         self.publish();
     }
@@ -231,7 +237,7 @@ impl Readiness {
     /// Handles `systole cleanup` and forwards it to the peers. Returns whether an unreachable port
     /// or address was forgotten.
     pub fn clean_up(&self, group: Option<GroupId>) -> bool {
-        self.inventories.forget(group);
+        self.observer().forget_inventories(group);
         let forgotten = self.forget_unreachable(group);
         if forgotten {
             self.peers.send_twice(PeerMessage::Cleanup(group));
@@ -239,35 +245,18 @@ impl Readiness {
         forgotten
     }
 
-    /// Forgets the unreachable ports and addresses of one group, or of all, until they answer
-    /// again. A cleanup of all groups usually has another purpose, so it skips addresses that have
-    /// no working port.
+    /// See [`Observer::forget_unreachable`].
     pub fn forget_unreachable(&self, group: Option<GroupId>) -> bool {
-        let mut forgotten = false;
-        for address in self.evidence.lock().addresses.values_mut() {
-            forgotten |= group.map_or(address.has_open_port(), |group| group == address.group)
-                && address.forget_unreachable();
-        }
+        let forgotten = self.observer().forget_unreachable(group);
         self.publish();
         forgotten
     }
 
     /// Returns the worst service probe and the standby check, for `status`.
     pub fn checks(&self) -> Vec<SafeguardCheck> {
-        let evidence = self.evidence.lock();
-        let all = evidence
-            .addresses
-            .values()
-            .filter(|address| address.route.is_none())
-            .filter_map(ServiceAddress::check);
-        let service = all.max_by_key(|check| {
-            (
-                check.result == SafeguardHealth::Failed,
-                !check.is_healthy(),
-                check.age_ms,
-            )
-        });
-        let standby = evidence.standby_checked.map(|at| self.standby_check(at));
+        let service = self.observer().worst_probe();
+        let checked_at = self.evidence.lock().standby_checked;
+        let standby = checked_at.map(|at| self.standby_check(at));
         service.into_iter().chain(standby).collect()
     }
 
@@ -303,18 +292,19 @@ impl Readiness {
 
     /// Returns the group's ports that have answered a probe.
     fn proven_ports(&self, group: GroupId) -> Vec<SocketAddr> {
-        let evidence = self.evidence.lock();
-        let addresses = evidence
-            .addresses
-            .values()
-            .filter(|address| address.group == group && address.spec.is_some());
-        addresses
-            .flat_map(|address| {
-                address
-                    .proven_ports()
-                    .map(|port| SocketAddr::new(address.id.ip, port))
-            })
-            .collect()
+        self.observer().proven_ports(group)
+    }
+
+    /// Returns the notes that do not follow from the status or the local findings.
+    pub fn notes(&self, status: &ClusterStatus) -> ClusterNotes {
+        let mut notes = self
+            .observer()
+            .notes(status, |group| self.routes.announced_subject(group));
+        for text in &self.evidence.lock().unverified {
+            notes.add(UnverifiedKind::Other, text);
+        }
+        self.routes.add_notes(&mut notes);
+        notes
     }
 
     /// Records a start on this node, or the recovery of a safeguard.
@@ -326,9 +316,9 @@ impl Readiness {
                 change: GroupChange::Acquired,
                 ..
             } => {
-                self.inventories.record_start(*group);
-                let served = &mut self.evidence.lock().served;
-                served.record(*group, &self.me, RunEvidence::Started);
+                self.record_start(*group);
+                self.observer()
+                    .record_run(*group, &self.me, RunEvidence::Started);
             }
             Event::Safeguard { check } if check.is_healthy() => {
                 self.evidence.lock().recovered = Some(check.subject.clone())
@@ -366,12 +356,7 @@ impl Readiness {
 
     /// Returns the result for each probed address, for `drill`.
     pub fn probed(&self) -> Vec<ProbedAddress> {
-        let peer_observes = self.peers.nodes.iter().any(|peer| self.observes(peer));
-        let evidence = self.evidence.lock();
-        let addresses = evidence.addresses.values();
-        addresses
-            .filter_map(|address| address.outcome(&self.me, peer_observes))
-            .collect()
+        self.observer().probed()
     }
 
     /// Returns whether messages from this sender may only be replies to probes.
@@ -379,53 +364,38 @@ impl Readiness {
         self.witness.as_ref() == Some(sender) && !self.peers.nodes.contains(sender)
     }
 
-    /// Waits until the file is written, at most `within`.
+    /// Saves the evidence, and waits at most `within` for each file.
     pub fn close(&self, within: Duration) {
-        self.evidence.lock().file.close(within);
-        self.evidence.lock().served.close(within);
-        self.inventories.close(within);
+        self.save();
+        self.store.lock().close(within);
     }
 
-    /// Updates the reported service probe problems, and the state file of ports that have answered.
+    fn save(&self) {
+        self.store.lock().save(self.observer().saved());
+    }
+
+    /// Passes the observer's report on, and saves its evidence.
     fn publish(&self) {
-        self.evidence.lock().record_reached();
-        let ReadinessEvidence {
-            addresses, file, ..
-        } = &mut *self.evidence.lock();
-        let mut findings = Vec::new();
-        let mut routed = BTreeMap::<GroupId, PortResults>::new();
-        for (id, address) in addresses.iter_mut() {
-            if let Some(outage) = address.take_outage(&self.me) {
-                let _ = self.reports.send(TaskReport::Interrupted(outage));
-            }
-            if address.route.is_some() {
-                let results = routed.entry(address.group).or_default();
-                if results.problem.is_none() {
-                    results.problem = address.route_problem(&self.me);
-                }
-                if address.is_dead_for_witness() {
-                    results.dead_addresses.extend(address.ip_on(&self.me));
-                }
-                if address.counts() || !address.witnessed().is_empty() {
-                    self.routes.record_reached(address.group);
-                }
-                continue;
-            }
-
-            if let Some(text) = address.problem() {
-                findings.push(address.finding(FindingKind::ServiceProbe.of(id.ip), text));
-            }
+        let report = self.observer().report();
+        for outage in report.outages {
+            let _ = self
+                .reports
+                .send(TaskReport::Interrupted(ServiceInterruption {
+                    key: outage.key,
+                    service: outage.label,
+                    length: outage.length,
+                    kind: InterruptionKind::Unreachable,
+                }));
         }
-        let report = TaskReport::Findings(FindingOrigin::ServiceProbe, findings);
-        let _ = self.reports.send(report);
-        self.routes.set_port_results(routed);
-        file.save(addresses.values());
-    }
-}
+        let _ = self.reports.send(TaskReport::Findings(
+            FindingOrigin::ServiceProbe,
+            report.findings,
+        ));
 
-fn is_maintained(group: &GroupStatus, status: &ClusterStatus) -> bool {
-    status
-        .maintenance
-        .as_ref()
-        .is_some_and(|pause| pause.groups.is_empty() || pause.groups.contains(&group.key))
+        for group in report.reached_routes {
+            self.routes.record_reached(group);
+        }
+        self.routes.set_port_results(report.routes);
+        self.save();
+    }
 }

@@ -13,9 +13,9 @@ mod state;
 mod tasks;
 mod worker;
 
-pub use repair::PortResults;
 pub(crate) use state::GroupRoute;
 pub use state::{RouteArrival, RouteMoveError};
+use systole_observer::report::PortResults;
 pub use tasks::RouteTasks;
 
 use crate::findings::OpenFindings;

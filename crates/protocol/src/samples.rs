@@ -1,10 +1,11 @@
 //! Sample statuses of a healthy pair, for tests.
 #![allow(clippy::unwrap_used)]
 
+use std::time::Duration;
 use systole_types::grant::GrantArbiter;
 use systole_types::status::{
     GroupStatus, LinkStatus, LocalLinkStatus, NodeStatus, PartitionStatus, PingStatus,
-    QuorumStatus, ReplicationStatus, VoterStatus,
+    QuorumStatus, ReplicationStatus, UptimePeriod, VoterStatus,
 };
 use systole_types::{
     ClaimState, ClusterStatus, Fitness, Generation, GroupId, LinkName, NodeName, NodeState,
@@ -172,4 +173,21 @@ pub fn stale_replica() -> ReplicationStatus {
         mirror: None,
         volume: None,
     }
+}
+
+/// Lets the first group have run on `node` for this long.
+pub fn run_on(status: &mut ClusterStatus, node: &str, uptime: Duration) {
+    let node = NodeName::new(node).unwrap();
+    let group = &mut status.groups[0];
+    group.here = if node == status.node {
+        ClaimState::Running
+    } else {
+        ClaimState::Idle
+    };
+    group.active_nodes = vec![node.clone()];
+    group.period = Some(UptimePeriod {
+        on: Some(node),
+        for_ms: crate::time::ms(uptime),
+        exact: true,
+    });
 }

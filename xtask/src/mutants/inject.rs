@@ -12,7 +12,14 @@ pub const VARIABLE: &str = "SYSTOLE_MUTANTS";
 /// The parts of the workspace to copy. Cargo requires every member to exist.
 const COPIED: [&str; 5] = ["crates", "scenarios", "xtask", "Cargo.toml", "Cargo.lock"];
 /// The crates that may contain mutants, by their directory in `crates`.
-pub const MUTATED_CRATES: [&str; 5] = ["types", "guard", "core", "supervisor", "replication"];
+pub const MUTATED_CRATES: [&str; 6] = [
+    "types",
+    "guard",
+    "core",
+    "supervisor",
+    "observer",
+    "replication",
+];
 
 /// Generates the module that tells the mutated code which mutants are enabled.
 fn switch() -> String {

@@ -1,7 +1,6 @@
 //! Checks the certificate files that a server's configuration names. The server need not run, and
 //! is never started.
 
-use super::outcome::CheckOutcome;
 use crate::http::certificate::Certificate;
 use crate::services::agent::ServiceAgent;
 use crate::services::agent::preflight::AbsentDependencies;
@@ -13,6 +12,7 @@ use crate::services::web::observation::FileDigests;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use systole_observer::checks::CheckOutcome;
 
 /// The most unusable certificates that a node lists for its peers.
 const UNUSABLE_MAX: usize = 256;

@@ -10,19 +10,15 @@ mod backends;
 mod collect;
 mod compare;
 mod config_files;
-mod item;
 mod machine;
 mod mounts;
 mod packages;
 mod programs;
-mod setup;
 mod sources;
 #[cfg(test)]
 mod tests;
 
 pub use compare::ServiceComparison;
-pub use item::{GroupInventory, ServiceInventory};
-pub use setup::NodeSetup;
 
 use crate::services::agent::ServiceAgent;
 use crate::services::group::GroupServices;
@@ -33,6 +29,7 @@ use packages::PackageCache;
 use sources::{CollectionScope, ServiceSources};
 use std::path::PathBuf;
 use std::time::Duration;
+use systole_observer::inventory::GroupInventory;
 
 /// The time after which a disk or a network mount counts as hung.
 pub const TIMEOUT: Duration = Duration::from_secs(20);

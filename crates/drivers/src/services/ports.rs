@@ -10,8 +10,6 @@ use std::time::Duration;
 use systole_host::machine::listening;
 use systole_host::machine::processes::{ProcessStat, system_units};
 
-/// The most ports that are probed at one address.
-pub const PORTS_MAX: usize = 16;
 /// The time that a started service has to open its ports, unless `start=` sets another.
 pub const LISTENS_WITHIN: Duration = Duration::from_secs(60);
 /// The lowest ephemeral port number. Such ports are not probed, because they differ after each

@@ -38,7 +38,7 @@ impl Inbox {
                 let is_encrypted = keys.is_some_and(|keys| keys.signs.method == AuthMethod::Sealed);
                 self.readiness.serve_inventory(from, group, is_encrypted);
             }
-            Some(PeerMessage::Inventory(part)) => self.readiness.inventories.receive(from, part),
+            Some(PeerMessage::Inventory(part)) => self.readiness.receive_inventory(from, part),
             Some(PeerMessage::ScheduledDrill) => self.notifications.add_drill(&DrillReport::Moving),
             Some(PeerMessage::Differences(group, items)) => {
                 self.readiness.receive_differences(from, group, &items)

@@ -43,8 +43,7 @@ impl Inbox {
         self.move_steps.configure(runners);
 
         let previous_runner = self.readiness.any_runner();
-        self.readiness
-            .configure(&before.groups, configuration, runners);
+        self.readiness.configure(configuration, runners);
         if let Some(tasks) = &mut self.readiness_tasks {
             tasks.configure(runners);
         }

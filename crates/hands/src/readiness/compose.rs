@@ -22,7 +22,10 @@ pub fn set_role(group: &GroupStatus, runner: &GroupRunner, status: &ClusterStatu
     let may_run_here = group.only_on.is_empty() || group.only_on.contains(&status.node);
     let role = match group.here {
         ClaimState::Running => ProjectRole::Active,
-        _ if runs_elsewhere && may_run_here && !super::is_maintained(group, status) => {
+        _ if runs_elsewhere
+            && may_run_here
+            && !systole_observer::rounds::is_maintained(group, status) =>
+        {
             ProjectRole::Standby
         }
         _ => ProjectRole::Idle,

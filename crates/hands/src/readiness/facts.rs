@@ -1,14 +1,14 @@
 //! Exchanges the facts about each node that its peers need for their own checks and notes.
 
-use super::{Readiness, ReadinessEvidence};
+use super::Readiness;
 use crate::peer_messages::PeerMessage;
 use crate::runner::GroupRunner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use systole_drivers::network::DefaultRoute;
-use systole_drivers::probe::outcome::CheckResult;
 use systole_drivers::reports::TaskReport;
 use systole_drivers::task::poll_until;
+use systole_observer::checks::CheckResult;
 use systole_protocol::health::readiness::{is_standby, reported};
 use systole_protocol::text::clean;
 use systole_protocol::{Finding, FindingKind, NodeFacts, ServedRecord};
@@ -25,14 +25,13 @@ const NAMES_MAX: usize = 4;
 const GROUPS_MAX: usize = 16;
 const NAME_BYTES: usize = 60;
 
-/// The facts that this node has sent and received.
+/// The facts that this node has sent, and what it compares those of its peers with.
 #[derive(Debug)]
 pub struct FactExchange {
     began: Instant,
     /// Whether this node has a `#@ notify` line.
     has_recipients: bool,
     sent: Option<(Instant, NodeFacts)>,
-    pub received: BTreeMap<NodeName, NodeFacts>,
     /// The peers that run a group whose standby this node is.
     active_peers: BTreeSet<NodeName>,
 }
@@ -44,14 +43,8 @@ impl FactExchange {
             began: Instant::now(),
             has_recipients: false,
             sent: None,
-            received: BTreeMap::new(),
             active_peers: BTreeSet::new(),
         }
-    }
-
-    /// See [`NodeFacts::observes`].
-    pub fn observes(&self, peer: &NodeName) -> bool {
-        self.received.get(peer).is_some_and(|facts| facts.observes)
     }
 }
 
@@ -59,7 +52,8 @@ impl Readiness {
     /// Sends this node's facts if they have changed, and requests those that it lacks.
     pub(super) fn exchange_facts(&self, status: &ClusterStatus) {
         let own = self.own_facts();
-        let ReadinessEvidence { facts, served, .. } = &mut *self.evidence.lock();
+        let facts = &mut self.evidence.lock().facts;
+        let mut observer = self.observer();
         let elsewhere = status
             .groups
             .iter()
@@ -74,9 +68,9 @@ impl Readiness {
             .as_ref()
             .is_none_or(|(at, sent)| *sent != own || at.elapsed() >= REPEAT);
         if is_due {
-            served.share_all();
+            observer.share_all_runs();
         }
-        let records = served.take_unshared();
+        let records = observer.take_unshared_runs();
         // Older versions do not take part.
         for peer in self.peers.nodes.iter().filter(|peer| {
             status
@@ -84,7 +78,7 @@ impl Readiness {
                 .iter()
                 .any(|group| reported(group, peer).is_some())
         }) {
-            let wants_reply = !facts.received.contains_key(peer);
+            let wants_reply = !observer.peer_facts().contains_key(peer);
             if is_due || wants_reply {
                 self.send_facts(
                     peer,
@@ -114,18 +108,14 @@ impl Readiness {
         for group in &facts.reached_routes {
             self.routes.record_reached(*group);
         }
-        let mut evidence = self.evidence.lock();
-        if facts.wants_reply {
-            evidence.served.share_all();
-        }
-        evidence.facts.received.insert(from, facts);
+        self.observer().receive_facts(from, facts);
     }
 
     /// Records whether this node notifies anybody, and compares that with the peers again.
     pub(super) fn set_has_recipients(&self, has_recipients: bool) {
         let facts = &mut self.evidence.lock().facts;
         facts.has_recipients = has_recipients;
-        for (peer, of_peer) in &facts.received {
+        for (peer, of_peer) in self.observer().peer_facts() {
             self.compare_recipients(has_recipients, peer, of_peer);
         }
     }
@@ -143,16 +133,13 @@ impl Readiness {
 
     /// Returns whether a peer probes on request, and takes part in comparing inventories.
     pub(super) fn observes(&self, peer: &NodeName) -> bool {
-        self.evidence.lock().facts.observes(peer)
+        self.observer().observes(peer)
     }
 
     /// Handles a peer's evidence of where groups have run.
     pub fn receive_served(&self, records: Vec<ServedRecord>) {
         for record in records {
-            let ServedRecord(_, node, ..) = &record;
-            if *node == self.me || self.peers.nodes.contains(node) {
-                self.evidence.lock().served.adopt(record);
-            }
+            self.observer().adopt_run(record);
         }
     }
 
@@ -165,12 +152,16 @@ impl Readiness {
         let accepted = findings.iter().filter(|finding| finding.accepted);
         let unmonitored = findings.iter().filter_map(Finding::unchecked_service);
         let has_recipients = self.evidence.lock().facts.has_recipients;
-        let changed = self.inventories.changed_since_start();
+        let changed = self
+            .observer()
+            .changed_since_start()
+            .take(GROUPS_MAX)
+            .collect();
         NodeFacts {
             wants_reply: false,
             has_recipients,
             observes: true,
-            changed_since_start: changed.into_iter().take(GROUPS_MAX).collect(),
+            changed_since_start: changed,
             reached_routes: self.routes.reached().take(GROUPS_MAX).collect(),
             default_routes: self.node.families_with(DefaultRoute::Own),
             accepted: accepted
@@ -190,7 +181,7 @@ impl Readiness {
         let left = FIRST_FACTS.saturating_sub(self.evidence.lock().facts.began.elapsed());
         if !left.is_zero() && !self.node.families_with(DefaultRoute::Missing).is_empty() {
             poll_until(left, POLL, || {
-                self.evidence.lock().facts.received.len() == self.peers.nodes.len()
+                self.observer().peer_facts().len() == self.peers.nodes.len()
             })
             .await;
         }
@@ -200,7 +191,7 @@ impl Readiness {
     pub(super) fn check_default_routes(&self, runner: &GroupRunner) -> Vec<CheckResult> {
         let facts = &self.evidence.lock().facts;
         let mut expected = BTreeMap::new();
-        for (peer, of_peer) in &facts.received {
+        for (peer, of_peer) in self.observer().peer_facts() {
             for family in &of_peer.default_routes {
                 // A failover to this node does not repair its routes.
                 if facts.active_peers.contains(peer)

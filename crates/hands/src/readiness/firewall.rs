@@ -8,7 +8,7 @@ use super::probing::ProbePath;
 use crate::peer_messages::{PeerMessage, ProbeReply, ProbeRequest};
 use std::collections::BTreeSet;
 use systole_drivers::network::ClientProbe;
-use systole_drivers::services::ports::PORTS_MAX;
+use systole_observer::address::PORTS_MAX;
 use systole_protocol::RunEvidence;
 use systole_types::readiness::service::{ServiceResponse, ServiceTarget};
 use systole_types::{GroupId, NodeName};
@@ -33,10 +33,9 @@ impl FirewallCheck {
         group: GroupId,
         active: &NodeName,
     ) -> Vec<String> {
-        let was_reached = {
-            let served = &readiness.evidence.lock().served;
-            served.has(group, &readiness.me, RunEvidence::Reached)
-        };
+        let was_reached = readiness
+            .observer()
+            .has_run(group, &readiness.me, RunEvidence::Reached);
 
         let mut dropped = Vec::new();
         for request in readiness.firewall_requests(group, active) {
@@ -80,10 +79,9 @@ impl FirewallCheck {
 impl Readiness {
     /// Returns a request for each subnet in which this standby reaches the group's ports.
     fn firewall_requests(&self, group: GroupId, active: &NodeName) -> Vec<ProbeRequest> {
-        let evidence = self.evidence.lock();
         let mut requests: Vec<ProbeRequest> = Vec::new();
-        for address in evidence.addresses.values().filter(|it| it.group == group) {
-            let path = ProbePath::to(address, active, &evidence.service_addresses);
+        for address in self.observer().addresses_of(group) {
+            let path = ProbePath::to(address, active, &self.service_addresses.lock());
             let Ok(ProbePath::Subnet(probe)) = path else {
                 continue;
             };

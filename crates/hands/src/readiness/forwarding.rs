@@ -139,7 +139,7 @@ impl Readiness {
     /// because silence at any other says nothing about the forwarding.
     fn trial_requests(&self, runner: &GroupRunner, ports: &[u16]) -> Vec<ProbeRequest> {
         let mut requests = Vec::new();
-        for address in self.evidence.lock().addresses.values() {
+        for address in self.observer().addresses_of(runner.id) {
             let ip = address.ip_on(&self.me);
             let Some(ip) = ip.filter(|_| address.id.public_of == Some(runner.id)) else {
                 continue;

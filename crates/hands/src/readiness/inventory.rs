@@ -6,7 +6,6 @@
 
 mod findings;
 mod periodic;
-mod started;
 
 pub use findings::subjects;
 pub use periodic::InventoryCheck;
@@ -15,41 +14,30 @@ use super::parts::{Assembly, PART_PAUSE, split};
 use super::{Readiness, TargetNotReady};
 use crate::peer_messages::{PeerMessage, TextPart};
 use crate::runner::GroupRunner;
-use started::StartedSetups;
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_drivers::probe::inventory;
-use systole_drivers::probe::inventory::{GroupInventory, Inspector, NodeSetup};
-use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
-use systole_drivers::reports::TaskReport;
+use systole_drivers::probe::inventory::Inspector;
 use systole_drivers::task::{Locked, Task};
-use systole_protocol::RunEvidence;
+use systole_observer::checks::{CheckOutcome, CheckResult};
+use systole_observer::inventory::{GroupInventory, NodeSetup};
 use systole_protocol::bridge::LogLevel;
-use systole_protocol::health::notes::{ClusterNotes, UnverifiedKind};
-use systole_protocol::health::readiness::is_standby;
-use systole_protocol::text::clean;
 use systole_types::readiness::SafeguardHealth;
-use systole_types::{ClusterStatus, GroupId, NodeName, NodeState};
-use tokio::sync::mpsc::UnboundedSender;
+use systole_types::{GroupId, NodeName};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// The most differences of one group that are named. They must fit a datagram.
-pub const DIFFERENCES_MAX: usize = 6;
-const DIFFERENCE_BYTES: usize = 115;
 /// The time for the active node to take and send an inventory.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(25);
 /// The time for which a switchover waits for a new inventory, before it uses the last one.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The inventories of all groups. Clones share them.
-#[derive(Debug, Clone)]
+/// The transfers of all inventories. Clones share them.
+#[derive(Debug, Clone, Default)]
 pub struct Inventories {
     inspector: Arc<Inspector>,
     groups: Locked<BTreeMap<GroupId, GroupExchange>>,
-    started: Locked<StartedSetups>,
 }
 
 #[derive(Debug)]
@@ -58,141 +46,72 @@ struct GroupExchange {
     /// Takes and sends this node's inventory, for each peer that has asked.
     sending: BTreeMap<NodeName, Task>,
     incoming: Assembly,
-    /// The last inventory of a peer.
-    received: watch::Sender<Option<(NodeName, GroupInventory)>>,
-    /// What each standby has found different, with the active node of that time.
-    differences: BTreeMap<NodeName, (NodeName, Vec<String>)>,
-    /// The private files that differed in the last comparison.
-    private_differences: Vec<String>,
+    /// Changes whenever a peer's inventory is complete.
+    arrivals: watch::Sender<()>,
 }
 
 impl Inventories {
-    /// Begins without groups.
-    pub fn open(state_dir: &Path, reports: UnboundedSender<TaskReport>) -> Inventories {
-        Inventories {
-            inspector: Arc::default(),
-            groups: Locked::default(),
-            started: Locked::new(StartedSetups::open(state_dir, reports)),
-        }
-    }
-
-    /// Takes over the runners of a configuration. An edited group keeps the peer's last inventory: after a
-    /// failover, nothing else shows that a mount is missing here.
+    /// Takes over the runners of a configuration.
     pub fn configure(&self, runners: &[Arc<GroupRunner>]) {
         let mut groups = self.groups.lock();
         let mut before = std::mem::take(&mut *groups);
         for runner in runners {
+            if !runner
+                .agents()
+                .any(|(_, agent)| inventory::applies_to(agent))
+            {
+                continue;
+            }
             let group = match before.remove(&runner.id) {
                 Some(group) if Arc::ptr_eq(&group.runner, runner) => group,
-                edited
-                    if runner
-                        .agents()
-                        .any(|(_, agent)| inventory::applies_to(agent)) =>
-                {
-                    GroupExchange {
-                        runner: Arc::clone(runner),
-                        sending: BTreeMap::new(),
-                        incoming: Assembly::default(),
-                        received: edited.map(|group| group.received).unwrap_or_default(),
-                        differences: BTreeMap::new(),
-                        private_differences: Vec::new(),
-                    }
-                }
-                _ => continue,
+                edited => GroupExchange {
+                    runner: Arc::clone(runner),
+                    sending: BTreeMap::new(),
+                    incoming: Assembly::default(),
+                    arrivals: edited.map(|group| group.arrivals).unwrap_or_default(),
+                },
             };
             groups.insert(runner.id, group);
         }
-        self.started.lock().retain(|id| groups.contains_key(&id));
     }
 
     /// Returns whether any service of the group has an inventory.
     pub fn has_group(&self, id: GroupId) -> bool {
         self.groups.lock().contains_key(&id)
     }
+}
 
+impl Readiness {
     /// Handles a part of a peer's inventory.
-    pub fn receive(&self, from: NodeName, part: TextPart) {
-        let mut groups = self.groups.lock();
-        let Some(group) = groups.get_mut(&part.group) else {
-            return;
-        };
-        let Some(inventory) = group.incoming.add::<GroupInventory>(part) else {
-            return;
-        };
-        group.received.send_replace(Some((from, inventory)));
-    }
-
-    fn received(&self, id: GroupId) -> Option<(NodeName, GroupInventory)> {
-        self.groups.lock().get(&id)?.received.borrow().clone()
+    pub fn receive_inventory(&self, from: NodeName, part: TextPart) {
+        let id = part.group;
+        if let Some(group) = self.inventories.groups.lock().get_mut(&id)
+            && let Some(inventory) = group.incoming.add(part)
+        {
+            self.observer().receive_inventory(from, id, inventory);
+            group.arrivals.send_replace(());
+        }
     }
 
     /// Records the setup with which a group has just started here. A drill is over before this node could
     /// take an inventory of its own, so the items are those of the peer.
-    pub fn record_start(&self, id: GroupId) {
-        let Some((_, inventory)) = self.received(id) else {
-            self.started.lock().record_run(id, None);
-            return;
+    pub(super) fn record_start(&self, id: GroupId) {
+        let received = self.observer().peer_inventory(id).cloned();
+        let Some(inventory) = received else {
+            return self.observer().record_active_setup(id, None);
         };
-        let (inspector, started) = (Arc::clone(&self.inspector), self.started.clone());
+        let readiness = self.clone();
         tokio::spawn(async move {
-            let files = inventory.without_backends();
-            let compared = inspector.compare(files, inventory::TIMEOUT).await;
-            started
-                .lock()
-                .record_run(id, findings::own_setup(&compared));
+            let inspector = &readiness.inventories.inspector;
+            let compared = inspector
+                .compare(inventory.without_backends(), inventory::TIMEOUT)
+                .await;
+            readiness
+                .observer()
+                .record_active_setup(id, findings::own_setup(&compared));
         });
     }
 
-    /// Returns the groups for which this node has changed since they ran here.
-    pub fn changed_since_start(&self) -> BTreeSet<GroupId> {
-        self.started.lock().changed().clone()
-    }
-
-    /// Waits up to `within` for a pending write.
-    pub fn close(&self, within: Duration) {
-        self.started.lock().close(within);
-    }
-
-    /// Forgets what the peers have used, for one group or for all. `systole cleanup` thereby ends the report
-    /// of a mount that the active node has given up.
-    pub fn forget(&self, id: Option<GroupId>) {
-        for (_, group) in self
-            .groups
-            .lock()
-            .iter_mut()
-            .filter(|(of, _)| id.is_none_or(|id| id == **of))
-        {
-            group.received.send_replace(None);
-        }
-    }
-
-    /// Logs what the status may not name, whenever that changes.
-    fn log_private_differences(&self, runner: &GroupRunner, files: Vec<String>) {
-        let mut groups = self.groups.lock();
-        let Some(group) = groups.get_mut(&runner.id) else {
-            return;
-        };
-        if !files.is_empty() && files != group.private_differences {
-            let text = format!(
-                "These private files of {} are missing or different on this node: {}",
-                runner.label,
-                files.join(", ")
-            );
-            runner.log(LogLevel::Info, text);
-        }
-        group.private_differences = files;
-    }
-
-    fn set_differences(&self, id: GroupId, standby: NodeName, active: NodeName, items: &[String]) {
-        let items = items.iter().take(DIFFERENCES_MAX + 1);
-        let items = items.map(|item| clean(item, DIFFERENCE_BYTES)).collect();
-        if let Some(group) = self.groups.lock().get_mut(&id) {
-            group.differences.insert(standby, (active, items));
-        }
-    }
-}
-
-impl Readiness {
     /// Takes and sends the inventory of a group that runs here.
     pub fn serve_inventory(&self, to: NodeName, id: GroupId, is_encrypted: bool) {
         let disks = self
@@ -211,7 +130,7 @@ impl Readiness {
 
         let runner = Arc::clone(&group.runner);
         let inspector = Arc::clone(&self.inventories.inspector);
-        let started = self.inventories.started.clone();
+        let observer = self.observer.clone();
         let (peers, peer) = (self.peers.clone(), to.clone());
         let sending = Task::spawn(async move {
             // The standby reports an inventory that does not arrive.
@@ -226,7 +145,7 @@ impl Readiness {
                 return;
             }
             let setup = NodeSetup::of_inventory(&inventory);
-            started.lock().record_run(id, Some(setup));
+            observer.lock().record_active_setup(id, Some(setup));
 
             for part in split(id, &inventory).unwrap_or_default() {
                 sleep(PART_PAUSE).await;
@@ -238,8 +157,8 @@ impl Readiness {
 
     /// Handles a standby's result for a group that runs here.
     pub fn receive_differences(&self, from: NodeName, id: GroupId, items: &[String]) {
-        self.inventories
-            .set_differences(id, from, self.me.clone(), items);
+        self.observer()
+            .record_differences(id, from, self.me.clone(), items);
     }
 
     /// Compares this standby with the node `active`. The `known` differences are named first. Returns `None` if
@@ -260,20 +179,27 @@ impl Readiness {
         if let Some(setup) = findings::own_setup(&compared) {
             self.record_standby_setup(runner, setup);
         }
-        self.inventories
-            .log_private_differences(runner, findings::private_differences(&compared));
+        self.log_private_differences(runner, &findings::private_differences(&compared));
         self.share_differences(runner.id, active, &findings::differences(known, &compared));
         let results = findings::of_comparison(runner, active, &compared);
+        self.record_mounts(runner, &results);
         Some(runner.standby().record_all(results, Some(&runner.key)))
     }
 
+    /// Logs what the status may not name, whenever that changes.
+    fn log_private_differences(&self, runner: &GroupRunner, files: &[String]) {
+        if self.observer().record_private_differences(runner.id, files) {
+            let text = format!(
+                "These private files of {} are missing or different on this node: {}",
+                runner.label,
+                files.join(", ")
+            );
+            runner.log(LogLevel::Info, text);
+        }
+    }
+
     fn record_standby_setup(&self, runner: &GroupRunner, setup: NodeSetup) {
-        let started = &self.inventories.started;
-        let Some(item) = started.lock().record_standby(runner.id, setup) else {
-            return;
-        };
-        let served = &self.evidence.lock().served;
-        if served.has(runner.id, &self.me, RunEvidence::Started) {
+        if let Some(item) = self.observer().record_standby_setup(runner.id, setup) {
             let text = format!(
                 "The start of {} on this node is not verified until the next drill, because of a change to {item}.",
                 runner.label
@@ -283,32 +209,47 @@ impl Readiness {
     }
 
     fn share_differences(&self, id: GroupId, active: &NodeName, items: &[String]) {
-        self.inventories
-            .set_differences(id, self.me.clone(), active.clone(), items);
+        self.observer()
+            .record_differences(id, self.me.clone(), active.clone(), items);
         self.peers
             .send_to(active, &PeerMessage::Differences(id, items.to_vec()));
     }
 
     /// Looks for the mounts of the last inventory that a peer has sent.
     async fn check_mounts(&self, runner: &GroupRunner) -> Vec<CheckResult> {
-        let Some((peer, inventory)) = self.inventories.received(runner.id) else {
+        let known = self.observer().peer_mounts(runner.id).cloned();
+        let Some(mounts) = known else {
             return findings::all_passed(runner);
         };
-        let mounts = inventory.mounts();
-        if mounts.is_empty() {
-            return findings::all_passed(runner);
-        }
-        let compared = self
-            .inventories
-            .inspector
-            .compare(mounts, inventory::TIMEOUT)
+        let inspector = &self.inventories.inspector;
+        let compared = inspector
+            .compare(mounts.inventory, inventory::TIMEOUT)
             .await;
-        findings::of_comparison(runner, &peer, &compared)
+        let results = findings::of_comparison(runner, &mounts.peer, &compared);
+        self.record_mounts(runner, &results);
+        results
+    }
+
+    fn record_mounts(&self, runner: &GroupRunner, results: &[CheckResult]) {
+        self.observer()
+            .record_mounts(runner.id, results, runner.is_held());
+        self.save();
+    }
+
+    /// Reports a mount that the previous daemon has missed, unless it is there by now.
+    pub(super) async fn recheck_missing_mounts(&self, runner: &GroupRunner) {
+        let was_missing = self.observer().lacks_mount(runner.id);
+        if was_missing && !findings::is_suspected(runner) {
+            let results = self.check_mounts(runner).await;
+            runner
+                .standby()
+                .record_confirmed(results, Some(&runner.key));
+        }
     }
 
     /// Refuses a move to this node if the group would not find its data here.
     pub async fn check_mounts_afresh(&self, runner: &GroupRunner) -> Result<(), TargetNotReady> {
-        // A share may have been added or given up since the last comparison, and after a boot there was none.
+        // A share may have been added or given up since the last comparison, or there was none.
         self.fetch_inventory(runner.id, REFRESH_TIMEOUT).await;
         let mut results = self.check_mounts(runner).await;
         results.retain(|result| result.outcome != CheckOutcome::Passed);
@@ -324,48 +265,15 @@ impl Readiness {
         if !self.peers.nodes.iter().any(|peer| self.observes(peer)) {
             return None;
         }
-        let mut received = self
+        let mut arrivals = self
             .inventories
             .groups
             .lock()
             .get(&id)?
-            .received
+            .arrivals
             .subscribe();
         self.peers.send(&PeerMessage::InventoryWanted(id));
-        timeout(limit, received.changed()).await.ok()?.ok()?;
-
-        let (_, inventory) = received.borrow().clone()?;
-        Some(inventory)
-    }
-
-    /// Names what differs on each standby, and the peers that cannot compare.
-    pub(super) fn add_inventory_notes(&self, status: &ClusterStatus, notes: &mut ClusterNotes) {
-        let is_online = |name: &NodeName| {
-            let mut nodes = status.nodes.iter();
-            nodes.any(|node| node.name == *name && (node.me || node.state == NodeState::Active))
-        };
-        if self.inventories.groups.lock().is_empty() {
-            return;
-        }
-        for (peer, facts) in &self.evidence.lock().facts.received {
-            if !facts.observes && is_online(peer) {
-                notes.add(UnverifiedKind::Inventory, peer);
-            }
-        }
-
-        let groups = self.inventories.groups.lock();
-        for group in &status.groups {
-            let differences = groups.get(&group.group).map(|it| &it.differences);
-            for (standby, (active, items)) in differences.into_iter().flatten() {
-                if is_standby(group, standby)
-                    && is_online(standby)
-                    && group.active_nodes.contains(active)
-                {
-                    for item in items {
-                        notes.add(UnverifiedKind::Difference, format!("{item} on {standby}"));
-                    }
-                }
-            }
-        }
+        timeout(limit, arrivals.changed()).await.ok()?.ok()?;
+        self.observer().peer_inventory(id).cloned()
     }
 }

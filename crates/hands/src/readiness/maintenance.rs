@@ -3,12 +3,12 @@
 //! The result is only a note. The regular probe pauses meanwhile, because it would learn temporary ports, and
 //! its failures lead to notifications and repairs.
 
-use super::address::symptom;
 use super::scheduler::{CheckSummary, CheckTurn, PeriodicCheck};
 use super::{ROUND, Readiness};
 use crate::peer_messages::ProbeRequest;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use systole_observer::address::symptom;
 use systole_types::readiness::service::{ServiceResponse, ServiceResults};
 use systole_types::{GroupId, NodeName};
 
@@ -59,9 +59,8 @@ async fn first_failure(turn: &CheckTurn) -> Option<String> {
 
 /// Returns a request for each address of the group, with the ports that have answered a standby.
 fn requests(readiness: &Readiness, group: GroupId, active: &NodeName) -> Vec<ProbeRequest> {
-    let evidence = readiness.evidence.lock();
     let mut requests = Vec::new();
-    for address in evidence.addresses.values().filter(|it| it.group == group) {
+    for address in readiness.observer().addresses_of(group) {
         let proven: BTreeSet<_> = address.proven.targets().collect();
         let targets = &proven & &address.targets();
         let Some(ip) = address.ip_on(active).filter(|_| !targets.is_empty()) else {

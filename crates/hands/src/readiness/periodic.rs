@@ -8,11 +8,12 @@ use super::preflight::{MachineCheck, PreflightCheck};
 use super::request::ProfileCheck;
 use super::scheduler::{CheckRound, CheckSubject, GroupRole, Scheduler};
 use super::waiting::{self, WaitingCheck};
-use super::{Readiness, compose, is_maintained};
+use super::{Readiness, compose};
 use crate::runner::GroupRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use systole_observer::rounds::{is_maintained, steady_service};
 use systole_types::status::GroupStatus;
 use systole_types::{ClaimState, ClusterStatus, GroupId, NodeName};
 
@@ -144,21 +145,4 @@ fn subject(group: &GroupStatus, runner: &Arc<GroupRunner>, status: &ClusterStatu
 
 fn may_run_here(group: &GroupStatus, status: &ClusterStatus) -> bool {
     group.only_on.is_empty() || group.only_on.contains(&status.node)
-}
-
-/// Returns the group's active node and how long the group has run there. Returns `None` in
-/// maintenance, or without exactly one active node.
-pub fn steady_service<'a>(
-    group: &'a GroupStatus,
-    status: &ClusterStatus,
-) -> Option<(&'a NodeName, Duration)> {
-    if group.active_nodes.len() != 1 || is_maintained(group, status) {
-        return None;
-    }
-    let period = group.period.as_ref()?;
-    let active = period
-        .on
-        .as_ref()
-        .filter(|node| group.serving(&status.node).any(|serving| serving == *node))?;
-    Some((active, Duration::from_millis(period.for_ms)))
 }

@@ -3,13 +3,14 @@
 use super::scheduler::{
     CheckRound, CheckSubject, CheckSummary, CheckTurn, GroupRole, PeriodicCheck,
 };
-use super::{HEALTHY_ROUNDS, Readiness, standby};
+use super::{Readiness, standby};
 use crate::runner::GroupRunner;
 use std::time::Duration;
-use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
 use systole_drivers::reports::{CheckedPart, TaskReport};
 use systole_drivers::services::kinds::compose::ProjectRole;
 use systole_host::timer::FixedTimer;
+use systole_observer::checks::{CheckOutcome, CheckResult};
+use systole_observer::rounds::HEALTHY_ROUNDS;
 use systole_types::GroupId;
 use systole_types::readiness::SafeguardHealth;
 use tokio::time::Instant;
@@ -90,6 +91,9 @@ impl PeriodicCheck for PreflightCheck {
         let Some(role) = turn.subject.role else {
             return Duration::ZERO;
         };
+        if !self.is_checked {
+            readiness.recheck_missing_mounts(runner).await;
+        }
         if self.is_quick_check_due(turn.round, runner) {
             self.check_quickly(readiness, runner, role).await;
         }

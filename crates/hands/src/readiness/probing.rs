@@ -1,7 +1,6 @@
 //! Runs single probes: from this node, or by a request to a peer or the witness.
 
 use super::Readiness;
-use super::address::ServiceAddress;
 use crate::peer_messages::{PeerMessage, ProbeReply, ProbeRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -10,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use systole_drivers::network::{CannotProbe, ClientProbe, ServiceProbe};
 use systole_drivers::probe::pages::{WEB_REQUESTS_MAX, request_pages};
-use systole_drivers::services::ports::PORTS_MAX;
 use systole_drivers::task::Locked;
+use systole_observer::address::{PORTS_MAX, ServiceAddress};
 use systole_protocol::AddressKey;
 use systole_types::NodeName;
 use systole_types::readiness::service::{ServiceResponse, ServiceResults, ServiceTarget};
@@ -195,9 +194,9 @@ impl Readiness {
     }
 
     fn path_to(&self, key: AddressKey, active: &NodeName) -> Option<(ProbePath, IpAddr)> {
-        let evidence = self.evidence.lock();
-        let address = evidence.addresses.get(&key)?;
-        let path = ProbePath::to(address, active, &evidence.service_addresses).ok()?;
+        let observer = self.observer();
+        let address = observer.address(key)?;
+        let path = ProbePath::to(address, active, &self.service_addresses.lock()).ok()?;
         Some((path, address.ip_on(active)?))
     }
 }

@@ -106,15 +106,7 @@ impl Readiness {
             .flat_map(|service| &service.closed_ports)
             .copied()
             .collect();
-        for address in self
-            .evidence
-            .lock()
-            .addresses
-            .values_mut()
-            .filter(|address| address.group == group)
-        {
-            address.set_closed_ports(closed.clone());
-        }
+        self.observer().set_closed_ports(group, &closed);
     }
 }
 

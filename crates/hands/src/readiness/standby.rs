@@ -3,11 +3,11 @@
 
 use crate::runner::{GroupRunner, preflight};
 use std::net::SocketAddr;
-use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
 use systole_drivers::process::ProcessLock;
 use systole_drivers::services::agent::{AgentStatus, ServiceAgent};
 use systole_drivers::services::kinds::compose::ComposeProject;
 use systole_host::machine::listening;
+use systole_observer::checks::{CheckOutcome, CheckResult};
 use systole_protocol::{FindingKey, FindingKind};
 use tokio::task::spawn_blocking;
 

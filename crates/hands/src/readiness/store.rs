@@ -1,94 +1,112 @@
-//! The state file `ports`, which lists the addresses and ports that have answered a probe, so that
-//! their failure is still reported after a daemon restart.
+//! The state files that hold the observer's saved evidence.
 
-use super::address::ServiceAddress;
 use super::evidence_file::{EvidenceFile, FileDescription};
-use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
-use systole_config::ResourceGroup;
 use systole_drivers::reports::TaskReport;
-use systole_types::GroupId;
-use systole_types::readiness::service::ProvenTargets;
+use systole_observer::saved::SavedEvidence;
 use tokio::sync::mpsc::UnboundedSender;
 
-const FILE: FileDescription = FileDescription {
+const PORTS: FileDescription = FileDescription {
     name: "ports",
     is_private: false,
     if_unreadable: "service ports will be detected again. No action is needed.",
     if_unwritable: "the list of service ports cannot be saved",
 };
+const RUNS: FileDescription = FileDescription {
+    name: "served",
+    is_private: false,
+    if_unreadable: "the standby is not verified until the next drill.",
+    if_unwritable: "the record of where each group has run cannot be saved",
+};
+const SETUPS: FileDescription = FileDescription {
+    name: "started-with",
+    // It has digests of private files.
+    is_private: true,
+    if_unreadable: "earlier changes of this node go unnoticed. Run a drill.",
+    if_unwritable: "the record of this node's files and packages cannot be saved",
+};
+const MOUNTS: FileDescription = FileDescription {
+    name: "peer-mounts",
+    is_private: false,
+    if_unreadable: "make sure that the disks and shares of the services are mounted on this node.",
+    if_unwritable: "the list of the mounts that the services need cannot be saved",
+};
 
-type Content = BTreeMap<IpAddr, StoredProbe>;
-
-/// What is stored for one service address: a hash of its group's resources, the targets that have
-/// answered a probe, and whether the address has ever answered this node.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-struct StoredProbe(GroupId, ProvenTargets, #[serde(default)] bool);
-
-/// The file's content and its background writer.
+/// The files, and what was last written to them.
 #[derive(Debug)]
-pub struct PortsFile {
-    content: Content,
-    file: EvidenceFile,
+pub struct EvidenceStore {
+    content: SavedEvidence,
+    ports: EvidenceFile,
+    runs: EvidenceFile,
+    setups: EvidenceFile,
+    mounts: EvidenceFile,
 }
 
-/// Hashes a group's resources. Stored ports are discarded when the hash changes, so that a service
-/// removed from haresources is no longer probed.
-pub fn fingerprint(group: &ResourceGroup) -> GroupId {
-    GroupId::of_key(
-        &group
-            .resources
-            .iter()
-            .map(|resource| resource.word.as_str())
-            .collect::<Vec<_>>()
-            .join(" "),
-    )
-}
+impl EvidenceStore {
+    /// Reads the files. An unreadable one is logged, and gives no evidence.
+    pub fn open(state_dir: &Path, reports: &UnboundedSender<TaskReport>) -> EvidenceStore {
+        let (ports, by_address) = EvidenceFile::open(state_dir, PORTS, reports.clone());
+        let (runs, run_list) = EvidenceFile::open::<Vec<_>>(state_dir, RUNS, reports.clone());
+        let (setups, setup_list) = EvidenceFile::open::<Vec<_>>(state_dir, SETUPS, reports.clone());
+        let (mounts, mount_list) = EvidenceFile::open::<Vec<_>>(state_dir, MOUNTS, reports.clone());
 
-impl PortsFile {
-    /// Reads the file. An unreadable one is logged and treated as empty.
-    pub fn open(state_dir: &Path, reports: UnboundedSender<TaskReport>) -> PortsFile {
-        let (file, content) = EvidenceFile::open(state_dir, FILE, reports);
-        PortsFile { content, file }
-    }
-
-    /// Returns the targets at `ip` that have answered a probe, and whether `ip` has answered this
-    /// node. Both are reset if the group's resources have changed.
-    pub fn proven(&self, ip: IpAddr, fingerprint: GroupId) -> (ProvenTargets, bool) {
-        match self.content.get(&ip) {
-            Some(StoredProbe(stored, proven, has_probed)) if *stored == fingerprint => {
-                (proven.clone(), *has_probed)
-            }
-            _ => (ProvenTargets::default(), false),
-        }
-    }
-
-    /// Writes the file if its content has changed.
-    pub fn save<'a>(&mut self, addresses: impl Iterator<Item = &'a ServiceAddress>) {
-        let entry = |address: &ServiceAddress| {
-            (
-                address.id.ip,
-                StoredProbe(
-                    address.fingerprint,
-                    address.proven.clone(),
-                    address.has_probed,
-                ),
-            )
+        let content = SavedEvidence {
+            ports: by_address,
+            runs: run_list.into_iter().collect(),
+            setups: setup_list.into_iter().collect(),
+            mounts: mount_list.into_iter().collect(),
         };
-        let content: Content = addresses
-            .filter(|address| address.counts() && address.id.public_of.is_none())
-            .map(entry)
-            .collect();
-        if content != self.content {
-            self.content.clone_from(&content);
-            self.file.save(content);
+        EvidenceStore {
+            content,
+            ports,
+            runs,
+            setups,
+            mounts,
         }
     }
 
-    /// Waits up to `within` for a pending write.
+    /// Returns the content of the files.
+    pub fn content(&self) -> &SavedEvidence {
+        &self.content
+    }
+
+    /// Writes the files whose content has changed.
+    pub fn save(&mut self, evidence: &SavedEvidence) {
+        if self.content == *evidence {
+            return;
+        }
+
+        let before = std::mem::replace(&mut self.content, evidence.clone());
+        let SavedEvidence {
+            ports,
+            runs,
+            setups,
+            mounts,
+        } = evidence.clone();
+        if ports != before.ports {
+            self.ports.save(ports);
+        }
+        if runs != before.runs {
+            self.runs.save(Vec::from_iter(runs));
+        }
+        if setups != before.setups {
+            self.setups.save(Vec::from_iter(setups));
+        }
+        if mounts != before.mounts {
+            self.mounts.save(Vec::from_iter(mounts));
+        }
+    }
+
+    /// Waits up to `within` for each pending write.
     pub fn close(&mut self, within: Duration) {
-        self.file.close(within);
+        for file in [
+            &mut self.ports,
+            &mut self.runs,
+            &mut self.setups,
+            &mut self.mounts,
+        ] {
+            file.close(within);
+        }
     }
 }

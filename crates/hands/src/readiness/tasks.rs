@@ -7,7 +7,6 @@ use crate::routes::RouteTasks;
 use crate::runner::GroupRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use systole_config::Configuration;
 use systole_drivers::requests::HeartRequest;
 use systole_drivers::task::Task;
 use systole_types::GroupId;
@@ -30,13 +29,11 @@ impl ReadinessTasks {
     /// Starts the service probes and this node's own checks, and reports its readiness.
     pub fn start(
         readiness: Readiness,
-        configuration: &Configuration,
         runners: &[Arc<GroupRunner>],
         heart: Sender<HeartRequest>,
     ) -> ReadinessTasks {
         let groups = watch::Sender::new(ProbedGroups::of(runners));
-        let keepalive = configuration.core.timing.keepalive();
-        let rounds = ProbeRounds::new(readiness.clone(), keepalive, heart.clone());
+        let rounds = ProbeRounds::new(readiness.clone(), heart.clone());
 
         let mut routes = RouteTasks::new(readiness.routes.clone(), heart, readiness.peers.clone());
         routes.configure(runners);

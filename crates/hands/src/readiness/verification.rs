@@ -2,7 +2,6 @@
 //! the source. The rules are in `systole_types::readiness::verification`.
 
 use super::Readiness;
-use super::address::symptom;
 use crate::peer_messages::ProbeRequest;
 use crate::runner::GroupRunner;
 use std::collections::BTreeSet;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use systole_drivers::probe::pages::WEB_REQUESTS_MAX;
 use systole_drivers::services::ports::{ListeningSockets, RefusalCause, listens_within};
 use systole_drivers::services::web::request::{Answer, ClientRequest};
+use systole_observer::address::symptom;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::{FindingKind, RunEvidence};
 use systole_types::NodeName;
@@ -122,14 +122,9 @@ impl Readiness {
         runner: &GroupRunner,
     ) -> Option<(NodeName, Vec<AddressBaseline>)> {
         let web_requests = self.web_requests(runner);
-        let evidence = self.evidence.lock();
         let mut source = None;
         let mut addresses = Vec::new();
-        for address in evidence
-            .addresses
-            .values()
-            .filter(|it| it.group == runner.id)
-        {
+        for address in self.observer().addresses_of(runner.id) {
             let targets = address.targets();
             let is_accepted = address.route.as_ref().is_some_and(|route| {
                 self.found
@@ -236,8 +231,8 @@ impl Readiness {
             );
             runner.log(LogLevel::Info, text);
         } else if is_proven {
-            let served = &mut self.evidence.lock().served;
-            served.record(runner.id, &self.me, RunEvidence::Reached);
+            self.observer()
+                .record_run(runner.id, &self.me, RunEvidence::Reached);
         }
         Ok(())
     }

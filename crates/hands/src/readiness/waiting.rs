@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
-use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
 use systole_drivers::services::agent::ServiceAgent;
 use systole_drivers::services::ports::ListeningSockets;
+use systole_observer::checks::{CheckOutcome, CheckResult};
 use systole_protocol::{FindingKey, FindingKind};
 use systole_sys::netlink::{WaitingConnection, waiting_connections};
 use systole_types::readiness::SafeguardHealth;
@@ -159,15 +159,13 @@ fn report(runner: &GroupRunner, outcome: CheckOutcome) {
 
 fn ports_of(readiness: &Readiness, runner: &GroupRunner) -> BTreeSet<u16> {
     let mut ports = BTreeSet::new();
-    for address in readiness.evidence.lock().addresses.values() {
-        if address.group == runner.id {
-            ports.extend(
-                address
-                    .targets()
-                    .into_iter()
-                    .filter_map(|target| target.port()),
-            );
-        }
+    for address in readiness.observer().addresses_of(runner.id) {
+        ports.extend(
+            address
+                .targets()
+                .into_iter()
+                .filter_map(|target| target.port()),
+        );
     }
     ports
 }

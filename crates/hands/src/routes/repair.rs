@@ -3,18 +3,8 @@
 //! That may be the node's new public address, from a DynDNS client. Writing the old one back would then
 //! take a working site down.
 
-use std::net::IpAddr;
 use std::time::Duration;
 use systole_types::Moment;
-
-/// What the service probe has found behind one route.
-#[derive(Debug, Default)]
-pub struct PortResults {
-    /// The first failure of any port.
-    pub problem: Option<String>,
-    /// This node's addresses at which the witness reaches no port any more.
-    pub dead_addresses: Vec<IpAddr>,
-}
 
 /// What to do about an address in the record that is not in `public=`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

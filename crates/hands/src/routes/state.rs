@@ -4,7 +4,7 @@ mod calls;
 
 use super::location::LocationEvidence;
 use super::policy;
-use super::repair::{PortResults, RecordRepair, RepairDecision};
+use super::repair::{RecordRepair, RepairDecision};
 use super::saved::RouteFile;
 use std::net::IpAddr;
 use std::path::Path;
@@ -18,6 +18,7 @@ use systole_drivers::process::environment::ScriptEnvironment;
 use systole_drivers::reports::{CheckedPart, TaskReport};
 use systole_drivers::task::{Locked, now, poll_until};
 use systole_host::timer::FixedTimer;
+use systole_observer::report::PortResults;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::health::notes::{ClusterNotes, RouteNote, UnverifiedKind};
 use systole_protocol::{Finding, FindingKey, FindingKind, RouteLocation, RouteReport};

@@ -13,13 +13,13 @@ use std::sync::Arc;
 use systole_config::{AddressSpec, Configuration, Resource, ResourceGroup};
 use systole_drivers::network::kernel;
 use systole_drivers::probe::files;
-use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
 use systole_drivers::probe::space::full_disk;
 use systole_drivers::process::environment::ScriptEnvironment;
 use systole_drivers::services::agent::ServiceAgent;
 use systole_drivers::services::agent::preflight::{AbsentDependencies, PreflightError};
 use systole_drivers::services::kinds::compose::{ComposeProject, ProjectProblem};
 use systole_drivers::services::kinds::systemd::SystemdBus;
+use systole_observer::checks::{CheckOutcome, CheckResult};
 use systole_protocol::FindingKind;
 
 impl GroupRunner {

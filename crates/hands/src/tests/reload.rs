@@ -153,7 +153,7 @@ async fn an_edited_group_is_checked_again_once_its_job_has_ended() {
     let mut node = TestNode::start(&before);
     let (heart, mut requests) = mpsc::channel(1);
     let readiness = node.inbox.readiness.clone();
-    let tasks = ReadinessTasks::start(readiness.clone(), &before, &node.executor.runners(), heart);
+    let tasks = ReadinessTasks::start(readiness.clone(), &node.executor.runners(), heart);
     node.inbox.readiness_tasks = Some(tasks);
     answer(&mut requests, &before).await;
     node.wait_until_checked(edited).await;

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 use systole_drivers::network::ClientProbe;
 use systole_drivers::probe::pages::{WEB_REQUESTS_MAX, request_pages};
-use systole_drivers::services::ports::PORTS_MAX;
 use systole_hands::peer_messages::{ProbeReply, ProbeRequest};
+use systole_observer::address::PORTS_MAX;
 use systole_types::readiness::service::ServiceResults;
 
 /// The most requests of one pair in this time. Further ones get no reply.

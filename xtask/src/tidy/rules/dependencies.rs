@@ -9,11 +9,12 @@ const WHY: &str = "one-way dependencies keep each crate small and testable";
 
 /// Each crate's directory, and the workspace crates that it may depend on, without the prefix
 /// `systole-`. An unlisted crate is a violation.
-const ALLOWED: [(&str, &[&str]); 28] = [
+const ALLOWED: [(&str, &[&str]); 29] = [
     ("crates/types", &[]),
     ("crates/guard", &["types"]),
     ("crates/core", &["types", "guard"]),
     ("crates/supervisor", &["types", "config"]),
+    ("crates/observer", &["types", "config", "protocol"]),
     ("crates/wire", &["types"]),
     ("crates/config", &["types"]),
     ("crates/sys", &[]),
@@ -44,6 +45,7 @@ const ALLOWED: [(&str, &[&str]); 28] = [
         "crates/drivers",
         &[
             "types",
+            "observer",
             "supervisor",
             "config",
             "sys",
@@ -58,6 +60,7 @@ const ALLOWED: [(&str, &[&str]); 28] = [
         "crates/hands",
         &[
             "types",
+            "observer",
             "supervisor",
             "wire",
             "config",
@@ -71,8 +74,8 @@ const ALLOWED: [(&str, &[&str]); 28] = [
     (
         "crates/systoled",
         &[
-            "types", "core", "wire", "config", "sys", "io", "protocol", "host", "heart", "drivers",
-            "hands",
+            "types", "observer", "core", "wire", "config", "sys", "io", "protocol", "host",
+            "heart", "drivers", "hands",
         ],
     ),
     ("crates/recording", &["types", "core"]),
@@ -146,7 +149,8 @@ const ALLOWED: [(&str, &[&str]); 28] = [
 ];
 
 /// Further dependencies that only a crate's tests may have.
-const ALLOWED_IN_TESTS: [(&str, &[&str]); 5] = [
+const ALLOWED_IN_TESTS: [(&str, &[&str]); 6] = [
+    ("crates/hands", &["lab"]),
     ("crates/replica", &["lab"]),
     ("crates/seeds", &["supervisor"]),
     ("crates/host", &["core", "drivers"]),

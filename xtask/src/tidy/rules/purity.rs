@@ -1,11 +1,12 @@
-//! Rejects clocks, IO, randomness and hash ordering in the crates that decide or parse. Tests are
+//! Rejects clocks, locks, async code, IO, randomness and hash ordering in the crates that decide or parse. Tests are
 //! exempt.
 
 use crate::tidy::finding::TidyViolation;
 use crate::tidy::source::has_word;
 use crate::tidy::tree::{SourceTree, TextFile};
 
-const PURE: [&str; 7] = [
+const PURE: [&str; 8] = [
+    "crates/observer/src/",
     "crates/types/src/",
     "crates/supervisor/src/",
     "crates/guard/src/",
@@ -32,7 +33,14 @@ const PATHS: [&str; 9] = [
     "std::time::UNIX_EPOCH",
 ];
 /// Forbidden names, from any module. `std::net` itself is allowed, for its address types.
-const WORDS: [&str; 28] = [
+const WORDS: [&str; 35] = [
+    "async",
+    "Mutex",
+    "RwLock",
+    "RefCell",
+    "monotonic_ns",
+    "LocalTimestamp",
+    "Condvar",
     "Instant",
     "SystemTime",
     "UdpSocket",

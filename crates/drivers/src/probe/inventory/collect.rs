@@ -3,7 +3,6 @@
 use super::author::{Author, ReachedPath, private_depth};
 use super::backends::{BACKENDS_MAX, HostNames};
 use super::config_files::{self, FILE_BYTES_MAX};
-use super::item::{Item, ItemKey, Need, ServiceInventory};
 use super::machine::{MachineView, StateError, metadata};
 use super::mounts::has_files;
 use super::programs::ServicePrograms;
@@ -17,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use systole_host::machine::processes::ProcessStat;
 use systole_io::access::{Readers, writable_by_others};
+use systole_observer::inventory::item::{Item, ItemKey, Need, ServiceInventory};
 
 /// The most files and directories that are listed for one service.
 pub(super) const PATHS_MAX: usize = 300;

@@ -1,10 +1,10 @@
 //! Answers *same*, *different* or *missing* on a standby for each item of a service's inventory.
 
-use super::item::{Item, ItemKey, Need, ServiceInventory};
 use super::machine::{MachineView, StateError};
 use super::mounts::{has_files, is_network_state, is_on_demand};
-use super::setup::NodeSetup;
 use std::path::Path;
+use systole_observer::inventory::NodeSetup;
+use systole_observer::inventory::item::{Item, ItemKey, Need, ServiceInventory};
 use systole_protocol::text::clean;
 
 /// How a standby differs from the active node in what one service uses.

@@ -3,7 +3,6 @@
 use super::author::Author;
 use super::backends::HostNames;
 use super::config_files;
-use super::item::ItemKey;
 use super::mounts::MountTable;
 use super::packages::{PackageCache, PackageError};
 use crate::probe::space::lack_of_space;
@@ -15,6 +14,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use systole_io::files::{self, FileError};
+use systole_observer::inventory::item::ItemKey;
 
 /// The reason why the state of an item is unknown.
 #[derive(Debug, thiserror::Error)]

@@ -9,6 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::SystemTime;
 use systole_host::machine::processes::ProcessStat;
+use systole_observer::inventory::ServiceInventory;
 
 const CONFIG: &str = "/srv/shop/shop.conf";
 
@@ -198,7 +199,7 @@ fn private_file_has_a_digest_only_between_nodes_that_encrypt() {
 
 #[test]
 fn package_of_a_loaded_library_is_missing_unless_the_program_has_another_version() {
-    use item::{Item, ItemKey};
+    use systole_observer::inventory::item::{Item, ItemKey};
     in_private_network(|| async {
         let mut shop = Shop::start();
         let mut inventory = shop.inventory(&CollectionScope::default(), false);

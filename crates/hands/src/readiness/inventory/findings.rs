@@ -1,10 +1,10 @@
 //! Turns the comparison with an inventory into findings, and into the differences that the status names.
 
-use super::DIFFERENCES_MAX;
 use crate::runner::GroupRunner;
 use systole_drivers::probe::inventory;
-use systole_drivers::probe::inventory::{InventoryTimeout, NodeSetup, ServiceComparison};
-use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
+use systole_drivers::probe::inventory::{InventoryTimeout, ServiceComparison};
+use systole_observer::checks::{CheckOutcome, CheckResult};
+use systole_observer::inventory::{DIFFERENCES_MAX, NodeSetup};
 use systole_protocol::text::several;
 use systole_protocol::{FindingKey, FindingKind};
 use systole_types::NodeName;
@@ -24,6 +24,13 @@ pub fn subjects(runner: &GroupRunner) -> Vec<FindingKey> {
     keys.sort();
     keys.dedup();
     keys
+}
+
+/// Returns whether the last comparison of this daemon did not pass.
+pub(super) fn is_suspected(runner: &GroupRunner) -> bool {
+    subjects(runner)
+        .iter()
+        .any(|key| runner.standby().suspects(key))
 }
 
 pub(super) fn all_passed(runner: &GroupRunner) -> Vec<CheckResult> {

@@ -58,12 +58,11 @@ impl PeriodicCheck for InventoryCheck {
 /// A failover does not mount what is missing, and the group then runs without its data. Any other item has
 /// shown by the start that it is not needed, or has made a health check fail.
 async fn recheck_after_takeover(readiness: &Readiness, runner: &GroupRunner) -> SafeguardHealth {
-    let standby = runner.standby();
-    if !findings::subjects(runner)
-        .iter()
-        .any(|key| standby.suspects(key))
-    {
+    let has_unused_mounts = readiness.observer().has_unused_mounts(runner.id);
+    if !has_unused_mounts && !findings::is_suspected(runner) {
         return SafeguardHealth::Healthy;
     }
-    standby.record_all(readiness.check_mounts(runner).await, Some(&runner.key))
+    runner
+        .standby()
+        .record_all(readiness.check_mounts(runner).await, Some(&runner.key))
 }

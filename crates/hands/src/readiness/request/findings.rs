@@ -5,11 +5,11 @@ use crate::runner::GroupRunner;
 use std::collections::BTreeSet;
 use systole_drivers::probe::compare;
 use systole_drivers::probe::files::ServerFiles;
-use systole_drivers::probe::outcome::{CheckOutcome, CheckResult};
 use systole_drivers::probe::profile::GroupProfile;
 use systole_drivers::reports::TaskReport;
 use systole_drivers::services::web::backends;
 use systole_drivers::services::web::observation::{ServiceProfile, SiteId};
+use systole_observer::checks::{CheckOutcome, CheckResult};
 use systole_protocol::{Finding, FindingKey, FindingKind};
 
 /// Returns the keys of the findings that only this module reports.

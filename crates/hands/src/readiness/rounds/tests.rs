@@ -8,9 +8,10 @@ use systole_drivers::network::testing::FarHost;
 use systole_drivers::testing::{
     LONG, VirtualTime, address, configuration, in_private_network, ip, veth_pair,
 };
+use systole_observer::rounds::HEALTHY_ROUNDS;
 use systole_protocol::bridge::StartupMessage;
 use systole_types::readiness::SafeguardHealth;
-use systole_types::readiness::service::{ServiceResponse, ServiceTarget};
+use systole_types::readiness::service::{self, ServiceResponse, ServiceTarget};
 use tokio::sync::mpsc::{UnboundedReceiver, channel, unbounded_channel};
 
 const SERVICE: &str = "10.9.0.50/24/left";
@@ -41,17 +42,16 @@ impl ProbingStandby {
             Default::default(),
             sender,
         );
-        for address in readiness.evidence.lock().addresses.values_mut() {
-            address.follow(Some((&NodeName::new("beta").unwrap(), LONG)));
-        }
-        let keepalive = startup.configuration.core.timing.keepalive();
-        let mut rounds = ProbeRounds::new(readiness, keepalive, channel(1).0);
+        let mut status = systole_protocol::samples::status();
+        status.groups[0].group = GroupId::of_key(SERVICE);
+        systole_protocol::samples::run_on(&mut status, "beta", LONG);
+        let mut rounds = ProbeRounds::new(readiness, channel(1).0);
         rounds.configure(ProbedGroups::of(&[]));
         ProbingStandby {
             rounds,
             reports,
             finding: None,
-            status: systole_protocol::samples::status(),
+            status,
         }
     }
 
@@ -59,7 +59,9 @@ impl ProbingStandby {
     async fn probe(&mut self, count: u32) -> Option<&str> {
         for _ in 0..count {
             sleep(service::ROUND / 2).await;
-            self.rounds.number += PROBE_ROUNDS;
+            for _ in 0..HEALTHY_ROUNDS {
+                self.rounds.readiness.observer().begin_round(&self.status);
+            }
             self.rounds.probe(&self.status).await;
             self.rounds.readiness.publish();
         }
@@ -74,13 +76,23 @@ impl ProbingStandby {
     /// Records that the service address answered the peer's probe at a time when the group ran
     /// on this node.
     fn learn_from_peer(&self) {
-        let readiness = &self.rounds.readiness;
-        for address in readiness.evidence.lock().addresses.values_mut() {
-            address.proven.learn(
-                &vec![(ServiceTarget::Address, ServiceResponse::Open)],
-                &readiness.me,
-            );
-        }
+        let mut status = self.status.clone();
+        systole_protocol::samples::run_on(&mut status, "alpha", LONG);
+        let mut observer = self.rounds.readiness.observer();
+        observer.begin_round(&status);
+
+        let address = observer
+            .addresses_of(GroupId::of_key(SERVICE))
+            .next()
+            .unwrap();
+        let message = ProbeMessage::Results {
+            ip: address.id.ip,
+            public_of: None,
+            run: address.run_id().unwrap(),
+            results: vec![(ServiceTarget::Address, ServiceResponse::Open)],
+            neighbour: None,
+        };
+        observer.receive(&status.nodes[1].name, message);
     }
 
     fn health(&self) -> Option<SafeguardHealth> {
@@ -122,25 +134,6 @@ fn standby_reports_the_loss_of_its_own_address_until_it_is_back() {
 }
 
 #[test]
-fn failure_is_confirmed_only_after_a_later_heartbeat_of_the_active_node() {
-    in_private_network(|| async {
-        veth_pair();
-        let _time = VirtualTime::start();
-        let _active = FarHost::with(&["10.9.0.50/24"]);
-        let state_dir = tempfile::tempdir().unwrap();
-        let mut standby = ProbingStandby::start(state_dir.path());
-        standby.rounds.keepalive = LONG;
-        standby.probe(1).await;
-
-        ip(REMOVE_OWN_ADDRESS);
-        standby.status.nodes[1].last_beat_ms = Some(60_000);
-        assert_eq!(standby.probe(2 * service::MISSES).await, None);
-        standby.status.nodes[1].last_beat_ms = Some(100);
-        assert!(standby.probe(1).await.is_some());
-    });
-}
-
-#[test]
 fn a_reload_keeps_the_results_unless_it_removes_a_resource() {
     in_private_network(|| async {
         veth_pair();
@@ -155,9 +148,9 @@ fn a_reload_keeps_the_results_unless_it_removes_a_resource() {
         let plain = configuration(vec![vec![address(SERVICE)]]);
         let extended = configuration(vec![vec![address(SERVICE), address("10.9.0.51/24/left")]]);
         let readiness = standby.rounds.readiness.clone();
-        readiness.configure(&plain.groups, &extended, &[]);
+        readiness.configure(&extended, &[]);
         assert!(standby.probe(0).await.is_some());
-        readiness.configure(&extended.groups, &plain, &[]);
+        readiness.configure(&plain, &[]);
         assert_eq!(standby.probe(0).await, None);
     });
 }

@@ -69,6 +69,13 @@ fn unmounted_share_refuses_a_switchover_and_is_reported_after_a_failover() {
 
     pair.alpha.stop();
     pair.wait_until_serving("beta");
+
+    // Without its peer, a new daemon can know the mount only from the state directory.
+    pair.beta.kill_daemon();
+    pair.beta.start();
+    degraded(&pair, &pair.beta, "lacks the mount /srv/photos");
+    pair.wait_until_serving("beta");
+
     pair.alpha.start();
     both_degraded(&pair, "lacks the mount /srv/photos");
     pair.beta.sh(MOUNT);

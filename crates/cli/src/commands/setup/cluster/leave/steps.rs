@@ -26,7 +26,7 @@ const KEY_FILES: [&str; 5] = [
 ];
 /// State that would mislead a later cluster. The write grants stay, because the witness remembers their
 /// terms.
-const STATE_FILES: [&str; 9] = [
+const STATE_FILES: [&str; 10] = [
     "incidents",
     "maintenance",
     "overrides",
@@ -35,6 +35,7 @@ const STATE_FILES: [&str; 9] = [
     "rule",
     "served",
     "started-with",
+    "peer-mounts",
     "split-brains",
 ];
 

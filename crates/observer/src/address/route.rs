@@ -2,15 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::time::Duration;
 use systole_config::client_route::ClientRoute;
-use systole_host::timer::FixedTimer;
 use systole_types::NodeName;
 use systole_types::readiness::service::{ServiceResponse, ServiceResults, ServiceTarget};
-
-/// For this long after a start, a failed probe is not reported. The route has findings of its own while it
-/// follows the group.
-pub const GRACE: FixedTimer = FixedTimer::new("route-probe", Duration::from_secs(15));
 
 /// The route by which clients come to an address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

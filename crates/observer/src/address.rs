@@ -8,14 +8,14 @@ mod route;
 mod tests;
 mod witness;
 
+pub use outage::Outage;
 pub use route::AddressRoute;
 
+use crate::group::{fingerprint, has_services};
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::time::Duration;
-use systole_config::{AddressSpec, ResourceGroup, ResourceKind};
-use systole_drivers::services::ports::PORTS_MAX;
+use systole_config::{AddressSpec, ResourceGroup};
 use systole_protocol::time::ms;
 use systole_protocol::{
     AddressKey, Finding, FindingKey, ProbeMessage, ProbeOutcome, ProbedAddress,
@@ -24,14 +24,15 @@ use systole_types::readiness::service::{
     DNS_PORT, MISSES, ProbeSeries, ProvenTargets, ServiceResponse, ServiceResults, ServiceTarget,
 };
 use systole_types::readiness::{SafeguardCheck, SafeguardHealth};
-use systole_types::{GroupId, NodeName};
-use tokio::time::Instant;
+use systole_types::{GroupId, Moment, NodeName};
 use witness::WitnessResults;
 
 /// The result by which a standby reports that it has lost its own address in the service's subnet.
 const OWN_ADDRESS_LOST: (ServiceTarget, ServiceResponse) =
     (ServiceTarget::Address, ServiceResponse::Unsent);
 
+/// The most ports that are probed at one address.
+pub const PORTS_MAX: usize = 16;
 /// The most UDP ports that the active node lists.
 const UDP_PORTS_MAX: usize = 8;
 
@@ -42,7 +43,7 @@ pub struct ServiceAddress {
     key: String,
     /// The name of the group in problem reports.
     label: String,
-    pub fingerprint: GroupId,
+    pub(crate) fingerprint: GroupId,
     /// Whether the group has no services, so that its ports are only assumed to be its own.
     has_assumed_ports: bool,
     pub id: AddressKey,
@@ -53,9 +54,9 @@ pub struct ServiceAddress {
     pub proven: ProvenTargets,
     /// Whether the address has ever answered a probe from this node. `proven` also includes the
     /// results of peers.
-    pub has_probed: bool,
+    pub(crate) has_probed: bool,
     /// The time that the group's services have for their start.
-    pub start_timeout: Duration,
+    pub(crate) start_timeout: Duration,
     /// The group's current uninterrupted run on one node. `None` while the group moves, is down or
     /// is in maintenance.
     pub run: Option<ServicePeriod>,
@@ -72,9 +73,9 @@ pub struct ServiceAddress {
     peer_takes_part: bool,
     /// The number of the round in which a standby next probes this address, or the active node next
     /// sends its list of ports.
-    pub due: u64,
+    pub(crate) due: u64,
     /// The number of the round in which the active node next asks the witness.
-    pub witness_due: u64,
+    pub(crate) witness_due: u64,
 }
 
 /// The ports on which a group listens in one run.
@@ -94,9 +95,9 @@ pub struct ServicePeriod {
     id: u64,
     series: ProbeSeries,
     /// When the current run of failed probes began.
-    missed_since: Option<Instant>,
+    missed_since: Option<Moment>,
     /// When the active node learned that no port answers.
-    unreachable_since: Option<Instant>,
+    unreachable_since: Option<Moment>,
     witness: Option<WitnessResults>,
     /// The probe results of each standby. The active node stores its peers' results, and a standby
     /// stores its own.
@@ -108,17 +109,17 @@ pub struct ServicePeriod {
 struct StandbyResults {
     results: ServiceResults,
     neighbour: Option<IpAddr>,
-    at: Instant,
+    at: Moment,
 }
 
 impl ServiceAddress {
     /// Creates the probe state of an address that has never answered.
-    pub fn new(group: &ResourceGroup, label: &str, id: AddressKey) -> ServiceAddress {
+    pub(crate) fn new(group: &ResourceGroup, label: &str, id: AddressKey) -> ServiceAddress {
         ServiceAddress {
             group: group.id,
             key: group.key.clone(),
             label: label.to_owned(),
-            fingerprint: super::store::fingerprint(group),
+            fingerprint: fingerprint(group),
             has_assumed_ports: !has_services(group),
             id,
             spec: None,
@@ -137,9 +138,9 @@ impl ServiceAddress {
     }
 
     /// Continues in a definition of the group that has at least the same resources.
-    pub fn continue_in(&mut self, group: &ResourceGroup, label: &str) {
+    pub(crate) fn continue_in(&mut self, group: &ResourceGroup, label: &str) {
         label.clone_into(&mut self.label);
-        self.fingerprint = super::store::fingerprint(group);
+        self.fingerprint = fingerprint(group);
     }
 
     /// Returns the address at which clients reach the group while it runs on `node`.
@@ -156,8 +157,8 @@ impl ServiceAddress {
     }
 
     /// Updates the active node and the group's uptime there. A move or a restart discards all
-    /// results.
-    pub fn follow(&mut self, service: Option<(&NodeName, Duration)>) {
+    /// results, and takes the number of the new run from `last_run`.
+    pub(crate) fn follow(&mut self, service: Option<(&NodeName, Duration)>, last_run: &mut u64) {
         match (&mut self.run, service) {
             (Some(run), Some((active, length)))
                 if run.active == *active && run.length <= length =>
@@ -165,13 +166,13 @@ impl ServiceAddress {
                 run.length = length
             }
             (_, Some((active, length))) => {
-                let id = RandomState::new().hash_one(0_u8);
+                *last_run = last_run.wrapping_add(1);
                 let series = ProbeSeries::default();
                 let views = BTreeMap::new();
                 self.run = Some(ServicePeriod {
                     active: active.clone(),
                     length,
-                    id,
+                    id: *last_run,
                     series,
                     missed_since: None,
                     unreachable_since: None,
@@ -186,11 +187,16 @@ impl ServiceAddress {
     }
 
     /// Discards the results that are older than `lifetime`, or of a node that has left.
-    pub fn expire(&mut self, lifetime: Duration, is_online: impl Fn(&NodeName) -> bool) {
+    pub(crate) fn expire(
+        &mut self,
+        now: Moment,
+        lifetime: Duration,
+        is_online: impl Fn(&NodeName) -> bool,
+    ) {
         if let Some(run) = &mut self.run {
             run.views
-                .retain(|prober, view| view.at.elapsed() < lifetime && is_online(prober));
-            run.witness.take_if(|view| view.at.elapsed() >= lifetime);
+                .retain(|prober, view| now.since(view.at) < lifetime && is_online(prober));
+            run.witness.take_if(|view| now.since(view.at) >= lifetime);
         }
     }
 
@@ -219,7 +225,7 @@ impl ServiceAddress {
     }
 
     /// Stops probing the ports that a reload of the group's web server has closed.
-    pub fn set_closed_ports(&mut self, closed: BTreeSet<u16>) {
+    pub(crate) fn set_closed_ports(&mut self, closed: BTreeSet<u16>) {
         for port in &closed {
             self.forget(ServiceTarget::Port(*port));
         }
@@ -242,7 +248,11 @@ impl ServiceAddress {
     }
 
     /// Builds the message in which the active node tells its peers which ports to probe.
-    pub fn announce(&mut self, tcp: BTreeSet<u16>, udp: BTreeSet<u16>) -> Option<ProbeMessage> {
+    pub(crate) fn announce(
+        &mut self,
+        tcp: BTreeSet<u16>,
+        udp: BTreeSet<u16>,
+    ) -> Option<ProbeMessage> {
         self.forget_unlisted_ports(&tcp);
         let mut udp: BTreeSet<u16> = udp.into_iter().take(UDP_PORTS_MAX).collect();
         if self.has_answered(ServiceTarget::DNS) {
@@ -309,7 +319,7 @@ impl ServiceAddress {
     }
 
     /// Handles a peer's list of ports, or its results.
-    pub fn receive(&mut self, from: &NodeName, message: ProbeMessage) {
+    pub(crate) fn receive(&mut self, now: Moment, from: &NodeName, message: ProbeMessage) {
         self.peer_takes_part = true;
         match message {
             ProbeMessage::Ports {
@@ -350,7 +360,7 @@ impl ServiceAddress {
                         StandbyResults {
                             results,
                             neighbour,
-                            at: Instant::now(),
+                            at: now,
                         },
                     );
                 }
@@ -360,8 +370,9 @@ impl ServiceAddress {
 
     /// Records one probe by this node, unless `responses` is empty. Returns the message for the
     /// active node.
-    pub fn record(
+    pub(crate) fn record(
         &mut self,
+        now: Moment,
         me: &NodeName,
         responses: &ServiceResults,
         neighbour: Option<IpAddr>,
@@ -397,13 +408,13 @@ impl ServiceAddress {
             StandbyResults {
                 results: results.clone(),
                 neighbour,
-                at: Instant::now(),
+                at: now,
             },
         );
 
         let has_missed = self.misses() > 0;
         let run = self.run.as_mut()?;
-        run.missed_since = has_missed.then(|| run.missed_since.unwrap_or_else(Instant::now));
+        run.missed_since = has_missed.then(|| run.missed_since.unwrap_or(now));
         let listed = self.request.as_ref().filter(|it| it.active == run.active)?;
         Some(ProbeMessage::Results {
             ip: self.id.ip,
@@ -428,9 +439,9 @@ impl ServiceAddress {
     }
 
     /// Returns for how long the probes have been failing, if the next failure would be reported.
-    pub fn about_to_fail(&self) -> Option<Duration> {
+    pub fn about_to_fail(&self, now: Moment) -> Option<Duration> {
         let since = self.run.as_ref()?.missed_since?;
-        (self.misses() == MISSES - 1).then(|| since.elapsed())
+        (self.misses() == MISSES - 1).then(|| now.since(since))
     }
 
     /// Whether probes have failed, but too few to confirm a failure.
@@ -468,7 +479,7 @@ impl ServiceAddress {
 
     /// Stops expecting answers from the ports or address whose probes fail. Returns whether there
     /// were any.
-    pub fn forget_unreachable(&mut self) -> bool {
+    pub(crate) fn forget_unreachable(&mut self) -> bool {
         let mut failures = self.failures();
         failures.extend(self.witness_failures());
         for (target, _) in &failures {
@@ -501,27 +512,31 @@ impl ServiceAddress {
 
     /// Returns whether the active node is known to be reached at every port that counts.
     pub fn is_reached(&self) -> bool {
-        self.check().is_some_and(|check| check.is_healthy())
+        matches!(self.worst_view(), Some((SafeguardHealth::Healthy, _)))
     }
 
-    /// Returns the worst result of any standby.
-    pub fn check(&self) -> Option<SafeguardCheck> {
+    fn worst_view(&self) -> Option<(SafeguardHealth, &StandbyResults)> {
         if !self.counts() {
             return None;
         }
         let judged = self
             .views()
             .map(|(_, view)| (self.proven.health(&view.results), view));
-        let (health, view) = judged.max_by_key(|(health, _)| {
+        judged.max_by_key(|(health, _)| {
             (
                 *health == SafeguardHealth::Failed,
                 *health == SafeguardHealth::Unknown,
             )
-        })?;
+        })
+    }
+
+    /// Returns the worst result of any standby.
+    pub fn check(&self, now: Moment) -> Option<SafeguardCheck> {
+        let (health, view) = self.worst_view()?;
         Some(SafeguardCheck::of_service(
             health,
             self.problem(),
-            Some(ms(view.at.elapsed())),
+            Some(ms(now.since(view.at))),
         ))
     }
 
@@ -559,16 +574,6 @@ impl ServiceAddress {
             ..Finding::new(about, text)
         }
     }
-}
-
-/// Returns whether the group has a resource that may listen on a port.
-pub fn has_services(group: &ResourceGroup) -> bool {
-    group.resources.iter().any(|resource| {
-        !matches!(
-            resource.kind,
-            ResourceKind::Address | ResourceKind::MailTo | ResourceKind::Route(_)
-        )
-    })
 }
 
 /// Says what a port does that fails, after its name.

@@ -3,18 +3,17 @@
 
 use super::ServiceAddress;
 use std::collections::BTreeSet;
-use systole_types::NodeName;
 use systole_types::readiness::service::{
     ProbeSeries, ServiceResponse, ServiceResults, ServiceTarget,
 };
-use tokio::time::Instant;
+use systole_types::{Moment, NodeName};
 
 /// The results that the witness has sent to the active node in one run of the group.
 #[derive(Debug)]
 pub(super) struct WitnessResults {
     pub name: NodeName,
     series: ProbeSeries,
-    pub at: Instant,
+    pub at: Moment,
 }
 
 impl ServiceAddress {
@@ -24,7 +23,13 @@ impl ServiceAddress {
     }
 
     /// Records one probe by the witness, unless the run with the number `id` has ended.
-    pub fn record_witness(&mut self, name: &NodeName, id: u64, responses: &ServiceResults) {
+    pub(crate) fn record_witness(
+        &mut self,
+        now: Moment,
+        name: &NodeName,
+        id: u64,
+        responses: &ServiceResults,
+    ) {
         let targets = self.targets();
         let Some(run) = self.run.as_mut().filter(|run| run.id == id) else {
             return;
@@ -32,14 +37,14 @@ impl ServiceAddress {
         let view = run.witness.get_or_insert_with(|| WitnessResults {
             name: name.clone(),
             series: ProbeSeries::default(),
-            at: Instant::now(),
+            at: now,
         });
 
         for &(target, response) in responses {
             if response == ServiceResponse::Unsent || !targets.contains(&target) {
                 continue;
             }
-            view.at = Instant::now();
+            view.at = now;
             view.series.record(target, response);
             // The standbys need to know before a move.
             if response == ServiceResponse::Open && self.witnessed.insert(target) {

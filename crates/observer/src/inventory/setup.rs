@@ -19,7 +19,7 @@ impl NodeSetup {
     }
 
     /// Leaves out data and logs, which change all the time, and mounts, which have a finding of their own.
-    pub(super) fn record(&mut self, key: &ItemKey, state: Option<String>) {
+    pub fn record(&mut self, key: &ItemKey, state: Option<String>) {
         if !matches!(
             key,
             ItemKey::Path(_) | ItemKey::Log(_) | ItemKey::Mount(_) | ItemKey::Space(_)

@@ -21,24 +21,24 @@ pub struct GroupInventory {
 pub struct ServiceInventory {
     /// The service's name without arguments.
     pub name: String,
-    pub(super) items: Vec<Item>,
+    pub items: Vec<Item>,
     /// The ports of other machines that its configuration names, and that the active node reaches.
-    pub(super) backends: BTreeSet<SocketAddr>,
+    pub backends: BTreeSet<SocketAddr>,
     /// The parts that could not be listed.
-    pub(super) gaps: Vec<String>,
+    pub gaps: Vec<String>,
     /// For the index of each item with a private name: how many components of its path are public.
     #[serde(default)]
-    pub(super) private: BTreeMap<usize, usize>,
+    pub private: BTreeMap<usize, usize>,
 }
 
 /// Something that a service uses, its state on the active node, and what its absence means.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Item(pub ItemKey, pub String, pub Need);
+pub struct Item(pub ItemKey, pub String, pub Need);
 
 /// Identifies an item on any node. The variants are in the order in which they are examined and shown.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum ItemKey {
+pub enum ItemKey {
     /// A configuration file, by its digest and its permissions.
     File(PathBuf),
     /// Any file or directory, by its type and its permissions, and by whether it is empty.
@@ -67,7 +67,7 @@ pub(super) enum ItemKey {
 /// What it means if a standby lacks an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Need {
+pub enum Need {
     /// The service may not use it, or may create it.
     Unsure,
     Required,

@@ -1,30 +1,41 @@
 //! Measures the time in which a running group answers no probe at all.
 
 use super::ServiceAddress;
-use crate::readiness::ROUND;
-use systole_drivers::reports::{InterruptionKind, ServiceInterruption};
-use systole_types::NodeName;
+use std::time::Duration;
 use systole_types::readiness::service::{MISSES, ServiceResponse, ServiceTarget};
-use tokio::time::Instant;
+use systole_types::{Moment, NodeName};
+
+/// A time in which no port of an address has answered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outage {
+    /// The key of the group, and its name in reports.
+    pub key: String,
+    pub label: String,
+    pub length: Duration,
+}
 
 impl ServiceAddress {
     /// Follows the confirmed results on the active node, and returns an outage that has just ended.
-    pub fn take_outage(&mut self, me: &NodeName) -> Option<ServiceInterruption> {
+    pub(crate) fn take_outage(
+        &mut self,
+        now: Moment,
+        me: &NodeName,
+        round: Duration,
+    ) -> Option<Outage> {
         let is_answering = self.is_any_port_answering();
         let run = self.run.as_mut().filter(|run| run.active == *me)?;
         if is_answering == Some(false) {
-            run.unreachable_since.get_or_insert_with(Instant::now);
+            run.unreachable_since.get_or_insert(now);
             return None;
         }
 
         let since = run.unreachable_since.take()?;
         // The first probe failed this long before the failure was confirmed.
-        let confirmation = ROUND.get() / 2 * (MISSES - 1);
-        is_answering.map(|_| ServiceInterruption {
+        let confirmation = round / 2 * (MISSES - 1);
+        is_answering.map(|_| Outage {
             key: self.key.clone(),
-            service: self.label.clone(),
-            length: since.elapsed() + confirmation,
-            kind: InterruptionKind::Unreachable,
+            label: self.label.clone(),
+            length: now.since(since) + confirmation,
         })
     }
 

@@ -2,25 +2,32 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
+use crate::tests::group;
 use ServiceResponse::{Open, Refused, WrongSource};
-use systole_drivers::testing::{LONG, address, configuration};
 
 const WEB: ServiceTarget = ServiceTarget::Port(80);
 
 fn address_without_services() -> ServiceAddress {
-    let configuration = configuration(vec![vec![address("10.9.0.50/24/left")]]);
     let id = AddressKey {
         ip: [10, 9, 0, 50].into(),
         public_of: None,
     };
-    ServiceAddress::new(&configuration.groups[0], "shop", id)
+    ServiceAddress::new(&group(&[]), "shop", id)
 }
 
 /// Repeats a probe of the node `active` until a failure is confirmed.
 fn probe(address: &mut ServiceAddress, active: &str, responses: &ServiceResults) {
-    address.follow(Some((&NodeName::new(active).unwrap(), LONG)));
+    address.follow(
+        Some((&NodeName::new(active).unwrap(), Duration::from_secs(60))),
+        &mut 0,
+    );
     for _ in 0..MISSES {
-        address.record(&NodeName::new("gamma").unwrap(), responses, None);
+        address.record(
+            Moment::default(),
+            &NodeName::new("gamma").unwrap(),
+            responses,
+            None,
+        );
     }
 }
 
@@ -90,6 +97,7 @@ fn address_is_dead_only_if_the_witness_reaches_no_port() {
     ] {
         for _ in 0..MISSES {
             address.record_witness(
+                Moment::default(),
                 &witness,
                 run,
                 &vec![(WEB, http), (ServiceTarget::Port(443), https)],

@@ -2,6 +2,7 @@
 
 use super::{OWN_ADDRESS_LOST, ServiceAddress};
 use std::net::IpAddr;
+use std::time::Duration;
 use systole_types::NodeName;
 use systole_types::readiness::service::{ServiceResponse, ServiceTarget};
 
@@ -24,9 +25,9 @@ impl ServiceAddress {
 
     /// Describes a failure behind the route that this node has found itself, or has asked the witness
     /// for. Each node accepts such findings by itself, so a peer's is not repeated.
-    pub fn route_problem(&self, me: &NodeName) -> Option<String> {
+    pub fn route_problem(&self, me: &NodeName, grace: Duration) -> Option<String> {
         let route = self.route.as_ref()?;
-        if self.run.as_ref()?.length < super::route::GRACE.get() {
+        if self.run.as_ref()?.length < grace {
             return None;
         }
         let failure = self.first_failure(|prober| prober == me);

@@ -1,0 +1,214 @@
+//! Two observers, and a group with a web server. It stands in for both hands processes.
+
+use super::{KEY, group, group_id, name};
+use crate::address::Outage;
+use crate::configure::GroupTraits;
+use crate::saved::SavedEvidence;
+use crate::{Observer, ObserverSettings};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use systole_config::ServiceOptions;
+use systole_protocol::incident::DAY_MS;
+use systole_protocol::{ProbeMessage, samples};
+use systole_types::readiness::service::{ROUND, ServiceResponse, ServiceResults, ServiceTarget};
+use systole_types::{ClusterStatus, Moment};
+
+pub const ALPHA: usize = 0;
+pub const BETA: usize = 1;
+const NAMES: [&str; 2] = ["alpha", "beta"];
+/// The time in which both nodes learn of any change.
+pub const SETTLED_S: u64 = 24;
+
+pub struct Pair {
+    pub nodes: [Observer; 2],
+    pub active: usize,
+    /// How port 80 responds to the standby.
+    pub response: ServiceResponse,
+    /// How it responds to the witness, if there is one.
+    pub witness_response: Option<ServiceResponse>,
+    pub loses_messages: bool,
+    /// The age of the peer's last heartbeat.
+    pub silence_ms: u64,
+    pub day: u64,
+    pub outages: Vec<Outage>,
+    /// The connections that the standby has made.
+    pub connections: u32,
+    services: Vec<&'static str>,
+    now: Moment,
+    started: Moment,
+    next_round: [Moment; 2],
+}
+
+fn new_observer(node: usize, saved: SavedEvidence, random: u64) -> Observer {
+    let settings = ObserverSettings {
+        me: name(NAMES[node]),
+        peers: vec![name(NAMES[1 - node])],
+        keepalive: Duration::from_secs(60),
+        round: ROUND,
+        route_grace: Duration::ZERO,
+    };
+    Observer::new(settings, saved, random)
+}
+
+fn responses(targets: &BTreeSet<ServiceTarget>, response: ServiceResponse) -> ServiceResults {
+    targets.iter().map(|target| (*target, response)).collect()
+}
+
+impl Pair {
+    /// Returns a pair whose group has just started on alpha.
+    pub fn new() -> Pair {
+        let mut pair = Pair {
+            nodes: [ALPHA, BETA].map(|node| new_observer(node, SavedEvidence::default(), 0)),
+            active: ALPHA,
+            response: ServiceResponse::Open,
+            witness_response: None,
+            loses_messages: false,
+            silence_ms: 100,
+            day: 0,
+            outages: Vec::new(),
+            connections: 0,
+            services: Vec::new(),
+            now: Moment::default(),
+            started: Moment::default(),
+            next_round: [Moment::default(); 2],
+        };
+        pair.reload(&["nginx"]);
+        pair
+    }
+
+    /// Returns a pair whose port has answered on alpha.
+    pub fn serving() -> Pair {
+        let mut pair = Pair::new();
+        pair.settle();
+        pair
+    }
+
+    pub fn reload(&mut self, services: &[&'static str]) {
+        self.services = services.to_vec();
+        self.configure(ALPHA);
+        self.configure(BETA);
+        // As in the daemon, a report follows, which updates the saved evidence.
+        self.findings();
+    }
+
+    fn configure(&mut self, node: usize) {
+        let traits = GroupTraits {
+            has_inventory: !self.services.is_empty(),
+            is_edited: true,
+            ..GroupTraits::default()
+        };
+        self.nodes[node].configure(&[group(&self.services)], &ServiceOptions::default(), |_| {
+            traits.clone()
+        });
+    }
+
+    pub fn restart_daemon(&mut self, node: usize) {
+        self.nodes[node] = new_observer(node, self.nodes[node].saved().clone(), self.now.0);
+        self.configure(node);
+    }
+
+    pub fn start_on(&mut self, node: usize) {
+        self.active = node;
+        self.started = self.now;
+    }
+
+    pub fn status(&self, node: usize) -> ClusterStatus {
+        let mut status = samples::status();
+        status.node = name(NAMES[node]);
+        status.nodes[0].name = name(NAMES[node]);
+        status.nodes[1].name = name(NAMES[1 - node]);
+        status.nodes[1].last_beat_ms = Some(self.silence_ms);
+        status.groups[0].group = group_id();
+        status.groups[0].key = KEY.to_owned();
+        samples::run_on(
+            &mut status,
+            NAMES[self.active],
+            self.now.since(self.started),
+        );
+        status
+    }
+
+    pub fn settle(&mut self) {
+        self.run(SETTLED_S);
+    }
+
+    pub fn run(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.now = self.now + Duration::from_secs(1);
+            for observer in &mut self.nodes {
+                observer.set_time(self.now, self.day * DAY_MS);
+            }
+            for node in [ALPHA, BETA] {
+                if self.now >= self.next_round[node] {
+                    self.round(node);
+                }
+            }
+        }
+    }
+
+    fn round(&mut self, node: usize) {
+        let messages = self.probe(node);
+        let runs = self.nodes[node].take_unshared_runs();
+        if !self.loses_messages {
+            let peer = &mut self.nodes[1 - node];
+            for message in messages {
+                peer.receive(&name(NAMES[node]), message);
+            }
+            for run in runs {
+                peer.adopt_run(run);
+            }
+        }
+
+        self.findings();
+        self.next_round[node] = self.now + self.nodes[node].pause();
+    }
+
+    /// Carries out a round, and returns its messages instead of delivering them.
+    pub fn probe(&mut self, node: usize) -> Vec<ProbeMessage> {
+        let status = self.status(node);
+        let observer = &mut self.nodes[node];
+        observer.begin_round(&status);
+
+        let mut messages = Vec::new();
+        for probe in observer.take_probes(&status) {
+            self.connections += 1;
+            let mut results = vec![(ServiceTarget::Address, ServiceResponse::Open)];
+            results.extend(responses(&probe.targets, self.response));
+            messages.extend(observer.record_probe(probe.address, results, None));
+        }
+        for listing in observer.due_listings() {
+            messages.extend(observer.record_listing(&listing, [80].into(), BTreeSet::new()));
+        }
+        if let Some(response) = self.witness_response {
+            for probe in observer.take_witness_probes(&status) {
+                observer.record_witness_probe(
+                    &name("pi"),
+                    &probe,
+                    &responses(&probe.targets, response),
+                );
+            }
+        }
+        messages
+    }
+
+    /// Returns the text of each node's finding.
+    pub fn findings(&mut self) -> [Option<String>; 2] {
+        [ALPHA, BETA].map(|node| {
+            let mut report = self.nodes[node].report();
+            self.outages.extend(report.outages);
+            report.findings.pop().map(|finding| finding.text)
+        })
+    }
+
+    pub fn has_findings(&mut self) -> [bool; 2] {
+        self.findings().map(|finding| finding.is_some())
+    }
+
+    /// Returns whether each node says that a drill would verify something.
+    pub fn wants_drill(&self) -> [bool; 2] {
+        [ALPHA, BETA].map(|node| {
+            let notes = self.nodes[node].notes(&self.status(node), |_| None);
+            notes.until_drill.contains(KEY)
+        })
+    }
+}
