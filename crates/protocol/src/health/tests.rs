@@ -104,6 +104,7 @@ fn troubleshooting_page_covers_every_problem_and_quotes_only_real_messages() {
         "hands",
         "heart",
         "host",
+        "observer",
         "protocol",
         "replica",
         "supervisor",
