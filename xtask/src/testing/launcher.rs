@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 /// How many tests of a program that starts processes are under way at once. Most of them just wait,
 /// because `systole_lab::TestPermit` admits them by the machine's load.
 const WAITING_TESTS: usize = 32;
+/// Unit tests take no permit, and their programs run side by side. More of them would starve the others.
+const WAITING_UNIT_TESTS: usize = 5;
 /// A test that has not ended after this time is named, in case it hangs.
 const OVERDUE: Duration = Duration::from_secs(600);
 /// Marks the end of a program in its output. No test prints this line.
@@ -149,6 +151,7 @@ fn width(program: &TestProgram) -> usize {
     let chosen = std::env::var("RUST_TEST_THREADS").unwrap_or_default();
     match chosen.parse() {
         Ok(count @ 1..) => count,
+        _ if program.starts_processes() && program.has_unit_tests() => WAITING_UNIT_TESTS,
         _ if program.starts_processes() => WAITING_TESTS,
         _ => std::thread::available_parallelism().map_or(1, usize::from),
     }

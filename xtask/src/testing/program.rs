@@ -48,8 +48,12 @@ impl TestProgram {
     /// Returns whether the tests may start an executable of the workspace. Cargo builds those of a
     /// crate for each of its integration tests.
     pub fn needs_executables(&self) -> bool {
-        let is_unit_test = self.name.ends_with(" lib") || self.name.ends_with(" bin");
-        self.starts_processes() || !is_unit_test
+        self.starts_processes() || !self.has_unit_tests()
+    }
+
+    /// Returns false for integration tests.
+    pub fn has_unit_tests(&self) -> bool {
+        self.name.ends_with(" lib") || self.name.ends_with(" bin")
     }
 
     /// Lists the program's tests.
