@@ -177,7 +177,7 @@ pub(crate) enum StatusPolling {
     Exact,
 }
 
-/// The argument of [`ServiceKind::configure`].
+/// What a kind of service learns about its place in the configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct KindSettings<'a> {
     pub resource: &'a Resource,
