@@ -1,7 +1,7 @@
-//! Confirms the results of preflight and standby checks, and turns them into findings.
+//! Confirms the results of preflight and standby checks.
 
 use std::collections::BTreeMap;
-use systole_protocol::{Finding, FindingKey};
+use systole_protocol::FindingKey;
 use systole_types::readiness::SafeguardHealth;
 use systole_types::readiness::evidence::{Evidence, Thresholds};
 
@@ -21,24 +21,6 @@ pub enum CheckOutcome {
     Failed(String),
     /// The check hung or could not run.
     Inconclusive(String),
-}
-
-impl CheckResult {
-    /// Returns the finding, unless the check has passed. Without a `group` key, it affects all groups.
-    pub fn finding(&self, group: Option<&str>) -> Option<Finding> {
-        let (CheckOutcome::Warning(text)
-        | CheckOutcome::Failed(text)
-        | CheckOutcome::Inconclusive(text)) = &self.outcome
-        else {
-            return None;
-        };
-        Some(Finding {
-            group: group.map(str::to_owned),
-            not_ready: !matches!(self.outcome, CheckOutcome::Warning(_)),
-            inconclusive: matches!(self.outcome, CheckOutcome::Inconclusive(_)),
-            ..Finding::new(self.about.clone(), text)
-        })
-    }
 }
 
 /// The checks whose last result was a failure.

@@ -2,7 +2,7 @@
 
 use systole_drivers::reports::TaskReport;
 use systole_drivers::task::Locked;
-use systole_observer::checks::{CheckResult, FailingChecks};
+use systole_observer::checks::{CheckOutcome, CheckResult, FailingChecks};
 use systole_protocol::{Finding, FindingKey};
 use systole_types::readiness::SafeguardHealth;
 use systole_types::readiness::evidence::Thresholds;
@@ -36,7 +36,7 @@ impl StandbyFindings {
         self.record(results.clone(), group, Thresholds::AT_ONCE);
         results
             .into_iter()
-            .filter_map(|result| result.finding(group))
+            .filter_map(|result| finding_of(&result, group))
             .collect()
     }
 
@@ -59,7 +59,7 @@ impl StandbyFindings {
     ) -> SafeguardHealth {
         let verdict = self.failing.lock().record(results, thresholds);
         for result in verdict.confirmed {
-            let finding = result.finding(group);
+            let finding = finding_of(&result, group);
             let _ = self
                 .reports
                 .send(TaskReport::finding(result.about, finding));
@@ -71,4 +71,20 @@ impl StandbyFindings {
 /// Returns the message that reports a failed preflight check.
 pub fn cannot_take_over(what: &str, why: &dyn std::fmt::Display) -> String {
     format!("{what} would fail to start on this node in a failover: {why}")
+}
+
+/// Returns the finding, unless the check has passed. Without a `group` key, it affects all groups.
+fn finding_of(result: &CheckResult, group: Option<&str>) -> Option<Finding> {
+    let (CheckOutcome::Warning(text)
+    | CheckOutcome::Failed(text)
+    | CheckOutcome::Inconclusive(text)) = &result.outcome
+    else {
+        return None;
+    };
+    Some(Finding {
+        group: group.map(str::to_owned),
+        not_ready: !matches!(result.outcome, CheckOutcome::Warning(_)),
+        inconclusive: matches!(result.outcome, CheckOutcome::Inconclusive(_)),
+        ..Finding::new(result.about.clone(), text)
+    })
 }
