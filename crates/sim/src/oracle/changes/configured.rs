@@ -92,7 +92,12 @@ impl SimWorld {
 
         for group in haresources.groups() {
             let is_active = self.is_active(index, group);
+            let is_blocked = (0..self.nodes.len()).any(|it| self.claims_blocked(it, group.id));
             for resource in &group.resources {
+                // A web server that has lost its addresses lingers until a node runs the group.
+                if is_blocked && resource.is_web_server() && self.is_unserved(group) {
+                    surplus.remove(&resource.word);
+                }
                 if resource.kind == ResourceKind::MailTo || !is_active && !is_warm(resource) {
                     continue;
                 }
@@ -135,6 +140,10 @@ impl SimWorld {
     fn current_claim(&self, index: usize, id: GroupId) -> Option<&Claim> {
         let beat = self.oracle.observations[index].beat.as_ref()?;
         beat.claims.iter().find(|claim| claim.group == id)
+    }
+
+    fn is_unserved(&self, group: &ResourceGroup) -> bool {
+        !(0..self.nodes.len()).any(|index| self.is_active(index, group))
     }
 
     fn is_active(&self, index: usize, group: &ResourceGroup) -> bool {
