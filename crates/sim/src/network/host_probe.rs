@@ -169,7 +169,9 @@ impl SimWorld {
             let is_steady = answer.is_some()
                 && !host_probe.schedule.pause().is_zero()
                 && self.plan.icmp_limit.is_none();
-            host_probe.step = if is_steady && self.is_calm() {
+            // A late reply belongs to the next probe, and must not outlast the skipped ones.
+            let is_drained = host_probe.replies_in_flight.is_empty();
+            host_probe.step = if is_steady && is_drained && self.is_calm() {
                 SimProbeStep::Rest
             } else {
                 SimProbeStep::Request
