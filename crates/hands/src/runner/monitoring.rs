@@ -27,12 +27,10 @@ const CHANGE_POLL: Duration = Duration::from_millis(100);
 impl GroupRunner {
     /// Records the outcome of a job, and begins the monitoring that follows it.
     pub(super) fn conclude(self: &Arc<Self>, kind: JobKind, outcome: &JobOutcome) {
-        if !matches!(outcome, JobOutcome::Stuck { .. }) {
-            self.memory().disk_watch = None;
-        }
         let monitoring = self
             .shared
             .supervise(|supervisor| supervisor.conclude_job(self.handle, kind, outcome));
+        self.watch_disk();
         match monitoring {
             Monitoring::Services => self.start_monitoring(),
             Monitoring::End => self.await_end(),
@@ -94,9 +92,11 @@ impl GroupRunner {
         }
     }
 
-    /// Begins to look for a hung disk, if the next job follows a failure.
+    /// Begins or ends the search for a hung disk, as the supervisor asks.
     pub(super) fn watch_disk(&self) {
-        let Some(disk_monitor) = self.supervisor().disk_monitor(self.handle) else {
+        let disk_monitor = self.supervisor().disk_monitor(self.handle, now());
+        let Some(disk_monitor) = disk_monitor else {
+            self.memory().disk_watch = None;
             return;
         };
         let prefixes = monitor::disk::unit_prefixes(self);

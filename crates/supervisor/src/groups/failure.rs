@@ -148,6 +148,8 @@ impl Supervisor {
 
     /// Lets the next start restart the member. The others stay supervised, unless that start may do more.
     pub(super) fn leave_to_core(&mut self, member: MemberRef, now: Moment) -> FailureResponse {
+        self.begin_recovery(member, now);
+
         let may_act = self.may_act(member.group, now);
         let group = self.group_mut(member.group);
         let is_requested = false;
@@ -170,6 +172,27 @@ impl Supervisor {
             Supervision::Off
         };
         FailureResponse::TellCore
+    }
+
+    /// Records, also for the next daemon, that the active group needs a job because of this member.
+    fn begin_recovery(&mut self, member: MemberRef, now: Moment) {
+        self.end_recovery(member.group);
+        if self.is_held(member.group)
+            && let Some(service) = self.service_mut(member)
+        {
+            service.history.unrecovered_since = Some(now);
+            self.save(SaveUrgency::Soon);
+        }
+    }
+
+    /// Records that the group runs again, or has left this node.
+    pub(super) fn end_recovery(&mut self, group: GroupHandle) {
+        if let Some((index, _)) = self.group(group).unrecovered_member()
+            && let Some(service) = self.service_mut(group.member(index))
+        {
+            service.history.unrecovered_since = None;
+            self.save(SaveUrgency::Soon);
+        }
     }
 
     /// Has the core move the group if a peer can take it, and otherwise leave it running.

@@ -36,6 +36,9 @@ pub(super) struct MemberHistory {
     repaired_at: Moment,
     /// Its health check has failed it, and has not passed since.
     pub was_restarted_for_check: bool,
+    /// When it failed on the active node, if the core's jobs have yet to restart or stop the group.
+    #[serde(default)]
+    pub unrecovered_since: Option<Moment>,
 }
 
 /// What an inspection could not find out about a member.
@@ -93,6 +96,12 @@ impl Group {
         for (_, service) in self.services_mut() {
             service.state.forget_failure();
         }
+    }
+
+    /// Returns the index of the member whose failure the core is dealing with, and the time of the failure.
+    pub(super) fn unrecovered_member(&self) -> Option<(usize, Moment)> {
+        let mut services = self.services();
+        services.find_map(|(index, service)| Some((index, service.history.unrecovered_since?)))
     }
 
     /// Records that the member is down, and that its dependants start again after it.
@@ -172,5 +181,11 @@ impl Group {
             self.reset_health();
         }
         self.end_essential_repairs();
+
+        // A hung service still reports that it runs, so an inspection would overlook its failure.
+        if let Some((index, at)) = self.unrecovered_member() {
+            let is_requested = false;
+            self.set_failure(index, MemberFailure { at, is_requested });
+        }
     }
 }

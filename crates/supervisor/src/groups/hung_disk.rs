@@ -23,8 +23,8 @@ pub struct BlockedThread {
 
 /// Watches the recovery of a failed group.
 ///
-/// The driver calls [`observe`](Self::observe) every [`PERIOD`](Self::PERIOD), until a job ends with another
-/// outcome than `Stuck`.
+/// The driver calls [`observe`](Self::observe) every [`PERIOD`](Self::PERIOD), for as long as
+/// [`Supervisor::disk_monitor`] returns a monitor.
 #[derive(Debug, Clone)]
 pub struct DiskMonitor {
     group: GroupId,
@@ -56,14 +56,14 @@ impl DiskMonitor {
 }
 
 impl Supervisor {
-    /// Returns the monitor for a job that is about to begin, if the job follows a failure and the group
-    /// could be left behind.
-    pub fn disk_monitor(&self, handle: GroupHandle) -> Option<DiskMonitor> {
+    /// Returns a new monitor if the group has yet to recover from a failure, and could be left behind.
+    /// The driver asks before and after each job, and keeps the monitor that it already runs.
+    pub fn disk_monitor(&self, handle: GroupHandle, now: Moment) -> Option<DiskMonitor> {
         let group = self.group(handle);
-        let (index, failure) = group.failure()?;
+        let (index, _) = group.unrecovered_member()?;
         let must_stop = group.definition.resources.iter().any(must_stop_first)
             || self.removed_part(handle).is_some();
-        if must_stop || failure.is_requested || !group.is_held() {
+        if must_stop || !self.may_act(handle, now) {
             return None;
         }
 

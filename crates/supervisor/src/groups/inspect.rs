@@ -281,10 +281,19 @@ impl Inspection {
             return Phase::QueryWarmService(member);
         }
 
-        match group.failure() {
-            Some((index, _)) => Phase::CheckFailedService(self.group.member(index)),
-            None => Phase::FindAddressesAgain { is_healthy: true },
+        let Some((index, _)) = group.failure() else {
+            return Phase::FindAddressesAgain { is_healthy: true };
+        };
+
+        // A script's status may always fail, but a replica's driver answers unless its database hangs.
+        let failed = self.group.member(index);
+        let is_replicated = supervisor
+            .service(failed)
+            .is_some_and(|it| it.is_replicated);
+        if is_replicated && matches!(self.services.get(&index), Some(AgentStatus::Unknown(_))) {
+            return Phase::FindAddressesAgain { is_healthy: false };
         }
+        Phase::CheckFailedService(failed)
     }
 
     fn judge_addresses(&self, turn: &mut Turn<'_>, is_healthy: bool) -> Phase {

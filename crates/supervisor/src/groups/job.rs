@@ -151,6 +151,10 @@ pub enum Monitoring {
 impl Supervisor {
     /// Hands those members to a start job that it must start.
     fn prepare_start(&mut self, handle: GroupHandle, job: &Job, now: Moment) {
+        if job.restart {
+            self.end_recovery(handle);
+        }
+
         let group = self.group_mut(handle);
         group.last_resort = job.last_resort.then_some(LastResort {
             ended: None,
@@ -198,10 +202,15 @@ impl Supervisor {
         ) = outcome
         {
             // An operator may have restarted the failed service.
+            self.end_recovery(group);
             let group = self.group_mut(group);
             group.forget_failure();
             group.last_resort = None;
             return Monitoring::Services;
+        }
+        if kind == JobKind::Start && matches!(outcome, JobOutcome::Done | JobOutcome::Failed { .. })
+        {
+            self.end_recovery(group);
         }
 
         let are_warm_running = self.group(group).warm == WarmServices::Running;

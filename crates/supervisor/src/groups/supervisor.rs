@@ -249,11 +249,12 @@ impl Supervisor {
 
     /// Records whether a group is active here, also for the next daemon.
     pub(super) fn set_presence(&mut self, handle: GroupHandle, presence: Presence) {
-        let group = self.group_mut(handle);
-        group.presence = presence;
-        if !group.is_held() {
-            group.reset_health();
+        self.group_mut(handle).presence = presence;
+        if !self.is_held(handle) {
+            self.end_recovery(handle);
+            self.group_mut(handle).reset_health();
         }
+        let group = self.group(handle);
         if !matches!(group.origin, Origin::Configured) {
             return;
         }

@@ -48,6 +48,12 @@ impl Operator<'_> {
         failing.retain(|group| self.notices_hung_disk(*group));
         let fault = LastingFault::DiskHangs { node };
         self.act(&SimAction::Fault { fault, ms: None });
+        if self.random.chance(500) {
+            // The next hands process measures the hang anew, but must remember the failure.
+            let delay = self.random.below(HUNG_DISK_NS);
+            self.wait(delay)?;
+            self.act(&SimAction::KillHands { node });
+        }
         self.wait(HUNG_DISK_NS)?;
 
         for group in failing {

@@ -36,9 +36,7 @@ impl SimWorld {
             return self.conclude_plain(index, self.slot_of(index, group), kind, outcome);
         }
 
-        if !matches!(outcome, JobOutcome::Stuck { .. }) {
-            self.cancel_tasks(index, |task| is_disk_watch(task, group));
-        }
+        self.watch_disk(index, group);
         match monitoring {
             Monitoring::Services => self.start_monitoring(index, group),
             Monitoring::End => self.await_end(index, group),
@@ -100,12 +98,13 @@ impl SimWorld {
         }
     }
 
-    /// Begins to look for a hung disk, if the next job follows a failure.
+    /// Begins or ends the search for a hung disk, as the supervisor asks.
     pub(super) fn watch_disk(&mut self, index: usize, group: GroupHandle) {
         let hands = &self.nodes[index].hands;
-        if !hands.tasks.values().any(|task| is_disk_watch(task, group))
-            && let Some(monitor) = hands.supervisor.disk_monitor(group)
-        {
+        let Some(monitor) = hands.supervisor.disk_monitor(group, self.moment(index)) else {
+            return self.cancel_tasks(index, |task| is_disk_watch(task, group));
+        };
+        if !hands.tasks.values().any(|task| is_disk_watch(task, group)) {
             self.spawn(
                 index,
                 group,

@@ -23,10 +23,12 @@ struct Tally {
     running: usize,
     stopped: usize,
     unknown: usize,
+    /// Scripts whose status has failed, or says nothing.
+    ignored: usize,
 }
 
-/// Returns `Running`, `Stopped` or `Partial`. As in Heartbeat, a script whose status fails is ignored.
-/// An OCF agent whose monitor fails may be running.
+/// Returns `Running`, `Stopped` or `Partial`. As in Heartbeat, a script whose status fails is ignored,
+/// unless it was started here and no stop has succeeded. An OCF agent whose monitor fails may be running.
 pub(super) fn condition(
     supervisor: &mut Supervisor,
     group: GroupHandle,
@@ -41,10 +43,12 @@ pub(super) fn condition(
         }
     }
 
+    let is_unstopped = supervisor.runs_here(supervisor.definition(group).id);
     match (tally.running, tally.stopped, tally.unknown) {
         (0, 0, 0) if supervisor.group(group).presence == Presence::Present => {
             GroupCondition::Running
         }
+        (0, _, 0) if tally.ignored > 0 && is_unstopped => GroupCondition::Partial,
         (0, _, 0) => GroupCondition::Stopped,
         (_, 0, 0) => GroupCondition::Running,
         _ => GroupCondition::Partial,
@@ -69,7 +73,8 @@ impl Tally {
             AgentStatus::Stopped if is_left_out => {}
             AgentStatus::Unknown(_) | AgentStatus::Partial(_)
                 if is_left_out && self.running > 0 => {}
-            AgentStatus::Absent(_) | AgentStatus::Inconclusive => {}
+            AgentStatus::Absent(_) => {}
+            AgentStatus::Inconclusive => self.ignored += 1,
             AgentStatus::Running | AgentStatus::Degraded(_) => {
                 if !seen.of_other_groups.contains(&member.index) {
                     self.running += 1;
@@ -83,6 +88,7 @@ impl Tally {
                     supervisor.describe(member, why)
                 );
                 supervisor.log(Severity::Warning, text);
+                self.ignored += 1;
             }
             AgentStatus::Unknown(why) | AgentStatus::Partial(why) => {
                 self.count_unknown(supervisor, member, why);

@@ -291,3 +291,73 @@ fn shared_service_keeps_running_while_maintenance_postpones_its_removal() {
     node.run(JobKind::Start);
     assert!(!node.machine.running.contains("shared"));
 }
+
+/// Returns the daemon that follows one which was killed while it restarted a hung web server.
+fn restarted_during_recovery() -> Node {
+    let mut node = Node::start(&["nginx"], SavedState::default(), Machine::default());
+    node.run(JobKind::Start);
+    node.machine.hung.insert("nginx".to_owned());
+    node.machine.failing_stops.insert("nginx".to_owned());
+    node.supervisor
+        .member_failed(node.group.member(1), "it hangs", Moment(0));
+    assert!(matches!(node.run(JobKind::Start), JobOutcome::Stuck { .. }));
+
+    Node::start(&["nginx"], node.supervisor.saved_state(), node.machine)
+}
+
+fn watches_disk_after(node: &mut Node, kind: JobKind) -> bool {
+    let outcome = node.run(kind);
+    node.supervisor.conclude_job(node.group, kind, &outcome);
+    let monitor = node.supervisor.disk_monitor(node.group, Moment(0));
+    monitor.is_some()
+}
+
+#[test]
+fn next_daemon_watches_the_disk_until_the_hung_service_has_restarted() {
+    let mut node = restarted_during_recovery();
+    assert!(watches_disk_after(&mut node, JobKind::Inspect));
+    assert!(watches_disk_after(&mut node, JobKind::Start));
+
+    node.machine.failing_stops.clear();
+    assert!(!watches_disk_after(&mut node, JobKind::Start));
+    assert!(node.supervisor.saved_state().health.is_empty());
+}
+
+#[test]
+fn next_daemon_forgets_a_failure_that_has_ended_meanwhile() {
+    let mut node = restarted_during_recovery();
+    node.machine.hung.clear();
+    assert!(!watches_disk_after(&mut node, JobKind::Inspect));
+}
+
+#[test]
+fn disk_of_a_group_that_was_left_behind_is_not_watched() {
+    let mut node = restarted_during_recovery();
+    assert!(!watches_disk_after(&mut node, JobKind::Withdraw));
+}
+
+#[test]
+fn failed_database_that_does_not_answer_has_not_recovered() {
+    let database = "postgresql-replica";
+    let mut node = Node::start(&[database], SavedState::default(), Machine::default());
+    node.run(JobKind::Start);
+    node.machine.failing_queries.insert(database.to_owned());
+    node.supervisor
+        .member_failed(node.group.member(1), "it hangs", Moment(0));
+
+    let mut node = Node::start(&[database], node.supervisor.saved_state(), node.machine);
+    assert!(watches_disk_after(&mut node, JobKind::Inspect));
+}
+
+#[test]
+fn next_daemon_stops_a_script_without_status_that_was_left_running() {
+    let mut node = Node::start(&["app"], SavedState::default(), Machine::default());
+    node.run(JobKind::Start);
+    node.run(JobKind::Withdraw);
+    node.machine.failing_queries.insert("app".to_owned());
+
+    let mut node = Node::start(&["app"], node.supervisor.saved_state(), node.machine);
+    node.assert_stops_leftovers();
+    let found = node.run(JobKind::Inspect);
+    assert_eq!(found, JobOutcome::Found(GroupCondition::Stopped));
+}

@@ -160,6 +160,18 @@ impl Daemon {
         self.supervisor.configure(configuration, edited, now)
     }
 
+    /// A failure that no job has dealt with still calls for a restart.
+    pub fn inherit_failures(&mut self, previous: &Daemon) {
+        for (old, before) in &previous.groups {
+            let id = previous.supervisor.definition(*old).id;
+            for (group, view) in &mut self.groups {
+                if self.supervisor.definition(*group).id == id {
+                    view.needs_restart = before.needs_restart;
+                }
+            }
+        }
+    }
+
     pub fn is_inspecting(&self) -> bool {
         let mut tasks = self.tasks.iter();
         tasks.any(|task| matches!(task.work, Work::FirstInspection(_)))

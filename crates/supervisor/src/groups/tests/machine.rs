@@ -10,6 +10,9 @@ pub struct Machine {
     pub running: BTreeSet<String>,
     pub failing_starts: BTreeSet<String>,
     pub failing_stops: BTreeSet<String>,
+    /// These run, but fail their health check.
+    pub hung: BTreeSet<String>,
+    pub failing_queries: BTreeSet<String>,
     /// Every `check=` fails, and the web servers answer with errors.
     pub has_broken_backend: bool,
     /// The databases that run, but are not the primary.
@@ -74,8 +77,13 @@ impl Machine {
         }
 
         let runs = |member: &MemberRef| self.running.contains(&words_of(supervisor, *member)[0]);
-        let status = |member| {
-            if runs(member) {
+        let status = |member: &MemberRef| {
+            if self
+                .failing_queries
+                .contains(&words_of(supervisor, *member)[0])
+            {
+                AgentStatus::Unknown("it does not answer".to_owned())
+            } else if runs(member) {
                 AgentStatus::Running
             } else {
                 AgentStatus::Stopped
@@ -86,9 +94,11 @@ impl Machine {
                 Reply::Status(status(member))
             }
             Action::VerifyStart(member) => Reply::Verified(Some(status(member))),
-            Action::CheckHealth(member) | Action::CheckExit { member, .. } => {
-                Reply::Answer(!runs(member))
+            Action::CheckHealth(member) => {
+                let hangs = self.hung.contains(&words_of(supervisor, *member)[0]);
+                Reply::Answer(hangs || !runs(member))
             }
+            Action::CheckExit { member, .. } => Reply::Answer(!runs(member)),
             Action::FindAddresses(addresses) => {
                 let is_present = |it: &&AddressSpec| self.running.contains(&it.ip.to_string());
                 Reply::Addresses(Ok(addresses.iter().filter(is_present).cloned().collect()))

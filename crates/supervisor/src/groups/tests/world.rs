@@ -435,7 +435,9 @@ impl World {
     fn replace_daemon(&mut self) {
         self.cancel(|_| true);
         self.oracle.daemon_starts(&self.groups, &self.daemon.saved);
-        self.daemon = Daemon::start(&self.groups, &self.daemon.saved, self.now);
+        let next = Daemon::start(&self.groups, &self.daemon.saved, self.now);
+        let previous = std::mem::replace(&mut self.daemon, next);
+        self.daemon.inherit_failures(&previous);
         self.set_maintenance(self.oracle.is_in_maintenance);
         self.conclude_inspections();
         self.handle_events();
