@@ -75,6 +75,9 @@ pub(crate) struct ManagedGroup {
     /// The group was released without stopping its services (warm/lingering.rs).
     #[serde(default)]
     lingers: bool,
+    /// The group is `Blocked` by a restart or an edit, so nothing has tried to stop the rest of it.
+    #[serde(default)]
+    is_blocked_by_start: bool,
     /// The services still run as they did before the cluster was set up (adoption.rs).
     #[serde(default)]
     unmanaged: bool,
@@ -207,6 +210,7 @@ impl ManagedGroup {
             is_edited: false,
             home_wait: None,
             has_strays: false,
+            is_blocked_by_start: false,
             ran_before_boot: false,
             following: LeaderCheckState::default(),
             checks: NodeCheckState::default(),

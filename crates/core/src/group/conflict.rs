@@ -192,6 +192,26 @@ impl Cluster {
         });
     }
 
+    /// Stops the rest of a blocked group once a peer runs it. A failed restart leaves the other services
+    /// running, and addresses without a lifetime stay too. Returns true if the group's state changed.
+    pub(super) fn reconcile_blocked(&mut self, index: usize) -> bool {
+        let group = &self.groups[index];
+        if !group.is_blocked_by_start
+            || !self.incarnation.hands.up
+            || !self.settings.rules.include(Rules::LateEvidence)
+        {
+            return false;
+        }
+        let Some(peer) = placement::conflicting_peer(group, self) else {
+            return false;
+        };
+
+        let why = format!("{peer} runs the group, so the failed stop is repeated for all of it");
+        let step = self.groups[index].retry_stop(&why, self.clock.now);
+        self.apply_step(index, step);
+        true
+    }
+
     /// Announces the service addresses to the network. Skipped while they are temporarily removed:
     /// they are announced when they are restored.
     fn announce(&mut self, index: usize) {

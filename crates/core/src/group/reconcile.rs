@@ -166,7 +166,7 @@ impl Cluster {
                 self.reconcile_addresses(index);
                 self.reconcile_leftover(index)
             }
-            ClaimState::Blocked => false,
+            ClaimState::Blocked => self.reconcile_blocked(index),
         }
     }
 

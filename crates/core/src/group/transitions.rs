@@ -558,6 +558,7 @@ impl ManagedGroup {
             (JobKind::Start, JobOutcome::Done) if kept_serving => GroupStep::default(),
             (_, JobOutcome::Stuck { why })
             | (JobKind::Stop | JobKind::Yield | JobKind::Withdraw, JobOutcome::Failed { why }) => {
+                self.is_blocked_by_start = kind == JobKind::Start;
                 self.enter(GroupState::Blocked, now, &why);
                 GroupStep::event(GroupChange::Blocked, why)
             }

@@ -249,7 +249,7 @@ impl Cluster {
         let beat = beat.map(|beat| correct_acknowledgement(self, from, beat));
         let asked = beat.as_ref().is_some_and(|beat| {
             self.quorum
-                .requests_response(&self.clock, &self.sender, beat)
+                .requests_response(self.context(), &self.sender, from, beat)
         });
         let Some(peer) = self.peers.get_mut(from) else {
             return;

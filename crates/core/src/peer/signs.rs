@@ -8,9 +8,9 @@
 //! | `Expiry` | the peer's service addresses have expired | host, which must answer | 0.2 s later |
 //! | `LongSilence` | two independent links are silent | daemon | after twice the week's longest stall |
 //!
-//! If no neighbour answers, `Carrier` waits for three missed heartbeats. See detection.rs for the
-//! conditions common to all signs, such as the ARP probe, and types/src/fastdead.rs for the
-//! timeouts.
+//! If no neighbour answers, `Carrier` waits for three missed heartbeats. With a quorum, it also waits
+//! until a live peer would have withdrawn its addresses. See detection.rs for the conditions common to
+//! all signs, such as the ARP probe, and types/src/fastdead.rs for the timeouts.
 
 use crate::cluster::RuleContext;
 use crate::peer::{HostCheckState, LinkCarrierLoss, Peer, PeerLink, PeerProtocol, SilenceTimer};
@@ -193,7 +193,7 @@ impl Peer {
         floor: Duration,
     ) -> SignEvaluation {
         let reading = match sign {
-            FailureSign::Carrier => carrier_loss(cx, self),
+            FailureSign::Carrier => carrier_loss(cx, quorum, self),
             FailureSign::HostProbe => host_probe(cx, quorum, self, floor),
             FailureSign::ClosedPort => closed_port(cx.settings, self),
             FailureSign::Expiry => expiry(cx, quorum, self, floor),
@@ -273,7 +273,7 @@ impl Peer {
 
 /// Evaluates carrier loss. The carrier drops when a host loses power, but not when it hangs or is
 /// busy (decision 28).
-fn carrier_loss(cx: RuleContext<'_>, peer: &Peer) -> Option<SignEvaluation> {
+fn carrier_loss(cx: RuleContext<'_>, quorum: &QuorumState, peer: &Peer) -> Option<SignEvaluation> {
     let carrier_loss = peer.carrier_loss()?;
     let timing = &cx.settings.timing;
     let suspected = SignEvaluation {
@@ -293,6 +293,10 @@ fn carrier_loss(cx: RuleContext<'_>, peer: &Peer) -> Option<SignEvaluation> {
     if !heard || !can_check_host(cx, peer, carrier_loss.at) {
         return Some(suspected);
     }
+    let Some(withdrawal) = withdrawal_after_carrier_loss(cx, quorum, peer, &carrier_loss.link)
+    else {
+        return Some(suspected);
+    };
     // A live peer reports its own carrier loss immediately, so probe it shortly after that
     // heartbeat (detection.rs).
     let asked = match peer.contact.last {
@@ -311,6 +315,7 @@ fn carrier_loss(cx: RuleContext<'_>, peer: &Peer) -> Option<SignEvaluation> {
     if cx.settings.rules.include(Rules::LateEvidence) && may_answer_over_serial(cx, peer) {
         end = peer.answer_due(cx, asked);
     }
+    let end = end.max(carrier_loss.at + withdrawal);
     let examined = peer.contact.silence.lasting(end);
     Some(match carrier_loss.host_check {
         HostCheckState::Wanted | HostCheckState::Running => asking,
@@ -326,6 +331,30 @@ fn carrier_loss(cx: RuleContext<'_>, peer: &Peer) -> Option<SignEvaluation> {
             HostCheckResult::Beats | HostCheckResult::ArpOnly | HostCheckResult::Unknown,
         ) => suspected,
     })
+}
+
+/// With a quorum, the time that a live peer needs to withdraw its addresses after the link has lost its
+/// signal here; `None` if it guarantees none. An Ethernet cable may lead to a switch. The peer then keeps
+/// its carrier, and only its host probe shows it the partition.
+fn withdrawal_after_carrier_loss(
+    cx: RuleContext<'_>,
+    quorum: &QuorumState,
+    peer: &Peer,
+    link: &LinkName,
+) -> Option<Duration> {
+    let power = cx.network.links.get(link).and_then(|local| local.power);
+    let mut groups = cx.groups.iter().map(|group| &group.settings);
+    let must_withdraw = cx.settings.rules.include(Rules::LateEvidence)
+        && quorum.rule(cx.settings) != QuorumRule::Pair
+        && groups.any(|group| !group.has_data && peer.holds(group.id));
+    if !must_withdraw || power == Some(PowerSignal::Lost) {
+        return Some(Duration::ZERO);
+    }
+
+    match peer.vote(cx.settings)?.withdrawal_ms {
+        0 => None,
+        ms => Some(Duration::from_millis(ms.into()) + PROBE_PAUSE),
+    }
 }
 
 /// Whether a serial link to the peer shows no fault. An answer over it takes longer than the probes.

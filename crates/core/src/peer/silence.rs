@@ -173,6 +173,12 @@ impl PeerLinks {
         comes_up
     }
 
+    /// Whether heartbeats arrive over serial links only.
+    pub(crate) fn is_serial_only(&self) -> bool {
+        let mut states = self.states.iter();
+        self.serial_lag().is_some() && states.all(|(link, state)| !state.up || is_serial(link))
+    }
+
     /// The delay of the slowest serial link that is up.
     pub(super) fn serial_lag(&self) -> Option<Duration> {
         self.states

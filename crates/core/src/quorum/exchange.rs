@@ -5,7 +5,6 @@
 //! failover.
 
 use super::ballot::VoterView;
-use crate::clock::CoreClock;
 use crate::cluster::{OutputQueue, RuleContext};
 use crate::node::{FAST_INTERVAL, HeartbeatSender};
 use crate::peer::Peer;
@@ -13,6 +12,8 @@ use crate::quorum::QuorumState;
 use std::time::Duration;
 use systole_types::fastdead::{HOST_CHECK_TIME, PROBE_PAUSE};
 use systole_types::message::beat::{Beat, ClaimState};
+use systole_types::names::NodeName;
+use systole_types::settings::rules::Rules;
 use systole_types::time::Moment;
 use systole_types::vote::{ExclusionCause, ExclusionRequest, QuorumRule, ThirdVoter, Vote};
 
@@ -262,14 +263,24 @@ impl QuorumState {
     }
 
     /// Whether to reply to this heartbeat immediately. Rate-limited, so that two nodes that both
-    /// ask do not loop.
+    /// ask do not loop. A serial link limits the rate by itself, and the next request would cross it
+    /// too late for the peer's lease.
     pub(crate) fn requests_response(
         &self,
-        clock: &CoreClock,
+        cx: RuleContext<'_>,
         sender: &HeartbeatSender,
+        from: &NodeName,
         beat: &Beat,
     ) -> bool {
-        beat.vote.is_some_and(|vote| vote.wants_reply)
-            && clock.now.since(sender.last_sent_at) >= PROBE_PAUSE / 2
+        if !beat.vote.is_some_and(|vote| vote.wants_reply) {
+            return false;
+        }
+        if cx.clock.now.since(sender.last_sent_at) >= PROBE_PAUSE / 2 {
+            return true;
+        }
+
+        let peer = cx.peers.get(from);
+        cx.settings.rules.include(Rules::LateEvidence)
+            && peer.is_some_and(|peer| peer.links.is_serial_only())
     }
 }

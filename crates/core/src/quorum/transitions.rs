@@ -155,8 +155,11 @@ impl QuorumState {
     pub(super) fn reconcile_rule(&mut self, cx: RuleContext<'_>, outbox: &mut OutputQueue) {
         let answers = self.witness.answered.is_some() && !self.is_witness_lost(cx);
         let now = cx.clock.now;
+        // A node that boots into a partition knows its peer only from its state directory.
+        let remembers_peer = cx.settings.rules.include(Rules::LateEvidence)
+            && !cx.incarnation.identity.known.is_empty();
         let missed = |peer: &Peer| {
-            peer.contact.last.is_some()
+            (peer.contact.last.is_some() || remembers_peer)
                 && peer.contact.silence.lasting(now) > cx.max_heartbeat_gap() + LOST_AFTER / 2
         };
         let apart = cx
