@@ -14,7 +14,7 @@
 //! | [`quorum`] | votes, the lease, and the logic of the witness daemon |
 //! | [`replica`] | write grants and the roles of replicas |
 //! | `legacy` | the resource protocol of Linux-HA Heartbeat |
-//! | [`observer`] | status data that no decision depends on |
+//! | [`status_tracker`] | status data that no decision depends on |
 //! | [`record`] | the entries of a recording |
 #![forbid(unsafe_code)]
 
@@ -23,12 +23,12 @@ pub mod cluster;
 mod group;
 mod legacy;
 mod node;
-pub mod observer;
 pub mod peer;
 pub mod quorum;
 pub mod record;
 pub mod replica;
 mod small_map;
+pub mod status_tracker;
 
 pub use cluster::Cluster;
 pub use quorum::witness::WitnessVoter;

@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use systole_config::Configuration;
 use systole_core::Cluster;
-use systole_core::observer::Observer;
+use systole_core::status_tracker::StatusTracker;
 use systole_host::config_files::keys::NodeKeys;
 use systole_host::links::background::{BackgroundWork, WakeEvent};
 use systole_host::links::resolve::ResolverFallback;
@@ -54,7 +54,7 @@ const OWN_REQUEST: RequestId = RequestId(u64::MAX);
 /// The core and all state of the event loop.
 pub struct Heart {
     core: Cluster,
-    observer: Observer,
+    status_tracker: StatusTracker,
     /// The earliest time at which the groups' uptimes and downtimes may be saved again.
     periods_due_ns: u64,
     /// The display name of each group, by key.
@@ -138,12 +138,12 @@ impl Heart {
             Moment(now_ns),
         );
         let core = Cluster::new(configuration.core.clone(), identity, Moment(now_ns));
-        let mut observer = Observer::new(&core, systole_protocol::VERSION);
-        observer.use_keys(session.keys().in_use());
+        let mut status_tracker = StatusTracker::new(&core, systole_protocol::VERSION);
+        status_tracker.use_keys(session.keys().in_use());
         let fallback = ResolverFallback::Stored(hands.state_dir().to_owned());
         Ok(Heart {
             recorder,
-            observer,
+            status_tracker,
             periods_due_ns: 0,
             labels: systole_config::labels(&configuration.groups),
             core,
@@ -351,7 +351,7 @@ impl Heart {
             recorder.and_then(|recorder| recorder.begin(&self.core, &mut self.hands, now, &input));
         let ended_before = self.exit_deadline_ns.is_some();
         self.core.handle(now, input);
-        self.observer.observe(&self.core);
+        self.status_tracker.observe(&self.core);
         loop {
             let output = self.core.poll();
             recorder::add_output(&mut turn, &output);

@@ -1,4 +1,4 @@
-//! Connects the event loop to the observer, which collects status data: passes it heartbeats,
+//! Connects the event loop to the status tracker, which collects status data: passes it heartbeats,
 //! completes status responses, and saves the groups' uptimes.
 
 use super::Heart;
@@ -24,13 +24,13 @@ impl Heart {
         let remarked = remarks.map(|remarks| (message.clone(), remarks));
         self.feed_at(at_ns, Input::Received { link, message });
         if let Some((beat, remarks)) = remarked {
-            self.observer.receive(&self.core, &beat, remarks);
+            self.status_tracker.receive(&self.core, &beat, remarks);
         }
     }
 
     pub(super) fn answer(&mut self, id: RequestId, mut answer: ClusterResponse) {
         if let ClusterResponse::Status(status) = &mut answer {
-            self.observer.complete(&self.core, status);
+            self.status_tracker.complete(&self.core, status);
             status
                 .groups
                 .iter_mut()
@@ -53,9 +53,9 @@ impl Heart {
 
     pub(super) fn report_safeguards(&mut self) {
         if let Some(event) = self
-            .observer
+            .status_tracker
             .changed_quorum(&self.core)
-            .or_else(|| self.observer.changed_replica(&self.core))
+            .or_else(|| self.status_tracker.changed_replica(&self.core))
         {
             self.report_event(event);
         }
@@ -66,7 +66,7 @@ impl Heart {
     pub(super) fn save_periods(&mut self) {
         if self.ready
             && (self.moment_ns >= self.periods_due_ns || self.exit_deadline_ns.is_some())
-            && let Some(periods) = self.observer.changed(&self.core)
+            && let Some(periods) = self.status_tracker.changed(&self.core)
         {
             self.periods_due_ns = self.moment_ns + SAVE_INTERVAL_NS;
             self.hands.queue(&ToHands::PersistPeriods(periods));

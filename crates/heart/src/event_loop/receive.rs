@@ -186,7 +186,7 @@ impl Heart {
                     ]);
                 }
             }
-            ToHeart::Periods(periods) => self.observer.restore(&self.core, periods),
+            ToHeart::Periods(periods) => self.status_tracker.restore(&self.core, periods),
             ToHeart::Detached => self.hands.detach(),
             ToHeart::Input(input) => self.feed(input),
             // `handle_hands_messages` has turned this into an input.

@@ -37,7 +37,7 @@ impl Heart {
                 if let Some(error) = save_error {
                     self.hands.log(LogLevel::Warn, error.to_string());
                 }
-                self.observer.use_keys(keys.in_use());
+                self.status_tracker.use_keys(keys.in_use());
                 self.session.use_keys(keys);
                 protection
             },

@@ -44,7 +44,7 @@ impl Heart {
             self.address_renewal.heartbeat_sent(wait::monotonic_ns());
         }
         let remarks = if is_beat {
-            self.observer.remarks(&self.core)
+            self.status_tracker.remarks(&self.core)
         } else {
             None
         };

@@ -8,7 +8,7 @@ use crate::node::logic::NodeLogic;
 use crate::run::nanos;
 use crate::world::{ScheduledEvent, SimWorld};
 use std::collections::BTreeMap;
-use systole_core::observer::Observer;
+use systole_core::status_tracker::StatusTracker;
 use systole_protocol::health::readiness::of_findings;
 use systole_protocol::health::{VerdictInput, verdict};
 use systole_protocol::{Finding, FindingKind, NodeFindings};
@@ -50,7 +50,7 @@ impl SimWorld {
         else {
             return false;
         };
-        Observer::new(core, "").complete(core, &mut status);
+        StatusTracker::new(core, "").complete(core, &mut status);
         status.safeguards.extend(self.fence_checks(node));
 
         let found = &self.nodes[node].self_checks.found;

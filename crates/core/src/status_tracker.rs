@@ -1,7 +1,7 @@
 //! Collects information for operators that no decision depends on: uptime and downtime of groups,
 //! what a start waits for, and the versions and keys of peers.
 //!
-//! The observer only reads the cluster, so a recording replays identically without it.
+//! The status tracker only reads the cluster, so a recording replays identically without it.
 
 mod network;
 mod quorum;
@@ -31,7 +31,7 @@ const ROUND: Duration = Duration::from_secs(10);
 
 /// Follows a cluster, and adds uptimes, peer versions and safeguard checks to its status.
 #[derive(Debug)]
-pub struct Observer {
+pub struct StatusTracker {
     version: String,
     keys: Option<KeyUse>,
     /// One uptime tracker per group, in the order of the cluster's groups.
@@ -67,10 +67,10 @@ fn group_ids(cluster: &Cluster) -> Vec<GroupId> {
     groups.map(|group| group.settings.id).collect()
 }
 
-impl Observer {
-    /// Creates an observer of `cluster`. `version` is the software version to report to peers.
-    pub fn new(cluster: &Cluster, version: &str) -> Observer {
-        Observer {
+impl StatusTracker {
+    /// Creates a status tracker of `cluster`. `version` is the software version to report to peers.
+    pub fn new(cluster: &Cluster, version: &str) -> StatusTracker {
+        StatusTracker {
             version: version.to_owned(),
             keys: None,
             trackers: vec![UptimeTracker::default(); cluster.groups.len()],
@@ -89,7 +89,7 @@ impl Observer {
         }
     }
 
-    /// Updates the observer. Call this after every input.
+    /// Updates the status_tracker. Call this after every input.
     pub fn observe(&mut self, cluster: &Cluster) {
         if self.reload_count != cluster.reloads.count {
             self.follow_reload(cluster);
@@ -251,7 +251,7 @@ impl Observer {
         }
     }
 
-    /// Adds the observer's data to a status that the cluster has just produced.
+    /// Adds the status tracker's data to a status that the cluster has just produced.
     pub fn complete(&self, cluster: &Cluster, status: &mut ClusterStatus) {
         for (index, (group, track)) in status.groups.iter_mut().zip(&self.trackers).enumerate() {
             group.starting.extend(track.on_trial().cloned());
