@@ -1,6 +1,7 @@
 //! The messages from background tasks to the main loop of the hands process.
 
 use std::time::Duration;
+use systole_observer::incidents::ServiceInterruption;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
 use systole_protocol::{DrillReport, Finding, FindingDetail, FindingKey};
@@ -89,28 +90,6 @@ pub enum FindingOrigin {
     ServiceProbe,
     ArpSuppression,
     FenceSettings,
-}
-
-/// The cause of an interruption.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum InterruptionKind {
-    /// Somebody meant the service to stop.
-    Stop,
-    Crash,
-    /// No port of a service address answered the probes.
-    Unreachable,
-    /// A service has failed, after a health check of its group had been waiting or failing for this long.
-    Unanswered,
-}
-
-/// An interruption of a service that Systole did not request. It may be over.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ServiceInterruption {
-    /// The key of the group.
-    pub key: String,
-    pub service: String,
-    pub length: Duration,
-    pub kind: InterruptionKind,
 }
 
 /// The scope of a set of readiness checks.

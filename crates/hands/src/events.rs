@@ -9,25 +9,11 @@ use std::collections::BTreeMap;
 use std::slice::from_ref;
 use std::sync::Arc;
 use systole_config::{Configuration, redact_line};
+use systole_observer::incidents::{IncidentNames, ReportedEvent};
 use systole_protocol::bridge::LogLevel;
+use systole_protocol::text::first_clause;
 use systole_protocol::{Finding, FindingKind};
 use systole_types::{Event, NodeName};
-
-/// Anything that can appear in the history or a notification.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ReportedEvent {
-    Event(Event),
-    /// The heart process of this peer crashed, and its hands process stopped all resources.
-    Died(NodeName),
-    Found(Finding),
-    Resolved(Finding),
-}
-
-impl From<Event> for ReportedEvent {
-    fn from(event: Event) -> ReportedEvent {
-        ReportedEvent::Event(event)
-    }
-}
 
 /// Formats events with the node and group names of the configuration.
 #[derive(Debug, Clone)]
@@ -76,6 +62,14 @@ impl EventFormatter {
             lines: Arc::new(lines.collect()),
             me: configuration.core.me.clone(),
             labels: called,
+        }
+    }
+
+    /// Returns the names that incidents use.
+    pub fn names(&self) -> IncidentNames {
+        IncidentNames {
+            me: self.me.clone(),
+            labels: self.labels.clone(),
         }
     }
 
@@ -168,16 +162,4 @@ impl EventFormatter {
             },
         )
     }
-}
-
-/// The shortest clause that can stand for a message, in bytes.
-const CLAUSE_MIN: usize = 24;
-
-/// Returns a message without its details and its advice.
-pub fn first_clause(text: &str) -> &str {
-    let ends = [": ", "; ", ". ", ", ", " ("]
-        .into_iter()
-        .flat_map(|end| text.match_indices(end));
-    let end = ends.map(|(at, _)| at).filter(|at| *at >= CLAUSE_MIN).min();
-    end.and_then(|end| text.get(..end)).unwrap_or(text)
 }

@@ -12,7 +12,7 @@ use crate::control::compare::PeerExchange;
 use crate::control::decisions::DecisionLog;
 use crate::control::keys::KeyReloader;
 use crate::control::reload::{Proposal, Reloader};
-use crate::events::{EventFormatter, ReportedEvent};
+use crate::events::EventFormatter;
 use crate::findings::{FindingSubjects, OpenFindings};
 use crate::hooks::Hooks;
 use crate::hooks::group::GroupHooks;
@@ -38,10 +38,11 @@ use std::time::{Duration, Instant};
 use systole_config::Configuration;
 use systole_drivers::fence::FenceManager;
 use systole_drivers::network::NeighbourMonitor;
-use systole_drivers::reports::{InterruptionKind, TaskReport};
+use systole_drivers::reports::TaskReport;
 use systole_drivers::requests::{HeartRequest, PendingRequests};
 use systole_drivers::{lines, witness_store};
 use systole_host::state::peers::StoredPeer;
+use systole_observer::incidents::{InterruptionKind, ReportedEvent};
 use systole_protocol::bridge::{self, GroupRequest, LINE_MAX, LogLevel, ToHands, ToHeart};
 use systole_protocol::text::clean;
 use systole_protocol::{Finding, FindingKey};
@@ -342,7 +343,8 @@ impl Inbox {
 
     fn record_and_notify(&mut self, at_ms: u64, event: ReportedEvent) {
         self.history.record(at_ms, &event);
-        self.notifications.add_event(at_ms, &event);
+        let text = self.formatter.of(&event).unwrap_or_default();
+        self.notifications.add_event(at_ms, &event, &text);
     }
 
     fn heart_died(&mut self) -> Option<InboxEvent> {

@@ -13,7 +13,7 @@
 //! | `control`, `web_unit`, `kept` | serve the commands; run the status page, and inform it during a restart |
 //! | `switchover`, `routes` | carry out the steps of a move; keep each `route=` at its active node |
 //! | `checks`, `readiness`, `findings` | detect problems, and collect them |
-//! | `events`, `log`, `incidents`, `notify`, `hooks` | report what happens |
+//! | `events`, `log`,  `notify`, `hooks` | report what happens |
 //! | `persist` | write the state files |
 #![forbid(unsafe_code)]
 
@@ -29,7 +29,7 @@ pub mod events;
 pub mod findings;
 pub mod hooks;
 mod inbox;
-mod incidents;
+
 mod kept;
 mod lifecycle;
 mod lock;

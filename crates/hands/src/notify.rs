@@ -14,7 +14,6 @@ mod tests;
 mod troubleshooting;
 mod webhook;
 
-use crate::events::ReportedEvent;
 use deliver::{DeliveryContext, DeliveryTiming, Recipient};
 use monitor::IncidentMonitor;
 pub use monitor::NotifyChannels;
@@ -23,7 +22,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::Configuration;
-use systole_drivers::reports::{ServiceInterruption, TaskReport};
+use systole_drivers::reports::TaskReport;
+use systole_observer::incidents::{ReportedEvent, ServiceInterruption};
 use systole_protocol::bridge::{LogLevel, StartupMessage};
 use systole_protocol::incident::{IncidentLog, IncidentRecord};
 use systole_protocol::{DrillReport, FindingKey};
@@ -100,8 +100,8 @@ impl Notifications {
     }
 
     /// Handles an event of this node. Never blocks.
-    pub fn add_event(&self, at_ms: u64, event: &ReportedEvent) {
-        self.monitor.record_event(at_ms, event);
+    pub fn add_event(&self, at_ms: u64, event: &ReportedEvent, text: &str) {
+        self.monitor.record_event(at_ms, event, text);
     }
 
     /// Handles an outage that the core does not see, or sees late.

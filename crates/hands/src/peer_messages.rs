@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_drivers::services::kinds::compose::digest::{AppliedProject, ProjectDigest};
-use systole_drivers::services::web::request::ClientRequest;
 use systole_protocol::bridge::ToHeart;
 use systole_protocol::incident::IncidentRecord;
-use systole_protocol::{AddressKey, NodeFacts, ProbeMessage, RouteReport, ServedRecord};
+use systole_protocol::{
+    AddressKey, NodeFacts, ProbeMessage, ProbeReply, ProbeRequest, RouteReport, ServedRecord,
+};
 use systole_types::readiness::service::{ServiceResults, ServiceTarget};
 use systole_types::{ClusterSettings, GroupId, MessageBody, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
@@ -79,27 +80,6 @@ pub enum PeerMessage {
     Differences(GroupId, Vec<String>),
     /// The next move is part of a scheduled drill.
     ScheduledDrill,
-}
-
-/// A request for one probe.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct ProbeRequest {
-    /// A random number, which the reply repeats.
-    pub number: u64,
-    /// A peer probes only the addresses of its own configuration.
-    pub address: AddressKey,
-    /// The address for the witness, which knows no groups.
-    pub ip: IpAddr,
-    pub targets: BTreeSet<ServiceTarget>,
-    /// The requests for the `Web` targets.
-    pub requests: Vec<ClientRequest>,
-}
-
-/// The results of the [`ProbeRequest`] with this number.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct ProbeReply {
-    pub number: u64,
-    pub results: ServiceResults,
 }
 
 /// Formats a message whose content is JSON.

@@ -20,6 +20,7 @@ pub mod address;
 pub mod checks;
 pub mod configure;
 pub mod group;
+pub mod incidents;
 pub mod inventory;
 mod machine;
 mod notes;

@@ -31,6 +31,7 @@ pub mod report;
 pub mod samples;
 pub mod text;
 pub mod time;
+pub mod web;
 mod witness;
 
 pub use counters::GroupCounters;
@@ -45,7 +46,7 @@ pub use history::{HistoryEntry, HistoryExcerpt};
 pub use level::ProtectionLevel;
 pub use probe::{
     AddressKey, CertificateExpiry, DrillReport, IpFamily, NodeFacts, ProbeMessage, ProbeOutcome,
-    ProbedAddress, RouteLocation, RouteReport, RunEvidence, ServedRecord,
+    ProbeReply, ProbeRequest, ProbedAddress, RouteLocation, RouteReport, RunEvidence, ServedRecord,
 };
 pub use witness::WitnessedPairStatus;
 

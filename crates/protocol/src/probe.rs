@@ -1,6 +1,7 @@
 //! The messages that nodes exchange for their readiness checks, and the service probe's state for
 //! `systole drill`.
 
+use crate::web::ClientRequest;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -179,4 +180,25 @@ pub enum RouteLocation {
     Unknown,
     Here,
     Elsewhere,
+}
+
+/// A request for one probe.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProbeRequest {
+    /// A random number, which the reply repeats.
+    pub number: u64,
+    /// A peer probes only the addresses of its own configuration.
+    pub address: AddressKey,
+    /// The address for the witness, which knows no groups.
+    pub ip: IpAddr,
+    pub targets: BTreeSet<ServiceTarget>,
+    /// The requests for the `Web` targets.
+    pub requests: Vec<ClientRequest>,
+}
+
+/// The results of the [`ProbeRequest`] with this number.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProbeReply {
+    pub number: u64,
+    pub results: ServiceResults,
 }

@@ -23,3 +23,15 @@ pub fn several<'a>(mut names: impl ExactSizeIterator<Item = &'a str>) -> String 
         more => format!("{first} (and {next} and {more} more)"),
     }
 }
+
+/// The shortest clause that can stand for a message, in bytes.
+const CLAUSE_MIN: usize = 24;
+
+/// Returns a message without its details and its advice.
+pub fn first_clause(text: &str) -> &str {
+    let ends = [": ", "; ", ". ", ", ", " ("]
+        .into_iter()
+        .flat_map(|end| text.match_indices(end));
+    let end = ends.map(|(at, _)| at).filter(|at| *at >= CLAUSE_MIN).min();
+    end.and_then(|end| text.get(..end)).unwrap_or(text)
+}

@@ -2,16 +2,17 @@
 //! answers that are worse.
 
 use super::health_check::{HealthCheckError, run_check};
-use super::profile::GroupProfile;
 use super::server;
+use crate::probe::profile::with_agents;
 use crate::services::agent::ServiceAgent;
 use crate::services::group::GroupServices;
 use crate::services::ports::{LISTENS_WITHIN, ListeningSockets, RefusalCause};
-use crate::services::web::certificate::CertificateFault;
 use crate::services::web::config::ServerKind;
-use crate::services::web::observation::{Observation, ServiceProfile};
-use crate::services::web::request::{Answer, ClientRequest};
+use crate::services::web::observation::observe;
 use std::time::Duration;
+use systole_protocol::web::{
+    Answer, CertificateFault, ClientRequest, GroupProfile, Observation, ServiceProfile,
+};
 use systole_supervisor::monitoring::has_stalled;
 use systole_types::NodeName;
 use systole_types::switchover::VERIFY_TIMEOUT;
@@ -82,65 +83,63 @@ fn expectation(regression: Regression, expected: Answer) -> String {
     }
 }
 
-impl Observation {
-    /// Returns how this result is worse than `before`. Nothing that was already broken counts.
-    pub(super) fn regression(&self, before: &Observation) -> Option<Regression> {
-        if let (Some(now), Some(before)) = (
-            self.certificate,
-            before.certificate.filter(|it| it.fault.is_none()),
-        ) {
-            if let Some(fault) = now.fault {
-                return Some(Regression::Certificate(fault));
-            }
-            // Each node may have a placeholder certificate of its own, which no client accepts
-            // anyway.
-            let was_trusted = before.covers_host && !before.is_self_signed;
-            if was_trusted && !now.covers_host {
-                return Some(Regression::WrongNames);
-            }
-            if was_trusted && now.is_self_signed {
-                return Some(Regression::SelfSigned);
-            }
+/// Returns how this result is worse than `before`. Nothing that was already broken counts.
+pub(super) fn regression(seen: &Observation, before: &Observation) -> Option<Regression> {
+    if let (Some(now), Some(before)) = (
+        seen.certificate,
+        before.certificate.filter(|it| it.fault.is_none()),
+    ) {
+        if let Some(fault) = now.fault {
+            return Some(Regression::Certificate(fault));
         }
-
-        let is_worse = match (before.answer, self.answer) {
-            // The repeated requests may have hit a rate limit themselves.
-            (Answer::Refused | Answer::Unsent, _)
-            | (_, Answer::Unsent | Answer::Status(TOO_MANY_REQUESTS)) => false,
-            (Answer::Status(..400), Answer::Status(now)) => now >= 400,
-            (Answer::Status(400..500), Answer::Status(now)) => now >= 500,
-            (Answer::Status(..500), _) => true,
-            (before, Answer::Refused) => before != Answer::Silent,
-            (_, Answer::HandshakeFailed) => before.certificate.is_some(),
-            _ => false,
-        };
-        is_worse.then_some(Regression::Answer(self.answer))
+        // Each node may have a placeholder certificate of its own, which no client accepts
+        // anyway.
+        let was_trusted = before.covers_host && !before.is_self_signed;
+        if was_trusted && !now.covers_host {
+            return Some(Regression::WrongNames);
+        }
+        if was_trusted && now.is_self_signed {
+            return Some(Regression::SelfSigned);
+        }
     }
 
-    /// Repeats the request on this node.
-    async fn repeat(&self) -> Option<Regression> {
-        // If the page did not work, only the connection and the certificate matter, so do not wait
-        // long for it.
-        let limit = if matches!(self.answer, Answer::Status(..500)) {
-            server::SLOW.get()
-        } else {
-            ATTEMPT_MAX
-        };
-        let begun = Instant::now();
-        let mut result = Observation::of(self.request.clone(), limit).await;
-        if result.answer == Answer::Silent && has_stalled(begun.elapsed(), limit) {
-            result = Observation::of(self.request.clone(), limit).await;
-        }
-        result.regression(self)
-    }
+    let is_worse = match (before.answer, seen.answer) {
+        // The repeated requests may have hit a rate limit themselves.
+        (Answer::Refused | Answer::Unsent, _)
+        | (_, Answer::Unsent | Answer::Status(TOO_MANY_REQUESTS)) => false,
+        (Answer::Status(..400), Answer::Status(now)) => now >= 400,
+        (Answer::Status(400..500), Answer::Status(now)) => now >= 500,
+        (Answer::Status(..500), _) => true,
+        (before, Answer::Refused) => before != Answer::Silent,
+        (_, Answer::HandshakeFailed) => before.certificate.is_some(),
+        _ => false,
+    };
+    is_worse.then_some(Regression::Answer(seen.answer))
+}
 
-    fn mismatch(&self, regression: Regression, node: &NodeName) -> Mismatch {
-        Mismatch::Response {
-            request: self.request.clone(),
-            regression,
-            expected: self.answer,
-            node: node.clone(),
-        }
+/// Repeats the request on this node.
+async fn repeat(seen: &Observation) -> Option<Regression> {
+    // If the page did not work, only the connection and the certificate matter, so do not wait
+    // long for it.
+    let limit = if matches!(seen.answer, Answer::Status(..500)) {
+        server::SLOW.get()
+    } else {
+        ATTEMPT_MAX
+    };
+    let begun = Instant::now();
+    let mut result = observe(seen.request.clone(), limit).await;
+    if result.answer == Answer::Silent && has_stalled(begun.elapsed(), limit) {
+        result = observe(seen.request.clone(), limit).await;
+    }
+    regression(&result, seen)
+}
+
+fn mismatch(seen: &Observation, regression: Regression, node: &NodeName) -> Mismatch {
+    Mismatch::Response {
+        request: seen.request.clone(),
+        regression,
+        expected: seen.answer,
+        node: node.clone(),
     }
 }
 
@@ -160,13 +159,13 @@ pub async fn check_warm(
         if !has_backends {
             expected.answer = Answer::NotHttp;
         }
-        let mut regression = expected.repeat().await;
+        let mut regression = repeat(&expected).await;
         if let Some(Regression::Answer(Answer::Status(_))) = regression {
             // A load balancer may have chosen a backend that fails for the active node too.
-            regression = expected.repeat().await;
+            regression = repeat(&expected).await;
         }
         if let Some(regression) = regression {
-            return Some(expected.mismatch(regression, active));
+            return Some(mismatch(&expected, regression, active));
         }
     }
     None
@@ -242,16 +241,16 @@ impl Verification<'_> {
     /// proxy's answers.
     async fn attempt(&self) -> Option<(&ServiceAgent, Mismatch)> {
         let addresses = &self.group.addresses;
-        let mut services = self.profile.with_agents(self.group);
+        let mut services = with_agents(self.profile, self.group);
         services.sort_by_key(|(_, agent)| agent.web.is_some());
         for (service, agent) in services {
             for expected in &service.answers {
                 // Any other address belongs to the source itself.
                 let ip = expected.request.at.ip();
                 if (ip.is_loopback() || addresses.contains(&ip))
-                    && let Some(regression) = expected.repeat().await
+                    && let Some(regression) = repeat(expected).await
                 {
-                    return Some((agent, expected.mismatch(regression, self.source)));
+                    return Some((agent, mismatch(expected, regression, self.source)));
                 }
             }
 
@@ -292,8 +291,7 @@ impl Verification<'_> {
     /// Returns whether another service has yet to open ports that it had on the source, and still
     /// has time to.
     fn is_backend_starting(&self, failing: &ServiceAgent, sockets: &ListeningSockets) -> bool {
-        self.profile
-            .with_agents(self.group)
+        with_agents(self.profile, self.group)
             .into_iter()
             .any(|(service, agent)| {
                 let was_started = !agent.is_warm()

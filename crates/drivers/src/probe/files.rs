@@ -4,15 +4,14 @@
 use crate::http::certificate::Certificate;
 use crate::services::agent::ServiceAgent;
 use crate::services::agent::preflight::AbsentDependencies;
-use crate::services::web::backends::LocalBackend;
-use crate::services::web::certificate::{CertificateFault, read_certificate};
+use crate::services::web::certificate::{read_certificate, validity_fault};
 use crate::services::web::config::ServerConfig;
 use crate::services::web::discovery::{READ_TIMEOUT, site_name};
-use crate::services::web::observation::FileDigests;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use systole_observer::checks::CheckOutcome;
+use systole_protocol::web::{CertificateFault, FileDigests, LocalBackend};
 
 /// The most unusable certificates that a node lists for its peers.
 const UNUSABLE_MAX: usize = 256;
@@ -152,7 +151,7 @@ impl ServerFiles {
                         certificate.not_after
                     ));
                     expiries.push(certificate.not_after);
-                    let fault = CertificateFault::of(&certificate);
+                    let fault = validity_fault(&certificate);
                     if fault.is_none() && !certificate.is_self_signed {
                         issued.push(certificate);
                     }

@@ -5,7 +5,7 @@ use crate::http::probe::Probe;
 use crate::process::{CallError, ExitFailure, ProcessLock, ProgramCall};
 use crate::services::agent::ServiceAgent;
 use crate::services::group::GroupServices;
-use crate::services::web::ClientRequest;
+use crate::services::web::request::wait_for_reaction;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
@@ -13,6 +13,7 @@ use std::time::Duration;
 use systole_config::Resource;
 use systole_config::service_options::{CheckSpec, CheckUrl, ExpectedResponse};
 use systole_host::machine::processes::ProcessStat;
+use systole_protocol::web::ClientRequest;
 use systole_supervisor::monitoring::has_stalled;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -340,7 +341,7 @@ async fn wait_for_any(requests: &[ClientRequest]) -> std::io::Result<()> {
     let mut failure = std::io::ErrorKind::NotConnected.into();
     loop {
         if let Some(request) = waiting.next() {
-            running.spawn(async move { request.wait_for_reaction().await });
+            running.spawn(async move { wait_for_reaction(&request).await });
         }
         match tokio::time::timeout(NEXT_PORT_AFTER, running.join_next()).await {
             Ok(Some(Ok(Ok(())))) => return Ok(()),

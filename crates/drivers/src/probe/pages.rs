@@ -1,8 +1,9 @@
 //! Requests pages from another machine, for the verification of a move. Peers and witnesses share this.
 
-use crate::services::web::request::{Answer, ClientRequest};
+use crate::services::web::request::send_request;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
+use systole_protocol::web::{Answer, ClientRequest};
 use systole_types::readiness::service::{ServiceResponse, ServiceResults, ServiceTarget};
 
 /// The most web ports of one address that get a request in a move.
@@ -21,7 +22,7 @@ pub async fn request_pages(ip: IpAddr, requests: &[ClientRequest], results: &mut
         }
         let mut request = request.clone();
         request.at = SocketAddr::new(ip, port);
-        let answer = request.send(TIMEOUT).await.answer;
+        let answer = send_request(&request, TIMEOUT).await.answer;
         results.push((ServiceTarget::Web { http: port }, classify(answer)));
     }
 }

@@ -2,11 +2,12 @@
 
 use super::health_check::{HealthCheckError, ServiceHealthCheck};
 use crate::process::ProcessLock;
-use crate::services::web::{ClientRequest, ServerKind, WebServer};
+use crate::services::web::{ServerKind, WebServer};
 use crate::task::Stopwatch;
 use std::time::Duration;
 use systole_host::machine::{listening, running};
 use systole_host::timer::FixedTimer;
+use systole_protocol::web::ClientRequest;
 use systole_supervisor::monitoring::{PendingRequest, ServerTraits, SilenceVerdict};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -142,7 +143,7 @@ mod tests {
     fn plain(at: SocketAddr) -> Vec<ClientRequest> {
         vec![ClientRequest {
             at,
-            transport: crate::services::web::Transport::default(),
+            transport: systole_protocol::web::Transport::default(),
             host: None,
         }]
     }

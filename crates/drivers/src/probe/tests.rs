@@ -3,17 +3,20 @@
 
 use super::compare::Regression;
 use super::files::ServerFiles;
-use super::profile::GroupProfile;
+use crate::probe::compare;
 use crate::services::agent::preflight::AbsentDependencies;
-use crate::services::web::certificate::CertificateFault;
 use crate::services::web::config::ServerConfig;
 use crate::services::web::discovery::http_port;
-use crate::services::web::observation::{Observation, ServedCertificate, ServiceProfile};
-use crate::services::web::request::Answer;
+use crate::services::web::observation::observe_detecting_tls;
+use crate::services::web::request::{send_request, wait_for_reaction};
 use crate::services::web::*;
 use crate::testing::{LONG, in_private_network, ip, until};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use systole_protocol::web::{
+    Answer, CertificateFault, ClientRequest, GroupProfile, Observation, ServedCertificate,
+    ServiceProfile, Transport,
+};
 
 struct Site(tempfile::TempDir);
 
@@ -281,7 +284,7 @@ fn only_what_worked_before_can_be_worse() {
         (Silent, Status(504), false),
     ] {
         assert_eq!(
-            seen(now, None).regression(&seen(before, None)).is_some(),
+            compare::regression(&seen(now, None), &seen(before, None)).is_some(),
             is_worse,
             "{before}, then {now}"
         );
@@ -312,7 +315,10 @@ fn only_what_worked_before_can_be_worse() {
         (placeholder, foreign, None),
     ] {
         assert_eq!(
-            seen(Status(200), Some(now)).regression(&seen(Status(200), Some(before))),
+            compare::regression(
+                &seen(Status(200), Some(now)),
+                &seen(Status(200), Some(before))
+            ),
             expected
         );
     }
@@ -364,7 +370,7 @@ fn a_strict_nginx_is_understood_and_always_passes_the_health_check() {
             (request(4, false), Answer::NotHttp, false),
             (request(5, true), Answer::Status(400), true),
         ] {
-            let seen = Observation::detecting_tls(request.clone(), LONG).await;
+            let seen = observe_detecting_tls(request.clone(), LONG).await;
             let certificate = ServedCertificate {
                 fault: None,
                 covers_host: true,
@@ -375,9 +381,12 @@ fn a_strict_nginx_is_understood_and_always_passes_the_health_check() {
                 (answer, has_certificate.then_some(certificate)),
                 "{request}"
             );
-            request.wait_for_reaction().await.unwrap();
+            wait_for_reaction(&request).await.unwrap();
         }
-        assert_eq!(request(6, false).send(LONG).await.answer, Answer::Refused);
+        assert_eq!(
+            send_request(&request(6, false), LONG).await.answer,
+            Answer::Refused
+        );
         nginx.kill().await.unwrap();
     });
 }

@@ -17,4 +17,3 @@ pub mod request;
 
 pub use config::{ConfigSource, ServerKind};
 pub use discovery::{ServerPorts, WebServer};
-pub use request::{ClientRequest, Transport};

@@ -1,13 +1,13 @@
 //! Makes the client's request to each group that has just started here, until it succeeds, and waits
 //! for its route. The same request is the evidence for a notification that says "no outage".
 
-use crate::incidents::outage::{ClientAnswer, server};
 use crate::readiness::ProfileExchange;
 use crate::routes::{ClientRoutes, RouteArrival};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use systole_drivers::services::web::observation::Observation;
+use systole_drivers::services::web::observation::observe;
 use systole_drivers::task::{Locked, Task};
+use systole_observer::incidents::outage::{ClientAnswer, server};
 use systole_sys::wait::wall_ms;
 use systole_types::time::ms;
 use systole_types::{ClusterStatus, GroupId};
@@ -122,7 +122,7 @@ async fn repeat(
 
 async fn first_failure(group: GroupId, profiles: &ProfileExchange) -> Option<String> {
     for request in profiles.client_requests(group) {
-        if let Some(why) = Observation::of(request, TIMEOUT).await.failure() {
+        if let Some(why) = observe(request, TIMEOUT).await.failure() {
             return Some(why);
         }
     }

@@ -2,11 +2,11 @@
 
 use super::troubleshooting::{self, HelpSection};
 use crate::events::EventFormatter;
-use crate::incidents::incident::Incident;
-use crate::incidents::title::ClientEvidence;
-use crate::incidents::{sender, title};
 use serde::Serialize;
 use std::fmt::Write as _;
+use systole_observer::incidents::incident::Incident;
+use systole_observer::incidents::title::ClientEvidence;
+use systole_observer::incidents::{sender, title};
 use systole_protocol::health::{ProblemCause, StatusProblem, worst};
 use systole_protocol::text::clean;
 use systole_protocol::time::{LocalTimestamp, span};

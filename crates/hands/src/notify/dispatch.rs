@@ -1,11 +1,11 @@
 //! Queues each due incident for every receiver, and keeps one delivery task for each of them.
 
 use super::deliver::{DeliveryContext, Recipient};
-use crate::incidents::incident::Incident;
-use crate::incidents::title;
 use std::time::Duration;
 use systole_drivers::reports::TaskReport;
 use systole_drivers::task::Locked;
+use systole_observer::incidents::incident::Incident;
+use systole_observer::incidents::title;
 use systole_protocol::bridge::LogLevel;
 use systole_sys::wait::wall_ms;
 use tokio::sync::{mpsc, watch};

@@ -3,11 +3,8 @@
 
 use super::client_check::{self, ClientChecks};
 use super::compose::{self, Notification, Situation};
-use crate::events::{EventFormatter, ReportedEvent};
+use crate::events::EventFormatter;
 use crate::findings::OpenFindings;
-use crate::incidents::incident::{Incident, IncidentTiming};
-use crate::incidents::title;
-use crate::incidents::tracker::{Currency, DaemonStart, IncidentTracker};
 use crate::peer_messages::{PeerMessage, PeerSender};
 use crate::persist::history::EventHistory;
 use crate::persist::incidents::IncidentFile;
@@ -19,12 +16,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::{Configuration, ResourceChanges, ResourceGroup};
-use systole_drivers::reports::{ServiceInterruption, TaskReport};
+use systole_drivers::reports::TaskReport;
 use systole_drivers::requests::HeartRequest;
 use systole_drivers::task::Locked;
 use systole_host::state::change::{self, ChangeState};
 use systole_host::state::restart;
 use systole_host::timer::FixedTimer;
+use systole_observer::incidents::incident::{Incident, IncidentTiming};
+use systole_observer::incidents::tracker::{Currency, DaemonStart, IncidentTracker};
+use systole_observer::incidents::{ReportedEvent, ServiceInterruption, title};
 use systole_protocol::DrillReport;
 use systole_protocol::bridge::StartupMessage;
 use systole_protocol::health::{StatusProblem, VerdictInput, verdict};
@@ -111,8 +111,15 @@ impl IncidentMonitor {
             channels,
             log: watch::Sender::new(log.clone()),
             state: Locked::new(MonitorState {
-                tracker: IncidentTracker::new(formatter, timing, wall_ms(), log, open, start)
-                    .with_new_groups(new_groups(startup)),
+                tracker: IncidentTracker::new(
+                    formatter.names(),
+                    timing,
+                    wall_ms(),
+                    log,
+                    open,
+                    start,
+                )
+                .with_new_groups(new_groups(startup)),
                 checks: ClientChecks::default(),
                 file,
                 saved: None,
@@ -133,9 +140,10 @@ impl IncidentMonitor {
     ) {
         let mut state = self.state.lock();
         state.least_pause = least_pause(&after.core);
-        state
-            .tracker
-            .configure(EventFormatter::new(after), incident_timing(&after.core));
+        state.tracker.configure(
+            EventFormatter::new(after).names(),
+            incident_timing(&after.core),
+        );
 
         let (before, after) = (group_keys(before), group_keys(after));
         if before != after || !edited.is_empty() {
@@ -145,8 +153,8 @@ impl IncidentMonitor {
     }
 
     /// Handles an event, and has the status read soon.
-    pub fn record_event(&self, at_ms: u64, event: &ReportedEvent) {
-        self.state.lock().tracker.record_event(at_ms, event);
+    pub fn record_event(&self, at_ms: u64, event: &ReportedEvent, text: &str) {
+        self.state.lock().tracker.record_event(at_ms, event, text);
         self.wake.notify_one();
     }
 

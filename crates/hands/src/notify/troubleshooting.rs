@@ -1,7 +1,7 @@
 //! Chooses the sections of the troubleshooting page that a notification links to.
 
-use crate::incidents::incident::Incident;
 use std::path::{Path, PathBuf};
+use systole_observer::incidents::incident::Incident;
 use systole_protocol::FindingKind;
 use systole_protocol::health::ProblemCause;
 

@@ -5,7 +5,7 @@ mod entries;
 
 use super::private;
 use super::writer::StateFileWriter;
-use crate::events::{EventFormatter, ReportedEvent};
+use crate::events::EventFormatter;
 use crate::peer_messages::{PeerMessage, PeerSender};
 use entries::{GROUP, HistoryEntries};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,6 +13,7 @@ use std::time::Duration;
 use systole_config::Configuration;
 use systole_drivers::reports::TaskReport;
 use systole_host::state::FileContent;
+use systole_observer::incidents::ReportedEvent;
 use systole_protocol::HistoryExcerpt;
 use systole_protocol::bridge::{StartupMessage, ToHeart};
 use systole_sys::wait::wall_ms;

@@ -2,11 +2,11 @@
 
 use super::private;
 use super::writer::StateFileWriter;
-use crate::incidents::incident::Incident;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use systole_drivers::reports::TaskReport;
 use systole_host::state::{FileContent, grants};
+use systole_observer::incidents::incident::Incident;
 use systole_protocol::bridge::{LogLevel, StartupMessage};
 use systole_protocol::incident::IncidentLog;
 use tokio::sync::mpsc::UnboundedSender;

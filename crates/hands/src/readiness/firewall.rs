@@ -5,11 +5,12 @@
 
 use super::Readiness;
 use super::probing::ProbePath;
-use crate::peer_messages::{PeerMessage, ProbeReply, ProbeRequest};
+use crate::peer_messages::PeerMessage;
 use std::collections::BTreeSet;
 use systole_drivers::network::ClientProbe;
 use systole_observer::address::PORTS_MAX;
 use systole_protocol::RunEvidence;
+use systole_protocol::{ProbeReply, ProbeRequest};
 use systole_types::readiness::service::{ServiceResponse, ServiceTarget};
 use systole_types::{GroupId, NodeName};
 

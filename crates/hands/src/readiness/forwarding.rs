@@ -5,7 +5,6 @@
 
 use super::scheduler::{CheckTurn, PeriodicCheck};
 use super::{Readiness, TargetNotReady};
-use crate::peer_messages::ProbeRequest;
 use crate::runner::GroupRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +12,7 @@ use std::time::Duration;
 use systole_config::client_route::ClientRoute;
 use systole_drivers::network::forwarding::{ForwardingError, knock};
 use systole_host::timer::FixedTimer;
+use systole_protocol::ProbeRequest;
 use systole_protocol::{Finding, IpFamily, RouteLocation};
 use systole_types::readiness::service::{ServiceResponse, ServiceTarget};
 use systole_types::{GroupId, NodeName};

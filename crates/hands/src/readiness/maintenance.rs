@@ -5,10 +5,10 @@
 
 use super::scheduler::{CheckSummary, CheckTurn, PeriodicCheck};
 use super::{ROUND, Readiness};
-use crate::peer_messages::ProbeRequest;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use systole_observer::address::symptom;
+use systole_protocol::ProbeRequest;
 use systole_types::readiness::service::{ServiceResponse, ServiceResults};
 use systole_types::{GroupId, NodeName};
 

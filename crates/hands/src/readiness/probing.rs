@@ -1,7 +1,7 @@
 //! Runs single probes: from this node, or by a request to a peer or the witness.
 
 use super::Readiness;
-use crate::peer_messages::{PeerMessage, ProbeReply, ProbeRequest};
+use crate::peer_messages::PeerMessage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
@@ -12,6 +12,7 @@ use systole_drivers::probe::pages::{WEB_REQUESTS_MAX, request_pages};
 use systole_drivers::task::Locked;
 use systole_observer::address::{PORTS_MAX, ServiceAddress};
 use systole_protocol::AddressKey;
+use systole_protocol::{ProbeReply, ProbeRequest};
 use systole_types::NodeName;
 use systole_types::readiness::service::{ServiceResponse, ServiceResults, ServiceTarget};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};

@@ -19,7 +19,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use systole_drivers::probe::compare;
 use systole_drivers::probe::compare::VerifyError;
-use systole_drivers::probe::profile::GroupProfile;
+use systole_drivers::probe::profile::{has_profile, learn_profile};
+use systole_protocol::web::GroupProfile;
 use systole_protocol::{FindingKey, FindingKind};
 use systole_types::{GroupId, NodeName};
 
@@ -43,7 +44,7 @@ impl Readiness {
 
     /// Makes the requests afresh on the source of a move, and sends the profile to the peers.
     pub async fn share_profile_afresh(&self, runner: &GroupRunner) {
-        if GroupProfile::applies_to(&runner.services()) {
+        if has_profile(&runner.services()) {
             self.learn_profile(runner, true).await;
             self.profiles.send_until_received(runner.id).await;
         }
@@ -88,7 +89,7 @@ impl Readiness {
 
     /// Learns the profile of a group that runs here. Returns `None` if a job has interfered.
     async fn learn_profile(&self, runner: &GroupRunner, afresh: bool) -> Option<Arc<GroupProfile>> {
-        let profile = Arc::new(GroupProfile::learn(&runner.services(), afresh).await);
+        let profile = Arc::new(learn_profile(&runner.services(), afresh).await);
         // The answers of a stopping service must not become the standard for its successor.
         if !afresh && !is_serving(runner) {
             return None;

@@ -2,16 +2,16 @@
 //! the source. The rules are in `systole_types::readiness::verification`.
 
 use super::Readiness;
-use crate::peer_messages::ProbeRequest;
 use crate::runner::GroupRunner;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use systole_drivers::probe::pages::WEB_REQUESTS_MAX;
 use systole_drivers::services::ports::{ListeningSockets, RefusalCause, listens_within};
-use systole_drivers::services::web::request::{Answer, ClientRequest};
 use systole_observer::address::symptom;
+use systole_protocol::ProbeRequest;
 use systole_protocol::bridge::LogLevel;
+use systole_protocol::web::{Answer, ClientRequest};
 use systole_protocol::{FindingKind, RunEvidence};
 use systole_types::NodeName;
 use systole_types::readiness::service::{ServiceResponse, ServiceResults, ServiceTarget};

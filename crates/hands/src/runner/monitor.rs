@@ -10,10 +10,10 @@ mod selection;
 mod status;
 
 use super::GroupRunner;
-use systole_drivers::reports::InterruptionKind;
 use systole_drivers::services::agent::ServiceAgent;
 use systole_drivers::services::web;
 use systole_host::machine::listening;
+use systole_observer::incidents::InterruptionKind;
 use systole_protocol::bridge::LogLevel;
 use systole_supervisor::monitoring::{OutageCause, OutsideJob};
 use tokio::time::Instant;

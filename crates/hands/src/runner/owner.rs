@@ -4,11 +4,11 @@ use super::group::GroupRunner;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use systole_drivers::process::ProcessLock;
-use systole_drivers::reports::InterruptionKind;
 use systole_drivers::services::activity::ServiceActivity;
 use systole_drivers::services::agent::ServiceAgent;
 use systole_drivers::services::kinds::ServiceOwner;
 use systole_drivers::task::now;
+use systole_observer::incidents::InterruptionKind;
 use systole_protocol::bridge::LogLevel;
 
 struct GroupService<'a> {

@@ -2,10 +2,11 @@
 
 use super::ServiceAgent;
 use crate::services::kinds::delegate;
-use crate::services::web::{ConfigSource, ServerKind, Transport};
+use crate::services::web::{ConfigSource, ServerKind};
 use std::path::{Path, PathBuf};
 use systole_config::service_options::CheckSpec;
 use systole_config::{Resource, ResourceKind};
+use systole_protocol::web::Transport;
 
 /// Returns whether the resource is named after a web server or proxy.
 pub(super) fn is_web_server(resource: &Resource) -> bool {

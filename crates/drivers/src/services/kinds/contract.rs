@@ -2,7 +2,6 @@
 
 use super::ocf::InstanceNames;
 use crate::process::ProcessLock;
-use crate::reports::InterruptionKind;
 use crate::services::activity::ServiceActivity;
 use crate::services::agent::preflight::PreflightError;
 use crate::services::agent::{
@@ -11,6 +10,7 @@ use crate::services::agent::{
 use crate::services::web::ConfigSource;
 use std::time::Duration;
 use systole_config::{Resource, ResourceGroup};
+use systole_observer::incidents::InterruptionKind;
 use systole_supervisor::monitoring::OutsideJob;
 use systole_types::RetryLimit;
 use tokio::time::Instant;

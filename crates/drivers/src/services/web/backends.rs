@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::{fmt, io};
 use systole_host::machine::listening;
+use systole_protocol::web::LocalBackend;
 
 /// The directives whose first arguments can name a backend.
 const DIRECTIVES: [&str; 10] = [
@@ -23,70 +24,46 @@ const LOOPBACK: [&str; 3] = ["127.0.0.1:", "localhost:", "[::1]:"];
 /// The most backends that are compared for one server.
 const BACKENDS_MAX: usize = 32;
 
-/// The address of a backend on the same machine.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum LocalBackend {
-    Port(u16),
-    Socket(String),
+/// Finds the backends in the statements of a configuration.
+pub(super) fn backends_named_in(statements: &[Vec<String>]) -> BTreeSet<LocalBackend> {
+    let mut found = BTreeSet::new();
+    for (directive, arguments) in statements
+        .iter()
+        .filter_map(|statement| statement.split_first())
+    {
+        if found.len() < BACKENDS_MAX
+            && DIRECTIVES
+                .iter()
+                .any(|name| directive.eq_ignore_ascii_case(name))
+        {
+            found.extend(arguments.iter().take(2).find_map(|word| parse(word)));
+        }
+    }
+    found
 }
 
-impl LocalBackend {
-    /// Finds the backends in the statements of a configuration.
-    pub(super) fn all_in(statements: &[Vec<String>]) -> BTreeSet<LocalBackend> {
-        let mut found = BTreeSet::new();
-        for (directive, arguments) in statements
-            .iter()
-            .filter_map(|statement| statement.split_first())
-        {
-            if found.len() < BACKENDS_MAX
-                && DIRECTIVES
-                    .iter()
-                    .any(|name| directive.eq_ignore_ascii_case(name))
-            {
-                found.extend(
-                    arguments
-                        .iter()
-                        .take(2)
-                        .find_map(|word| LocalBackend::parse(word)),
-                );
-            }
-        }
-        found
+fn parse(word: &str) -> Option<LocalBackend> {
+    if let Some((_, rest)) = ["unix:", "unix@", "unix/"]
+        .iter()
+        .find_map(|prefix| word.split_once(prefix))
+    {
+        let path = rest.split([':', '|']).next()?;
+        return path.starts_with('/').then(|| socket(path));
     }
 
-    fn parse(word: &str) -> Option<LocalBackend> {
-        if let Some((_, rest)) = ["unix:", "unix@", "unix/"]
-            .iter()
-            .find_map(|prefix| word.split_once(prefix))
-        {
-            let path = rest.split([':', '|']).next()?;
-            return path.starts_with('/').then(|| LocalBackend::socket(path));
-        }
-
-        let address = word.split_once("://").map_or(word, |(_, rest)| rest);
-        let rest = LOOPBACK
-            .iter()
-            .find_map(|host| address.strip_prefix(host))?;
-        rest.split(['/', '$'])
-            .next()?
-            .parse()
-            .ok()
-            .map(LocalBackend::Port)
-    }
-
-    fn socket(path: &str) -> LocalBackend {
-        LocalBackend::Socket(path.replacen("/var/run/", "/run/", 1))
-    }
+    let address = word.split_once("://").map_or(word, |(_, rest)| rest);
+    let rest = LOOPBACK
+        .iter()
+        .find_map(|host| address.strip_prefix(host))?;
+    rest.split(['/', '$'])
+        .next()?
+        .parse()
+        .ok()
+        .map(LocalBackend::Port)
 }
 
-impl fmt::Display for LocalBackend {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            LocalBackend::Port(port) => write!(f, "port {port}"),
-            LocalBackend::Socket(path) => f.write_str(path),
-        }
-    }
+fn socket(path: &str) -> LocalBackend {
+    LocalBackend::Socket(path.replacen("/var/run/", "/run/", 1))
 }
 
 /// Selects the backends that listen on this node. It asks the kernel, because a connection could
@@ -112,7 +89,7 @@ pub fn listening_here(backends: &BTreeSet<LocalBackend>) -> io::Result<BTreeSet<
             table
                 .lines()
                 .filter_map(|line| line.split_whitespace().nth(7))
-                .map(LocalBackend::socket),
+                .map(socket),
         );
     }
     Ok(&open & backends)
@@ -132,7 +109,7 @@ mod tests {
             "listen 127.0.0.1:8003",
         ];
         let statements = statements.map(|line| line.split(' ').map(str::to_owned).collect());
-        let found: Vec<_> = LocalBackend::all_in(&statements)
+        let found: Vec<_> = backends_named_in(&statements)
             .iter()
             .map(ToString::to_string)
             .collect();
@@ -147,11 +124,8 @@ mod tests {
         let _server = std::os::unix::net::UnixListener::bind(&live)?;
         std::fs::write(&stale, "")?;
 
-        let backends = BTreeSet::from([LocalBackend::socket(&live), LocalBackend::socket(&stale)]);
-        assert_eq!(
-            listening_here(&backends)?,
-            BTreeSet::from([LocalBackend::socket(&live)])
-        );
+        let backends = BTreeSet::from([socket(&live), socket(&stale)]);
+        assert_eq!(listening_here(&backends)?, BTreeSet::from([socket(&live)]));
         Ok(())
     }
 }

@@ -8,36 +8,16 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
 use systole_protocol::time::LocalTimestamp;
+use systole_protocol::web::CertificateFault;
 use systole_sys::wait::wall_ms;
 
-/// The reason why clients would reject a certificate. Times are in seconds since 1970.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum CertificateFault {
-    #[error("expired on {}", date(*.0))]
-    Expired(u64),
-    #[error("is not valid before {}", date(*.0))]
-    NotYetValid(u64),
-    #[error("does not exist")]
-    Missing,
-    #[error("cannot be read as a PEM certificate")]
-    Unreadable,
-}
-
-impl CertificateFault {
-    /// Checks the period of validity against this node's clock.
-    pub(crate) fn of(certificate: &Certificate) -> Option<CertificateFault> {
-        let now = wall_ms() / 1000;
-        if now > certificate.not_after {
-            return Some(CertificateFault::Expired(certificate.not_after));
-        }
-        (now < certificate.not_before)
-            .then_some(CertificateFault::NotYetValid(certificate.not_before))
+/// Checks the period of validity against this node's clock.
+pub(crate) fn validity_fault(certificate: &Certificate) -> Option<CertificateFault> {
+    let now = wall_ms() / 1000;
+    if now > certificate.not_after {
+        return Some(CertificateFault::Expired(certificate.not_after));
     }
-}
-
-fn date(seconds: u64) -> String {
-    LocalTimestamp::at(seconds.saturating_mul(1000)).date()
+    (now < certificate.not_before).then_some(CertificateFault::NotYetValid(certificate.not_before))
 }
 
 /// Reads the first certificate of a PEM file, which is the server's own.

@@ -5,12 +5,13 @@ mod syntax;
 
 pub use dialects::Listener;
 
-use super::backends::LocalBackend;
+use crate::services::web::backends::backends_named_in;
 use rustix::fs::{Mode, OFlags};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use syntax::Syntax;
+use systole_protocol::web::LocalBackend;
 
 /// The most bytes that are read from one file, and from all files of a configuration.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -156,7 +157,7 @@ impl ConfigSource {
         };
         let certificates = reader.certificate_files(&found);
         let routing = reader.is_complete.then(|| routing(&reader.statements));
-        let backends = LocalBackend::all_in(&reader.statements);
+        let backends = backends_named_in(&reader.statements);
         ServerConfig {
             listeners: found.listeners,
             names: found.names,

@@ -6,8 +6,7 @@
 
 use super::certificate::read_certificate;
 use super::config::{ConfigSource, ServerConfig, ServerKind};
-use super::observation::{OtherSites, ServiceProfile};
-use super::request::{ClientRequest, Transport};
+use super::observation::OtherSites;
 use crate::services::group::GroupServices;
 use crate::services::ports::{ListeningSockets, RunningService};
 use crate::task::{BlockingWorker, Locked};
@@ -16,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 use systole_host::machine::processes::ProcessStat;
+use systole_protocol::web::{ClientRequest, ServiceProfile, Transport};
 
 /// The most ports of one server that get requests.
 const REQUESTS_MAX: usize = 8;

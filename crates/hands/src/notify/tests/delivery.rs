@@ -313,7 +313,7 @@ async fn a_reload_passes_an_undelivered_notification_to_the_new_receiver_only() 
     let recipients = Recipients::new(&before, &Mailer::default());
     let channels = channels(&startup, unbounded_channel().0);
     let mut notifications = Notifications::start(&startup, recipients, channels);
-    notifications.add_event(0, &Event::HandsDown.into());
+    notifications.add_event(0, &Event::HandsDown.into(), "a process has exited");
     timeout(LONG, of_broken.recv()).await.unwrap();
 
     notifications.configure(&before, &after, &BTreeSet::new());
@@ -372,13 +372,11 @@ async fn script_is_notified_and_failed_delivery_is_logged() {
         ..crate::tests::startup_message(dir.path())
     };
     let mut notices = Notifications::start(&startup, recipients, channels(&startup, reports));
-    notices.add_event(
-        0,
-        &Event::ShutdownIncomplete {
-            left: vec!["shop".into()],
-        }
-        .into(),
-    );
+    let event = Event::ShutdownIncomplete {
+        left: vec!["shop".into()],
+    }
+    .into();
+    notices.add_event(0, &event, &formatter("alpha").of(&event).unwrap());
     notices.close(LONG).await;
     let text = reported(&mut log).await;
     assert!(

@@ -1,11 +1,11 @@
 //! Tests which notifications a pair sends, with the real delays in virtual time.
 
 use super::*;
-use crate::incidents::incident::IncidentTiming;
-use crate::incidents::outage::ClientAnswer;
-use crate::incidents::tracker::{Currency, DaemonStart, IncidentTracker};
 use std::collections::BTreeMap;
-use systole_drivers::reports::InterruptionKind;
+use systole_observer::incidents::incident::IncidentTiming;
+use systole_observer::incidents::outage::ClientAnswer;
+use systole_observer::incidents::tracker::{Currency, DaemonStart, IncidentTracker};
+use systole_observer::incidents::{InterruptionKind, ReportedEvent, ServiceInterruption};
 use systole_protocol::{DrillReport, FindingKind};
 use systole_types::api::cause::{GroupCause, StartCause, StopCause};
 
@@ -54,7 +54,7 @@ impl Pair {
     fn new() -> Pair {
         let nodes = [ALPHA, BETA].map(|me| Node {
             tracker: IncidentTracker::new(
-                formatter(NAMES[me]),
+                formatter(NAMES[me]).names(),
                 TIMING,
                 0,
                 IncidentLog::default(),
@@ -79,9 +79,11 @@ impl Pair {
     }
 
     fn emit(&mut self, node: usize, event: impl Into<ReportedEvent>) {
+        let event = event.into();
+        let text = formatter(NAMES[node]).of(&event).unwrap_or_default();
         self.nodes[node]
             .tracker
-            .record_event(self.now_ms, &event.into());
+            .record_event(self.now_ms, &event, &text);
     }
 
     /// Has both nodes take over a change from the groups `before` to shop.
@@ -102,7 +104,7 @@ impl Pair {
         let node = &mut self.nodes[me];
         let open = serde_json::from_value(serde_json::json!(node.tracker.open)).unwrap();
         node.tracker = IncidentTracker::new(
-            formatter(NAMES[me]),
+            formatter(NAMES[me]).names(),
             TIMING,
             self.now_ms,
             node.tracker.log.clone(),
@@ -510,9 +512,10 @@ fn end_of_a_lesser_incident_does_not_swallow_the_all_clear() {
         interrupted: pair.nodes[BETA].tracker.open[0].interrupted.clone(),
         ..Incident::default()
     };
-    pair.nodes[BETA]
-        .tracker
-        .record_receipts(pair.now_ms, &crate::incidents::sender::receipts(&lesser));
+    pair.nodes[BETA].tracker.record_receipts(
+        pair.now_ms,
+        &systole_observer::incidents::sender::receipts(&lesser),
+    );
     assert_eq!(pair.pass(60).len(), 1);
 }
 

@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::ResourceGroup;
-use systole_drivers::probe::profile::GroupProfile;
-use systole_drivers::services::web::observation::SiteId;
-use systole_drivers::services::web::request::ClientRequest;
+use systole_drivers::probe::profile::{has_profile, with_agents};
 use systole_drivers::task::{Locked, poll_until};
 use systole_protocol::CertificateExpiry;
 use systole_protocol::bridge::StartupMessage;
+use systole_protocol::web::{ClientRequest, GroupProfile};
+use systole_protocol::web::SiteId;
 use systole_types::{ClusterStatus, GroupId, NodeName};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -130,9 +130,7 @@ impl ProfileExchange {
         for runner in runners {
             let group = match before.remove(&runner.id) {
                 Some(group) if Arc::ptr_eq(&group.runner, runner) => group,
-                _ if GroupProfile::applies_to(&runner.services()) => {
-                    GroupExchange::new(Arc::clone(runner))
-                }
+                _ if has_profile(&runner.services()) => GroupExchange::new(Arc::clone(runner)),
                 _ => continue,
             };
             state.groups.insert(runner.id, group);
@@ -226,7 +224,7 @@ impl ProfileExchange {
         let number = part.number;
         let profile = Arc::new(group.incoming.add::<GroupProfile>(part)?);
 
-        for (service, agent) in profile.with_agents(&group.runner.services()) {
+        for (service, agent) in with_agents(&profile, &group.runner.services()) {
             if let Some(server) = &agent.web {
                 *server.on_peer.lock() = Some(service.clone());
             }

@@ -5,11 +5,12 @@ use crate::runner::GroupRunner;
 use std::collections::BTreeSet;
 use systole_drivers::probe::compare;
 use systole_drivers::probe::files::ServerFiles;
-use systole_drivers::probe::profile::GroupProfile;
+use systole_drivers::probe::profile::with_agents;
 use systole_drivers::reports::TaskReport;
 use systole_drivers::services::web::backends;
-use systole_drivers::services::web::observation::{ServiceProfile, SiteId};
 use systole_observer::checks::{CheckOutcome, CheckResult};
+use systole_protocol::web::{GroupProfile, ServiceProfile};
+use systole_protocol::web::SiteId;
 use systole_protocol::{Finding, FindingKey, FindingKind};
 
 /// Returns the keys of the findings that only this module reports.
@@ -40,7 +41,7 @@ pub async fn of_warm_services(
     received: &ReceivedProfile,
 ) -> Vec<CheckResult> {
     let mut results = Vec::new();
-    for (service, agent) in received.profile.with_agents(&runner.services()) {
+    for (service, agent) in with_agents(&received.profile, &runner.services()) {
         // The health check reports a warm service that is not running.
         if !agent.is_warm() || !agent.takes_requests() || !runner.is_monitoring() {
             continue;
@@ -63,7 +64,7 @@ pub async fn of_warm_services(
 /// Compares the files on this standby with those of the active node, and notes any difference.
 pub async fn compare_files(runner: &GroupRunner, received: &ReceivedProfile) -> Vec<CheckResult> {
     let mut results = Vec::new();
-    for (service, agent) in received.profile.with_agents(&runner.services()) {
+    for (service, agent) in with_agents(&received.profile, &runner.services()) {
         for kind in [FindingKind::ServedCertificate, FindingKind::ServerError] {
             results.push(CheckResult {
                 about: runner.service_key(kind, agent),
@@ -105,8 +106,7 @@ pub async fn compare_files(runner: &GroupRunner, received: &ReceivedProfile) -> 
 /// Judges the answers of a group that runs on this node.
 pub fn of_active_node(runner: &GroupRunner, profile: &GroupProfile) -> Vec<CheckResult> {
     let mut results = Vec::new();
-    for (service, agent) in profile
-        .with_agents(&runner.services())
+    for (service, agent) in with_agents(profile, &runner.services())
         .into_iter()
         .filter(|(_, agent)| agent.web.is_some())
     {
@@ -143,8 +143,7 @@ pub fn server_errors(
     good_sites: &BTreeSet<SiteId>,
 ) -> Vec<CheckResult> {
     let mut results = Vec::new();
-    for (service, agent) in profile
-        .with_agents(&runner.services())
+    for (service, agent) in with_agents(profile, &runner.services())
         .into_iter()
         .filter(|(_, agent)| agent.web.is_some())
     {
@@ -168,7 +167,7 @@ pub fn server_errors(
 /// no move, because systemd or another group may start it.
 pub fn of_backends(runner: &GroupRunner, received: &ReceivedProfile) -> Vec<CheckResult> {
     let mut results = Vec::new();
-    for (service, agent) in received.profile.with_agents(&runner.services()) {
+    for (service, agent) in with_agents(&received.profile, &runner.services()) {
         let ServiceProfile {
             name,
             backends: expected,

@@ -5,10 +5,10 @@ use crate::runner::state_file;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use systole_config::ResourceGroup;
-use systole_drivers::probe::profile::GroupProfile;
-use systole_drivers::services::web::observation::SiteId;
 use systole_host::state;
 use systole_protocol::bridge::StartupMessage;
+use systole_protocol::web::GroupProfile;
+use systole_protocol::web::SiteId;
 use systole_types::GroupId;
 
 const FILE: &str = "sites";

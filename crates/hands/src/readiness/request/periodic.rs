@@ -7,8 +7,9 @@ use crate::readiness::{ROUND, Readiness};
 use crate::runner::GroupRunner;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use systole_drivers::probe::profile::GroupProfile;
-use systole_drivers::services::web::observation::Observation;
+use systole_drivers::probe::profile::reload_count;
+use systole_drivers::services::web::observation::observe;
+use systole_protocol::web::Observation;
 use systole_types::NodeName;
 use systole_types::readiness::SafeguardHealth;
 use tokio::task::JoinSet;
@@ -69,7 +70,7 @@ impl ProfileCheck {
             self.send_at = 0;
         }
 
-        let generation = GroupProfile::generation(&runner.services()).await;
+        let generation = reload_count(&runner.services()).await;
         let is_outdated = self.learn_at <= round
             || self.generation != generation
             || self.send_at <= round && has_new_server_error(readiness, runner).await;
@@ -153,7 +154,7 @@ async fn learn(readiness: &Readiness, runner: &GroupRunner) -> Option<SafeguardH
 async fn has_new_server_error(readiness: &Readiness, runner: &GroupRunner) -> bool {
     let mut running = JoinSet::new();
     for request in readiness.profiles.spot_checks(runner.id) {
-        running.spawn(Observation::of(request, SPOT_CHECK_TIMEOUT));
+        running.spawn(observe(request, SPOT_CHECK_TIMEOUT));
     }
     let answers = running.join_all().await;
     answers.iter().any(Observation::is_server_error)

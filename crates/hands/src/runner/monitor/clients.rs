@@ -4,7 +4,7 @@ use crate::runner::GroupRunner;
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
-use systole_drivers::probe::profile::GroupProfile;
+use systole_drivers::probe::profile::learn_profile;
 use systole_drivers::services::agent::ServiceAgent;
 use systole_drivers::services::ports::EPHEMERAL;
 use systole_host::machine::listening;
@@ -32,7 +32,7 @@ pub(super) async fn watch(runner: &GroupRunner, at: usize, agent: &ServiceAgent)
 
 /// Returns whether a web server of the group answers a client's request with a server error.
 pub async fn site_has_errors(runner: &GroupRunner) -> bool {
-    let profile = GroupProfile::learn(&runner.services(), true).await;
+    let profile = learn_profile(&runner.services(), true).await;
     let mut answers = profile.services.iter().flat_map(|service| &service.answers);
     answers.any(|answer| answer.is_server_error())
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use systole_config::service_options::CheckUrl;
 use systole_drivers::probe::health_check::ServiceHealthCheck;
 use systole_drivers::services::agent::ServiceAgent;
-use systole_drivers::services::web::Transport;
+use systole_protocol::web::Transport;
 use systole_protocol::{FindingKey, FindingKind};
 
 impl GroupRunner {

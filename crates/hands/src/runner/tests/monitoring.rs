@@ -1,7 +1,8 @@
 //! Tests of monitoring scripts by their status.
 use super::*;
 use systole_config::service_options::{CheckSpec, MonitorInterval};
-use systole_drivers::reports::{InterruptionKind, TaskReport};
+use systole_drivers::reports::TaskReport;
+use systole_observer::incidents::InterruptionKind;
 
 #[test]
 fn a_service_that_dies_right_after_its_restart_has_failed_again() {

@@ -4,11 +4,11 @@ use super::container::Container;
 use super::error::{ComposeError, Result};
 use super::observation::{self, container_of, describe, require_no_faults};
 use super::{ComposeProject, processes};
-use crate::reports::InterruptionKind;
 use crate::services::activity::ServiceActivity;
 use crate::services::kinds::ServiceOwner;
 use crate::task::now;
 use std::time::Duration;
+use systole_observer::incidents::InterruptionKind;
 use systole_supervisor::containers::{
     self, ObservedContainer, OutageKind, ProjectCondition, ProjectDecision, ProjectObservation,
     ProjectPolicy, ProjectSupervisor, RepairAction, RunState, STABLE, ServiceDefinition,

@@ -62,7 +62,7 @@ pub struct PastOutage {
 }
 
 /// The open interruptions, and the node that last served each group, by the group's key.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct OutageWatch {
     pub open: BTreeMap<String, OpenOutage>,
     pub new_groups: BTreeSet<String>,

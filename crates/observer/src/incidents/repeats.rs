@@ -6,10 +6,10 @@ use super::incident::{HOUR_MS, Incident, Symptom};
 const SEPARATE_MAX: u32 = 3;
 
 /// The causes of the last hour's incidents.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct RecurringFaults(Vec<Series>);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Series {
     symptom: Symptom,
     since_ms: u64,

@@ -1,11 +1,11 @@
 //! One incident: its causes, its effect on clients, and what has been announced of it.
 
 use super::outage::{OpenOutage, PastOutage};
-use crate::events::first_clause;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use systole_protocol::FindingKind;
 use systole_protocol::health::ProblemCause;
+use systole_protocol::text::first_clause;
 
 /// The interval of reminders and summaries.
 pub const HOUR_MS: u64 = 3_600_000;

@@ -2,10 +2,9 @@
 
 use super::incident::{Incident, Symptom};
 use super::outage::PastOutage;
-use crate::events::first_clause;
 use systole_protocol::FindingKind;
 use systole_protocol::health::ProblemCause;
-use systole_protocol::text::clean;
+use systole_protocol::text::{clean, first_clause};
 use systole_protocol::time::span;
 use systole_types::NodeName;
 

@@ -4,9 +4,8 @@ use super::incident::{Incident, IncidentTiming, Symptom};
 use super::outage::{ClientAnswer, OutageWatch};
 use super::repeats::RecurringFaults;
 use super::{event_causes, sender, title};
-use crate::events::{EventFormatter, ReportedEvent};
+use crate::incidents::{IncidentNames, InterruptionKind, ReportedEvent, ServiceInterruption};
 use std::collections::{BTreeMap, BTreeSet};
-use systole_drivers::reports::{InterruptionKind, ServiceInterruption};
 use systole_protocol::DrillReport;
 use systole_protocol::health::{ProblemCause, StatusProblem, switchover};
 use systole_protocol::incident::{IncidentLog, IncidentRecord, RecordedOutage};
@@ -19,7 +18,7 @@ const SYMPTOMS_MAX: usize = 64;
 const TEXT_MAX: usize = 1000;
 
 /// What the tracker wants sent.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct DueReports {
     /// The incidents that need a notification.
     pub notify: Vec<Incident>,
@@ -28,7 +27,7 @@ pub struct DueReports {
 }
 
 /// What has become of an incident since its notification was queued.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub enum Currency<'a> {
     Current(&'a Incident),
     /// The incident seems over. Its end will be reported instead, unless it resumes.
@@ -46,9 +45,9 @@ pub enum DaemonStart {
 }
 
 /// The incidents of the cluster, as one node sees them.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct IncidentTracker {
-    formatter: EventFormatter,
+    names: IncidentNames,
     timing: IncidentTiming,
     pub open: Vec<Incident>,
     pub log: IncidentLog,
@@ -63,19 +62,16 @@ pub struct IncidentTracker {
 impl IncidentTracker {
     /// Continues with the log and the open incidents of the previous daemon.
     pub fn new(
-        formatter: EventFormatter,
+        names: IncidentNames,
         timing: IncidentTiming,
         now_ms: u64,
         log: IncidentLog,
         open: Vec<Incident>,
         start: DaemonStart,
     ) -> IncidentTracker {
-        let starting = Symptom::new(
-            ProblemCause::NodeStarting(formatter.me.clone()),
-            String::new(),
-        );
+        let starting = Symptom::new(ProblemCause::NodeStarting(names.me.clone()), String::new());
         let mut tracker = IncidentTracker {
-            formatter,
+            names,
             timing,
             open,
             log,
@@ -107,8 +103,8 @@ impl IncidentTracker {
     }
 
     /// Takes over the names and the delays of a reload.
-    pub fn configure(&mut self, formatter: EventFormatter, timing: IncidentTiming) {
-        self.formatter = formatter;
+    pub fn configure(&mut self, names: IncidentNames, timing: IncidentTiming) {
+        self.names = names;
         self.timing = timing;
     }
 
@@ -143,10 +139,10 @@ impl IncidentTracker {
     }
 
     /// Handles an event, whose effect may be over before the next status.
-    pub fn record_event(&mut self, at_ms: u64, reported: &ReportedEvent) {
+    pub fn record_event(&mut self, at_ms: u64, reported: &ReportedEvent, text: &str) {
         if let ReportedEvent::Event(event) = reported {
             self.is_shutting_down |= *event == Event::ShutdownBegun;
-            self.outages.record_event(at_ms, event, &self.formatter.me);
+            self.outages.record_event(at_ms, event, &self.names.me);
             let is_long_maintenance = |symptom: &Symptom| {
                 symptom.cause == ProblemCause::Maintenance && symptom.is_announced
             };
@@ -158,7 +154,7 @@ impl IncidentTracker {
                         .flat_map(Incident::active)
                         .any(is_long_maintenance)
             {
-                let symptoms = vec![self.symptom_of(ProblemCause::Other, reported)];
+                let symptoms = vec![confirmed(ProblemCause::Other, text)];
                 let warning = Incident {
                     is_warning: true,
                     symptoms,
@@ -167,8 +163,8 @@ impl IncidentTracker {
                 self.close(at_ms, warning);
             }
         }
-        if let Some(cause) = event_causes::cause_of(reported, &self.formatter) {
-            self.add_symptom(at_ms, self.symptom_of(cause, reported));
+        if let Some(cause) = event_causes::cause_of(reported, &self.names) {
+            self.add_symptom(at_ms, confirmed(cause, text));
         }
     }
 
@@ -192,7 +188,7 @@ impl IncidentTracker {
                 Symptom::new(ProblemCause::ServiceStopped(service), String::new())
             }
             InterruptionKind::Crash => {
-                let cause = ProblemCause::ServiceFailed(self.formatter.group(&stop.key).to_owned());
+                let cause = ProblemCause::ServiceFailed(self.names.group(&stop.key).to_owned());
                 let text = format!("{service} crashed; the daemon's log has the details");
                 Symptom {
                     is_confirmed: true,
@@ -221,21 +217,13 @@ impl IncidentTracker {
             return;
         };
 
-        let cause = ProblemCause::MoveFailed(self.formatter.group(group).to_owned());
+        let cause = ProblemCause::MoveFailed(self.names.group(group).to_owned());
         let text = clean(&format!("a scheduled drill failed: {why}"), TEXT_MAX);
         let symptom = Symptom {
             is_confirmed: true,
             ..Symptom::new(cause, text)
         };
         self.add_symptom(now_ms, symptom);
-    }
-
-    fn symptom_of(&self, cause: ProblemCause, reported: &ReportedEvent) -> Symptom {
-        let text = self.formatter.of(reported).unwrap_or_default();
-        Symptom {
-            is_confirmed: true,
-            ..Symptom::new(cause, clean(&text, TEXT_MAX))
-        }
     }
 
     /// Handles a peer's receipts for a delivered notification.
@@ -495,7 +483,7 @@ impl IncidentTracker {
             began_ms: incident.began_ms,
             ended_ms: incident.is_quiet().then_some(incident.changed_ms),
             planned: incident.is_planned(),
-            summary: title::summary(incident, &self.formatter.me, now_ms),
+            summary: title::summary(incident, &self.names.me, now_ms),
             outage: past
                 .chain(open)
                 .max()
@@ -594,7 +582,7 @@ impl IncidentTracker {
         }
         let mut incident = self.new_incident(now_ms);
         for (key, mut outage) in std::mem::take(&mut self.outages.open) {
-            self.formatter.group(&key).clone_into(&mut outage.label);
+            self.names.group(&key).clone_into(&mut outage.label);
             outage.why = format!("{} was shut down, and no other node is online", status.node);
             incident.down.insert(key, outage);
         }
@@ -608,4 +596,11 @@ fn is_ended_by_peer(incident: &Incident) -> bool {
     incident
         .ended_by_peer_ms
         .is_some_and(|at_ms| at_ms >= incident.changed_ms)
+}
+
+fn confirmed(cause: ProblemCause, text: &str) -> Symptom {
+    Symptom {
+        is_confirmed: true,
+        ..Symptom::new(cause, clean(text, TEXT_MAX))
+    }
 }

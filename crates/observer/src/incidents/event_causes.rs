@@ -1,19 +1,19 @@
 //! The events that tell more about an incident than the status does.
 
-use crate::events::{EventFormatter, ReportedEvent};
+use crate::incidents::{IncidentNames, ReportedEvent};
 use systole_protocol::health::ProblemCause;
 use systole_types::Event;
 use systole_types::api::cause::{GroupCause, StartCause, StopCause};
 use systole_types::api::output::{GroupChange, MaintenanceStep, ReplicationChange};
 
 /// Returns the cause that an event reveals. It may never show in a status.
-pub fn cause_of(reported: &ReportedEvent, formatter: &EventFormatter) -> Option<ProblemCause> {
+pub fn cause_of(reported: &ReportedEvent, names: &IncidentNames) -> Option<ProblemCause> {
     let event = match reported {
         ReportedEvent::Event(event) => event,
         ReportedEvent::Died(node) => return Some(ProblemCause::DaemonCrash(node.clone())),
         ReportedEvent::Found(_) | ReportedEvent::Resolved(_) => return None,
     };
-    let label = |key: &str| formatter.group(key).to_owned();
+    let label = |key: &str| names.group(key).to_owned();
     Some(match event {
         Event::MoveFailed { key, .. } => ProblemCause::MoveFailed(label(key)),
         Event::Group {
